@@ -11,26 +11,26 @@ import (
 	"sync"
 )
 
-// beside is where a record's content lies that is larger than a store replaces at once, as it is with
-// thousands of databases: a record of version 1 in pieces, which that of version 2 names. It is written
-// before, so that the write of the record itself decides here too.
+// overflow locates the content of a record that is too large for one compare-and-swap, as happens with
+// thousands of databases. The content is a version 1 record split into several objects, to which a version
+// 2 record refers. These objects are written first, so the write of the record is still the commit point.
 type beside struct {
 	objects []string // keys, in order
-	text    sum      // of what they have together
-	content sum      // of what that says: a lease that is renewed changes nothing there
+	text    sum      // of the concatenated objects
+	content sum      // see Record.contentSum; a lease renewal does not change it
 }
 
 type sum [sha256.Size]byte
 
-// said returns the sum of what a record says of Raft and databases.
+// contentSum returns a hash of the record's Raft state and database content.
 func (r *Record) said() (sum, error) {
 	h := sha256.New()
-	e := json.NewEncoder(h) // maps in the order of their keys
+	e := json.NewEncoder(h) // sorts map keys, so the hash is deterministic
 	err := e.Encode(content{Raft: r.Raft, Held: r.Held})
 	return sum(h.Sum(nil)), errors.Join(err, e.Encode(r.tails()))
 }
 
-// encodeBeside is [Record.encode] of a record whose content is elsewhere.
+// encodeOverflow is like [Record.encode] for a record whose content is in overflow objects.
 func (r *Record) encodeBeside(id string, key []byte) (text []byte, err error) {
 	f := r.file(besideVersion)
 	f.Beside = r.beside.objects
@@ -40,8 +40,8 @@ func (r *Record) encodeBeside(id string, key []byte) (text []byte, err error) {
 	return json.Marshal(f)
 }
 
-// putBeside has a record name objects with its content, which is text as version 1 has it, and
-// returns it as it is to be written.
+// putOverflow stores text, the version 1 encoding of next, in overflow objects, unless next already refers
+// to the same content. It returns the version 2 encoding that refers to those objects.
 func (r *register) putBeside(ctx context.Context, next *Record, text []byte) ([]byte, error) {
 	said, err := next.said()
 	if err != nil {
@@ -59,7 +59,7 @@ func (r *register) putBeside(ctx context.Context, next *Record, text []byte) ([]
 				ctx, cancel := context.WithTimeout(ctx, r.timing.Request)
 				defer cancel()
 				if _, errs[i] = r.store.Replace(ctx, key, "", piece); errors.Is(errs[i], ErrChanged) {
-					errs[i] = nil // nobody else knows the key: its answer was lost
+					errs[i] = nil // the key is random, so this is our own write whose response was lost
 				}
 			})
 		}
@@ -71,24 +71,26 @@ func (r *register) putBeside(ctx context.Context, next *Record, text []byte) ([]
 	return next.encodeBeside(r.id, r.key)
 }
 
-// contentPrefix begins the names of such objects in [Folder].
+// contentPrefix is the name prefix of overflow objects within [Folder].
 const contentPrefix = "content-"
 
-// IsContent tells whether a key is of a record's own content, which is removed with the next one.
+// IsContent reports whether key names an overflow object. These hold the content of a large record and are
+// deleted when that content is replaced.
 func IsContent(id, key string) bool {
 	name, ok := strings.CutPrefix(key, Folder(id)+contentPrefix)
 	return ok && !strings.Contains(name, "/")
 }
 
-// dropBeside removes the content of a record that was replaced.
+// deleteOverflow deletes the overflow objects of a replaced record, unless the current record still uses
+// them.
 func (r *register) dropBeside(ctx context.Context, old, now *Record) {
 	if old == nil || old.beside == nil || old.beside == now.beside {
 		return
 	}
-	_ = r.store.Delete(ctx, old.beside.objects...) // what stays goes with the voter
+	_ = r.store.Delete(ctx, old.beside.objects...) // leftovers are deleted when the voter is removed
 }
 
-// getBeside completes a record that names its content.
+// loadOverflow reads and verifies a record's overflow objects and fills in its Raft and Held fields.
 func (r *register) getBeside(ctx context.Context, record *Record) error {
 	text, err := joined(ctx, r.store, record.beside.objects)
 	if err != nil {
@@ -109,11 +111,11 @@ func (r *register) getBeside(ctx context.Context, record *Record) error {
 	return err
 }
 
-// joined reads objects that are one text.
+// readConcatenated reads the given objects and concatenates their content.
 func joined(ctx context.Context, st Store, keys []string) (text []byte, err error) {
 	for _, key := range keys {
 		piece, _, err := st.Read(ctx, key)
-		if errors.Is(err, ErrAbsent) { // of the record itself that would say that it is lost
+		if errors.Is(err, ErrAbsent) { // do not wrap ErrAbsent: it would mean that the record itself is lost
 			return nil, fmt.Errorf("%s is gone: somebody else has written the record meanwhile", key)
 		}
 		if err != nil {
@@ -124,7 +126,8 @@ func joined(ctx context.Context, st Store, keys []string) (text []byte, err erro
 	return text, nil
 }
 
-// Tails returns what the record at a key has in [Tail.Open], by database. It takes no key of the voter's.
+// Tails reads the record at key and returns [Tail.Open] for each database. It does not need the voter's
+// encryption key.
 func Tails(ctx context.Context, st Store, key string) (map[string][]byte, error) {
 	text, _, err := st.Read(ctx, key)
 	var f file

@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// With thousands of databases the record is larger than a store replaces at once: then its content is
-// beside it, written anew only when it changes, and gone with the next one.
+// With thousands of databases the record is too large for one compare-and-swap. Its content then moves to
+// overflow objects, which are rewritten only when the content changes and deleted when it is replaced.
 func TestLargeRecord(t *testing.T) {
 	stores(t, func(t *testing.T, st store.Store) {
 		p := newPair(t, st)
@@ -62,7 +62,7 @@ func TestLargeRecord(t *testing.T) {
 			t.Errorf("who restores reads %d databases, %v", len(tails), err)
 		}
 		text, _, err := archived{st}.Read(t.Context(), Key(voterID))
-		if err != nil || !strings.HasPrefix(string(text), `{"version":2,`) { // which is refused by who does not know it
+		if err != nil || !strings.HasPrefix(string(text), `{"version":2,`) { // older binaries reject this version
 			t.Errorf("%.40s, %v", text, err)
 		}
 
@@ -76,7 +76,7 @@ func TestLargeRecord(t *testing.T) {
 	})
 }
 
-// Content that is not what the record was written with is refused.
+// Overflow objects that do not match the hash in the record are rejected.
 func TestOtherContent(t *testing.T) {
 	m := store.NewMemory(nil)
 	p := newPair(t, m)

@@ -7,39 +7,40 @@ import (
 	"time"
 )
 
-// BusyError says that the store takes no write of the record now, and has not taken this one.
+// BusyError reports that the store rejected a write because of a rate limit. The write did not take effect.
 type BusyError struct {
-	After time.Duration // for how long, if the store says so; 0: it does not
+	After time.Duration // retry delay requested by the store, or 0
 	Err   error
 }
 
 // Error implements error.
 func (e *BusyError) Error() string { return fmt.Sprintf("the store takes no write now: %v", e.Err) }
 
-// Unwrap returns what the store has said.
+// Unwrap returns the store's error.
 func (e *BusyError) Unwrap() error { return e.Err }
 
-// pace is how often the store takes a write of the record, as its refusals tell. Google Cloud Storage
-// and Cloudflare R2 take one a second of one object. Who waits before a write puts into it what has
-// come meanwhile; who is refused has waited for nothing. The zero value knows of no bound. It is safe
-// for concurrent use.
+// throttle spaces out writes of the record after the store has rejected one as too frequent. Google Cloud
+// Storage and Cloudflare R2 allow one write per second to an object. Waiting is better than being rejected,
+// because the delayed write can include changes that arrived in the meantime. The zero value imposes no
+// limit. It is safe for concurrent use.
 type pace struct {
 	mu      sync.Mutex
-	next    time.Duration // nothing is to be sent before; guarded by mu
-	wrote   time.Duration // when a write was confirmed last; guarded by mu
-	refused time.Duration // until when a refusal counts for all writes; guarded by mu
+	next    time.Duration // earliest time for the next write; guarded by mu
+	wrote   time.Duration // time of the last confirmed write; guarded by mu
+	refused time.Duration // writes are spaced out until this time; guarded by mu
 }
 
 const (
-	// between writes a store of that kind wants so much.
+	// minWriteInterval is the time between writes to a rate-limited store.
 	between = time.Second
-	// believed is for how long one that has refused a write is taken for such a store.
+	// throttlePeriod is how long writes stay spaced out after a rejection.
 	believed = 10 * time.Second
-	// refusedAgain is how soon a write is tried again at the earliest.
+	// minBusyDelay is the minimum delay before a rejected write is retried.
 	refusedAgain = 200 * time.Millisecond
 )
 
-// Refused takes note of a refusal. after is what the store says, of which no more than most counts.
+// Rejected records that the store rejected a write. after is the retry delay that the store requested; it
+// is capped at limit.
 func (p *pace) Refused(now, after, most time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -47,7 +48,7 @@ func (p *pace) Refused(now, after, most time.Duration) {
 	p.next = max(p.wrote+between, now+max(refusedAgain, min(after, most)))
 }
 
-// Taken takes note of a write.
+// Accepted records a successful write.
 func (p *pace) Taken(now time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -57,7 +58,7 @@ func (p *pace) Taken(now time.Duration) {
 	}
 }
 
-// Await returns once a write may be sent, and tells whether it had to wait.
+// Await blocks until a write may be sent or ctx is done, and reports whether it had to wait.
 func (p *pace) Await(ctx context.Context, now func() time.Duration) (waited bool) {
 	p.mu.Lock()
 	wait := p.next - now()

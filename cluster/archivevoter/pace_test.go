@@ -14,13 +14,13 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// slowStore takes one write a second, as Google Cloud Storage and Cloudflare R2 do of one object.
+// slowStore accepts one write per second, as Google Cloud Storage and Cloudflare R2 do for each object.
 type slowStore struct {
 	Store
-	after time.Duration // what it says with a refusal
+	after time.Duration // retry delay to return with a rejection
 
 	mu      sync.Mutex
-	last    time.Time // of a write
+	last    time.Time // time of the last accepted write
 	taken   int
 	refused int
 }
@@ -38,7 +38,7 @@ func (s *slowStore) Replace(ctx context.Context, key, version string, content []
 	return s.Store.Replace(ctx, key, version, content)
 }
 
-// Where the store takes one write a second all that waits goes into the next one, as it is by then.
+// If the store accepts only one write per second, all pending changes are batched into the next write.
 func TestOneWriteASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
@@ -71,7 +71,7 @@ func TestOneWriteASecond(t *testing.T) {
 		}
 
 		st.after = 3 * time.Second
-		time.Sleep(time.Minute) // by then it is tried out again
+		time.Sleep(time.Minute) // let the throttling expire
 		for range 2 {
 			begun := time.Now()
 			if _, err := v.Write(t.Context(), 1, log, never); err != nil {

@@ -12,46 +12,46 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Prefix begins the ID of every voter of this kind, and of no host: "-" is in none.
+// Prefix starts the ID of every archive voter. Host IDs never contain "-", so the two cannot collide.
 const Prefix = "voter-"
 
 // NewID returns the ID of a new voter.
 func NewID() string { return Prefix + identity.NewID() }
 
-// Is tells whether the ID is that of a voter without a host.
+// Is reports whether id belongs to an archive voter.
 func Is(id string) bool { return strings.HasPrefix(id, Prefix) }
 
 // Key returns the key of a voter's record in the archive.
 func Key(id string) string { return id + ".json" }
 
-// Folder returns what the keys of objects begin with that a voter's record names.
+// Folder returns the key prefix of the objects to which a voter's record refers.
 func Folder(id string) string { return id + "/" }
 
-// Record is the voter's disk.
+// Record is the voter's durable state.
 type Record struct {
-	Number uint64 // one more with each write
-	Write  string // random: whose write this is
+	Number uint64 // incremented by each write
+	Write  string // random ID of the write that produced this record
 	Lease  Claim
 	Raft   Raft
 	Held   Held
 
-	beside *beside // where Raft and Held are; nil: in the record itself
+	beside *beside // location of Raft and Held, or nil if they are stored inline
 }
 
-// Claim is a host's hold on the lease. It is comparable; the zero value is none.
+// Claim is a host's claim to the lease. It is comparable, and the zero value means no claim.
 type Claim struct {
 	Epoch uint64 `json:"epoch"`
 	Node  string `json:"node"`
-	Count uint64 `json:"count"` // of renewals
+	Count uint64 `json:"count"` // incremented by each renewal
 }
 
-// Raft is what a voter of Raft keeps.
+// Raft is the persistent state of a Raft voter.
 type Raft struct {
 	Term     uint64    `json:"term"`
 	VoteTerm uint64    `json:"voteTerm"`
 	Vote     string    `json:"vote"`
 	Snapshot *Snapshot `json:"snapshot,omitempty"`
-	Entries  []Entry   `json:"entries,omitempty"` // that follow it
+	Entries  []Entry   `json:"entries,omitempty"` // entries after the snapshot
 	Commit   uint64    `json:"commit"`
 }
 
@@ -59,13 +59,13 @@ type Raft struct {
 type Snapshot struct {
 	Index         uint64 `json:"index"`
 	Term          uint64 `json:"term"`
-	Version       int    `json:"version"`       // of Raft's snapshots
-	Configuration []byte `json:"configuration"` // as Raft encodes it
-	ConfiguredAt  uint64 `json:"configuredAt"`  // its index
+	Version       int    `json:"version"`       // Raft's snapshot format version
+	Configuration []byte `json:"configuration"` // in Raft's encoding
+	ConfiguredAt  uint64 `json:"configuredAt"`  // log index of Configuration
 	State         []byte `json:"state"`
 }
 
-// Entry is one of Raft's log.
+// Entry is a Raft log entry.
 type Entry struct {
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`
@@ -84,26 +84,26 @@ func (r Raft) Last() (index, term uint64) {
 	return 0, 0
 }
 
-// Held is what the voter holds of databases, by name.
+// Held maps database names to the transactions that the voter stores for them.
 type Held map[string]Tail
 
-// Tail is what follows the archive of a database. Parts are in order, the first of
-// them begins at Archived.
+// Tail holds the transactions of a database that follow its archived position. Parts are in order, and the
+// first starts at Archived.
 type Tail struct {
 	Archived state.Position `json:"archived"`
 	Parts    []Part         `json:"parts,omitempty"`
-	// Open is what of it the archive lacks, for who restores that and has no key of the
-	// voter's. It stands beside what is sealed; who makes the tail says what is in it.
+	// Open holds the commits that the archive lacks, for a restore that does not have the voter's key. It is
+	// stored outside the record's encrypted part. The creator of the Tail defines its format.
 	Open []byte `json:"-"`
 }
 
-// Part is some transactions, as a log has them: in the record, or in an object.
+// Part is a run of transactions in log format, stored either inline or in a separate object.
 type Part struct {
 	To     state.Position `json:"to"`
 	Data   []byte         `json:"data,omitempty"`
-	Object string         `json:"object,omitempty"` // key; Data is empty then
-	Size   int64          `json:"size,omitempty"`   // of the object
-	Copy   string         `json:"copy,omitempty"`   // key of an object with the same, for [Tail.Open]
+	Object string         `json:"object,omitempty"` // object key; if set, Data is empty
+	Size   int64          `json:"size,omitempty"`   // size of Object
+	Copy   string         `json:"copy,omitempty"`   // key of an object with the same transactions, for [Tail.Open]
 }
 
 // End returns the position after the last transaction.
@@ -114,7 +114,7 @@ func (t Tail) End() state.Position {
 	return t.Archived
 }
 
-// Positions returns where each database ends.
+// Positions returns the last position of each database.
 func (h Held) Positions() map[string]state.Position {
 	all := make(map[string]state.Position, len(h))
 	for db, t := range h {
@@ -123,14 +123,14 @@ func (h Held) Positions() map[string]state.Position {
 	return all
 }
 
-// Versions of the record. The second one is written only where the first would be too large: who does
-// not know it could not vote with that either.
+// Record format versions. Version 2 is written only when a version 1 record would be too large to write, so
+// a binary that cannot read it could not have used the voter anyway.
 const (
 	recordVersion = 1
 	besideVersion = 2
 )
 
-// file is the record's form. Lease is there for people.
+// file is the JSON format of the record. Lease is left readable for operators.
 type file struct {
 	Version int               `json:"version"`
 	Number  uint64            `json:"number"`
@@ -138,24 +138,24 @@ type file struct {
 	Lease   *Claim            `json:"lease,omitempty"`
 	Tails   map[string][]byte `json:"tails,omitempty"` // [Tail.Open] of each database
 	Sealed  []byte            `json:"sealed"`
-	Beside  []string          `json:"beside,omitempty"` // of [besideVersion]: keys of objects that have the rest
+	Beside  []string          `json:"beside,omitempty"` // keys of the overflow objects; only in [overflowVersion]
 }
 
-// content is what is sealed.
+// content is the encrypted part of the record.
 type content struct {
 	Raft Raft `json:"raft"`
 	Held Held `json:"held,omitempty"`
 }
 
-// What a record that was read may be.
+// Errors from decoding a record.
 var (
-	// ErrRecord: it is no record of this voter.
+	// ErrRecord means that the object is not a valid record of this voter.
 	ErrRecord = errors.New("not the record of this cluster's voter")
-	// ErrVersion: a later lsnode has written it.
+	// ErrVersion means that a newer version of lsnode wrote the record.
 	ErrVersion = errors.New("a later version of lsnode has written it: upgrade this one")
 )
 
-// file returns what everybody can read of a record.
+// file returns the record's unencrypted header fields.
 func (r *Record) file(version int) file {
 	f := file{Version: version, Number: r.Number, Write: r.Write}
 	if r.Lease != (Claim{}) {
@@ -164,7 +164,7 @@ func (r *Record) file(version int) file {
 	return f
 }
 
-// tails returns [Tail.Open] of each database that has it.
+// tails returns the non-empty [Tail.Open] values by database.
 func (r *Record) tails() map[string][]byte {
 	tails := map[string][]byte{}
 	for db, t := range r.Held {
@@ -175,7 +175,7 @@ func (r *Record) tails() map[string][]byte {
 	return tails
 }
 
-// encode returns the record in one piece. id and key are the voter's.
+// encode returns the record as a single version 1 object, given the voter's ID and encryption key.
 func (r *Record) encode(id string, key []byte) ([]byte, error) {
 	f := r.file(recordVersion)
 	f.Tails = r.tails()
@@ -193,10 +193,11 @@ func (r *Record) encode(id string, key []byte) ([]byte, error) {
 	return text, nil
 }
 
-// maxRecord is what a store replaces by compare-and-swap.
+// maxRecord is the maximum size of an object that is written by compare-and-swap.
 const maxRecord = 1 << 20
 
-// bound is what the sealed part belongs to: no part of one record serves in another.
+// associatedData returns the data that is authenticated together with the encrypted part, so that parts of
+// different records cannot be combined.
 func (f file) bound(id string) []byte {
 	var claim Claim
 	if f.Lease != nil {
@@ -205,12 +206,12 @@ func (f file) bound(id string) []byte {
 	return fmt.Appendf(nil, "%s %d %s %d %s %d", id, f.Number, f.Write, claim.Epoch, claim.Node, claim.Count)
 }
 
-// parse reads what of a record is not sealed.
+// parse decodes a record without decrypting it.
 func parse(text []byte) (f file, err error) {
 	var version struct {
 		Version int `json:"version"`
 	}
-	if err := json.Unmarshal(text, &version); err != nil { // before what a later version may have changed
+	if err := json.Unmarshal(text, &version); err != nil { // check the version first: newer formats may differ
 		return f, fmt.Errorf("%w: %w", ErrRecord, err)
 	}
 	if version.Version > besideVersion {
@@ -223,7 +224,8 @@ func parse(text []byte) (f file, err error) {
 	return f, nil
 }
 
-// decode reads a record. The content of one that has it beside follows ([register.getBeside]).
+// decode parses and decrypts a record. If its content is in overflow objects, the caller must complete it
+// with [register.loadOverflow].
 func decode(text []byte, id string, key []byte) (*Record, error) {
 	f, err := parse(text)
 	if err != nil {
@@ -256,8 +258,8 @@ func decode(text []byte, id string, key []byte) (*Record, error) {
 	return r, nil
 }
 
-// maxPlain bounds what a record may unpack to.
+// maxPlain limits the decompressed size of a record.
 const maxPlain = 256 << 20
 
-// newMark returns what tells one write from all others.
+// newWriteID returns a unique random ID for a write.
 func newMark() string { return rand.Text() }

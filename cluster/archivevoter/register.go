@@ -8,37 +8,38 @@ import (
 	"time"
 )
 
-// Store is what the voter needs of the archive's store. Its methods may be called at once,
-// and return when ctx ends.
+// Store is the part of the archive's store that the voter uses. Its methods must be safe for concurrent use
+// and must return when ctx is done.
 type Store interface {
-	// Read returns an object and its version. Reads are strong: what was written before is
-	// there. [ErrAbsent] says that there is none.
+	// Read returns an object and its version, or [ErrAbsent] if it does not exist. Reads must be strongly
+	// consistent.
 	Read(ctx context.Context, key string) (content []byte, version string, err error)
-	// Replace writes an object if its version is still the given one, "": if there is none,
-	// and returns the new version; durable on return. [ErrChanged] says that it was another
-	// one, which may be this one's content if an answer was lost; after any other error too it
-	// may be there. A [BusyError] says that the store wants to be asked later: it is not to be
-	// repeated by the store, since there may be more to write by then.
+	// Replace durably writes an object if its version still equals version, and returns the new version. An
+	// empty version requires that the object does not exist. [ErrChanged] means that the version differed,
+	// possibly because this same write succeeded and its response was lost. After other errors the write may
+	// also have taken effect. If the store is rate limited, Replace must return a [BusyError] instead of
+	// retrying, because the caller may have newer content by then.
 	Replace(ctx context.Context, key, version string, content []byte) (string, error)
-	// Delete removes objects; one that does not exist is not an error.
+	// Delete removes objects. Missing objects are not an error.
 	Delete(ctx context.Context, keys ...string) error
 }
 
-// What a [Store] says.
+// Errors returned by a [Store].
 var (
 	ErrAbsent  = errors.New("object does not exist")
 	ErrChanged = errors.New("object was changed meanwhile")
 )
 
-// ErrLost: the record is not there, or is older than one that was seen. As a voter whose
-// disk was set back it must not vote any more: another one has to take its place.
+// ErrLost means that the record is missing or older than one seen before. Like any voter whose disk was
+// rolled back, this voter must never vote again and has to be replaced.
 var ErrLost = errors.New("the voter's record in the archive was deleted, or an old one was put back")
 
-// ErrCopy: two hosts have a record each, of which one is a copy.
+// ErrCopy means that the two hosts see different objects as the record, for example because one uses a copy
+// of the store.
 var ErrCopy = errors.New("the other host has another record of this voter: its archive is another store, perhaps a copy of this one")
 
-// register is the record as this host knows it, and how it is changed. It is used by one
-// goroutine at a time.
+// register caches the record on this host and updates it by compare-and-swap. Only one goroutine may use it
+// at a time.
 type register struct {
 	store  Store
 	id     string
@@ -46,34 +47,33 @@ type register struct {
 	now    func() time.Duration
 	timing Timing
 
-	record  *Record // read or confirmed last; nil: none was
+	record  *Record // last record read or written, or nil
 	version string
-	known   bool          // nobody else has written since, as far as it is known
-	looked  time.Duration // when it was known to be so
-	seen    Record        // the one with the highest number: Number and Write
-	claimed time.Duration // since when the claim is seen as it is
-	rival   Rival         // what was seen of the other host's elections
-	sent    string        // mark of the last write that was tried
+	known   bool          // record is believed to be current
+	looked  time.Duration // when record was last confirmed to be current
+	seen    Record        // Number and Write of the newest record seen
+	claimed time.Duration // when the current claim was first seen
+	rival   Rival         // the other host's observed elections
+	sent    string        // write ID of the last attempted write
 	lost    error
 	pace    pace
 }
 
 const (
-	// tries bounds how often a change is begun anew because somebody else has written.
+	// maxAttempts limits the attempts at one update, whether they fail by conflict or by error.
 	tries = 8
-	// pause is how long a request that failed waits before the next.
+	// retryDelay is the wait after a failed request.
 	pause = 50 * time.Millisecond
-	// doubts is how often a record that is older than it can be is read again, before
-	// it is taken for lost.
+	// maxRereads is how many times a missing or outdated record is read again before it is declared lost.
 	doubts = 3
 )
 
-// change reads the record unless it is known, has decide say what is to be written, and
-// writes that if nobody else has written meanwhile. It returns the record that was
-// replaced, or that was left as it is, and when the write was sent.
+// update runs a read-modify-write cycle. It reads the record unless the cache is valid, calls decide, and
+// writes the result by compare-and-swap, retrying on conflicts and errors. It returns the record on which
+// the decision was based and, if it wrote, the time at which the write was sent.
 func (r *register) change(ctx context.Context,
 	decide func(*Record) (*Record, Verdict)) (old *Record, sent time.Duration, _ Verdict, err error) {
-	var mark string // of a write whose answer is not known
+	var mark string // of a write whose outcome is unknown
 	var failed error
 	for range tries {
 		if !r.known {
@@ -90,7 +90,7 @@ func (r *register) change(ctx context.Context,
 			}
 		}
 		next, verdict := decide(r.record)
-		if verdict == Write && r.pace.Await(ctx, r.now) { // more may have come meanwhile
+		if verdict == Write && r.pace.Await(ctx, r.now) { // include changes that arrived during the wait
 			next, verdict = decide(r.record)
 		}
 		if verdict != Write {
@@ -117,7 +117,7 @@ func (r *register) change(ctx context.Context,
 	return nil, 0, 0, fmt.Errorf("change the voter's record: %w", failed)
 }
 
-// sleep waits for d. It returns false if ctx ends first.
+// sleep waits for d. It returns false if ctx is done first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):
@@ -127,8 +127,8 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// write replaces the record as it is known. After an error it is not known what is there,
-// and mark tells whether it is this.
+// write replaces the cached version of the record with next. After an error the outcome may be unknown; the
+// caller finds out by reading the record and comparing its Write field with writeID.
 func (r *register) write(ctx context.Context, next *Record) (mark string, err error) {
 	next.Number, next.Write = 1, newMark()
 	r.sent = next.Write
@@ -158,7 +158,8 @@ func (r *register) write(ctx context.Context, next *Record) (mark string, err er
 	return next.Write, nil
 }
 
-// read reads the record.
+// read refreshes the cached record. If the record stays missing or outdated, this call and all later ones
+// return ErrLost.
 func (r *register) read(ctx context.Context) error {
 	if r.lost != nil {
 		return r.lost
@@ -184,8 +185,8 @@ func (r *register) read(ctx context.Context) error {
 	}
 }
 
-// follows tells whether a record can have come after all that were seen. Of those before
-// this host's start only the number is known.
+// follows reports whether record is the newest one seen so far or a later one. Of records seen before this
+// process started, only the number is known.
 func (r *register) follows(record *Record) bool {
 	return record.Number > r.seen.Number || record.Number == r.seen.Number &&
 		(r.seen.Write == "" || record.Write == r.seen.Write)
@@ -205,7 +206,7 @@ func (r *register) get(ctx context.Context) (_ *Record, version string, err erro
 	return record, version, err
 }
 
-// take notes what is there, and since when a claim stands as it does.
+// observe caches record and tracks when its claim last changed. own indicates that this host wrote it.
 func (r *register) take(record *Record, version string, own bool) {
 	now := r.now()
 	r.rival.See(record, own, now, r.timing)

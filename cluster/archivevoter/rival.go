@@ -2,28 +2,27 @@ package archivevoter
 
 import "time"
 
-// Rival is what a host has seen of elections that the other one holds by the voter. Hosts that
-// can't hear each other would else undo each other's elections, for ever where one takes longer
-// than the other host is patient. It is a matter of pace, and protects nothing. The zero value
-// has seen nothing.
+// Rival tracks elections in which the other host received the archive voter's vote, so that this host can
+// back off. Otherwise two partitioned hosts would undo each other's elections, indefinitely if one takes
+// longer than the other's timeout. Safety does not depend on it. The zero value is ready to use.
 type Rival struct {
 	seen     bool
-	looked   time.Duration // when the record was seen last
-	voteTerm uint64        // of that one
-	epoch    uint64        // the newest in which somebody has held the lease
-	rounds   int           // elections of the other host since somebody has held the lease
-	elected  time.Duration // when the last of them was seen; it counts until this host's own
+	looked   time.Duration // when the record was last observed
+	voteTerm uint64        // VoteTerm of that record
+	epoch    uint64        // highest epoch seen in a lease claim
+	rounds   int           // elections of the other host since that epoch was first seen
+	elected  time.Duration // when the latest of them was seen
 	stands   bool
 }
 
-// rounds beyond this make nobody wait longer.
+// maxRounds is the number of elections after which the back-off stops growing.
 const mostRounds = 10
 
-// See takes the record as it is now; own says that this host has written it. How old the first
-// one is that is seen is not known, nor one that follows on an old look: nobody waits for those.
+// See observes the current record. own indicates that this host wrote it. An election seen in the first
+// observation, or after a gap of a full lease or more, is of unknown age and causes no back-off.
 func (o *Rival) See(r *Record, own bool, now time.Duration, t Timing) {
 	switch {
-	case r.Lease.Epoch > o.epoch: // it has come to something
+	case r.Lease.Epoch > o.epoch: // an election led to a new lease
 		o.stands, o.rounds = false, 0
 	case own:
 		o.stands = false
@@ -33,13 +32,14 @@ func (o *Rival) See(r *Record, own bool, now time.Duration, t Timing) {
 	o.seen, o.looked, o.voteTerm, o.epoch = true, now, r.Raft.VoteTerm, max(o.epoch, r.Lease.Epoch)
 }
 
-// AtWork tells whether the other host is to be left alone, since it was elected not long ago. The
-// more often that came to nothing, the longer it gets.
+// AtWork reports whether this host should back off because the other host was elected recently. The
+// back-off grows with each election that did not lead to a lease.
 func (o *Rival) AtWork(now time.Duration, t Timing) bool {
 	return o.stands && now-o.elected < time.Duration(o.rounds)*t.Renewal
 }
 
-// Vote is [Record.Vote] of who leaves the other host's election alone.
+// Vote is like [Record.Vote], but returns Electing instead of granting a new vote or answering a pre-vote
+// while this host should back off.
 func (o *Rival) Vote(r *Record, c Candidate, stands bool, now time.Duration, t Timing) (*Record, Verdict) {
 	next, verdict := r.Vote(c, stands)
 	if o.AtWork(now, t) && (verdict == Write || c.Pre && verdict != Claimed) {

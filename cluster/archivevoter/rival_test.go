@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Who sees the other host being elected leaves it alone, for longer each time that this comes to
-// nothing. An election of which it is not known how old it is makes nobody wait.
+// A host that sees the other host being elected backs off, for longer after each election that does not
+// lead to a lease. An election of unknown age causes no back-off.
 func TestElectionIsLeftAlone(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	p.vote(p.a, 2, 3, 1, Write)
@@ -35,10 +35,10 @@ func TestElectionIsLeftAlone(t *testing.T) {
 	waits(p.a, 6*time.Second)
 	waits(p.b, 9*time.Second)
 	p.clock.pass(10 * time.Second)
-	p.vote(p.a, term, 3, 1, Write) // the other one's may be as old as this one's last look
+	p.vote(p.a, term, 3, 1, Write) // the last read is too old to date the other host's election
 }
 
-// A claim ends the count: the next election is another matter.
+// A lease claim in a new epoch resets the back-off.
 func TestClaimEndsElections(t *testing.T) {
 	var o Rival
 	timing := Timing{}.withDefaults()
@@ -54,7 +54,7 @@ func TestClaimEndsElections(t *testing.T) {
 		}
 	}
 	see(1, Claim{})
-	lasts(0) // it may be old
+	lasts(0) // the first election seen is of unknown age
 	see(2, Claim{})
 	lasts(3 * time.Second)
 	see(3, Claim{})
@@ -62,12 +62,12 @@ func TestClaimEndsElections(t *testing.T) {
 	old := Claim{Epoch: 1, Node: "a", Count: 1}
 	see(3, old)
 	lasts(0)
-	see(4, old) // what is left of it changes nothing
+	see(4, old) // a leftover claim does not reset the back-off again
 	lasts(3 * time.Second)
-	old.Count++ // it was renewed before the next election
+	old.Count++ // the claim was renewed before the next election
 	see(5, old)
 	lasts(6 * time.Second)
-	see(6, Claim{Epoch: 2, Node: "a", Count: 9}) // whose term may be over by now
+	see(6, Claim{Epoch: 2, Node: "a", Count: 9}) // a new epoch resets the back-off, even if it is already over
 	lasts(0)
 	for term := range uint64(20) {
 		see(7+term, Claim{})
@@ -75,8 +75,8 @@ func TestClaimEndsElections(t *testing.T) {
 	lasts(30 * time.Second)
 }
 
-// Who asks for the vote while the other host's claim stands has it when that ends, and asks the
-// store no more often for it.
+// AwaitVote gets the vote as soon as the other host's claim expires, and its retries cause no extra reads
+// from the store.
 func TestAwaitVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began, reads := time.Now(), 0

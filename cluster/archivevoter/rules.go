@@ -2,18 +2,18 @@ package archivevoter
 
 import "time"
 
-// Verdict is what the voter makes of a wish, by its record alone.
+// Verdict is the voter's decision on a request.
 type Verdict int
 
 // The verdicts.
 const (
-	Write    Verdict = iota // it agrees, once that is written
-	Agreed                  // it agrees, and nothing is to be written
-	Higher                  // no: it knows a higher term
-	Voted                   // no: it has voted for another one in this term
-	Newer                   // no: its own log is newer
-	Claimed                 // no: the other host's claim to the lease stands
-	Electing                // no: the other host is about to take the lease
+	Write    Verdict = iota // granted once the new record is written
+	Agreed                  // granted; no write is needed
+	Higher                  // denied: the voter knows a higher term
+	Voted                   // denied: it voted for another node in this term
+	Newer                   // denied: its own log is more up to date
+	Claimed                 // denied: the other host's lease claim is valid
+	Electing                // denied: the other host is about to acquire the lease
 )
 
 // String implements [fmt.Stringer], for logs.
@@ -22,31 +22,32 @@ func (v Verdict) String() string {
 		"the other host's claim stands", "the other host is being elected"}[v]
 }
 
-// Yes tells whether it agrees.
+// Yes reports whether the request was granted.
 func (v Verdict) Yes() bool { return v == Write || v == Agreed }
 
-// Candidate asks for a vote of Raft.
+// Candidate is a Raft vote request.
 type Candidate struct {
 	Node      string
 	Term      uint64
 	LastIndex uint64
 	LastTerm  uint64
-	Pre       bool // it asks only whether it would get the vote
+	Pre       bool // pre-vote: only asks whether the vote would be granted
 }
 
-// Stands tells whether a claim binds another host, self, that has seen it as it is for so long:
-// nobody's written time counts. Terms up to fenced are known to be.
+// Stands reports whether the claim still blocks host self, which has seen it unchanged for the duration
+// seen. Only the local clock is used. Claims of epochs up to fenced are void, because those primaries are
+// known to be fenced.
 func (c Claim) Stands(self string, fenced uint64, seen time.Duration, t Timing) bool {
 	return c.Node != "" && c.Node != self && c.Epoch > fenced && seen < t.Lease
 }
 
-// covers tells whether a log that ends so is at least as new as the record's.
+// covers reports whether a log ending at index and term is at least as up to date as the record's log.
 func (r *Record) covers(index, term uint64) bool {
 	ownIndex, ownTerm := r.Raft.Last()
 	return term > ownTerm || term == ownTerm && index >= ownIndex
 }
 
-// Vote decides on a candidate. stands says that the other host's claim does.
+// Vote decides on a vote request. claimActive indicates that the other host's lease claim is valid.
 func (r *Record) Vote(c Candidate, stands bool) (*Record, Verdict) {
 	switch {
 	case stands:
@@ -67,7 +68,8 @@ func (r *Record) Vote(c Candidate, stands bool) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Lead takes what the leader of a term has, and its hold on the lease if it claims it.
+// Lead returns the record updated with a leader's log and, if they are set, its lease claim and database
+// tails. It rejects a leader of a lower term.
 func (r *Record) Lead(log Raft, claim Claim, held Held) (*Record, Verdict) {
 	if r.Raft.Term > log.Term {
 		return nil, Higher
@@ -85,8 +87,8 @@ func (r *Record) Lead(log Raft, claim Claim, held Held) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Ask takes the promise to accept nothing of a lower epoch than the candidate's, which
-// leads in a term. A claim of an earlier epoch, also one of its own, is void by that.
+// Ask records the promise to reject epochs below that of a candidate for primary, which is Raft's leader in
+// term. The promise voids any claim of an earlier epoch, including the candidate's own.
 func (r *Record) Ask(term, epoch uint64, stands bool) (*Record, Verdict) {
 	switch {
 	case r.Raft.Term > term:
@@ -104,8 +106,8 @@ func (r *Record) Ask(term, epoch uint64, stands bool) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Release gives up a host's claim of an epoch or an earlier one. What is held of databases
-// stays: like any voter's disk it is only replaced by what has more.
+// Release clears node's claim if it belongs to epoch or an earlier one. The database tails are retained: as
+// on any voter, only newer data may replace them.
 func (r *Record) Release(node string, epoch uint64) (*Record, Verdict) {
 	if r.Lease.Node != node || r.Lease.Epoch > epoch {
 		return nil, Agreed
@@ -115,8 +117,9 @@ func (r *Record) Release(node string, epoch uint64) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Lift has the voter vote for itself in a term above all that are known, since it has
-// entries that a host lacks which ends so, and nobody else can send them.
+// Lift makes the voter vote for itself in a term above all known terms, so that it can send its log to a
+// host that lacks entries. lastIndex and lastTerm describe that host's log. If that log is up to date,
+// nothing is written.
 func (r *Record) Lift(id string, term, lastIndex, lastTerm uint64, stands bool) (*Record, Verdict) {
 	switch {
 	case stands:

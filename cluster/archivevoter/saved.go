@@ -7,24 +7,24 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// savedFile is DATA-DIR/voter.json: what a host needs to speak for the voter before it
-// knows the cluster's state. Without the voter's vote it may never come to know it.
+// savedFile, in the data directory, stores what a host needs to use the voter before it knows the cluster
+// state. Without the voter's vote, the host might never learn that state.
 const (
 	savedFile    = "voter.json"
 	savedVersion = 1
 )
 
-// Saved is what a host keeps of the voter.
+// Saved is the information about the voter that a host stores locally.
 type Saved struct {
 	Version int    `json:"version"`
 	ID      string `json:"id"`
 	Key     []byte `json:"key"`
-	Place   string `json:"place"`          // the store that has its record
-	Number  uint64 `json:"number"`         // the highest of a record that it has seen, now and then
-	Lost    bool   `json:"lost,omitempty"` // the record was deleted or put back: it speaks for it no more
+	Place   string `json:"place"`          // the store that contains the record
+	Number  uint64 `json:"number"`         // highest record number seen; saved only occasionally
+	Lost    bool   `json:"lost,omitempty"` // the record was deleted or rolled back; never use it again
 }
 
-// Load reads what a data dir has; the zero value if there is none.
+// Load reads the voter information from a data directory. It returns the zero value if there is none.
 func Load(dataDir string) (Saved, error) {
 	var s Saved
 	if err := durable.ReadJSON(filepath.Join(dataDir, savedFile), savedVersion, &s); err != nil {
@@ -33,7 +33,7 @@ func Load(dataDir string) (Saved, error) {
 	return s, nil
 }
 
-// Save makes it durable.
+// Save durably writes s to a data directory.
 func (s Saved) Save(dataDir string) error {
 	s.Version = savedVersion
 	if err := durable.WriteJSON(filepath.Join(dataDir, savedFile), s, 0o600); err != nil {
@@ -42,7 +42,7 @@ func (s Saved) Save(dataDir string) error {
 	return nil
 }
 
-// Forget removes what a data dir has.
+// Forget removes the voter information from a data directory.
 func Forget(dataDir string) error {
 	if err := durable.Remove(filepath.Join(dataDir, savedFile)); err != nil {
 		return fmt.Errorf("forget the archive's voter: %w", err)

@@ -14,7 +14,7 @@ import (
 // KeySize is the length of a voter's key.
 const KeySize = 32
 
-// NewKey returns a new one.
+// NewKey returns a random encryption key for a voter.
 func NewKey() []byte {
 	key := make([]byte, KeySize)
 	rand.Read(key) // never returns an error
@@ -32,7 +32,7 @@ func sealer(key []byte) (cipher.AEAD, error) {
 	return cipher.NewGCMWithRandomNonce(block)
 }
 
-// Seal packs and encrypts what is opened only together with what it is bound to.
+// Seal compresses and encrypts plain. The result can only be opened with the same key and associated data.
 func Seal(key, bound, plain []byte) ([]byte, error) {
 	aead, err := sealer(key)
 	if err != nil {
@@ -49,7 +49,7 @@ func Seal(key, bound, plain []byte) ([]byte, error) {
 	return aead.Seal(nil, nil, packed.Bytes(), bound), nil
 }
 
-// Open is the inverse of [Seal], for at most so many bytes.
+// Open is the inverse of [Seal]. It fails if the plaintext exceeds limit bytes.
 func Open(key, bound, sealed []byte, most int64) ([]byte, error) {
 	aead, err := sealer(key)
 	if err != nil {

@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// Timing is how long a claim to the lease holds, and how often it is renewed. All hosts
-// use the same: a request to a store takes longer than one to a host.
+// Timing sets the duration and renewal interval of a lease claim in the archive. All hosts must use the
+// same values. They are longer than those between hosts because requests to a store are slower.
 type Timing struct {
-	Renewal time.Duration // how often a holder renews. Default 3 s.
-	Lease   time.Duration // how long a claim stands for the other host. Default 10 s.
-	Margin  time.Duration // how long before its end the holder stops. Default 1 s.
-	Request time.Duration // how long one request may take. Default 4 s.
+	Renewal time.Duration // interval between renewals. Default 3 s.
+	Lease   time.Duration // how long a claim blocks the other host. Default 10 s.
+	Margin  time.Duration // how long before expiry the holder stops. Default 1 s.
+	Request time.Duration // timeout of one request. Default 4 s.
 }
 
 func (t Timing) withDefaults() Timing {

@@ -11,51 +11,50 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Config says whose voter it is and how this host reaches it.
+// Config identifies the voter and specifies how this host reaches it.
 type Config struct {
 	Store  Store
-	ID     string               // the voter's
-	Key    []byte               // with which its record is sealed
+	ID     string               // ID of the voter
+	Key    []byte               // encrypts the record
 	Self   string               // ID of this host
-	Number uint64               // the highest of a record that this host has seen before
-	Now    func() time.Duration // the clock of leases
-	Timing Timing               // default as its fields say
-	// Fenced returns the newest term that is known to be fenced: claims up to it bind
-	// nobody.
+	Number uint64               // highest record number that this host has seen before
+	Now    func() time.Duration // the lease clock
+	Timing Timing               // zero fields get their defaults
+	// Fenced returns the newest epoch whose primary is known to be fenced. Claims up to that epoch are void.
 	Fenced func() uint64
 }
 
-// Voter speaks for the voter on this host. It is safe for concurrent use; what needs the
-// record waits for its turn.
+// Voter runs the archive voter's logic on this host. It is safe for concurrent use; operations on the
+// record are serialized.
 type Voter struct {
 	cfg  Config
-	turn chan struct{} // holds a token while the register is used
-	reg  register      // of who has the turn
+	turn chan struct{} // semaphore that guards reg
+	reg  register      // guarded by sem
 
-	primary atomic.Pointer[Claimant] // nil: this host claims nothing
+	primary atomic.Pointer[Claimant] // nil if this host does not claim the lease
 
 	mu      sync.Mutex
-	number  uint64        // guarded by mu; of the newest record that was seen
-	record  *Record       // guarded by mu; the one that this host knows; nil: none yet
-	led     uint64        // guarded by mu; term in which this host has written as leader last
-	written time.Duration // guarded by mu; when the last confirmed write for that was sent
-	agreed  time.Duration // guarded by mu; when this host's own write was last seen to stand
-	trying  time.Duration // guarded by mu; since when a request is not answered; 0: all are
-	failed  error         // guarded by mu; of the last request
+	number  uint64        // highest record number seen; guarded by mu
+	record  *Record       // last known record, or nil; guarded by mu
+	led     uint64        // term of this host's last write as leader; guarded by mu
+	written time.Duration // when that write was sent; guarded by mu
+	agreed  time.Duration // when this host's own write was last seen to be current; guarded by mu
+	trying  time.Duration // start of the first request since the last success, or 0; guarded by mu
+	failed  error         // error of the last request; guarded by mu
 }
 
-// Claimant is what a primary's writes carry besides Raft's part: each of them renews its
-// claim to the lease.
+// Claimant supplies the data that a primary adds to the Raft state in each write. Every such write renews
+// the primary's lease claim.
 type Claimant struct {
 	Epoch uint64
-	// Held returns what the record is to hold of databases, given what it does; nil
-	// leaves that as it is, as it has to be until the databases are open for writing. It must not block.
+	// Held returns the database tails to store, given the current ones. A nil result leaves them unchanged,
+	// which is required until the databases are writable. It must not block.
 	Held func(old Held) Held
-	// Renewed is told until when the claim holds, margin taken off, after each write.
+	// Renewed is called after each write with the claim's expiry time minus the margin.
 	Renewed func(until time.Duration)
 }
 
-// New returns the voter's part on this host. It asks nothing yet.
+// New returns a Voter. It does not contact the store.
 func New(cfg Config) *Voter {
 	cfg.Timing = cfg.Timing.withDefaults()
 	v := &Voter{cfg: cfg, turn: make(chan struct{}, 1), number: cfg.Number}
@@ -67,10 +66,11 @@ func New(cfg Config) *Voter {
 // ID returns the voter's ID.
 func (v *Voter) ID() string { return v.cfg.ID }
 
-// Timing returns by which times it goes.
+// Timing returns the voter's timing, with defaults applied.
 func (v *Voter) Timing() Timing { return v.cfg.Timing }
 
-// take waits for the register; the returned function gives it back.
+// acquire waits for exclusive use of the register. The returned function publishes the register's state and
+// releases it.
 func (v *Voter) take(ctx context.Context) (release func(), err error) {
 	select {
 	case v.turn <- struct{}{}:
@@ -93,7 +93,7 @@ func (v *Voter) take(ctx context.Context) (release func(), err error) {
 	}, nil
 }
 
-// answered notes how a request went.
+// recordResult records the outcome of a request for Status.
 func (v *Voter) answered(err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -103,9 +103,10 @@ func (v *Voter) answered(err error) {
 	}
 }
 
-// change is the register's, in turn. A record that was seen longer ago than maxAge is read
-// again; 0: it is as good as a new one, since a write fails if it is old, and what is refused
-// by it still is, but for a claim.
+// update calls register.update with exclusive access. It first re-reads a cached record that is at least
+// maxAge old. A maxAge of 0 accepts any age: a write based on a stale record fails, and a denial stays
+// correct. The exceptions are denials caused by the other host's claim or election, for which
+// recheckInterval applies.
 func (v *Voter) change(ctx context.Context, maxAge time.Duration,
 	decide func(r *Record, stands bool) (*Record, Verdict)) (*Record, time.Duration, Verdict, error) {
 	release, err := v.take(ctx)
@@ -114,7 +115,7 @@ func (v *Voter) change(ctx context.Context, maxAge time.Duration,
 	}
 	defer release()
 	if v.reg.record != nil && (v.stands(v.reg.record) || v.rivalled()) && maxAge == 0 {
-		maxAge = lookAgain // it may have been given up since
+		maxAge = lookAgain // the claim or election may have ended
 	}
 	if maxAge != 0 && v.cfg.Now()-v.reg.looked >= maxAge {
 		v.reg.known = false
@@ -124,25 +125,25 @@ func (v *Voter) change(ctx context.Context, maxAge time.Duration,
 	return old, sent, verdict, err
 }
 
-// stands tells whether a record has promised the lease to the other host, and that may not
-// be over: nobody's written time counts. Of the one who has the turn.
+// claimActive reports whether r contains a lease claim of the other host that may still be valid. The
+// caller must hold v.sem.
 func (v *Voter) stands(r *Record) bool {
 	return r.Lease.Stands(v.cfg.Self, v.cfg.Fenced(), v.cfg.Now()-v.reg.claimed, v.cfg.Timing)
 }
 
-// rivalled tells whether the other host is being elected. Of the one who has the turn.
+// rivalElecting reports whether the other host is being elected. The caller must hold v.sem.
 func (v *Voter) rivalled() bool { return v.reg.rival.AtWork(v.cfg.Now(), v.cfg.Timing) }
 
-// lookAgain is how old a look at the record may be by which a host is refused something
-// that it asks for again and again. The wait for a claim begins with the look that sees its last
-// renewal, so that nobody writes for that much longer.
+// recheckInterval is the maximum age of a cached record that is used to deny a repeated request. The wait
+// for a claim to expire starts with the read that sees its last renewal, so this interval adds to the write
+// outage.
 const lookAgain = time.Second
 
-// anew is the age at which a record is read in any case.
+// alwaysReread is a maxAge that bypasses the cache.
 const anew = -1
 
-// Look tells whether the other host's claim stands, or is about to, by a record that was seen
-// just now.
+// Look reports whether the other host holds the lease or is about to acquire it, based on a record that is
+// at most a second old.
 func (v *Voter) Look(ctx context.Context) (stands bool, err error) {
 	_, _, verdict, err := v.change(ctx, lookAgain, func(_ *Record, stands bool) (*Record, Verdict) {
 		switch {
@@ -156,7 +157,7 @@ func (v *Voter) Look(ctx context.Context) (stands bool, err error) {
 	return !verdict.Yes(), err
 }
 
-// Vote asks for the voter's vote. term is the highest that it knows.
+// Vote requests the voter's vote. term is the voter's term before the request.
 func (v *Voter) Vote(ctx context.Context, c Candidate) (_ Verdict, term uint64, err error) {
 	maxAge := time.Duration(0)
 	if c.Pre {
@@ -171,12 +172,11 @@ func (v *Voter) Vote(ctx context.Context, c Candidate) (_ Verdict, term uint64, 
 	return verdict, old.Raft.Term, nil
 }
 
-// askAgain is how often a vote is asked for that only time is in the way of. Mostly what was read
-// before answers that.
+// voteRetryInterval is how often AwaitVote retries. Most retries are served from the cached record.
 const askAgain = 50 * time.Millisecond
 
-// AwaitVote is [Voter.Vote] where what only time is in the way of is waited for, while a function
-// says so.
+// AwaitVote is like [Voter.Vote], but retries temporary denials (Claimed and Electing) for as long as
+// keepWaiting returns true.
 func (v *Voter) AwaitVote(ctx context.Context, c Candidate,
 	worth func() bool) (verdict Verdict, term uint64, err error) {
 	for {
@@ -187,7 +187,7 @@ func (v *Voter) AwaitVote(ctx context.Context, c Candidate,
 	}
 }
 
-// Create makes the record of a new voter: by the primary, while both hosts are there.
+// Create writes the initial record of a new voter. The primary calls it while both hosts are up.
 func (v *Voter) Create(ctx context.Context, log Raft) error {
 	release, err := v.take(ctx)
 	if err != nil {
@@ -197,7 +197,7 @@ func (v *Voter) Create(ctx context.Context, log Raft) error {
 	if v.reg.record == nil {
 		_, err = v.reg.write(ctx, &Record{Raft: log})
 	}
-	if err != nil { // it may be there all the same
+	if err != nil { // the write may have succeeded anyway
 		err = v.reg.read(ctx)
 	}
 	v.answered(err)
@@ -207,8 +207,8 @@ func (v *Voter) Create(ctx context.Context, log Raft) error {
 	return nil
 }
 
-// Sign writes a new voter's record as it is and returns the mark of that write, by which
-// another host finds out that it has the same record, and no copy of it.
+// Sign rewrites a new voter's record unchanged and returns the ID of that write. The other host passes the
+// ID to [Voter.Signed] to verify that it sees the same object and not a copy.
 func (v *Voter) Sign(ctx context.Context) (mark string, err error) {
 	release, err := v.take(ctx)
 	if err != nil {
@@ -227,8 +227,8 @@ func (v *Voter) Sign(ctx context.Context) (mark string, err error) {
 	return v.reg.record.Write, nil
 }
 
-// Signed returns [ErrCopy] unless the record is the one that another host has signed so
-// just now.
+// Signed reads the record and returns [ErrCopy] unless it was last written with writeID, as returned by
+// [Voter.Sign] on the other host.
 func (v *Voter) Signed(ctx context.Context, mark string) error {
 	release, err := v.take(ctx)
 	if err != nil {
@@ -243,17 +243,17 @@ func (v *Voter) Signed(ctx context.Context, mark string) error {
 	return err
 }
 
-// Claim has all that this host writes as leader from now on claim the lease for a term,
-// or, with nil, claim it no more: that gives nothing up that is written.
+// Claim makes all further writes by this host as leader claim the lease for r. Passing nil stops the
+// renewals but does not release a claim that was already written.
 func (v *Voter) Claim(r *Claimant) { v.primary.Store(r) }
 
-// Log returns what Raft's leader of a term has, for its voter.
+// Log returns the Raft leader's current state, to be stored in the voter's record.
 type Log func(old Raft) (Raft, error)
 
-// Write brings the record to what this host has, as Raft's leader of a term and, if it
-// claims the lease, as primary, unless enough says that what it has written in this term is
-// that. Many who wait share one write. It returns the record as it is then; one of a higher
-// term says that it was refused.
+// Write updates the record with this host's state as Raft leader in term and, if it claims the lease, as
+// primary. It skips the write if this host has already written in this term and upToDate accepts the cached
+// record, so concurrent callers can share one write. It returns the resulting record. A record with a
+// higher term means that the write was rejected.
 func (v *Voter) Write(ctx context.Context, term uint64, log Log, enough func(*Record) bool) (*Record, error) {
 	release, err := v.take(ctx)
 	if err != nil {
@@ -267,7 +267,7 @@ func (v *Voter) Write(ctx context.Context, term uint64, log Log, enough func(*Re
 	primary := v.primary.Load()
 	var broken error
 	_, sent, verdict, err := v.reg.change(ctx, func(r *Record) (*Record, Verdict) {
-		if r.Raft.Term > term { // before anything is made: this host may not lead any more
+		if r.Raft.Term > term { // check before calling log: this host may no longer be the leader
 			return nil, Higher
 		}
 		var next Raft
@@ -295,7 +295,7 @@ func (v *Voter) Write(ctx context.Context, term uint64, log Log, enough func(*Re
 	return v.reg.record, nil
 }
 
-// part is what a term adds to a write; nil adds nothing.
+// claimAndTails returns the claim and the database tails to add to a write. A nil Claimant adds nothing.
 func (r *Claimant) part(self string, old Held) (Claim, Held) {
 	if r == nil {
 		return Claim{}, nil
@@ -303,9 +303,9 @@ func (r *Claimant) part(self string, old Held) (Claim, Held) {
 	return Claim{Epoch: r.Epoch, Node: self}, r.Held(old)
 }
 
-// Held returns what the voter holds of databases in a term of Raft that this host leads. It
-// reports false until the record is of that term: an earlier one's may have been replaced, and what
-// it named be gone.
+// Held returns the database tails in the record, for a Raft term in which this host is the leader. It
+// returns false until the cached record is from that term, because an older record may have been replaced
+// and its objects deleted.
 func (v *Voter) Held(term uint64) (Held, bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -315,30 +315,31 @@ func (v *Voter) Held(term uint64) (Held, bool) {
 	return v.record.Held, true
 }
 
-// Agreed returns how long ago the voter was last seen to have taken something of this host's in a
-// term, a request for its vote too; false: it has not.
+// Agreed returns the time since this host last saw its own write, which may be a vote, as the current
+// record. ok is false if it never did or if the record is not from term.
 func (v *Voter) Agreed(term uint64) (ago time.Duration, ok bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.cfg.Now() - v.agreed, v.agreed != 0 && v.record != nil && v.record.Raft.Term == term
 }
 
-// AwaitPace returns once the store takes a write again: what is ready then goes into one.
+// AwaitPace blocks until the store's rate limit allows another write, so that the caller can batch all
+// pending changes into it.
 func (v *Voter) AwaitPace(ctx context.Context) { v.reg.pace.Await(ctx, v.cfg.Now) }
 
-// Written returns how long ago the last confirmed write as leader of a term was sent; false:
-// none was.
+// Written returns the time since this host sent its last confirmed write as leader in term. ok is false if
+// there was none.
 func (v *Voter) Written(term uint64) (ago time.Duration, ok bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.cfg.Now() - v.written, v.led == term && term != 0
 }
 
-// Claims tells whether this host claims the lease with all that it writes.
+// Claims reports whether this host's writes claim the lease.
 func (v *Voter) Claims() bool { return v.primary.Load() != nil }
 
-// Promise asks the voter to accept nothing below a candidate's epoch any more, and
-// returns what it holds. The candidate leads in the term, its databases are closed.
+// Promise makes the voter reject epochs below the candidate's and returns the voter's database tails. The
+// candidate must be the Raft leader in term, and its databases must be fenced.
 func (v *Voter) Promise(ctx context.Context, term, epoch uint64) (Held, Verdict, error) {
 	old, _, verdict, err := v.change(ctx, 0, func(r *Record, stands bool) (*Record, Verdict) {
 		return r.Ask(term, epoch, stands)
@@ -349,8 +350,8 @@ func (v *Voter) Promise(ctx context.Context, term, epoch uint64) (Held, Verdict,
 	return old.Held, verdict, nil
 }
 
-// Release gives up this host's claim of an epoch or an earlier one: its databases are
-// closed, or the lease holds without it.
+// Release clears this host's claim if it belongs to epoch or an earlier one. Call it only when the
+// databases are fenced or the lease no longer depends on the archive.
 func (v *Voter) Release(ctx context.Context, epoch uint64) error {
 	_, _, _, err := v.change(ctx, 0, func(r *Record, _ bool) (*Record, Verdict) { return r.Release(v.cfg.Self, epoch) })
 	if err != nil {
@@ -359,8 +360,9 @@ func (v *Voter) Release(ctx context.Context, epoch uint64) error {
 	return nil
 }
 
-// Lift has the voter win an election against this host, whose log ends so, since it has
-// entries that nobody else can send. It returns what it has, and the term.
+// Lift makes the voter start an election against this host, whose log ends at lastIndex and lastTerm,
+// because the voter has entries that no other node can send. It returns the voter's Raft state and the new
+// term.
 func (v *Voter) Lift(ctx context.Context, term, lastIndex, lastTerm uint64) (Raft, uint64, error) {
 	old, _, verdict, err := v.change(ctx, anew, func(r *Record, stands bool) (*Record, Verdict) {
 		if !stands && v.rivalled() {
@@ -377,7 +379,8 @@ func (v *Voter) Lift(ctx context.Context, term, lastIndex, lastTerm uint64) (Raf
 	return old.Raft, max(term, old.Raft.Term) + 1, nil
 }
 
-// Read reads the record, and so finds out whether this host can speak for the voter.
+// Read fetches the record and returns the last position of each database. Success shows that this host can
+// use the voter.
 func (v *Voter) Read(ctx context.Context) (positions map[string]state.Position, err error) {
 	old, _, _, err := v.change(ctx, anew, func(*Record, bool) (*Record, Verdict) { return nil, Agreed })
 	if err != nil {
@@ -386,14 +389,14 @@ func (v *Voter) Read(ctx context.Context) (positions map[string]state.Position, 
 	return old.Held.Positions(), nil
 }
 
-// Status is how the voter is, as its last requests on this host tell.
+// Status describes the voter's health, based on this host's recent requests.
 type Status struct {
-	Number uint64        // of the newest record that was seen
-	Waits  time.Duration // for how long no request was answered; 0: the last one was
-	Err    error         // of the last one
+	Number uint64        // highest record number seen
+	Waits  time.Duration // how long requests have been pending or failing, or 0
+	Err    error         // error of the last request
 }
 
-// Status returns the present one.
+// Status returns the current status.
 func (v *Voter) Status() Status {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -16,7 +16,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// clock is one that a test sets.
+// clock is a fake clock that the test advances.
 type clock struct {
 	mu sync.Mutex
 	at time.Duration // guarded by mu
@@ -34,7 +34,7 @@ func (c *clock) pass(d time.Duration) {
 	c.at += d
 }
 
-// register is a store of archives, as it is used here.
+// storeAdapter adapts an archive store to the Store interface.
 type archived struct{ store.Store }
 
 func (r archived) Read(ctx context.Context, key string) ([]byte, string, error) {
@@ -57,7 +57,7 @@ func (r archived) Replace(ctx context.Context, key, version string, content []by
 	return version, err
 }
 
-// pair is two hosts and a store.
+// pair is a fixture of two hosts that share a store.
 type pair struct {
 	t      *testing.T
 	store  Store
@@ -87,7 +87,7 @@ func newPair(t *testing.T, st store.Store) *pair {
 	return p
 }
 
-// entries makes a log of the terms of its entries.
+// entries returns a log with one entry for each given term.
 func entries(terms ...uint64) (log []Entry) {
 	for i, term := range terms {
 		log = append(log, Entry{Index: uint64(i + 1), Term: term})
@@ -97,7 +97,8 @@ func entries(terms ...uint64) (log []Entry) {
 
 func never(*Record) bool { return false }
 
-// lead has a host write as leader of a term.
+// lead writes a log with the given entry terms as the leader of term, and returns the record's resulting
+// term.
 func (p *pair) lead(v *Voter, term uint64, terms ...uint64) uint64 {
 	p.t.Helper()
 	r, err := v.Write(p.t.Context(), term, func(Raft) (Raft, error) { return Raft{Entries: entries(terms...)}, nil }, never)
@@ -107,7 +108,8 @@ func (p *pair) lead(v *Voter, term uint64, terms ...uint64) uint64 {
 	return r.Raft.Term
 }
 
-// claim has a host hold the lease in an epoch with what it has of a database.
+// claim makes v's writes claim the lease in epoch, with a database tail that ends at txid. Each renewal
+// updates *until.
 func (p *pair) claim(v *Voter, epoch, txid uint64) (until *time.Duration) {
 	until = new(time.Duration)
 	v.Claim(&Claimant{Epoch: epoch, Renewed: func(u time.Duration) { *until = u }, Held: func(Held) Held {
@@ -124,7 +126,7 @@ func (p *pair) vote(v *Voter, term, index, lastTerm uint64, want Verdict) {
 	}
 }
 
-// stores are what every rule has to hold with.
+// forEachStore runs test against a memory store and a directory store.
 func stores(t *testing.T, test func(t *testing.T, st store.Store)) {
 	t.Run("memory", func(t *testing.T) { test(t, store.NewMemory(nil)) })
 	t.Run("directory", func(t *testing.T) {
@@ -136,17 +138,17 @@ func stores(t *testing.T, test func(t *testing.T, st store.Store)) {
 	})
 }
 
-// It votes once in a term, for no older log, and takes nothing of a lower term.
+// The voter votes once per term, never for an outdated log, and rejects writes from a lower term.
 func TestVotesAsAnyVoter(t *testing.T) {
 	stores(t, func(t *testing.T, st store.Store) {
 		p := newPair(t, st)
 		p.vote(p.b, 2, 2, 1, Newer)
 		p.vote(p.a, 2, 3, 1, Write)
 		p.vote(p.b, 2, 3, 1, Voted)
-		p.vote(p.a, 2, 3, 1, Agreed) // asked again, as its answer was lost
+		p.vote(p.a, 2, 3, 1, Agreed) // retry after a lost response
 		p.clock.pass(10 * time.Second)
 		p.vote(p.b, 3, 3, 1, Write)
-		p.vote(p.a, 2, 3, 1, Agreed) // that vote was given
+		p.vote(p.a, 2, 3, 1, Agreed) // a's cached record shows that it already has this vote
 		p.vote(p.voter("c"), 2, 3, 1, Higher)
 		if known := p.lead(p.a, 2, 1, 1, 1, 2); known != 3 {
 			t.Errorf("the leader of term 2 is told of term %d", known)
@@ -154,12 +156,12 @@ func TestVotesAsAnyVoter(t *testing.T) {
 		if known := p.lead(p.b, 3, 1, 1, 1, 3); known != 3 {
 			t.Errorf("the leader of term 3 is told of term %d", known)
 		}
-		p.vote(p.a, 4, 9, 2, Newer) // longer, and of an older term
+		p.vote(p.a, 4, 9, 2, Newer) // a longer log, but with an older last term
 	})
 }
 
-// The other host's claim stands until it was seen unchanged for the whole lease, by the own
-// clock; the holder stops before.
+// A claim blocks the other host until that host has seen it unchanged for a full lease on its own clock.
+// The holder stops earlier.
 func TestClaimStands(t *testing.T) {
 	stores(t, func(t *testing.T, st store.Store) {
 		p := newPair(t, st)
@@ -169,7 +171,7 @@ func TestClaimStands(t *testing.T) {
 		if want := sent + 9*time.Second; *until != want {
 			t.Errorf("it holds until %v, want %v", *until, want)
 		}
-		p.clock.pass(8 * time.Second) // the other host looks now for the first time
+		p.clock.pass(8 * time.Second) // b first sees the claim now
 		p.vote(p.b, 2, 3, 1, Claimed)
 		p.clock.pass(9 * time.Second)
 		p.vote(p.b, 2, 3, 1, Claimed)
@@ -191,8 +193,8 @@ func TestClaimStands(t *testing.T) {
 	})
 }
 
-// What a host has seen in an earlier term of its own counts for nothing once it leads again: the other
-// one has written since.
+// When a host becomes leader again, Held ignores the record cached in its earlier term, because the other
+// host may have written since.
 func TestHeldInTerm(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	held := func(v *Voter, term, want uint64) {
@@ -212,26 +214,26 @@ func TestHeldInTerm(t *testing.T) {
 	p.claim(p.b, 6, 9)
 	p.lead(p.b, 2, 1, 1, 1, 2)
 	held(p.b, 2, 9)
-	held(p.a, 3, 0) // b has voted for it
+	held(p.a, 3, 0) // a was elected by b's vote and has not read the record
 	p.a.Claim(nil)
 	p.lead(p.a, 3, 1, 1, 1, 2, 3)
 	held(p.a, 3, 9)
 }
 
-// A claim binds nobody once its term is fenced, and never the host that made it.
+// A claim is void once its epoch is fenced or released, and it never blocks the host that made it.
 func TestClaimIsOver(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	p.claim(p.a, 5, 7)
 	p.lead(p.a, 1, 1, 1, 1)
 	p.vote(p.b, 2, 3, 1, Claimed)
-	p.vote(p.voter("a"), 2, 3, 1, Write) // it has started anew
+	p.vote(p.voter("a"), 2, 3, 1, Write) // a has restarted
 	p.fenced = 5
 	p.clock.pass(10 * time.Second)
 	p.vote(p.b, 3, 3, 1, Write)
 	p.fenced = 0
 	p.claim(p.b, 6, 8)
 	p.lead(p.b, 3, 1, 1, 1, 3)
-	if err := p.b.Release(t.Context(), 5); err != nil { // of an earlier term
+	if err := p.b.Release(t.Context(), 5); err != nil { // an earlier epoch: no effect
 		t.Fatal(err)
 	}
 	p.vote(p.a, 4, 4, 3, Claimed)
@@ -246,7 +248,7 @@ func TestClaimIsOver(t *testing.T) {
 	}
 }
 
-// What the store has done without an answer counts, and what it has not done does not.
+// A write whose response was lost counts if the store applied it, and only then.
 func TestLostAnswers(t *testing.T) {
 	st := store.NewMemory(nil)
 	p := newPair(t, st)
@@ -267,7 +269,7 @@ func TestLostAnswers(t *testing.T) {
 	}
 }
 
-// Of two hosts that write at once each sees what the other one has done.
+// When two hosts request the vote concurrently, at most one gets it in each term.
 func TestBothWrite(t *testing.T) {
 	stores(t, func(t *testing.T, st store.Store) {
 		p := newPair(t, st)
@@ -296,7 +298,7 @@ func TestBothWrite(t *testing.T) {
 	})
 }
 
-// A record that was deleted, or put back, is no voter any more.
+// The voter stops voting if its record is deleted or rolled back.
 func TestLostRecord(t *testing.T) {
 	for _, tt := range []struct {
 		name string
@@ -329,7 +331,7 @@ func TestLostRecord(t *testing.T) {
 	}
 }
 
-// A host with an older log gets the record's by an election that the voter wins.
+// A host with an outdated log gets the record's log through an election that the voter wins.
 func TestLift(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	p.lead(p.a, 4, 1, 1, 1, 4)
@@ -337,13 +339,13 @@ func TestLift(t *testing.T) {
 	if index, last := log.Last(); err != nil || term != 5 || index != 4 || last != 4 {
 		t.Errorf("term %d, log to %d of term %d, %v", term, index, last, err)
 	}
-	p.vote(p.b, 5, 4, 4, Voted) // for itself
+	p.vote(p.b, 5, 4, 4, Voted) // the voter voted for itself
 	if _, _, err := p.b.Lift(t.Context(), 5, 4, 4); err == nil {
 		t.Error("it leads although the host has all")
 	}
 }
 
-// Whatever is not the record is an error that says so, and nothing is written over it.
+// Decoding rejects malformed, truncated, modified and foreign records, and those of a newer version.
 func TestNoRecord(t *testing.T) {
 	good, err := (&Record{Number: 7, Write: "w", Lease: Claim{1, "a", 2}}).encode(voterID, make([]byte, KeySize))
 	if err != nil {
@@ -377,7 +379,7 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, text []byte) { _, _ = decode(text, voterID, make([]byte, KeySize)) })
 }
 
-// A data dir keeps what a host needs before it knows the cluster.
+// The voter information survives a round trip through the data directory, and Forget is idempotent.
 func TestSaved(t *testing.T) {
 	dir := t.TempDir()
 	if s, err := Load(dir); err != nil || s.ID != "" {

@@ -8,10 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Apply proposes a command and waits until it is committed and executed here. It
-// returns what the machine returned. Only the leader can; the error says with
-// [ErrNotLeader] that the command will never be executed, and with [ErrUnknown]
-// that it may.
+// Apply proposes a command, waits until it is committed and applied on this node, and returns the state
+// machine's result. It must be called on the leader. [ErrNotLeader] means that the command will never be
+// applied; [ErrUnknown] means that it may be.
 func (c *Consensus) Apply(ctx context.Context, command []byte) (any, error) {
 	var future raft.ApplyFuture
 	err := c.propose(ctx, func() raft.Future {
@@ -24,8 +23,8 @@ func (c *Consensus) Apply(ctx context.Context, command []byte) (any, error) {
 	return future.Response(), nil
 }
 
-// propose has Raft add something to its log, and waits for what becomes of it, unless this
-// node is handing over.
+// propose calls begin to append to Raft's log and waits for the outcome. It returns ErrNotLeader during a
+// leadership transfer.
 func (c *Consensus) propose(ctx context.Context, begin func() raft.Future) error {
 	return c.await(ctx, func() error {
 		if !c.changes.TryRLock() {
@@ -36,8 +35,8 @@ func (c *Consensus) propose(ctx context.Context, begin func() raft.Future) error
 	})
 }
 
-// Barrier waits until everything that was committed before is executed here.
-// Only the leader can.
+// Barrier waits until all previously committed entries are applied on this node. It must be called on the
+// leader.
 func (c *Consensus) Barrier(ctx context.Context) error {
 	if err := c.propose(ctx, func() raft.Future { return c.raft.Barrier(timeLeft(ctx)) }); err != nil {
 		return fmt.Errorf("wait for barrier: %w", err)
@@ -45,15 +44,15 @@ func (c *Consensus) Barrier(ctx context.Context) error {
 	return nil
 }
 
-// Status is Raft's own figures, for people and metrics.
+// Status holds Raft's term and log indexes, for status output and metrics.
 type Status struct {
-	Term      uint64 // of the election
-	LastIndex uint64 // of the newest entry in the log
-	Committed uint64 // index
-	Applied   uint64 // index
+	Term      uint64 // current election term
+	LastIndex uint64 // index of the last log entry
+	Committed uint64 // commit index
+	Applied   uint64 // applied index
 }
 
-// Status returns the figures of this moment.
+// Status returns the current term and log indexes.
 func (c *Consensus) Status() Status {
 	return Status{
 		Term:      c.raft.CurrentTerm(),
@@ -63,7 +62,8 @@ func (c *Consensus) Status() Status {
 	}
 }
 
-// timeLeft is the time until ctx's deadline; 0, if it has none, is no bound.
+// timeLeft returns the time until ctx's deadline. Without a deadline it returns 0, which Raft treats as no
+// timeout.
 func timeLeft(ctx context.Context) time.Duration {
 	deadline, ok := ctx.Deadline()
 	if !ok {

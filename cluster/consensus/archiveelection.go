@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// awaitSilence waits for a moment whether another host answers, and returns the voter if
-// none does.
+// awaitSilence returns the archive voter once no other voting host has responded for Timing.Silence. It
+// returns errNotNeeded if that does not happen within slightly more than that time.
 func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, error) {
 	limit := a.c.timing().Silence
 	for begun := time.Now(); a.c.Silence() < limit; {
@@ -33,11 +33,11 @@ func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, erro
 	return v, nil
 }
 
-// longestElection is how long Raft waits for the answers to one request at most. Then it asks anew.
+// longestElection is the longest time that Raft waits for votes before it starts another election.
 const longestElection = 2 * archiveVote
 
-// vote asks the voter for this node, a candidate in a term. Where only time is in the way, whether
-// this node would be elected is answered when it has passed: Raft would ask again seconds later.
+// vote requests the archive voter's vote for this node in term. A pre-vote that is denied only temporarily
+// blocks until the obstacle has expired, because Raft would not ask again for seconds.
 func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 	pre bool) (granted bool, known uint64, err error) {
 	v, err := a.awaitSilence(id)
@@ -68,7 +68,7 @@ func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 		default:
 		}
 	}
-	if pre || verdict != archivevoter.Higher { // Raft takes a higher term for a reason to begin anew
+	if pre || verdict != archivevoter.Higher { // a higher term would make Raft abandon this election
 		known = term
 	}
 	return verdict.Yes(), known, nil
@@ -104,8 +104,8 @@ func (t *patientTransport) RequestPreVote(id raft.ServerID, target raft.ServerAd
 	return err
 }
 
-// liftLoop gets what the voter has and this node lacks, as often as an election was lost
-// by that.
+// catchUpLoop fetches the archive voter's log whenever the voter denies a vote because this node's log is
+// outdated.
 func (a *archiveVoter) liftLoop() {
 	for {
 		select {
@@ -121,9 +121,9 @@ func (a *archiveVoter) liftLoop() {
 	}
 }
 
-// lift has the voter win an election with this node's vote, sends this node its log, and
-// has it stand itself: for when the voter's log is newer and the host that wrote it is
-// gone. All is said to this node's own Raft as by any other voter, whose checks decide.
+// catchUp handles the case in which the archive voter's log is newer and the host that wrote it is gone.
+// The voter wins an election with this node's vote, sends its log, and tells this node to campaign. All
+// steps are ordinary RPCs to the local Raft instance, so Raft's usual safety checks apply.
 func (a *archiveVoter) lift(ctx context.Context) error {
 	v := a.voter.Load()
 	if v == nil {
@@ -156,7 +156,8 @@ func (c *Consensus) lastEntry() (index, term uint64, err error) {
 	return 0, 0, fmt.Errorf("read entry %d of this node's log: %w", index, err)
 }
 
-// send gives this node's own Raft what the voter has, as the leader of a term.
+// send acts as the archive voter toward the local Raft instance: it requests a vote in term, replicates
+// log, and sends TimeoutNow.
 func (a *archiveVoter) send(id string, term uint64, log archivevoter.Raft) error {
 	self := raft.ServerID(a.c.config.Mux.NodeID())
 	own, err := a.c.addresses.ServerAddr(self)

@@ -14,21 +14,20 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// archiveVoter lets this node speak for the archive voter (package archivevoter): Raft's
-// transport sends there what is for it, and all above stays as it is. While another host
-// answers nobody asks the voter: then a request waits, since after an error Raft would
-// try ever more seldom.
+// archiveVoter handles the Raft RPCs that are addressed to the archive voter (package archivevoter), so
+// that Raft can treat it as an ordinary peer. The archive is normally not contacted while another host
+// responds. Replication requests then block instead of failing, because errors would make Raft back off.
 type archiveVoter struct {
 	c         *Consensus
 	transport *patientTransport
-	voter     atomic.Pointer[archivevoter.Voter] // nil: this node can't speak for it now
+	voter     atomic.Pointer[archivevoter.Voter] // nil if this node cannot use the voter now
 	closed    <-chan struct{}
-	behind    chan uint64 // it has entries that this node lacks, as seen in a term
+	behind    chan uint64 // receives a term in which the voter's log was newer than ours
 
 	mu       sync.Mutex
-	snapshot *archivevoter.Snapshot // guarded by mu; read last
-	name     string                 // guarded by mu; of the snapshot
-	cutting  atomic.Bool            // a snapshot is being made
+	snapshot *archivevoter.Snapshot // cached newest snapshot; guarded by mu
+	name     string                 // ID of the cached snapshot; guarded by mu
+	cutting  atomic.Bool            // a snapshot is in progress
 }
 
 var (
@@ -37,24 +36,26 @@ var (
 )
 
 const (
-	// stalled is how long an entry may wait for another host that answers heartbeats but
-	// does not take it: its disk is full, say.
+	// stallTimeout is how long an entry may stay uncommitted before the archive voter is used although another
+	// host responds to heartbeats. That host's disk may be full, for example.
 	stalled = time.Second
-	// remembered is for how long a candidate's heartbeats are answered by the last write.
+	// heartbeatCacheTTL is how long after a write the heartbeats of a leader without a lease claim are
+	// acknowledged locally.
 	remembered = 2 * time.Second
-	// standing is how long a new leader needs as a rule to log its candidacy.
+	// candidacyDelay is the time that a new leader typically needs to log its candidacy.
 	standing = 20 * time.Millisecond
-	// longLog is how many entries the voter's record gets before they become a snapshot.
+	// snapshotThreshold is the number of entries in the voter's record above which a snapshot is taken.
 	longLog = 256
-	// archivePatience bounds what Raft asks of the voter, which knows no context.
+	// archiveTimeout limits calls to the archive voter, because Raft's RPCs carry no context.
 	archivePatience = 30 * time.Second
 )
 
-// Speak has this node speak for the archive voter from now on; nil: it can't.
+// Speak sets the archive voter through which this node serves Raft's requests to the archive. Pass nil if
+// the voter is unavailable.
 func (c *Consensus) Speak(v *archivevoter.Voter) { c.archive.voter.Store(v) }
 
-// Silence returns for how long no other host that votes has answered this one. Where there is no
-// other one that is for ever.
+// Silence returns the time since any other voting host last responded to this node. If there is no other
+// voting host, it returns the maximum duration.
 func (c *Consensus) Silence() time.Duration {
 	silent := time.Duration(1<<63 - 1)
 	for _, id := range c.Voters() {
@@ -65,15 +66,17 @@ func (c *Consensus) Silence() time.Duration {
 	return silent
 }
 
-// leads tells whether this node leads in a term.
+// leads reports whether this node is the leader in term.
 func (a *archiveVoter) leads(term uint64) bool {
 	r := a.c.ready.Load()
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
 }
 
-// await returns the voter once it is needed by the leader of a term.
+// await blocks until the leader of term needs the archive voter: the other hosts are silent, the lease is
+// claimed in the archive, or commits have stalled. It returns errNotNeeded if the leadership ends or the
+// voter is removed.
 func (a *archiveVoter) await(id raft.ServerID, term uint64) (*archivevoter.Voter, error) {
-	var since time.Time // an entry waits to be committed
+	var since time.Time // when an uncommitted entry was first seen
 	for a.leads(term) {
 		if _, member := a.c.member(id); !member {
 			return nil, errNotNeeded
@@ -99,7 +102,7 @@ func (a *archiveVoter) await(id raft.ServerID, term uint64) (*archivevoter.Voter
 	return nil, errNotNeeded
 }
 
-// append answers Raft's leader, which is this node.
+// append handles an AppendEntries request from this node, as leader, to the archive voter.
 func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) error {
 	v, err := a.await(id, req.Term)
@@ -112,7 +115,7 @@ func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	}
 	upTo := req.PrevLogEntry + uint64(len(req.Entries))
 	if n := len(req.Entries); n > 0 && req.Entries[n-1].Type == raft.LogNoop {
-		a.awaitEntry(upTo, standing) // one write takes a new leader's first entry and its candidacy
+		a.awaitEntry(upTo, standing) // batch a new leader's no-op entry and its candidacy into one write
 	}
 	ctx, cancel := a.context()
 	defer cancel()
@@ -127,12 +130,13 @@ func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	*resp = raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: record.Raft.Term, LastLog: last,
 		Success: record.Raft.Term == req.Term && last >= upTo}
 	if len(req.Entries) == 0 && !isHeartbeat(req) {
-		a.awaitEntry(upTo, a.transport.rest) // it says only how far all is committed
+		a.awaitEntry(upTo, a.transport.rest) // the request only carried the commit index; delay the next one
 	}
 	return nil
 }
 
-// awaitEntry waits a while for news of the log, unless it has entries after an index already.
+// awaitEntry waits up to atMost for the log to change. It returns immediately if the log already extends
+// beyond index after.
 func (a *archiveVoter) awaitEntry(after uint64, atMost time.Duration) {
 	news := a.transport.news.Next()
 	if last, err := a.c.log.LastIndex(); err == nil && last > after {
@@ -145,9 +149,9 @@ func (a *archiveVoter) awaitEntry(after uint64, atMost time.Duration) {
 	}
 }
 
-// lately tells whether a heartbeat may be answered without the record: the voter has taken
-// something of this leader not long ago, or is about to. Raft's own lease, which rests on
-// that, protects nothing.
+// recentlyAcked reports whether a heartbeat may be acknowledged without contacting the store, because the
+// voter recently accepted a write from this leader or a request has just started. This only affects Raft's
+// leader lease, on which safety does not depend.
 func (a *archiveVoter) lately(v *archivevoter.Voter, term uint64) bool {
 	within := remembered
 	if v.Claims() {
@@ -160,7 +164,7 @@ func (a *archiveVoter) lately(v *archivevoter.Voter, term uint64) bool {
 	return waits != 0 && waits < stalled
 }
 
-// context ends with this node's part in Raft, at the latest.
+// context returns a context that is canceled after archiveTimeout or when Raft is closed.
 func (a *archiveVoter) context() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(context.Background(), archivePatience)
 	go func() {
@@ -173,8 +177,9 @@ func (a *archiveVoter) context() (context.Context, context.CancelFunc) {
 	return ctx, cancel
 }
 
-// Disk returns what this node's disk has of Raft, for the record, while it leads in a
-// term. The log only grows meanwhile: so all of it is that leader's.
+// Disk returns a function that reads this node's Raft snapshot and log for the archive voter's record. The
+// function fails unless this node is the leader in term both before and after reading. A leader only
+// appends, so the result is consistent.
 func (c *Consensus) Disk(term uint64) archivevoter.Log {
 	return func(archivevoter.Raft) (archivevoter.Raft, error) {
 		a := c.archive
@@ -208,16 +213,16 @@ func (c *Consensus) Disk(term uint64) archivevoter.Log {
 			return next, ErrNotLeader
 		}
 		if len(next.Entries) > longLog && a.cutting.CompareAndSwap(false, true) {
-			go func() { // ends with Raft at the latest
+			go func() { // exits at the latest when Raft shuts down
 				defer a.cutting.Store(false)
-				_ = c.raft.Snapshot().Error() // the next write tries again
+				_ = c.raft.Snapshot().Error() // on failure, the next write retries
 			}()
 		}
 		return next, nil
 	}
 }
 
-// newest returns the newest snapshot; nil: there is none.
+// newestSnapshot returns the newest snapshot, or nil if there is none.
 func (a *archiveVoter) newest() (_ *archivevoter.Snapshot, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// Raft's names for what it keeps beside its log. It writes the term of a vote just
-// before the candidate, and nothing in between.
+// Keys that Raft uses in its stable store. To record a vote, Raft writes keyVoteTerm and then keyCandidate,
+// with no other write in between.
 const (
 	keyTerm      = "CurrentTerm"
 	keyVoteTerm  = "LastVoteTerm"
@@ -30,14 +30,14 @@ const (
 	ballotLine    = 1024
 )
 
-// ballot is the newest term that this node knows, and its last vote.
+// ballot holds this node's current term and its last vote.
 type ballot struct {
 	Version   int    `json:"version"`
 	Sequence  uint64 `json:"sequence"`
 	Term      uint64 `json:"term"`
 	VoteTerm  uint64 `json:"vote_term"`
 	Candidate []byte `json:"candidate"`
-	Sum       uint32 `json:"sum"` // CRC-32 of the others in this form, with a sum of 0
+	Sum       uint32 `json:"sum"` // CRC-32 of this JSON encoding with Sum set to 0
 }
 
 func (b ballot) line() ([]byte, error) {
@@ -53,7 +53,7 @@ func (b ballot) line() ([]byte, error) {
 	return text, nil
 }
 
-// parseBallot reads a line; ok is false if it is torn or empty.
+// parseBallot decodes one line of the ballot file. ok is false if the line is torn or empty.
 func parseBallot(line []byte) (b ballot, ok bool, err error) {
 	if json.Unmarshal(line, &b) != nil {
 		return ballot{}, false, nil
@@ -66,18 +66,17 @@ func parseBallot(line []byte) (b ballot, ok bool, err error) {
 	return b, bytes.Equal(again, bytes.TrimRight(line, " \n")), err
 }
 
-// ballots keeps term and vote in a file of two lines, of which the older one is
-// written over: one fsync, where the store of the log needs two for each of the three
-// values. Each change of primary waits for them on a majority. Raft calls it from one
-// goroutine at a time.
+// ballots stores the term and vote in a file of two lines and always overwrites the older line. An update
+// costs one fsync, whereas the log store needs two for each of the three values. This matters because every
+// failover waits for these writes on a quorum. Raft calls it from one goroutine at a time.
 //
-// The store has them as well from every orderly stop on, for an earlier lsnode. What
-// such a one has written there since counts if it is newer.
+// A clean shutdown also copies the values to the log store, where older versions of lsnode read them. If an
+// older version has since written newer values there, those take precedence.
 type ballots struct {
 	store *raftboltdb.BoltStore
 	path  string
 	now   ballot
-	voted uint64 // the term of the vote that is about to be written
+	voted uint64 // vote term, buffered until Raft sets the candidate
 }
 
 var _ raft.StableStore = (*ballots)(nil)
@@ -122,7 +121,7 @@ func (b *ballots) read() error {
 	return nil
 }
 
-// stored returns what the log's store has.
+// stored returns the term and vote from the log store.
 func (b *ballots) stored() (s ballot, err error) {
 	absent := func(err error) error {
 		if errors.Is(err, raftboltdb.ErrKeyNotFound) {
@@ -137,18 +136,17 @@ func (b *ballots) stored() (s ballot, err error) {
 	return s, errors.Join(absent(errs[0]), absent(errs[1]), absent(errs[2]))
 }
 
-// forgetBootstrap makes a node a new one again that died between the two writes of its
-// bootstrap: the term, and the log's first entry. Raft takes a node that knows a term for
-// one that is part of a cluster, and without an entry it would wait for that cluster for
-// ever. It is for a node without any entry: as long as it has given no vote either, it is
-// bound to nothing.
+// forgetBootstrap resets the term of a node that crashed between the two writes of its bootstrap: the term
+// and the first log entry. Raft treats a node with a term as a cluster member, so without an entry it would
+// wait forever. Call it only if there is no log entry or snapshot. The reset is safe because it is skipped
+// if the node has ever voted.
 func (b *ballots) forgetBootstrap() {
 	if b.now.VoteTerm == 0 && b.now.Candidate == nil {
 		b.now.Term = 0
 	}
 }
 
-// close leaves term and vote where an earlier lsnode looks for them.
+// close copies the term and vote to the log store, where older versions of lsnode read them.
 func (b *ballots) close() error {
 	stored, err := b.stored()
 	if err != nil || stored.Term == b.now.Term && stored.VoteTerm == b.now.VoteTerm {
@@ -163,7 +161,7 @@ func (b *ballots) close() error {
 	return b.store.Set([]byte(keyCandidate), b.now.Candidate)
 }
 
-// write makes the next ballot durable. After an error the one before still is.
+// write durably stores next. If it fails, the previous ballot remains intact.
 func (b *ballots) write(next ballot) error {
 	next.Sequence = b.now.Sequence + 1
 	var lines [2][]byte
@@ -199,8 +197,8 @@ func (b *ballots) Get(key []byte) ([]byte, error) {
 	return b.now.Candidate, nil
 }
 
-// SetUint64 implements [raft.StableStore]. The term of a vote is durable with its
-// candidate: before that the vote has not been given.
+// SetUint64 implements [raft.StableStore]. The vote term is only buffered. It becomes durable together with
+// the candidate, and the vote is not granted before then.
 func (b *ballots) SetUint64(key []byte, value uint64) error {
 	switch string(key) {
 	case keyVoteTerm:

@@ -11,7 +11,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// vote gives a vote as Raft does, which has raised the term before.
+// vote stores a term and a vote through the same calls that Raft uses.
 func vote(t *testing.T, b *ballots, term uint64, candidate string) {
 	t.Helper()
 	for key, value := range map[string]uint64{keyTerm: term, keyVoteTerm: term} {
@@ -30,7 +30,7 @@ func openBoth(t *testing.T, dir string) (*ballots, *raftboltdb.BoltStore) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = store.Close() }) // a second time, mostly
+	t.Cleanup(func() { _ = store.Close() }) // may already be closed
 	b, err := openBallots(dir, store)
 	if err != nil {
 		t.Fatal(err)
@@ -48,8 +48,8 @@ func expectBallot(t *testing.T, b *ballots, term, voteTerm uint64, candidate str
 	}
 }
 
-// overwrite writes a file of the same length anew. [os.WriteFile] would cut it to nothing
-// first, and then some file systems wait for the disk.
+// overwrite replaces a file's content with text of the same length. [os.WriteFile] would truncate the file
+// first, which makes some file systems wait for the disk.
 func overwrite(path string, text []byte) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
@@ -59,7 +59,7 @@ func overwrite(path string, text []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// A crash at any byte of a write leaves the vote before or the new one.
+// A crash at any byte of a write leaves either the previous vote or the new one.
 func TestTornBallot(t *testing.T) {
 	dir := t.TempDir()
 	b, _ := openBoth(t, dir)
@@ -103,8 +103,8 @@ func TestTornBallot(t *testing.T) {
 	}
 }
 
-// The version before kept term and vote in the log's store, and finds them there when
-// it is gone back to; what it has decided since counts.
+// The previous version stored the term and vote in the log store. It finds them there after a downgrade,
+// and its newer values count after the next upgrade.
 func TestBallotsOfVersionBefore(t *testing.T) {
 	dir := t.TempDir()
 	_, store := openBoth(t, dir)
@@ -139,7 +139,7 @@ func TestBallotsOfVersionBefore(t *testing.T) {
 	old(5, "c")
 	expectBallot(t, reopen(), 5, 5, "c")
 
-	// Killed in a later term, this one has left nothing there.
+	// This version is killed in a later term, before it can copy that term to the log store.
 	if err := reopen().SetUint64([]byte(keyTerm), 9); err != nil {
 		t.Fatal(err)
 	}

@@ -7,22 +7,23 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// beats says which heartbeats are handled beside Raft's main loop, as Raft wishes for all of
-// them, so that a slow disk holds none up: those of the leader that a follower knows the term
-// of. They change nothing but when it was heard. Any other one waits for its turn in the main
-// loop: it may end a leadership or a candidacy there, and change the term. Beside the loop an
-// old leader would store what is proposed just then with the new leader's term, and have for good what
-// nobody else has; and a candidate could have its own term taken back.
+// heartbeatRouter decides which heartbeats take Raft's fast path, which bypasses the main loop so that a
+// slow disk does not delay them. The library would use it for all heartbeats. Here only those that reach a
+// follower in its current term use it, since they merely update the time of last contact.
+//
+// Other heartbeats can end a leadership or candidacy and change the term, so they go through the main loop.
+// On the fast path, a deposed leader could store a concurrent proposal under the new leader's term and
+// diverge permanently, and a candidate's term could move backward.
 type beats struct {
-	handler func(raft.RPC) // Raft's, beside its main loop; set before raft is
-	loop    chan raft.RPC  // all else, to its main loop
+	handler func(raft.RPC) // Raft's fast-path handler; set before raft
+	loop    chan raft.RPC  // delivers all other RPCs to the main loop
 	closed  <-chan struct{}
 
 	raft  atomic.Pointer[raft.Raft] // nil until the observer is registered
-	calls sync.RWMutex              // held for reading while handler runs
+	calls sync.RWMutex              // read-locked while handler runs
 }
 
-// handle takes a heartbeat.
+// handle routes a heartbeat to the fast path or the main loop.
 func (b *beats) handle(rpc raft.RPC) {
 	if b.beside(rpc) {
 		return
@@ -33,7 +34,7 @@ func (b *beats) handle(rpc raft.RPC) {
 	}
 }
 
-// beside handles a heartbeat, if it is one that changes nothing.
+// tryFastPath handles a heartbeat that changes no state, and reports whether it did so.
 func (b *beats) beside(rpc raft.RPC) bool {
 	r := b.raft.Load()
 	beat, ok := rpc.Command.(*raft.AppendEntriesRequest)
@@ -49,8 +50,8 @@ func (b *beats) beside(rpc raft.RPC) bool {
 	return true
 }
 
-// observe is called by Raft's main loop for each change of its state, before it goes on. A
-// follower becomes a candidate only once nothing runs beside it.
+// observe is called synchronously by Raft's main loop on each state change. It blocks the transition to
+// candidate until all running fast-path handlers have returned.
 func (b *beats) observe(o *raft.Observation) {
 	if state, ok := o.Data.(raft.RaftState); ok && state == raft.Candidate {
 		b.calls.Lock()
@@ -58,7 +59,7 @@ func (b *beats) observe(o *raft.Observation) {
 	}
 }
 
-// pass gives the main loop what comes from others, until this node's part in Raft ends.
+// forward passes incoming RPCs to the main loop until Raft is closed.
 func (b *beats) pass(from <-chan raft.RPC) {
 	for {
 		select {

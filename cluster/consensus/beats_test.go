@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// An old leader that hears a later one ends its time before it takes the later term: what
-// is proposed to it next is refused, and not stored as if it were that leader's.
+// A leader that receives a heartbeat from a later term steps down before it adopts that term. The next
+// proposal is rejected instead of being stored under the new leader's term.
 func TestOldLeaderHearsLaterOne(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -70,7 +70,7 @@ func TestOldLeaderHearsLaterOne(t *testing.T) {
 	}
 }
 
-// A follower's main loop becomes a candidate's only when no heartbeat is handled beside it.
+// A follower does not become a candidate while a heartbeat is being handled on the fast path.
 func TestCandidateWaitsForHeartbeats(t *testing.T) {
 	handled := make(chan raft.RPC)
 	begun := make(chan struct{})
@@ -87,7 +87,7 @@ func TestCandidateWaitsForHeartbeats(t *testing.T) {
 		b.observe(&raft.Observation{Data: raft.Candidate})
 		candidate.Store(true)
 	}()
-	time.Sleep(20 * time.Millisecond) // nothing may happen
+	time.Sleep(20 * time.Millisecond) // give observe time to return too early
 	if candidate.Load() {
 		t.Error("it is a candidate while a heartbeat is handled beside the main loop")
 	}
@@ -102,7 +102,7 @@ func TestCandidateWaitsForHeartbeats(t *testing.T) {
 	_ = transport.Close()
 }
 
-// follower returns a Raft that hears nobody, and waits.
+// follower returns a Raft instance without peers, which stays a follower.
 func follower(t *testing.T) (*raft.Raft, *raft.InmemTransport) {
 	address, transport := raft.NewInmemTransport("")
 	options := raft.DefaultConfig()

@@ -14,13 +14,13 @@ import (
 // not.
 func (c *Consensus) LastIndex() uint64 { return c.raft.LastIndex() }
 
-// Campaign makes this node, a voter, stand for election at once, although the
-// leader may have been heard of just now: for when that leader is known to be
-// gone. It does what a leader does who hands over to this node, but in the
-// leader's place. It returns when Raft has begun; whether it wins,
-// [Consensus.Changed] tells. While this node leads it does nothing. One that
-// stands already, in the ordinary way, can't begin anew: began is false then, and
-// those that still know the leader won't vote for it, but they can campaign.
+// Campaign makes this node, which must be a voter, start an election immediately, even if it has just heard
+// from the leader. Use it when the leader is known to be gone. The node sends itself the TimeoutNow request
+// of a leadership transfer. Campaign returns once the election has started; watch [Consensus.Changed] for
+// the result. On the leader it does nothing.
+//
+// A node that is already an ordinary candidate cannot restart its election, and began is false. Voters that
+// still follow the old leader will not vote for it, but they can campaign themselves.
 func (c *Consensus) Campaign(ctx context.Context) (began bool, err error) {
 	if c.IsLeader() {
 		return true, nil
@@ -35,7 +35,7 @@ func (c *Consensus) Campaign(ctx context.Context) (began bool, err error) {
 	return true, nil
 }
 
-// timeoutNow has a voter stand for election at once, as a leader does who hands over.
+// timeoutNow tells a voter to start an election immediately, as in a leadership transfer.
 func (c *Consensus) timeoutNow(id raft.ServerID) error {
 	header, address, err := c.header(id)
 	if err != nil {
@@ -44,7 +44,7 @@ func (c *Consensus) timeoutNow(id raft.ServerID) error {
 	return c.transport.TimeoutNow(id, address, &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})
 }
 
-// header returns what begins a request of this node's to a node, and where that is.
+// header returns the header for an RPC from this node, and the address of the target node.
 func (c *Consensus) header(to raft.ServerID) (raft.RPCHeader, raft.ServerAddress, error) {
 	self := raft.ServerID(c.config.Mux.NodeID())
 	own, err := c.addresses.ServerAddr(self)
@@ -56,8 +56,8 @@ func (c *Consensus) header(to raft.ServerID) (raft.RPCHeader, raft.ServerAddress
 		Addr: c.transport.EncodePeer(self, own)}, address, err
 }
 
-// Unhurried gives an election the time that the vote of the archive takes, which is a read
-// and a write there: one that comes later is lost. Otherwise it is as configured.
+// Unhurried extends the election timeout to cover a vote by the archive, which takes a read and a write in
+// the store; a vote that arrives after the timeout is lost. If on is false, the normal timeout applies.
 func (c *Consensus) Unhurried(on bool) error {
 	c.timers.mu.Lock()
 	defer c.timers.mu.Unlock()
@@ -65,18 +65,19 @@ func (c *Consensus) Unhurried(on bool) error {
 	return c.reloadLocked()
 }
 
-// archiveVote is how long an election lasts at least where the archive votes.
+// archiveElectionTimeout is the minimum election timeout when the archive votes.
 const archiveVote = 1500 * time.Millisecond
 
-// StandAlone has the only voter lead at once: there is nobody to hear of before, for
-// which Raft waits otherwise. Any other node is left as it is.
+// StandAlone makes a sole voter start an election immediately instead of waiting for the heartbeat timeout.
+// On any other node it does nothing.
 func (c *Consensus) StandAlone() error {
 	if !slices.Equal(c.Voters(), []string{c.config.Mux.NodeID()}) {
 		return nil
 	}
 	c.timers.mu.Lock()
 	defer c.timers.mu.Unlock()
-	// Raft looks at once whether there is a leader when the timeout becomes shorter.
+	// Raft checks for a leader immediately when its heartbeat timeout is shortened, so raise the timeout and
+	// lower it again.
 	now := c.raft.ReloadableConfig()
 	longer := now
 	longer.HeartbeatTimeout++

@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// A follower that campaigns leads although the leader is well; one that leads
-// does nothing.
+// A follower that campaigns wins even against a healthy leader. On the leader, Campaign does nothing.
 func TestCampaign(t *testing.T) {
 	t.Parallel()
 	w := steady(t)
@@ -15,14 +14,14 @@ func TestCampaign(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// One that lacks an entry is not elected, and tries again only after an election's time.
+	// A node that lacks an entry would lose, and would retry only after the election timeout.
 	w.eventually("b follows with all entries", func() bool {
 		return nodes[1].Leader() == "a" && nodes[1].LastIndex() >= nodes[0].LastIndex()
 	})
 	if began, err := nodes[0].Campaign(w.ctx()); !began || err != nil || leading.Err() != nil {
 		t.Errorf("the leader's: %v, %v", err, leading.Err())
 	}
-	// On a busy machine another election may come between, and then it campaigns again.
+	// On a busy machine another election may intervene, so campaign repeatedly.
 	w.eventually("b leads", func() bool {
 		if _, err := nodes[1].Campaign(w.ctx()); err != nil {
 			t.Fatal(err)
@@ -38,7 +37,8 @@ func TestCampaign(t *testing.T) {
 	w.apply("on we go", nodes...)
 }
 
-// A leader that was replaced, and has not heard of it yet, has nobody stand against the new one.
+// A leader that does not know yet that it was replaced must not make another node campaign against the new
+// leader.
 func TestTransferByAFormerLeader(t *testing.T) {
 	t.Parallel()
 	w := steady(t)
@@ -48,7 +48,7 @@ func TestTransferByAFormerLeader(t *testing.T) {
 		return b.Leader() == "a" && c.Leader() == "a" && b.LastIndex() >= a.LastIndex() && c.LastIndex() >= a.LastIndex()
 	})
 	w.mu.Lock()
-	w.addresses["a"] = "127.0.0.1:1" // nobody reaches it
+	w.addresses["a"] = "127.0.0.1:1" // make a unreachable
 	w.mu.Unlock()
 	w.eventually("b leads", func() bool {
 		if _, err := b.Campaign(w.ctx()); err != nil {
@@ -71,7 +71,7 @@ func TestTransferByAFormerLeader(t *testing.T) {
 	}
 }
 
-// The only voter leads without waiting for a leader, also when it is started again.
+// A sole voter becomes leader without waiting for the heartbeat timeout, also after a restart.
 func TestStandAlone(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

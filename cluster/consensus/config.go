@@ -12,24 +12,24 @@ import (
 // Protocol is the ALPN of Raft's connections.
 const Protocol = "lsnode-raft/1"
 
-// Timing is how fast Raft is. All nodes of a cluster should have the same.
+// Timing holds Raft's timeouts. All nodes of a cluster should use the same values.
 type Timing struct {
-	// Heartbeat is the time without a leader's sign of life after which a node
-	// thinks about an election; a leader sends ten in that time. Default 400 ms.
+	// Heartbeat is how long a follower waits without contact from the leader before it attempts an election.
+	// The leader sends ten heartbeats in that time. Default 400 ms.
 	Heartbeat time.Duration
-	// Election is the time after which an undecided election is repeated, and the
-	// bound of a leadership transfer. At least Heartbeat. Default Heartbeat.
+	// Election is the timeout after which an undecided election is repeated. It also limits each step of a
+	// leadership transfer. It must be at least Heartbeat, which is the default.
 	Election time.Duration
-	// LeaderLease is the time without answers of a majority after which a leader
-	// gives up. At most Heartbeat. Default Heartbeat.
+	// LeaderLease is how long a leader waits without responses from a quorum before it steps down. It must be
+	// at most Heartbeat, which is the default.
 	LeaderLease time.Duration
-	// Commit is the time after which followers learn, at the latest, that an entry
-	// is committed. The leader itself does not wait for it. Default 10 ms.
+	// Commit is the interval at which the leader sends the commit index to followers when there are no new
+	// entries. It does not delay commits on the leader. Default 10 ms.
 	Commit time.Duration
-	// Silence is how long no other host has answered when the voter without one is
-	// asked (package archivevoter). Default 200 ms.
+	// Silence is how long all other voting hosts must be unresponsive before the archive voter is used (package
+	// archivevoter). Default 200 ms.
 	Silence time.Duration
-	// Network bounds one request, and one attempt to connect. Default 2 s.
+	// Network is the timeout for one request or connection attempt. Default 2 s.
 	Network time.Duration
 }
 
@@ -43,46 +43,45 @@ func (t Timing) withDefaults() Timing {
 	return t
 }
 
-// Machine is the replicated state. Its methods are called by one goroutine at a
-// time, and on every node with the same commands in the same order.
+// Machine is the replicated state machine. Its methods are called by one goroutine at a time, and every
+// node applies the same commands in the same order.
 type Machine interface {
-	// Apply executes a committed command. It must depend on nothing but the state
-	// and the command. What it returns is the result of [Consensus.Apply] on the
-	// node that proposed it.
+	// Apply executes a committed command. It must depend only on the state and the command. Its result is
+	// returned by [Consensus.Apply] on the proposing node.
 	Apply(index uint64, command []byte) any
 	// Snapshot returns the whole state, encoded.
 	Snapshot() ([]byte, error)
-	// Restore replaces the whole state with what some Snapshot returned, possibly
-	// that of another node or another version of the program.
+	// Restore replaces the entire state with the output of Snapshot, which may come from another node or
+	// another version of lsnode.
 	Restore(snapshot []byte) error
 }
 
-// Config says what [Open] works with. The fields without a default must be set.
+// Config configures [Open]. Fields without a default are required.
 type Config struct {
-	// Dir is the directory for the log and the snapshots, this node's alone. It
-	// is made if need be.
+	// Dir is the directory for the log and snapshots. It is created if necessary and must not be shared with
+	// other nodes.
 	Dir string
 	// Mux is the node's port.
 	Mux *mux.Mux
-	// Advertise is this node's own address, "host:port". Default: what Mux
-	// listens on.
+	// Advertise is this node's address as "host:port". It defaults to the listen address of Mux.
 	Advertise string
-	// Resolve returns the current address, "host:port", of a node, or "" if it
-	// knows none; then the one from the configuration is used. Default none.
+	// Resolve returns a node's current "host:port" address, or "" to use the address in Raft's configuration.
+	// Optional.
 	Resolve func(nodeID string) string
-	// Refuse tells whose connections are not accepted: Raft itself believes anyone
-	// who calls itself leader. Default nobody's.
+	// Refuse reports whether to reject connections from a node. It is needed because Raft trusts any peer that
+	// claims to be the leader. By default no node is rejected.
 	Refuse func(nodeID string) bool
-	// Witness tells who is never picked to lead where any voter would do. Default nobody.
+	// Witness reports whether a node is a witness. A leadership transfer without an explicit target never picks
+	// a witness. By default no node is one.
 	Witness func(nodeID string) bool
-	// Ready is closed when this node may take part: before that it hears no other node, and
-	// reaches none. Default at once.
+	// Ready is closed when this node may participate in Raft. Until then it neither serves nor dials
+	// connections. By default it participates immediately.
 	Ready <-chan struct{}
-	// Machine is the replicated state.
+	// Machine is the replicated state machine.
 	Machine Machine
-	// Timing is how fast elections are. Default as its fields say.
+	// Timing sets Raft's timeouts. Zero fields get their defaults.
 	Timing Timing
-	// Logger gets what happens. Default none.
+	// Logger receives log messages. By default they are discarded.
 	Logger *slog.Logger
 }
 

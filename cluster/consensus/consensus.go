@@ -13,13 +13,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// Consensus is this node's part in the replicated state. Its methods are safe
-// for concurrent use.
+// Consensus is this node's Raft instance. It is safe for concurrent use.
 type Consensus struct {
 	config     Config
 	raft       *raft.Raft
-	ready      atomic.Pointer[raft.Raft]  // raft, for its own callbacks, which begin before it is set
-	electorate atomic.Pointer[electorate] // that Voters has seen last
+	ready      atomic.Pointer[raft.Raft]  // same as raft, for callbacks that may run before that field is set
+	electorate atomic.Pointer[electorate] // cache for Voters
 	store      *raftboltdb.BoltStore
 	ballots    *ballots
 	stream     *streamLayer
@@ -35,16 +34,16 @@ type Consensus struct {
 
 	closed chan struct{} // closed by Close
 	once   sync.Once
-	wg     sync.WaitGroup        // watch
-	own    chan bool             // this node's leadership, every change, from Raft
-	seen   chan raft.Observation // that someone else leads
+	wg     sync.WaitGroup        // background goroutines
+	own    chan bool             // receives every gain or loss of this node's leadership
+	seen   chan raft.Observation // receives observations of leader changes
 
 	transferMu sync.Mutex   // held during a leadership transfer
-	changes    sync.RWMutex // held by each change of the log; for writing while another node is to have all of it
+	changes    sync.RWMutex // read-locked by each proposal; write-locked during a leadership transfer
 }
 
-// Open starts this node's Raft with what its directory holds. A new node is part
-// of nothing until it is bootstrapped, or added by the leader of a cluster.
+// Open starts Raft with the state in config.Dir. A new node belongs to no cluster until it is bootstrapped
+// or a leader adds it.
 func Open(config Config) (_ *Consensus, err error) {
 	config, err = config.withDefaults()
 	if err != nil {
@@ -68,7 +67,7 @@ func Open(config Config) (_ *Consensus, err error) {
 	return c, nil
 }
 
-// start makes the Raft out of its parts. Whatever was begun is ended on an error.
+// start builds the stores and the transport and starts Raft. On error it stops everything that it started.
 func (c *Consensus) start() error {
 	logger := newLogger(c.config.Logger)
 	snapshots, err := raft.NewFileSnapshotStoreWithLogger(c.config.Dir, 2, logger)
@@ -117,7 +116,8 @@ func (c *Consensus) start() error {
 	}
 	c.ready.Store(c.raft)
 	c.wg.Go(c.archive.liftLoop)
-	// It stays registered: Raft could not change observers while beats holds it up.
+	// The observer is never deregistered: Raft cannot change its observers while heartbeatRouter.observe is
+	// blocking.
 	c.raft.RegisterObserver(raft.NewObserver(c.seen, false, func(o *raft.Observation) bool {
 		c.transport.beats.observe(o)
 		_, ok := o.Data.(raft.LeaderObservation)
@@ -143,15 +143,14 @@ func (c *Consensus) options() *raft.Config {
 	o.CommitTimeout = c.config.Timing.Commit
 	o.ShutdownOnRemove = false
 	o.NotifyCh = c.own
-	// The state is small, so a short log and few entries kept behind a snapshot
-	// cost nothing.
+	// The state is small, so frequent snapshots and few trailing entries are cheap.
 	o.SnapshotThreshold = 2048
 	o.TrailingLogs = 2048
 	o.NoLegacyTelemetry = true
 	return o
 }
 
-// watch passes changes of leadership on, each one.
+// watch publishes every leadership change until Close.
 func (c *Consensus) watch() {
 	for {
 		select {
@@ -169,7 +168,7 @@ func (c *Consensus) watch() {
 	}
 }
 
-// readState finds out whether this node has been part of a cluster.
+// readState sets hasState according to whether this node has ever been a cluster member.
 func (c *Consensus) readState(log raft.LogStore, snapshots raft.SnapshotStore) error {
 	last, err := log.LastIndex()
 	if err != nil {
@@ -186,12 +185,12 @@ func (c *Consensus) readState(log raft.LogStore, snapshots raft.SnapshotStore) e
 	return err
 }
 
-// HasState tells whether the directory held anything when it was opened: this
-// node has been part of a cluster.
+// HasState reports whether the directory contained Raft state when it was opened, meaning that this node
+// has been a cluster member.
 func (c *Consensus) HasState() bool { return c.hasState }
 
-// Bootstrap makes a new node a cluster of one. It is refused for a node that has
-// been part of a cluster ([Consensus.HasState]).
+// Bootstrap creates a single-node cluster. It fails if this node has already been a cluster member
+// ([Consensus.HasState]).
 func (c *Consensus) Bootstrap(ctx context.Context) error {
 	configuration := raft.Configuration{Servers: []raft.Server{{
 		Suffrage: raft.Voter,
@@ -205,17 +204,16 @@ func (c *Consensus) Bootstrap(ctx context.Context) error {
 	return nil
 }
 
-// Close ends this node's part at once, without a goodbye; the others find out by
-// themselves. What was committed is durable.
+// Close stops Raft immediately without notifying the other nodes. Committed entries are already durable.
 func (c *Consensus) Close() error {
 	var err error
 	c.once.Do(func() {
 		c.fsm.news.Notify()
-		// The transport is closed first, so that no request keeps Raft waiting.
+		// Close the transport first so that pending requests do not delay the shutdown.
 		err = c.transport.Close()
 		c.transport.CloseStreams()
 		shutdown := c.raft.Shutdown()
-		close(c.closed) // watch takes no more; Raft does not wait for it during a shutdown
+		close(c.closed) // stops watch; Raft does not block on its channel during shutdown
 		c.wg.Wait()
 		err = errors.Join(err, shutdown.Error(), c.ballots.close(), c.store.Close())
 	})

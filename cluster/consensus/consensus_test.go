@@ -46,7 +46,7 @@ func TestClusterOfOne(t *testing.T) {
 		t.Errorf("apply after close: %v", err)
 	}
 
-	a = w.start("a") // another address, too
+	a = w.start("a") // restarts at a new address
 	if !a.HasState() {
 		t.Error("the state is gone")
 	}
@@ -73,14 +73,14 @@ func TestLeaderDies(t *testing.T) {
 	t.Logf("%s leads after %v", next.id, time.Since(begin))
 	w.apply("two", nodes[1:]...)
 
-	// It comes back at another address, and has everything soon.
+	// The old leader restarts at a new address and catches up.
 	nodes[0] = w.start("a")
 	w.haveAll([]string{"one", "two"}, nodes...)
 	w.eventually("it knows the leader", func() bool { return nodes[0].Leader() != "" })
 }
 
-// TestReturnsAtOnce: the log goes on to a node that was away when that answers, not after
-// a time: left to itself Raft waits for longer and longer, up to ten seconds.
+// Replication to a node that was down resumes as soon as the node responds. By default Raft would back off
+// for up to ten seconds.
 func TestReturnsAtOnce(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -131,7 +131,7 @@ func TestTransfer(t *testing.T) {
 	}
 }
 
-// A node can be given the lead at once after a change that it has yet to acknowledge.
+// Leadership can be transferred to a node that has not yet acknowledged the latest change.
 func TestTransferToOneBehind(t *testing.T) {
 	t.Parallel()
 	w := steady(t)
@@ -150,7 +150,7 @@ func TestTransferToOneBehind(t *testing.T) {
 	}
 }
 
-// TestTransferToTheDead: an error within bounded time, and changes go on.
+// A transfer to a dead node fails in bounded time, and the leader still accepts changes.
 func TestTransferToTheDead(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -163,7 +163,7 @@ func TestTransferToTheDead(t *testing.T) {
 			t.Errorf("apply %s: %v", when, err)
 		}
 	}
-	apply("what c lacks") // while it was heard of just now
+	apply("what c lacks") // c's last response is still recent
 	w.eventually("the dead is known as dead", func() bool {
 		err := nodes[0].TransferTo(w.ctx(), "c")
 		if err == nil {
@@ -201,7 +201,7 @@ func TestMembership(t *testing.T) {
 	if got := nodes[0].Voters(); !slices.Equal(got, []string{"a", "b"}) {
 		t.Errorf("voters after a demotion are %v", got)
 	}
-	// What was found out before somebody else's change counts no more.
+	// A change based on an outdated configuration index is rejected.
 	if err := nodes[0].AddVoter(w.ctx(), "c", w.resolve("c"), since); err == nil || nodes[0].Configuration()[2].Voter {
 		t.Errorf("a change that rests on an older configuration: %v", err)
 	}
@@ -224,7 +224,7 @@ func TestMembership(t *testing.T) {
 	if err := nodes[1].Remove(w.ctx(), "a", 0); !errors.Is(err, consensus.ErrNotLeader) {
 		t.Errorf("change by a follower: %v", err)
 	}
-	// The leader takes itself out.
+	// The leader removes itself.
 	if err := nodes[0].Remove(w.ctx(), "a", 0); err != nil {
 		t.Error(err)
 	}
@@ -235,8 +235,7 @@ func TestMembership(t *testing.T) {
 	w.apply("alone", nodes[1])
 }
 
-// TestMinority: a leader whose voters are gone stops leading by itself, and says
-// that it does not know what became of a change.
+// A leader that loses its quorum steps down, and a pending change fails with ErrUnknown or ErrNotLeader.
 func TestMinority(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -254,7 +253,7 @@ func TestMinority(t *testing.T) {
 	w.eventually("the leadership ends", func() bool { return leading.Err() != nil })
 }
 
-// TestSnapshots: a node that joins when the log's beginning is gone gets the state.
+// A node that joins after log compaction receives the state as a snapshot.
 func TestSnapshots(t *testing.T) {
 	t.Parallel()
 	w := steady(t)
@@ -281,7 +280,7 @@ func TestSnapshots(t *testing.T) {
 	}
 }
 
-// TestStrangersDisturbNothing: three nodes go on while others knock.
+// Connections with the wrong token and garbage traffic do not disturb a three-node cluster.
 func TestStrangersDisturbNothing(t *testing.T) {
 	t.Parallel()
 	w := steady(t)
@@ -315,8 +314,7 @@ func TestStrangersDisturbNothing(t *testing.T) {
 	}
 }
 
-// TestWrongNodeAtTheAddress: a node that was wiped and came back as a new one is
-// not taken for the old one.
+// A new node at the address of an old one, as after wiping its disk, is not mistaken for the old node.
 func TestWrongNodeAtTheAddress(t *testing.T) {
 	t.Parallel()
 	w := steady(t)
@@ -333,7 +331,7 @@ func TestWrongNodeAtTheAddress(t *testing.T) {
 	}
 }
 
-// A node that is not ready counts in no majority, whoever asks it.
+// A node does not count toward a quorum until Config.Ready is closed.
 func TestNotReady(t *testing.T) {
 	t.Parallel()
 	w := steady(t)

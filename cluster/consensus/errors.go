@@ -9,15 +9,14 @@ import (
 )
 
 var (
-	// ErrNotLeader is wrapped when a change was asked of a node that does not
-	// lead, or is handing over. Nothing was changed, nor will be.
+	// ErrNotLeader is wrapped when a change is requested on a node that is not the leader or is transferring
+	// leadership. The change will never take effect.
 	ErrNotLeader = errors.New("node is not the cluster's leader")
-	// ErrUnknown is wrapped when a change was proposed and the node can't tell
-	// what became of it: leadership or the caller's time ended first. It may still
-	// be committed later.
+	// ErrUnknown is wrapped when a change was proposed but the leadership or the caller's context ended before
+	// the outcome was known. The change may still be committed.
 	ErrUnknown = errors.New("outcome is unknown")
-	// ErrTarget is wrapped when leadership can't be handed to a node: it is no
-	// voter, or does not answer.
+	// ErrTarget is wrapped when the target of a leadership transfer is not a voter, does not respond, or does
+	// not catch up in time.
 	ErrTarget = errors.New("node can't take over")
 	// ErrClosed is wrapped by calls after Close.
 	ErrClosed = errors.New("raft is closed")
@@ -25,7 +24,7 @@ var (
 	errNoAddress = errors.New("address is not known")
 )
 
-// classify gives Raft's errors our names.
+// classify maps Raft's errors to this package's errors.
 func classify(err error) error {
 	switch {
 	case err == nil:
@@ -40,10 +39,9 @@ func classify(err error) error {
 	return err
 }
 
-// await runs an operation of Raft's, which knows no context, and waits for it as
-// long as ctx allows. Raft may never answer one that a shutdown has overtaken,
-// so Close is not waited out either; the goroutine then stays until the process
-// ends.
+// await runs a Raft operation, which takes no context, and waits until it finishes, ctx is done, or Close
+// is called. Raft may never complete an operation that races with shutdown; the goroutine then leaks until
+// the process exits.
 func (c *Consensus) await(ctx context.Context, operation func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- operation() }()

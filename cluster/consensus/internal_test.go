@@ -19,21 +19,22 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// sum is a machine whose state is the concatenation of its commands.
+// concatMachine is a state machine whose state is the concatenation of its commands.
 type sum struct{ text string }
 
 func (s *sum) Apply(_ uint64, command []byte) any { s.text += string(command); return nil }
 func (s *sum) Snapshot() ([]byte, error)          { return []byte(s.text), nil }
 func (s *sum) Restore(data []byte) error          { s.text = string(data); return nil }
 
-// Awaits tells whether the log goes on to a node only when that answers.
+// Awaits reports whether the transport has a response notifier for the node, on which failed replication
+// requests wait.
 func (c *Consensus) Awaits(node string) bool {
 	c.transport.mu.Lock()
 	defer c.transport.mu.Unlock()
 	return c.transport.answered[raft.ServerID(node)] != nil
 }
 
-// Compact puts a snapshot in place of the whole log.
+// Compact replaces the entire log with a snapshot.
 func (c *Consensus) Compact() error {
 	options := c.raft.ReloadableConfig()
 	options.TrailingLogs = 0
@@ -43,7 +44,7 @@ func (c *Consensus) Compact() error {
 	return c.raft.Snapshot().Error()
 }
 
-// TestRestartFromSnapshot restarts from a snapshot and the log behind it.
+// A restart restores the snapshot and replays the entries after it.
 func TestRestartFromSnapshot(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
@@ -114,15 +115,14 @@ type failing struct{ err error }
 
 func (f failing) Read([]byte) (int, error) { return 0, f.err }
 
-// TestLogIsQuiet: Raft's complaint about a dead peer is passed on once in a
-// while, for each peer.
+// Raft's repeated errors about dead peers are rate limited separately for each peer.
 func TestLogIsQuiet(t *testing.T) {
 	var out bytes.Buffer
 	logger := newLogger(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelInfo})))
 	for range 100 {
 		logger.Error("failed to heartbeat to", "peer", "b", "error", errors.New("no route"))
 		logger.Error("failed to heartbeat to", "peer", raft.ServerAddress("c"), "error", errors.New("no route"))
-		logger.Warn("heartbeat timeout reached, starting election") // as at every start
+		logger.Warn("heartbeat timeout reached, starting election") // routine message, logged at debug level
 		logger.Warn("election timeout reached, restarting election")
 		logger.Info("pipelining replication")
 		logger.Debug("votes", "needed", 2)
@@ -162,7 +162,8 @@ func TestTiming(t *testing.T) {
 	}
 }
 
-// An entry that comes between Raft's look at the log and the wait for news is not kept waiting.
+// awaitEntry does not block if an entry was stored between Raft's read of the log and the start of the
+// wait.
 func TestEntryBeforeTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := toldLog{raft.NewInmemStore(), new(notify.Notifier)}

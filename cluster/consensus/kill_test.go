@@ -16,11 +16,11 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// victimDir is set in the environment of a process that is to be killed.
+// victimDir is the environment variable that passes the Raft directory to the child process.
 const victimDir = "LSNODE_TEST_CONSENSUS_DIR"
 
-// TestVictim is that process: it applies numbers, from where the directory's
-// state ends, and prints each one that was acknowledged.
+// TestVictim is the child process of TestKilledWhileApplying. It applies consecutive numbers, continuing
+// from the stored state, and prints each one that is acknowledged.
 func TestVictim(t *testing.T) {
 	dir := os.Getenv(victimDir)
 	if dir == "" {
@@ -37,7 +37,7 @@ func TestVictim(t *testing.T) {
 	}
 }
 
-// openAlone opens a cluster of one and waits until its state is complete.
+// openAlone opens a single-node cluster and waits until its log is replayed.
 func openAlone(ctx context.Context, t *testing.T, dir string) (*consensus.Consensus, *list) {
 	t.Helper()
 	credentials, err := secure.NewCredentials(secure.NewToken(), "a")
@@ -74,8 +74,7 @@ func openAlone(ctx context.Context, t *testing.T, dir string) (*consensus.Consen
 	return c, state
 }
 
-// TestKilledWhileApplying: what was acknowledged is there after SIGKILL at any
-// instant, in order and once.
+// After SIGKILL at any moment, every acknowledged command is present exactly once and in order.
 func TestKilledWhileApplying(t *testing.T) {
 	t.Parallel()
 	seed := rand.Uint64()

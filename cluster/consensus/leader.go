@@ -12,10 +12,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// Lead waits until this node leads, and returns a context that ends when that
-// leadership does, or this node's Raft is closed. A leadership that came and
-// went since the last call is not seen; one that a caller holds the context of
-// never ends unseen.
+// Lead blocks until this node is the leader. It returns a context that is canceled when that leadership
+// ends or Raft is closed. A leadership that starts and ends between two calls is not reported, but a caller
+// that holds the context always sees the end.
 func (c *Consensus) Lead(ctx context.Context) (context.Context, error) {
 	for {
 		current, changed := c.leadership.get()
@@ -32,30 +31,29 @@ func (c *Consensus) Lead(ctx context.Context) (context.Context, error) {
 	}
 }
 
-// Leading returns the context of this node's leadership, as [Consensus.Lead] does, or nil if it
-// does not lead.
+// Leading is like [Consensus.Lead] but does not block. It returns nil if this node is not the leader.
 func (c *Consensus) Leading() context.Context {
 	current, _ := c.leadership.get()
 	return current
 }
 
-// Leader returns the ID of the node that leads as far as this one knows, or "".
+// Leader returns the ID of the leader known to this node, or "".
 func (c *Consensus) Leader() string {
 	_, id := c.raft.LeaderWithID()
 	return string(id)
 }
 
-// IsLeader tells whether this node leads as far as it knows.
+// IsLeader reports whether this node believes that it is the leader.
 func (c *Consensus) IsLeader() bool { return c.Leading() != nil }
 
-// Changed returns a channel that is closed at the next change of [Consensus.Leader]
-// or [Consensus.IsLeader]. Get it before looking at them.
+// Changed returns a channel that is closed at the next change of [Consensus.Leader] or
+// [Consensus.IsLeader]. Call it before reading them, so that no change is missed.
 func (c *Consensus) Changed() <-chan struct{} {
 	_, changed := c.leadership.get()
 	return changed
 }
 
-// VerifyLeader asks a majority whether this node still leads.
+// VerifyLeader confirms with a quorum that this node is still the leader.
 func (c *Consensus) VerifyLeader(ctx context.Context) error {
 	if err := c.await(ctx, func() error { return c.raft.VerifyLeader().Error() }); err != nil {
 		return fmt.Errorf("verify leadership: %w", err)
@@ -63,12 +61,11 @@ func (c *Consensus) VerifyLeader(ctx context.Context) error {
 	return nil
 }
 
-// TransferTo hands leadership to a voter, or, with an empty ID, to any that
-// answers, within about the election timeout. It returns nil once this node does
-// not lead any more: as a rule because the other was elected, which
-// [Consensus.Leader] tells a moment later. After an error it may still lead;
-// [ErrTarget] says that nobody was asked to stand. Meanwhile changes are refused
-// with [ErrNotLeader].
+// TransferTo transfers leadership to the given voter or, if nodeID is empty, to any responsive voter that
+// is not a witness. It takes up to about an election timeout. It returns nil once this node is no longer
+// the leader, usually because the target was elected, which [Consensus.Leader] reports shortly afterwards.
+// After an error this node may still be the leader; [ErrTarget] means that no node was told to campaign.
+// During the transfer, changes fail with [ErrNotLeader].
 func (c *Consensus) TransferTo(ctx context.Context, nodeID string) error {
 	c.transferMu.Lock()
 	defer c.transferMu.Unlock()
@@ -78,8 +75,8 @@ func (c *Consensus) TransferTo(ctx context.Context, nodeID string) error {
 		err = ErrNotLeader
 	}
 	if err == nil {
-		// One that hung has not heard yet that it was replaced. Who gets its word would stand against
-		// the one that leads now.
+		// A leader that was stalled may not know yet that it was replaced. Its target would then campaign against
+		// the current leader.
 		err = c.VerifyLeader(ctx)
 	}
 	if err == nil {
@@ -91,11 +88,11 @@ func (c *Consensus) TransferTo(ctx context.Context, nodeID string) error {
 	return nil
 }
 
-// handOver has a voter stand for election once it has all of the log, to which nothing is
-// added meanwhile. Raft's own way is not taken: a leader that has tried that twice with one
-// that hangs refuses every change from then on, also when it is elected again.
+// handOver blocks proposals, waits until target has the entire log, and tells it to campaign. It avoids the
+// library's transfer: after two attempts to transfer to a hung node, that leaves the leader rejecting all
+// changes, even after it is re-elected.
 func (c *Consensus) handOver(ctx, leading context.Context, target Member) error {
-	c.changes.Lock() // once those under way are done
+	c.changes.Lock() // waits for proposals in flight
 	defer c.changes.Unlock()
 	timeout := c.raft.ReloadableConfig().ElectionTimeout
 	replicating, cancel := context.WithTimeout(ctx, timeout)
@@ -116,16 +113,16 @@ func (c *Consensus) handOver(ctx, leading context.Context, target Member) error 
 			return errors.New("it was not elected")
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-again.C: // a heartbeat that came late makes it a follower again
+		case <-again.C: // retry: a delayed heartbeat can turn the target back into a follower
 			if c.VerifyLeader(ctx) == nil {
-				_ = c.timeoutNow(raft.ServerID(target.ID)) // over says if that can't help
+				_ = c.timeoutNow(raft.ServerID(target.ID)) // a persistent failure ends in the timeout above
 			}
 		}
 	}
 }
 
-// replicated returns once a voter's own main loop has said that its log has the newest entry
-// of this node's, and so all before it.
+// awaitReplicated blocks until the target's Raft main loop confirms that it has this node's last log entry,
+// and therefore all earlier ones.
 func (c *Consensus) replicated(ctx context.Context, target Member) error {
 	term := c.raft.CurrentTerm()
 	index, lastTerm, err := c.lastEntry()
@@ -152,16 +149,16 @@ func (c *Consensus) replicated(ctx context.Context, target Member) error {
 			return ErrNotLeader
 		}
 		select {
-		case <-time.After(time.Millisecond): // the entry is on its way
+		case <-time.After(time.Millisecond): // the entry may still be in flight
 		case <-ctx.Done():
 			return fmt.Errorf("%w: it has not got the newest changes in time", ErrTarget)
 		}
 	}
 }
 
-// target returns the voter that is meant. One that does not answer heartbeats
-// could not be elected; the attempt would only hold up all changes for a while.
-// A leader that was elected just now has sent none yet, so they are waited for.
+// pickTarget returns the voter to transfer leadership to. It requires a recent response, because an
+// unresponsive voter cannot be elected and the attempt would only block changes. A newly elected leader has
+// no responses yet, so pickTarget waits up to one heartbeat timeout.
 func (c *Consensus) target(ctx context.Context, nodeID string) (Member, error) {
 	if !c.IsLeader() {
 		return Member{}, ErrNotLeader
@@ -188,8 +185,8 @@ func (c *Consensus) target(ctx context.Context, nodeID string) (Member, error) {
 	}
 }
 
-// others returns the voters but this one: that of the ID, or, if it is empty, all of
-// them that are no witnesses.
+// eligibleTargets returns the other voting hosts that match nodeID. An empty nodeID matches all but
+// witnesses.
 func (c *Consensus) others(nodeID string) []Member {
 	return slices.DeleteFunc(c.Configuration(), func(m Member) bool {
 		return !m.Voter || archivevoter.Is(m.ID) || m.ID == c.config.Mux.NodeID() || nodeID != "" && m.ID != nodeID ||

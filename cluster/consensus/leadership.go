@@ -7,17 +7,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// leadership is whether this node leads, so that no change is lost: whoever
-// waits gets a context for each time that it leads.
+// leadership tracks whether this node is the leader. Each period of leadership has its own context, so
+// callers cannot miss its end.
 type leadership struct {
 	mu      sync.Mutex
-	current context.Context    // ends with the leadership; nil while not leading; guarded by mu
-	end     context.CancelFunc // of current; guarded by mu
-	changed notify.Notifier    // of any node's leadership
+	current context.Context    // canceled when leadership ends; nil if not the leader; guarded by mu
+	end     context.CancelFunc // cancels current; guarded by mu
+	changed notify.Notifier    // notified when the leader changes to or from any node
 }
 
-// set records that this node leads, or not any more, and returns the context of
-// a leadership that begins.
+// set ends the current leadership, if any. If leads is true, it starts a new one and returns its context.
 func (l *leadership) set(leads bool) context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -32,8 +31,7 @@ func (l *leadership) set(leads bool) context.Context {
 	return l.current
 }
 
-// get returns the current leadership, nil if there is none, and what is closed
-// at the next change.
+// get returns the current leadership context, or nil, and a channel that is closed at the next change.
 func (l *leadership) get() (current context.Context, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

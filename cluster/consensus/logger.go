@@ -16,26 +16,25 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// quiet is how long a line of Raft's is not repeated: it writes one for each
-// failed heartbeat.
+// repeatInterval is how long duplicates of a Raft log message are suppressed. Raft logs every failed
+// heartbeat.
 const quiet = 10 * time.Second
 
-// expected are the beginnings of lines that every start and every join has, and of which what
-// comes is told otherwise.
+// routineMessages lists prefixes of messages that occur at every start or join. They are logged at debug
+// level because their outcome is reported elsewhere.
 var expected = []string{"heartbeat timeout reached", "appendEntries rejected, sending older logs",
 	"failed to get previous log"}
 
-// logSink passes Raft's log lines on to slog.
+// logSink forwards Raft's log messages to slog.
 type logSink struct {
 	logger *slog.Logger
 
 	mu   sync.Mutex
-	last map[string]time.Time // when a line was last passed on; guarded by mu
+	last map[string]time.Time // when each message was last forwarded; guarded by mu
 }
 
-// newLogger returns a logger for Raft. What it calls an error is a failed
-// attempt that it repeats, and the role changes that it reports are not those
-// that people care about, so everything is one level down.
+// newLogger returns a logger for Raft that lowers each message by one level. Raft's errors are failed
+// attempts that it retries, and its role changes are not the ones that matter to operators.
 func newLogger(to *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard})
 	l.RegisterSink(&logSink{logger: to.With("part", "raft"), last: make(map[string]time.Time)})
@@ -67,8 +66,8 @@ func (s *logSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	s.logger.Log(ctx, to, msg, args...)
 }
 
-// aboutArchive tells whether a line is about the archive voter, which is not contacted as
-// long as it isn't needed: what goes wrong with it is said elsewhere.
+// aboutArchive reports whether a message concerns the archive voter. That voter is not contacted until it
+// is needed, and its real failures are reported elsewhere.
 func aboutArchive(args []any) bool {
 	for _, arg := range args {
 		switch arg := arg.(type) {
@@ -83,8 +82,7 @@ func aboutArchive(args []any) bool {
 	return false
 }
 
-// isRepeated tells whether the same line, about the same peer, was passed on
-// just now.
+// isRepeated reports whether the same message about the same peer was forwarded within repeatInterval.
 func (s *logSink) isRepeated(msg string, args []any) bool {
 	key := msg
 	for i := 0; i+1 < len(args); i += 2 {
@@ -98,7 +96,7 @@ func (s *logSink) isRepeated(msg string, args []any) bool {
 	if now.Sub(s.last[key]) < quiet {
 		return true
 	}
-	if len(s.last) > 1000 { // peers come and go
+	if len(s.last) > 1000 { // limit memory use as peers change
 		clear(s.last)
 	}
 	s.last[key] = now

@@ -12,16 +12,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// maxSnapshot bounds what is read as a snapshot of the small state.
+// maxSnapshot limits the size of a snapshot that is read into memory.
 const maxSnapshot = 64 << 20
 
 // fsm adapts a [Machine] to Raft.
 type fsm struct {
 	machine Machine
-	// configured is the index of the newest configuration that was committed
-	// since the start; 0: none was.
+	// configIndex is the index of the last configuration committed since startup, or 0 if there is none or a
+	// snapshot was restored since.
 	configured atomic.Uint64
-	news       notify.Notifier // something was stored in the log, or committed
+	news       notify.Notifier // notified when an entry is stored or committed
 
 	mu      sync.Mutex // held while the machine changes
 	applied uint64     // index of the last command applied since the start; guarded by mu
@@ -66,7 +66,7 @@ func (f *fsm) Restore(r io.ReadCloser) (err error) {
 	if len(data) > maxSnapshot {
 		return fmt.Errorf("read snapshot of the cluster's state: more than %d bytes", maxSnapshot)
 	}
-	f.configured.Store(0) // a snapshot's configuration is newer, and Raft does not say its index
+	f.configured.Store(0) // the snapshot's configuration is newer, but Raft does not pass its index
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.machine.Restore(data)

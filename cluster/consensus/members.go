@@ -10,7 +10,7 @@ import (
 // Member is one node in Raft's configuration.
 type Member struct {
 	ID      string
-	Address string // "host:port" as it was when the node was added or announced a change
+	Address string // "host:port" when the node was added or last announced a change
 	Voter   bool
 }
 
@@ -18,27 +18,27 @@ type Member struct {
 // or not.
 func (c *Consensus) Configuration() []Member {
 	r := c.ready.Load()
-	if r == nil { // asked while it is being made
+	if r == nil { // called during startup
 		return nil
 	}
 	future := r.GetConfiguration()
-	if future.Error() != nil { // it never has one
+	if future.Error() != nil { // does not happen in practice
 		return nil
 	}
 	return membersOf(future.Configuration())
 }
 
-// electorate is who the voters of one configuration are.
+// voterCache holds the voter IDs of one configuration.
 type electorate struct {
-	servers []raft.Server // as Raft holds them, which makes new ones for each configuration
+	servers []raft.Server // cache key: Raft allocates a new slice for each configuration
 	voters  []string
 }
 
-// Voters returns the IDs of the voters in the newest configuration, committed or not. It
-// must not be changed. A lease asks for it with every transaction.
+// Voters returns the IDs of the voters in the newest configuration, committed or not. The caller must not
+// modify the result. It is cached because the lease check calls Voters for every transaction.
 func (c *Consensus) Voters() []string {
 	r := c.ready.Load()
-	if r == nil { // asked while it is being made
+	if r == nil { // called during startup
 		return nil
 	}
 	servers := r.GetConfiguration().Configuration().Servers
@@ -64,13 +64,13 @@ func membersOf(c raft.Configuration) []Member {
 	return members
 }
 
-// configured returns a node's address in the configuration, or "".
+// configuredAddress returns a node's address in the configuration, or "".
 func (c *Consensus) configured(id raft.ServerID) string {
 	m, _ := c.member(id)
 	return m.Address
 }
 
-// member returns a node as it is in the newest configuration, if it is.
+// member looks up a node in the newest configuration.
 func (c *Consensus) member(id raft.ServerID) (m Member, ok bool) {
 	for _, m := range c.Configuration() {
 		if m.ID == string(id) {
@@ -80,11 +80,10 @@ func (c *Consensus) member(id raft.ServerID) (m Member, ok bool) {
 	return Member{}, false
 }
 
-// Settled returns the index of the newest configuration, to hand to a change of
-// members that rests on what was looked at afterwards: if another change comes
-// in between, also one that was asked for earlier by somebody who has left, the
-// change is refused. Only the leader can say. It is 0, which binds a change to
-// nothing, as long as no configuration was committed since this node's start.
+// Settled waits for pending changes and returns the index of the newest configuration. Passing that index
+// to a membership change makes the change fail if any other one happens first, including one whose caller
+// has already given up. Settled must be called on the leader. It returns 0, which imposes no condition, if
+// no configuration has been committed since this node started.
 func (c *Consensus) Settled(ctx context.Context) (uint64, error) {
 	if err := c.Barrier(ctx); err != nil {
 		return 0, err
@@ -92,39 +91,39 @@ func (c *Consensus) Settled(ctx context.Context) (uint64, error) {
 	return c.fsm.configured.Load(), nil
 }
 
-// AddNonvoter adds a node that gets the log and has no vote, or changes its
-// address. A voter stays one. Only the leader can; committed on return. since is
-// the configuration that it rests on, as [Consensus.Settled] gave it; 0: any.
+// AddNonvoter adds a node that receives the log but does not vote, or updates its address. An existing
+// voter remains a voter. It must be called on the leader and returns once the change is committed. since is
+// the expected configuration index from [Consensus.Settled], or 0 for any.
 func (c *Consensus) AddNonvoter(ctx context.Context, nodeID, address string, since uint64) error {
 	return c.change(ctx, "add non-voter", nodeID, func() raft.Future {
 		return c.raft.AddNonvoter(raft.ServerID(nodeID), raft.ServerAddress(address), since, timeLeft(ctx))
 	})
 }
 
-// AddVoter gives a node a vote, adding it if need be, or changes its address.
-// Only the leader can; committed on return. since is as in AddNonvoter.
+// AddVoter adds a node as a voter, promotes a non-voter, or updates a voter's address. It must be called on
+// the leader and returns once the change is committed. since is as in AddNonvoter.
 func (c *Consensus) AddVoter(ctx context.Context, nodeID, address string, since uint64) error {
 	return c.change(ctx, "add voter", nodeID, func() raft.Future {
 		return c.raft.AddVoter(raft.ServerID(nodeID), raft.ServerAddress(address), since, timeLeft(ctx))
 	})
 }
 
-// Demote takes a node's vote. Only the leader can; committed on return. since is
-// as in AddNonvoter.
+// Demote turns a voter into a non-voter. It must be called on the leader and returns once the change is
+// committed. since is as in AddNonvoter.
 func (c *Consensus) Demote(ctx context.Context, nodeID string, since uint64) error {
 	return c.change(ctx, "demote", nodeID, func() raft.Future {
 		return c.raft.DemoteVoter(raft.ServerID(nodeID), since, timeLeft(ctx))
 	})
 }
 
-// Remove takes a node out. Only the leader can; committed on return. The node
-// itself may never hear of it. A leader that removes itself stops leading. since
-// is as in AddNonvoter.
+// Remove removes a node from the configuration. It must be called on the leader and returns once the change
+// is committed. The removed node may never learn of it. A leader that removes itself steps down. since is
+// as in AddNonvoter.
 func (c *Consensus) Remove(ctx context.Context, nodeID string, since uint64) error {
 	err := c.change(ctx, "remove", nodeID, func() raft.Future {
 		return c.raft.RemoveServer(raft.ServerID(nodeID), since, timeLeft(ctx))
 	})
-	c.transport.wake(raft.ServerID(nodeID)) // no more waiting for it
+	c.transport.wake(raft.ServerID(nodeID)) // release requests that are waiting for the node
 	return err
 }
 

@@ -10,32 +10,32 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// sparingPipeline leaves out what tells a peer nothing new. Raft sends the commit
-// index to each one every few milliseconds, so that it is known soon after it has
-// moved, and goes on with that while nothing moves: on a host with little to do those
-// messages cost more than all else, and so does waking for each. One goes all the same when
-// the peer has not answered a heartbeat, and seldom otherwise: by it a peer that was
-// started anew learns the index, and Raft that the connection is gone.
+// dedupPipeline suppresses AppendEntries requests that carry nothing new. Raft sends the commit index to
+// every peer every few milliseconds, even if it has not changed. On an idle host these messages and their
+// wakeups dominate the cost.
+//
+// A redundant request is still sent after a missed heartbeat, and otherwise once per resendInterval. That
+// lets a restarted peer learn the commit index and lets Raft detect a broken connection.
 type sparingPipeline struct {
 	raft.AppendPipeline
-	rest time.Duration // between two messages that say the same
+	rest time.Duration // minimum time between identical requests
 	news *notify.Notifier
-	miss *notify.Notifier // a heartbeat was not answered
+	miss *notify.Notifier // notified when a heartbeat fails
 
 	answers chan raft.AppendFuture
-	closed  context.Context // ended by close
+	closed  context.Context // canceled by close
 	close   context.CancelFunc
 
-	// Of the one goroutine that sends.
+	// The remaining fields are used only by the sending goroutine.
 	commit uint64
 	sent   time.Time
-	missed <-chan struct{} // closed by the next miss after that
-	next   <-chan struct{} // closed by the next news; nil before the first message that was left out
-	idle   int             // messages in a row that were left out, since the last news
+	missed <-chan struct{} // closed by the first heartbeat failure after sent
+	next   <-chan struct{} // closed by the next log change; nil until a request is suppressed
+	idle   int             // requests suppressed since the last log change
 }
 
-// idleFrom is how many messages in a row Raft must have had no use for before it is kept
-// waiting: an entry is committed, and known to be, some of them after it was stored.
+// idleThreshold is the number of suppressed requests after which the pipeline starts to block Raft. The
+// delay is needed because the commit index advances a few requests after an entry is stored.
 const idleFrom = 20
 
 // AppendEntriesPipeline implements [raft.Transport].
@@ -68,9 +68,9 @@ func (p *sparingPipeline) Close() error {
 	return p.AppendPipeline.Close()
 }
 
-// answer gives Raft the answers, until Close. After one that is no success Raft takes no more. It may
-// send on for a moment, and would wait for ever if nobody took the answers to that: this peer
-// would get nothing any more, and the node could not stop.
+// forwardResponses passes responses to Raft until Close. Raft stops reading after the first unsuccessful
+// response but may keep sending briefly, so later responses are discarded. Otherwise the sender would block
+// forever, the peer would receive nothing more, and the node could not shut down.
 func (p *sparingPipeline) answer() {
 	for taken := true; ; {
 		select {
@@ -90,8 +90,8 @@ func (p *sparingPipeline) answer() {
 	}
 }
 
-// AppendEntries implements [raft.AppendPipeline]. Raft looks at no future but those
-// that come back through Consumer, so there is none for what is left out.
+// AppendEntries implements [raft.AppendPipeline]. It returns a nil future for a suppressed request, which
+// is safe because Raft only uses the futures that it receives from Consumer.
 func (p *sparingPipeline) AppendEntries(req *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	if len(req.Entries) == 0 && req.LeaderCommitIndex == p.commit && time.Since(p.sent) < p.rest && !closed(p.missed) {
@@ -111,8 +111,8 @@ func closed(ch <-chan struct{}) bool {
 	}
 }
 
-// await returns at the next news, or when it is time for a message, if there was no news
-// for a while; otherwise at once. Raft does nothing else for this peer meanwhile.
+// await returns immediately if the log changed recently. Otherwise it blocks Raft's replication to this
+// peer until the log changes, a heartbeat fails, or the next request is due.
 func (p *sparingPipeline) await() {
 	if p.next == nil || closed(p.next) {
 		p.next, p.idle = p.news.Next(), 0
@@ -129,7 +129,7 @@ func (p *sparingPipeline) await() {
 	}
 }
 
-// toldLog is a log that tells of what is stored in it.
+// notifyingLog is a log store that signals logChanged after each write.
 type toldLog struct {
 	raft.LogStore
 	news *notify.Notifier

@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// countingPipeline counts what is sent.
+// countingPipeline counts the requests that are sent.
 type countingPipeline struct {
 	raft.AppendPipeline
 	sent int
@@ -26,7 +26,8 @@ func (p *countingPipeline) AppendEntries(*raft.AppendEntriesRequest, *raft.Appen
 func (p *countingPipeline) Consumer() <-chan raft.AppendFuture { return nil }
 func (p *countingPipeline) Close() error                       { return nil }
 
-// narrowPipeline has one request under way, as Raft's has few.
+// narrowPipeline blocks each request until its response is consumed, imitating Raft's limit on requests in
+// flight.
 type narrowPipeline struct {
 	countingPipeline
 	answers chan raft.AppendFuture
@@ -39,7 +40,7 @@ func (p *narrowPipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raf
 	return nil, nil
 }
 
-// answered is a request with its answer.
+// completedFuture is a request together with its response.
 type answered struct {
 	raft.AppendFuture
 	req  *raft.AppendEntriesRequest
@@ -49,7 +50,7 @@ type answered struct {
 func (a answered) Request() *raft.AppendEntriesRequest   { return a.req }
 func (a answered) Response() *raft.AppendEntriesResponse { return a.resp }
 
-// Raft takes no answer after one that is no success, and is not held up with what it still sends.
+// Raft stops reading responses after an unsuccessful one. Its further requests must not block.
 func TestPipelineAfterARefusal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPipeline(&narrowPipeline{answers: make(chan raft.AppendFuture)}, time.Second, new(notify.Notifier), new(notify.Notifier))
@@ -63,7 +64,7 @@ func TestPipelineAfterARefusal(t *testing.T) {
 	})
 }
 
-// What is new goes out at once; what is not, now and then.
+// New entries and commit indexes are sent immediately, and redundant requests only occasionally.
 func TestSparingPipeline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		wire := &countingPipeline{}
@@ -84,14 +85,13 @@ func TestSparingPipeline(t *testing.T) {
 		time.Sleep(200 * time.Millisecond)
 		send(1, 6)
 		send(0, 6)
-		p.miss.Notify() // the peer may have been started anew
+		p.miss.Notify() // the peer may have restarted
 		send(1, 6)
 		send(0, 6)
 	})
 }
 
-// A pipeline lets Raft wait while nothing happens, and goes on at once when something does:
-// an entry is stored, or a heartbeat missed.
+// An idle pipeline blocks Raft, and unblocks it as soon as an entry is stored or a heartbeat fails.
 func TestPipelineAtRest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const rest = 200 * time.Millisecond

@@ -13,16 +13,15 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// openStore opens the log of a directory.
+// openStore opens the Raft log in dir.
 func openStore(dir string) (*raftboltdb.BoltStore, error) {
 	store, err := raftboltdb.New(raftboltdb.Options{
 		Path: filepath.Join(dir, "raft.db"),
 		BoltOptions: &bbolt.Options{
-			// The lock of the data dir keeps other processes out; this only turns a
-			// mistake into an error instead of a wait.
+			// The data directory lock already excludes other processes. This timeout only turns a mistake into an error
+			// instead of a hang.
 			Timeout: 5 * time.Second,
-			// The list of free pages is found by a scan at the next start instead
-			// of being written with each commit.
+			// Rebuild the free list at startup instead of writing it with every commit.
 			NoFreelistSync: true,
 			FreelistType:   bbolt.FreelistMapType,
 		},
@@ -33,8 +32,8 @@ func openStore(dir string) (*raftboltdb.BoltStore, error) {
 	return store, nil
 }
 
-// Read brings the machine to the end of what the directory of a node that is not
-// running holds, committed or not, and returns the newest configuration.
+// Read loads the snapshot and all log entries of a stopped node, committed or not, into machine. It returns
+// the newest configuration.
 func Read(dir string, machine Machine, logger *slog.Logger) (members []Member, err error) {
 	store, err := openStore(dir)
 	if err != nil {
@@ -87,12 +86,10 @@ func readSnapshot(dir string, machine Machine, configuration *raft.Configuration
 	return meta.Index, nil
 }
 
-// Recover makes a node that is not running the only member, in its own directory
-// and without asking anyone: whatever the others have committed and this node has
-// not is lost, and whatever this node's log ends with counts as committed. The
-// machine is brought to the end of the log, and what its Snapshot returns then is
-// the state from which the node goes on. On return all is durable; after a crash
-// in the middle either nothing has happened or it can be repeated.
+// Recover rewrites a stopped node's Raft state so that it is the only member, without contacting other
+// nodes. Entries that only other nodes have are lost, and the entire local log counts as committed. Recover
+// applies the log to machine, and the node continues from the state that machine.Snapshot then returns. The
+// result is durable on return. After a crash, either nothing has changed or Recover can be repeated.
 func Recover(dir string, self Member, machine Machine, logger *slog.Logger) (err error) {
 	store, err := openStore(dir)
 	if err != nil {
@@ -119,14 +116,14 @@ func Recover(dir string, self Member, machine Machine, logger *slog.Logger) (err
 	return nil
 }
 
-// beyond is how far a recovery goes on after the old log, in entries and in terms: farther
-// than the others can have gone on without this node.
+// recoveryGap is how far a recovery advances the log index and the term. It exceeds any progress that the
+// other nodes can have made without this one.
 const beyond = 1 << 20
 
-// leap takes the newest snapshot, and this node, to an index and a term that the old log
-// has not. Raft takes entries of the same index and term for the same: a node that has
-// entries of the old log, or is given them by a leader that does not know of the recovery
-// yet, would else never get the state that this node goes on from.
+// skipAhead copies the newest snapshot to an index and term that the old log cannot contain, and raises
+// this node's term to match. Raft assumes that entries with the same index and term are identical. Without
+// the gap, a node that has entries of the old log, or receives them from a leader unaware of the recovery,
+// would never receive the recovered state.
 func leap(dir string, store *raftboltdb.BoltStore, snapshots *raft.FileSnapshotStore,
 	transport raft.Transport) (err error) {
 	all, err := snapshots.List()
@@ -145,7 +142,7 @@ func leap(dir string, store *raftboltdb.BoltStore, snapshots *raft.FileSnapshotS
 		return err
 	}
 	defer func() { err = errors.Join(err, content.Close()) }()
-	// The term first: none may be lower than that of what a node has.
+	// Write the term first: a node's term must never be lower than that of its snapshot.
 	term := max(meta.Term, ballots.now.Term) + beyond
 	if err := store.SetUint64([]byte(keyTerm), term); err != nil {
 		return err

@@ -7,7 +7,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/consensus"
 )
 
-// decided is a machine whose snapshot is a state that was decided upon.
+// fixedSnapshot is a state machine whose Snapshot returns a predetermined state.
 type decided struct {
 	*list
 	state string
@@ -15,9 +15,8 @@ type decided struct {
 
 func (d decided) Snapshot() ([]byte, error) { return []byte(d.state), nil }
 
-// TestOldLogAfterRecovery: a node that has the log of before a recovery, as far as the
-// recovered node had it or farther, gets the state that was decided upon. A leader that
-// does not know of the recovery yet gives that log to whoever joins anew.
+// A node whose pre-recovery log is at least as long as the recovered node's still receives the recovered
+// state. A rejoining node can get such a log from a leader that is unaware of the recovery.
 func TestOldLogAfterRecovery(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

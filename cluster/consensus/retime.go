@@ -14,7 +14,7 @@ import (
 
 // timers holds the part of the timing that changes while Raft runs.
 type timers struct {
-	current atomic.Pointer[Timing] // nil: as configured
+	current atomic.Pointer[Timing] // nil until Retime is called
 
 	mu        sync.Mutex // held while Raft's configuration changes
 	unhurried bool       // guarded by mu; see [Consensus.Unhurried]

@@ -13,16 +13,15 @@ import (
 )
 
 const (
-	// spareFor is how long a spare waits for its use: nobody finds out meanwhile whether
-	// its peer is still there.
+	// spareTTL is how long an unused spare connection is retained. It is short because nothing checks whether
+	// the peer is still alive.
 	spareFor = 5 * time.Second
-	// sparesEach is how many connections a new leader wants to each voter at once: for
-	// the vote, then for heartbeats and the log.
+	// sparesPerPeer is how many connections a new leader needs to each voter: one for the vote and then
+	// heartbeats, and one for the log.
 	sparesEach = 2
 )
 
-// spares are connections to other nodes that were made before anybody wanted them. It
-// is safe for concurrent use.
+// spares is a pool of connections that were dialed in advance. It is safe for concurrent use.
 type spares struct {
 	mu     sync.Mutex
 	all    []spare // the newest first; guarded by mu
@@ -34,7 +33,7 @@ type spare struct {
 	conn    net.Conn
 }
 
-// put keeps a connection until somebody takes it, but not for long.
+// put adds a connection to the pool. The connection is closed if it is still unused after spareTTL.
 func (s *spares) put(address raft.ServerAddress, conn net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -50,12 +49,12 @@ func (s *spares) put(address raft.ServerAddress, conn net.Conn) {
 	})
 }
 
-// take returns a connection that was put there; nil if there is none.
+// take removes and returns a connection to address, or nil if there is none.
 func (s *spares) take(address raft.ServerAddress) net.Conn {
 	return s.remove(func(one spare) bool { return one.address == address })
 }
 
-// remove returns a connection that is the caller's then; nil if none is meant.
+// remove removes and returns the first matching connection, or nil. The caller owns the result.
 func (s *spares) remove(meant func(spare) bool) net.Conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,9 +77,8 @@ func (s *spares) close() {
 	s.all = nil
 }
 
-// Prepare connects to the other voters and returns when that is done: an election in the
-// next seconds then waits for no handshake. Who can't be reached before ctx ends is
-// left to the election.
+// Prepare dials the other voters in advance, so that an election in the next few seconds does not wait for
+// handshakes. It returns when all attempts have finished or ctx is done. Unreachable voters are ignored.
 func (c *Consensus) Prepare(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Spares counts the connections that were made ahead and nobody has taken.
+// Spares returns the number of unused connections that were dialed in advance.
 func (c *Consensus) Spares() int {
 	s := &c.stream.spares
 	s.mu.Lock()

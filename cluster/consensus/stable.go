@@ -7,17 +7,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// retryWrite is how long patientStable waits before it tries a write again.
+// writeRetryDelay is how long retryingStableStore waits before it retries a write.
 const retryWrite = 500 * time.Millisecond
 
-// patientStable keeps term and vote. Raft panics if it can't write them, which
-// on a full disk would end the process, and with it the primary, again and
-// again. Here a write that fails is repeated until it succeeds: this node has no
-// say in elections meanwhile, and everything else goes on.
+// retryingStableStore retries failed writes of the term and vote until they succeed. Raft panics if it
+// cannot write them, so a full disk would otherwise crash the process, and with it the primary, repeatedly.
+// While it retries, the node takes no part in elections, but the rest of the process keeps running.
 //
-// When Close overtakes such a write, a vote is refused. For the term Raft knows no
-// refusal but its panic, so it is reported as written: without a vote in it, it
-// binds this node to nothing.
+// If Close interrupts the retries, a vote fails with an error. A term is reported as written, because Raft
+// would panic on an error. That is safe: a term without a vote commits this node to nothing.
 type patientStable struct {
 	raft.StableStore
 	logger *slog.Logger

@@ -17,10 +17,10 @@ import (
 
 var errFull = errors.New("no space left on device")
 
-// fullDisk is a stable store that can't be written to for a while.
+// fullDisk is a stable store whose next few writes fail.
 type fullDisk struct {
 	*raft.InmemStore
-	refusals atomic.Int32 // how many writes still go wrong
+	refusals atomic.Int32 // number of writes that will still fail
 }
 
 func (d *fullDisk) SetUint64(key []byte, value uint64) error {
@@ -53,7 +53,7 @@ func TestWritesAreRepeated(t *testing.T) {
 	})
 }
 
-// alone opens a node in dir that knows no other.
+// openSingle opens a node without peers in dir.
 func alone(t *testing.T, dir string) (context.Context, *Consensus) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
@@ -75,8 +75,8 @@ func alone(t *testing.T, dir string) (context.Context, *Consensus) {
 	return ctx, c
 }
 
-// A node that died in the middle of its bootstrap, with the term on disk and no entry in
-// the log, is a new one. One that has given a vote is not.
+// A node that crashed during bootstrap, with a term on disk but no log entry, counts as new unless it has
+// voted.
 func TestKilledWhileBootstrapping(t *testing.T) {
 	for _, voted := range []bool{false, true} {
 		dir := t.TempDir()
@@ -109,7 +109,7 @@ func TestKilledWhileBootstrapping(t *testing.T) {
 	}
 }
 
-// TestTermIsRaftsName: term and vote are kept by the names that Raft uses.
+// The keys that ballots intercepts are the ones that Raft really uses for the term and vote.
 func TestTermIsRaftsName(t *testing.T) {
 	ctx, c := alone(t, t.TempDir())
 	if err := c.Bootstrap(ctx); err != nil {

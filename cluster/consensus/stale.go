@@ -3,7 +3,7 @@ package consensus
 import "time"
 
 const (
-	// pooledEach is how many idle connections Raft's transport retains for each peer.
+	// pooledPerPeer is how many idle connections Raft's transport retains for each peer.
 	pooledEach = 3
 	// staleWithin is how soon a request fails on a connection that the peer has closed.
 	staleWithin = 500 * time.Millisecond

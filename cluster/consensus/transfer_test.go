@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/consensus"
 )
 
-// A follower whose disk or machine hangs answers heartbeats still. Whoever has tried twice to hand
-// over to it goes on taking changes, and hands over to it when it goes on.
+// A follower whose disk or state machine hangs still responds to heartbeats. After two failed transfers to
+// it, the leader still accepts changes, and a transfer succeeds once the follower recovers.
 func TestTransferToOneThatHangs(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -36,7 +36,7 @@ func TestTransferToOneThatHangs(t *testing.T) {
 			c.list.mu.Unlock()
 		}
 	}()
-	for i := range 320 { // more than Raft lets be under way
+	for i := range 320 { // more entries than Raft can queue
 		apply(fmt.Sprint(i))
 	}
 	for i := range 2 {
@@ -55,7 +55,7 @@ func TestTransferToOneThatHangs(t *testing.T) {
 	hangs = false
 	for _, next := range []*node{c, a} {
 		w.eventually(next.id+" is given the lead", func() bool {
-			_ = w.leader(nodes...).TransferTo(w.ctx(), next.id) // it may have to catch up
+			_ = w.leader(nodes...).TransferTo(w.ctx(), next.id) // may fail while the target catches up
 			return next.IsLeader()
 		})
 	}

@@ -17,14 +17,14 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// streamLayer is how Raft's transport reaches other nodes: through the port.
+// streamLayer connects Raft's transport to other nodes through the node's port.
 type streamLayer struct {
 	*mux.Listener
 	mux         *mux.Mux
 	peerTimeout time.Duration
 	refuse      func(nodeID string) bool
-	begun       <-chan struct{} // closed when the state is there, by which refuse decides
-	ready       <-chan struct{} // closed when this node may take part
+	begun       <-chan struct{} // closed once the state that refuse needs is loaded
+	ready       <-chan struct{} // closed when this node may participate
 	closed      chan struct{}   // closed by Close, which is called once
 	spares      spares
 }
@@ -70,10 +70,11 @@ func (s *streamLayer) dial(ctx context.Context, address raft.ServerAddress) (net
 	return s.setUp(conn)
 }
 
-// errNotReady is returned while this node may not take part.
+// errNotReady is returned by dial if Config.Ready is not closed in time.
 var errNotReady = errors.New("this node takes no part yet")
 
-// awaitReady tells whether this node may take part, once it may or that is over.
+// awaitReady blocks until this node may participate. It returns false if the stream layer or cancel is
+// closed first.
 func (s *streamLayer) awaitReady(over <-chan struct{}) bool {
 	select {
 	case <-s.ready:
@@ -91,8 +92,8 @@ func (s *streamLayer) Close() error {
 	return s.Listener.Close()
 }
 
-// setUp makes the kernel give a connection up when the way to the peer is cut,
-// so that the next request after it heals dials afresh.
+// setUp makes the kernel drop the connection if the peer becomes unreachable, so that the first request
+// after a partition heals dials a new one.
 func (s *streamLayer) setUp(conn *mux.Conn) (net.Conn, error) {
 	if err := conn.SetPeerTimeout(s.peerTimeout); err != nil {
 		_ = conn.Close()
@@ -101,8 +102,8 @@ func (s *streamLayer) setUp(conn *mux.Conn) (net.Conn, error) {
 	return conn, nil
 }
 
-// addresses tells Raft's transport where a node is: its current address, and the
-// ID that must answer there.
+// addresses resolves a node ID for Raft's transport. The result combines the node's current address with
+// the ID that the peer must prove.
 type addresses struct {
 	config   Config
 	fallback func(raft.ServerID) string // from Raft's configuration
@@ -129,34 +130,33 @@ func (a *addresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	return raft.ServerAddress(at), nil
 }
 
-// keyMark is between the address of another node and the public name of the token
-// that is used. Raft's transport keeps connections by address: so none is taken
-// for a request that was made with another token.
+// keySeparator separates a peer's address from the key ID of the cluster token in use. Raft's transport
+// pools connections by address, so including the key ID prevents the reuse of connections authenticated
+// with another token.
 const keyMark = "#"
 
-// patientTransport changes two things. Of the heartbeats of others fewer are handled beside
-// Raft's main loop (see beats). And when replicating to a peer fails, the
-// error is held back until the peer answers a heartbeat. Raft counts the
-// errors, and after a dozen it waits ten seconds before it tries again; with one
-// error for each time that a peer was away it tries again at once. Heartbeats go
-// on meanwhile, with waits of at most half the heartbeat timeout.
+// peerTransport wraps Raft's network transport. It routes RPCs for the archive voter, restricts the
+// heartbeat fast path (see heartbeatRouter), and avoids Raft's replication back-off.
 //
-// It holds no error back beyond the leadership, nor for a node that was removed.
+// Raft counts replication errors, and after a dozen it waits ten seconds between attempts. peerTransport
+// therefore withholds an error until the peer responds to a heartbeat. Raft then sees one error per outage
+// and retries immediately. Heartbeats continue meanwhile, at most half a heartbeat timeout apart. An error
+// is also released when the leadership ends or the peer is removed.
 type patientTransport struct {
 	*raft.NetworkTransport
 	member  func(raft.ServerID) (Member, bool)
 	began   time.Time
-	rest    time.Duration    // between two messages that a peer can do without
-	news    *notify.Notifier // of this node's log
-	beat    notify.Notifier  // a peer has answered
-	beats   beats            // of others
-	archive *archiveVoter    // speaks for the archive voter
+	rest    time.Duration    // minimum time between non-essential messages to a peer
+	news    *notify.Notifier // notified when the local log changes
+	beat    notify.Notifier  // notified when any peer responds
+	beats   beats            // routes incoming heartbeats
+	archive *archiveVoter    // handles RPCs for the archive voter
 
 	mu       sync.Mutex
-	leading  context.Context                    // ends with the leadership; guarded by mu
-	answered map[raft.ServerID]*notify.Notifier // a peer has answered, or was removed; guarded by mu
-	last     map[raft.ServerID]time.Time        // of the last answer; guarded by mu
-	misses   map[raft.ServerID]*notify.Notifier // a heartbeat was not answered; guarded by mu
+	leading  context.Context                    // canceled when leadership ends; guarded by mu
+	answered map[raft.ServerID]*notify.Notifier // notified when the peer responds or is removed; guarded by mu
+	last     map[raft.ServerID]time.Time        // time of each peer's last response; guarded by mu
+	misses   map[raft.ServerID]*notify.Notifier // notified when a heartbeat to the peer fails; guarded by mu
 }
 
 var _ raft.Transport = (*patientTransport)(nil)
@@ -203,8 +203,8 @@ func (t *patientTransport) AppendEntries(id raft.ServerID, target raft.ServerAdd
 	return err
 }
 
-// InstallSnapshot implements [raft.Transport]. The archive voter gets all from this
-// node's disk in any case.
+// InstallSnapshot implements [raft.Transport]. For the archive voter it performs an ordinary append, which
+// always copies the snapshot and log from this node's disk.
 func (t *patientTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if !archivevoter.Is(string(id)) {
@@ -217,10 +217,10 @@ func (t *patientTransport) InstallSnapshot(id raft.ServerID, target raft.ServerA
 	return err
 }
 
-// missOf returns what tells that a peer has not answered a heartbeat.
+// missNotifier returns the notifier that signals a failed heartbeat to the peer.
 func (t *patientTransport) missOf(id raft.ServerID) *notify.Notifier { return t.notifier(t.misses, id) }
 
-// notifier returns that of a peer in answered or misses, made if need be.
+// notifier returns the peer's entry in all, which is t.responded or t.misses, creating it if necessary.
 func (t *patientTransport) notifier(all map[raft.ServerID]*notify.Notifier, id raft.ServerID) *notify.Notifier {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -230,8 +230,8 @@ func (t *patientTransport) notifier(all map[raft.ServerID]*notify.Notifier, id r
 	return all[id]
 }
 
-// spare holds a heartbeat back if it is for a node without a vote: no election rests
-// on those, of which there may be many.
+// throttleNonvoter delays a heartbeat to a non-voter. There may be many non-voters, and elections do not
+// depend on them.
 func (t *patientTransport) spare(id raft.ServerID) {
 	if m, _ := t.member(id); m.Voter {
 		return
@@ -245,12 +245,12 @@ func (t *patientTransport) spare(id raft.ServerID) {
 	}
 }
 
-// isHeartbeat tells the two kinds of request apart as Raft's transport does.
+// isHeartbeat reports whether req is a heartbeat, using the same fields as Raft's transport.
 func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 	return req.PrevLogEntry == 0 && req.PrevLogTerm == 0 && len(req.Entries) == 0 && req.LeaderCommitIndex == 0
 }
 
-// heard records that a peer has answered a request.
+// recordResponse records that a peer has responded to a request.
 func (t *patientTransport) heard(id raft.ServerID) {
 	t.mu.Lock()
 	t.last[id] = time.Now()
@@ -259,14 +259,14 @@ func (t *patientTransport) heard(id raft.ServerID) {
 	t.wake(id)
 }
 
-// silence returns for how long a peer has not answered.
+// silence returns the time since the peer's last response, or since startup if there was none.
 func (t *patientTransport) silence(id raft.ServerID) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return time.Since(cmp.Or(t.last[id], t.began))
 }
 
-// answers tells whether a peer has answered within the given time.
+// respondedWithin reports whether the peer's last response is more recent than the given duration.
 func (t *patientTransport) answers(id raft.ServerID, within time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -274,16 +274,16 @@ func (t *patientTransport) answers(id raft.ServerID, within time.Duration) bool 
 	return ok && time.Since(at) < within
 }
 
-// wake ends the waits for a peer.
+// wake releases all calls to wait for the peer.
 func (t *patientTransport) wake(id raft.ServerID) { t.notifier(t.answered, id).Notify() }
 
-// wait returns when the peer answers, or the leadership ends.
+// wait blocks until the peer responds, the peer is removed, or the leadership ends.
 func (t *patientTransport) wait(id raft.ServerID) {
 	answered := t.notifier(t.answered, id).Next()
 	t.mu.Lock()
 	leading := t.leading
 	t.mu.Unlock()
-	if _, ok := t.member(id); !ok { // asked after the channel is made, so that a removal can't be missed
+	if _, ok := t.member(id); !ok { // checked after subscribing, so that a removal cannot be missed
 		return
 	}
 	select {
@@ -292,7 +292,7 @@ func (t *patientTransport) wait(id raft.ServerID) {
 	}
 }
 
-// setLeading says how long errors may be held back from now on.
+// setLeading sets the context of the current leadership, which limits how long errors are withheld.
 func (t *patientTransport) setLeading(ctx context.Context) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

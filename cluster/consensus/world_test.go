@@ -21,11 +21,11 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// list is a machine whose state is the commands that it got.
+// list is a state machine that records the commands applied to it.
 type list struct {
 	mu       sync.Mutex
 	commands []string // guarded by mu
-	restored int      // how often; guarded by mu
+	restored int      // number of Restore calls; guarded by mu
 }
 
 func (l *list) restores() int {
@@ -61,18 +61,17 @@ func (l *list) get() []string {
 	return slices.Clone(l.commands)
 }
 
-// world is a set of nodes with one token, who find each other's addresses by
-// asking it.
+// world is a test cluster: a set of nodes that share a token and resolve each other's addresses through it.
 type world struct {
 	t     *testing.T
 	token secure.Token
 	dirs  map[string]string
-	log   logtest.Log // of all nodes
-	// heartbeat is the timeout. It is longer than the product's, since a busy machine must
-	// not depose a leader that a test relies on; most so where nobody waits for its end.
+	log   logtest.Log // log output of all nodes
+	// heartbeat is the heartbeat timeout. It is longer than in production so that a busy machine does not
+	// depose a leader on which a test relies.
 	heartbeat time.Duration
-	ready     chan struct{} // of the nodes that are started; nil: they take part at once
-	listen    string        // address of the nodes that are started; "": a free port
+	ready     chan struct{} // Config.Ready for nodes started from now on; may be nil
+	listen    string        // listen address for nodes started from now on; "" picks a free port
 
 	mu        sync.Mutex
 	addresses map[string]string // by node ID; guarded by mu
@@ -99,8 +98,7 @@ func (w *world) resolve(id string) string {
 	return w.addresses[id]
 }
 
-// start starts a node, or starts it again with what it had on disk, at another
-// address.
+// start starts a node, or restarts it from its directory. It listens on a new port unless w.listen is set.
 func (w *world) start(id string) *node {
 	w.t.Helper()
 	credentials, err := secure.NewCredentials(w.token, id)
@@ -115,7 +113,7 @@ func (w *world) start(id string) *node {
 		w.dirs[id] = w.t.TempDir()
 	}
 	n := &node{w: w, mux: m, list: &list{}, id: id}
-	pprof.Do(w.t.Context(), pprof.Labels(n.label()), func(context.Context) { // see beats
+	pprof.Do(w.t.Context(), pprof.Labels(n.label()), func(context.Context) { // label the goroutines for heartbeatTargets
 		n.Consensus, err = consensus.Open(consensus.Config{
 			Dir: w.dirs[id], Mux: m, Resolve: w.resolve, Ready: w.ready, Machine: n.list, Logger: w.log.Logger().With("node", id),
 			Timing: consensus.Timing{Heartbeat: w.heartbeat, Network: 10 * time.Second},
@@ -133,15 +131,15 @@ func (w *world) start(id string) *node {
 
 func (n *node) label() (key, value string) { return "node", n.w.t.Name() + " " + n.id }
 
-// beats returns how many others Raft sends heartbeats to: it has a goroutine for each, and
-// nothing else tells that one has ended.
+// heartbeatTargets returns the number of peers to which Raft sends heartbeats. It counts Raft's heartbeat
+// goroutines, because there is no other way to see that one has exited.
 func (n *node) beats() (count int) {
 	var all bytes.Buffer
 	if err := pprof.Lookup("goroutine").WriteTo(&all, 1); err != nil {
 		n.w.t.Fatal(err)
 	}
 	_, label := n.label()
-	_, blocks, _ := strings.Cut(all.String(), "\n") // a headline
+	_, blocks, _ := strings.Cut(all.String(), "\n") // skip the header line
 	for block := range strings.SplitSeq(blocks, "\n\n") {
 		if strings.Contains(block, strconv.Quote(label)) && strings.Contains(block, "raft.(*Raft).heartbeat") {
 			same, _, _ := strings.Cut(block, " ")
@@ -160,7 +158,7 @@ func (n *node) stop() {
 	_ = n.mux.Close()
 }
 
-// alone waits until the only voter leads, and returns that leadership.
+// leadAlone makes a sole voter the leader and returns its leadership context.
 func (n *node) alone() context.Context {
 	n.w.t.Helper()
 	if err := n.StandAlone(); err != nil {
@@ -173,7 +171,7 @@ func (n *node) alone() context.Context {
 	return leading
 }
 
-// patience is how long a test waits for what takes a second or two on an idle machine.
+// testTimeout limits waits that take a second or two on an idle machine.
 const patience = 2 * time.Minute
 
 func (w *world) ctx() context.Context {
@@ -182,14 +180,14 @@ func (w *world) ctx() context.Context {
 	return ctx
 }
 
-// steady returns a world in which no election begins by itself.
+// steady returns a world whose heartbeat timeout is long enough to prevent spontaneous elections.
 func steady(t *testing.T) *world {
 	w := newWorld(t)
 	w.heartbeat = 20 * time.Second
 	return w
 }
 
-// three returns a cluster of three voters; the first leads.
+// startThree starts a cluster of three voters with the first as leader.
 func (w *world) three() []*node {
 	w.t.Helper()
 	nodes := []*node{w.start("a"), w.start("b"), w.start("c")}
@@ -210,7 +208,7 @@ func (w *world) three() []*node {
 	return nodes
 }
 
-// leader waits until one of the nodes leads.
+// leader waits until one of the nodes is the leader and returns it.
 func (w *world) leader(nodes ...*node) *node {
 	w.t.Helper()
 	ctx, cancel := context.WithCancel(w.ctx())
@@ -232,7 +230,7 @@ func (w *world) leader(nodes ...*node) *node {
 	}
 }
 
-// apply proposes through whoever leads, until it is done.
+// apply proposes a command on the current leader, retrying on ErrNotLeader.
 func (w *world) apply(command string, nodes ...*node) {
 	w.t.Helper()
 	for {
