@@ -35,7 +35,7 @@ type Record struct {
 	Raft   Raft
 	Held   Held
 
-	beside *beside // location of Raft and Held, or nil if they are stored inline
+	overflow *overflow // location of Raft and Held, or nil if they are stored inline
 }
 
 // Claim is a host's claim to the lease. It is comparable, and the zero value means no claim.
@@ -126,8 +126,8 @@ func (h Held) Positions() map[string]state.Position {
 // Record format versions. Version 2 is written only when a version 1 record would be too large to write, so
 // a binary that cannot read it could not have used the voter anyway.
 const (
-	recordVersion = 1
-	besideVersion = 2
+	recordVersion   = 1
+	overflowVersion = 2
 )
 
 // file is the JSON format of the record. Lease is left readable for operators.
@@ -181,7 +181,7 @@ func (r *Record) encode(id string, key []byte) ([]byte, error) {
 	f.Tails = r.tails()
 	plain, err := json.Marshal(content{Raft: r.Raft, Held: r.Held})
 	if err == nil {
-		f.Sealed, err = Seal(key, f.bound(id), plain)
+		f.Sealed, err = Seal(key, f.associatedData(id), plain)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("encode record: %w", err)
@@ -198,7 +198,7 @@ const maxRecord = 1 << 20
 
 // associatedData returns the data that is authenticated together with the encrypted part, so that parts of
 // different records cannot be combined.
-func (f file) bound(id string) []byte {
+func (f file) associatedData(id string) []byte {
 	var claim Claim
 	if f.Lease != nil {
 		claim = *f.Lease
@@ -214,8 +214,8 @@ func parse(text []byte) (f file, err error) {
 	if err := json.Unmarshal(text, &version); err != nil { // check the version first: newer formats may differ
 		return f, fmt.Errorf("%w: %w", ErrRecord, err)
 	}
-	if version.Version > besideVersion {
-		return f, fmt.Errorf("%w: its version is %d, this program knows %d", ErrVersion, version.Version, besideVersion)
+	if version.Version > overflowVersion {
+		return f, fmt.Errorf("%w: its version is %d, this program knows %d", ErrVersion, version.Version, overflowVersion)
 	}
 	err = json.Unmarshal(text, &f)
 	if err != nil || version.Version < 1 {
@@ -231,7 +231,7 @@ func decode(text []byte, id string, key []byte) (*Record, error) {
 	if err != nil {
 		return nil, err
 	}
-	plain, err := Open(key, f.bound(id), f.Sealed, maxPlain)
+	plain, err := Open(key, f.associatedData(id), f.Sealed, maxPlain)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrRecord, err)
 	}
@@ -239,11 +239,11 @@ func decode(text []byte, id string, key []byte) (*Record, error) {
 	if f.Lease != nil {
 		r.Lease = *f.Lease
 	}
-	if f.Version == besideVersion {
+	if f.Version == overflowVersion {
 		if len(plain) != len(sum{}) || len(f.Beside) == 0 {
 			return nil, fmt.Errorf("%w: it names no content", ErrRecord)
 		}
-		r.beside = &beside{objects: f.Beside, text: sum(plain)}
+		r.overflow = &overflow{objects: f.Beside, textSum: sum(plain)}
 		return r, nil
 	}
 	var c content
@@ -262,4 +262,4 @@ func decode(text []byte, id string, key []byte) (*Record, error) {
 const maxPlain = 256 << 20
 
 // newWriteID returns a unique random ID for a write.
-func newMark() string { return rand.Text() }
+func newWriteID() string { return rand.Text() }

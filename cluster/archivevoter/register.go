@@ -47,70 +47,70 @@ type register struct {
 	now    func() time.Duration
 	timing Timing
 
-	record  *Record // last record read or written, or nil
-	version string
-	known   bool          // record is believed to be current
-	looked  time.Duration // when record was last confirmed to be current
-	seen    Record        // Number and Write of the newest record seen
-	claimed time.Duration // when the current claim was first seen
-	rival   Rival         // the other host's observed elections
-	sent    string        // write ID of the last attempted write
-	lost    error
-	pace    pace
+	record      *Record // last record read or written, or nil
+	version     string
+	cacheValid  bool          // record is believed to be current
+	confirmedAt time.Duration // when record was last confirmed to be current
+	seen        Record        // Number and Write of the newest record seen
+	claimSeenAt time.Duration // when the current claim was first seen
+	rival       Rival         // the other host's observed elections
+	lastWriteID string        // write ID of the last attempted write
+	lost        error
+	throttle    throttle
 }
 
 const (
 	// maxAttempts limits the attempts at one update, whether they fail by conflict or by error.
-	tries = 8
+	maxAttempts = 8
 	// retryDelay is the wait after a failed request.
-	pause = 50 * time.Millisecond
+	retryDelay = 50 * time.Millisecond
 	// maxRereads is how many times a missing or outdated record is read again before it is declared lost.
-	doubts = 3
+	maxRereads = 3
 )
 
 // update runs a read-modify-write cycle. It reads the record unless the cache is valid, calls decide, and
 // writes the result by compare-and-swap, retrying on conflicts and errors. It returns the record on which
 // the decision was based and, if it wrote, the time at which the write was sent.
-func (r *register) change(ctx context.Context,
+func (r *register) update(ctx context.Context,
 	decide func(*Record) (*Record, Verdict)) (old *Record, sent time.Duration, _ Verdict, err error) {
-	var mark string // of a write whose outcome is unknown
+	var writeID string // of a write whose outcome is unknown
 	var failed error
-	for range tries {
-		if !r.known {
+	for range maxAttempts {
+		if !r.cacheValid {
 			if err := r.read(ctx); errors.Is(err, ErrLost) || errors.Is(err, ErrRecord) || errors.Is(err, ErrVersion) ||
 				ctx.Err() != nil {
 				return nil, 0, 0, errors.Join(err, failed)
 			} else if err != nil {
 				failed = err
-				sleep(ctx, pause)
+				sleep(ctx, retryDelay)
 				continue
 			}
-			if mark != "" && r.record.Write == mark {
+			if writeID != "" && r.record.Write == writeID {
 				return old, sent, Write, nil
 			}
 		}
 		next, verdict := decide(r.record)
-		if verdict == Write && r.pace.Await(ctx, r.now) { // include changes that arrived during the wait
+		if verdict == Write && r.throttle.Await(ctx, r.now) { // include changes that arrived during the wait
 			next, verdict = decide(r.record)
 		}
 		if verdict != Write {
 			return r.record, 0, verdict, nil
 		}
 		old, sent = r.record, r.now()
-		if mark, err = r.write(ctx, next); err == nil {
+		if writeID, err = r.write(ctx, next); err == nil {
 			return old, sent, Write, nil
 		}
 		if busy, ok := errors.AsType[*BusyError](err); ok {
 			if ctx.Err() != nil {
 				return nil, 0, 0, err
 			}
-			r.pace.Refused(r.now(), busy.After, r.timing.Request)
+			r.throttle.Rejected(r.now(), busy.After, r.timing.Request)
 			failed = err
 			continue
 		}
 		if !errors.Is(err, ErrChanged) {
 			failed = err
-			sleep(ctx, pause)
+			sleep(ctx, retryDelay)
 		}
 	}
 	failed = cmp.Or(failed, errors.New("somebody else writes it all the time"))
@@ -129,32 +129,32 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 // write replaces the cached version of the record with next. After an error the outcome may be unknown; the
 // caller finds out by reading the record and comparing its Write field with writeID.
-func (r *register) write(ctx context.Context, next *Record) (mark string, err error) {
-	next.Number, next.Write = 1, newMark()
-	r.sent = next.Write
+func (r *register) write(ctx context.Context, next *Record) (writeID string, err error) {
+	next.Number, next.Write = 1, newWriteID()
+	r.lastWriteID = next.Write
 	if r.record != nil {
 		next.Number = r.record.Number + 1
 	}
 	text, err := next.encode(r.id, r.key)
 	if err == nil && len(text) > maxRecord {
-		text, err = r.putBeside(ctx, next, text)
+		text, err = r.putOverflow(ctx, next, text)
 	} else {
-		next.beside = nil
+		next.overflow = nil
 	}
 	if err != nil {
 		return "", err
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.timing.Request)
 	defer cancel()
-	r.known = false
+	r.cacheValid = false
 	version, err := r.store.Replace(ctx, Key(r.id), r.version, text)
 	if err != nil {
 		return next.Write, err
 	}
 	old := r.record
-	r.take(next, version, true)
-	r.pace.Taken(r.looked)
-	r.dropBeside(ctx, old, next)
+	r.observe(next, version, true)
+	r.throttle.Accepted(r.confirmedAt)
+	r.deleteOverflow(ctx, old, next)
 	return next.Write, nil
 }
 
@@ -164,24 +164,24 @@ func (r *register) read(ctx context.Context) error {
 	if r.lost != nil {
 		return r.lost
 	}
-	for doubt := 0; ; doubt++ {
+	for rereads := 0; ; rereads++ {
 		record, version, err := r.get(ctx)
 		gone := errors.Is(err, ErrAbsent)
 		if err != nil && !gone {
 			return fmt.Errorf("read the voter's record: %w", err)
 		}
 		if !gone && r.follows(record) {
-			r.take(record, version, record.Write == r.sent)
+			r.observe(record, version, record.Write == r.lastWriteID)
 			return nil
 		}
 		if ctx.Err() != nil {
 			return fmt.Errorf("read the voter's record: %w", ctx.Err())
 		}
-		if doubt == doubts {
+		if rereads == maxRereads {
 			r.lost = ErrLost
 			return r.lost
 		}
-		sleep(ctx, pause)
+		sleep(ctx, retryDelay)
 	}
 }
 
@@ -200,19 +200,19 @@ func (r *register) get(ctx context.Context) (_ *Record, version string, err erro
 		return nil, "", err
 	}
 	record, err := decode(text, r.id, r.key)
-	if err == nil && record.beside != nil {
-		err = r.getBeside(ctx, record)
+	if err == nil && record.overflow != nil {
+		err = r.loadOverflow(ctx, record)
 	}
 	return record, version, err
 }
 
 // observe caches record and tracks when its claim last changed. own indicates that this host wrote it.
-func (r *register) take(record *Record, version string, own bool) {
+func (r *register) observe(record *Record, version string, own bool) {
 	now := r.now()
 	r.rival.See(record, own, now, r.timing)
 	if r.record == nil || r.record.Lease != record.Lease {
-		r.claimed = now
+		r.claimSeenAt = now
 	}
-	r.record, r.version, r.known, r.looked = record, version, true, now
+	r.record, r.version, r.cacheValid, r.confirmedAt = record, version, true, now
 	r.seen = Record{Number: record.Number, Write: record.Write}
 }

@@ -6,42 +6,42 @@ import "time"
 // back off. Otherwise two partitioned hosts would undo each other's elections, indefinitely if one takes
 // longer than the other's timeout. Safety does not depend on it. The zero value is ready to use.
 type Rival struct {
-	seen     bool
-	looked   time.Duration // when the record was last observed
-	voteTerm uint64        // VoteTerm of that record
-	epoch    uint64        // highest epoch seen in a lease claim
-	rounds   int           // elections of the other host since that epoch was first seen
-	elected  time.Duration // when the latest of them was seen
-	stands   bool
+	seen       bool
+	observedAt time.Duration // when the record was last observed
+	voteTerm   uint64        // VoteTerm of that record
+	epoch      uint64        // highest epoch seen in a lease claim
+	rounds     int           // elections of the other host since that epoch was first seen
+	electedAt  time.Duration // when the latest of them was seen
+	pending    bool
 }
 
 // maxRounds is the number of elections after which the back-off stops growing.
-const mostRounds = 10
+const maxRounds = 10
 
 // See observes the current record. own indicates that this host wrote it. An election seen in the first
 // observation, or after a gap of a full lease or more, is of unknown age and causes no back-off.
 func (o *Rival) See(r *Record, own bool, now time.Duration, t Timing) {
 	switch {
 	case r.Lease.Epoch > o.epoch: // an election led to a new lease
-		o.stands, o.rounds = false, 0
+		o.pending, o.rounds = false, 0
 	case own:
-		o.stands = false
-	case o.seen && r.Raft.VoteTerm != o.voteTerm && now-o.looked < t.Lease:
-		o.stands, o.elected, o.rounds = true, now, min(o.rounds+1, mostRounds)
+		o.pending = false
+	case o.seen && r.Raft.VoteTerm != o.voteTerm && now-o.observedAt < t.Lease:
+		o.pending, o.electedAt, o.rounds = true, now, min(o.rounds+1, maxRounds)
 	}
-	o.seen, o.looked, o.voteTerm, o.epoch = true, now, r.Raft.VoteTerm, max(o.epoch, r.Lease.Epoch)
+	o.seen, o.observedAt, o.voteTerm, o.epoch = true, now, r.Raft.VoteTerm, max(o.epoch, r.Lease.Epoch)
 }
 
 // AtWork reports whether this host should back off because the other host was elected recently. The
 // back-off grows with each election that did not lead to a lease.
 func (o *Rival) AtWork(now time.Duration, t Timing) bool {
-	return o.stands && now-o.elected < time.Duration(o.rounds)*t.Renewal
+	return o.pending && now-o.electedAt < time.Duration(o.rounds)*t.Renewal
 }
 
 // Vote is like [Record.Vote], but returns Electing instead of granting a new vote or answering a pre-vote
 // while this host should back off.
-func (o *Rival) Vote(r *Record, c Candidate, stands bool, now time.Duration, t Timing) (*Record, Verdict) {
-	next, verdict := r.Vote(c, stands)
+func (o *Rival) Vote(r *Record, c Candidate, claimActive bool, now time.Duration, t Timing) (*Record, Verdict) {
+	next, verdict := r.Vote(c, claimActive)
 	if o.AtWork(now, t) && (verdict == Write || c.Pre && verdict != Claimed) {
 		return nil, Electing
 	}

@@ -17,15 +17,15 @@ func TestElectionIsLeftAlone(t *testing.T) {
 	waits := func(v *Voter, length time.Duration) {
 		t.Helper()
 		p.vote(v, term, 3, 1, Electing)
-		if stands, err := v.Look(t.Context()); err != nil || !stands {
-			t.Errorf("term %d: a look says that it can be elected: %v, %v", term, stands, err)
+		if claimActive, err := v.Look(t.Context()); err != nil || !claimActive {
+			t.Errorf("term %d: a look says that it can be elected: %v, %v", term, claimActive, err)
 		}
 		if _, _, err := v.Lift(t.Context(), term, 0, 0); err == nil {
 			t.Errorf("term %d: it has the voter win an election", term)
 		}
-		p.clock.pass(length - 1)
+		p.clock.advance(length - 1)
 		p.vote(v, term, 3, 1, Electing)
-		p.clock.pass(1)
+		p.clock.advance(1)
 		p.vote(v, term, 3, 1, Write)
 		term++
 	}
@@ -34,7 +34,7 @@ func TestElectionIsLeftAlone(t *testing.T) {
 	waits(p.b, 6*time.Second)
 	waits(p.a, 6*time.Second)
 	waits(p.b, 9*time.Second)
-	p.clock.pass(10 * time.Second)
+	p.clock.advance(10 * time.Second)
 	p.vote(p.a, term, 3, 1, Write) // the last read is too old to date the other host's election
 }
 
@@ -85,7 +85,7 @@ func TestAwaitVote(t *testing.T) {
 				reads++
 			}
 		})
-		p := &pair{t: t, store: archived{st}, key: NewKey()}
+		p := &pair{t: t, store: storeAdapter{st}, key: NewKey()}
 		now := func() time.Duration { return time.Hour + time.Since(began) }
 		p.a, p.b = p.voter("a"), p.voter("b")
 		p.a.cfg.Now, p.b.cfg.Now, p.a.reg.now, p.b.reg.now = now, now, now, now
@@ -94,12 +94,12 @@ func TestAwaitVote(t *testing.T) {
 		}
 		p.claim(p.a, 5, 7)
 		p.lead(p.a, 1, 1, 1, 1)
-		wish := Candidate{Node: "b", Term: 2, LastIndex: 3, LastTerm: 1, Pre: true}
-		verdict, _, err := p.b.AwaitVote(t.Context(), wish, func() bool { return time.Since(began) < 3*time.Second })
+		request := Candidate{Node: "b", Term: 2, LastIndex: 3, LastTerm: 1, Pre: true}
+		verdict, _, err := p.b.AwaitVote(t.Context(), request, func() bool { return time.Since(began) < 3*time.Second })
 		if took := time.Since(began); err != nil || verdict != Claimed || took < 3*time.Second || took > 3100*time.Millisecond {
 			t.Errorf("while the claim stands: %v, %v after %v", verdict, err, took)
 		}
-		verdict, _, err = p.b.AwaitVote(t.Context(), wish, func() bool { return true })
+		verdict, _, err = p.b.AwaitVote(t.Context(), request, func() bool { return true })
 		if took := time.Since(began); err != nil || verdict != Agreed || took < 10*time.Second || took > 10100*time.Millisecond {
 			t.Errorf("at its end: %v, %v after %v", verdict, err, took)
 		}

@@ -48,9 +48,9 @@ func (r *Record) covers(index, term uint64) bool {
 }
 
 // Vote decides on a vote request. claimActive indicates that the other host's lease claim is valid.
-func (r *Record) Vote(c Candidate, stands bool) (*Record, Verdict) {
+func (r *Record) Vote(c Candidate, claimActive bool) (*Record, Verdict) {
 	switch {
-	case stands:
+	case claimActive:
 		return nil, Claimed
 	case !r.covers(c.LastIndex, c.LastTerm):
 		return nil, Newer
@@ -89,11 +89,11 @@ func (r *Record) Lead(log Raft, claim Claim, held Held) (*Record, Verdict) {
 
 // Ask records the promise to reject epochs below that of a candidate for primary, which is Raft's leader in
 // term. The promise voids any claim of an earlier epoch, including the candidate's own.
-func (r *Record) Ask(term, epoch uint64, stands bool) (*Record, Verdict) {
+func (r *Record) Ask(term, epoch uint64, claimActive bool) (*Record, Verdict) {
 	switch {
 	case r.Raft.Term > term:
 		return nil, Higher
-	case stands:
+	case claimActive:
 		return nil, Claimed
 	case r.Raft.Term == term && (r.Lease == Claim{} || r.Lease.Epoch >= epoch):
 		return nil, Agreed
@@ -120,9 +120,9 @@ func (r *Record) Release(node string, epoch uint64) (*Record, Verdict) {
 // Lift makes the voter vote for itself in a term above all known terms, so that it can send its log to a
 // host that lacks entries. lastIndex and lastTerm describe that host's log. If that log is up to date,
 // nothing is written.
-func (r *Record) Lift(id string, term, lastIndex, lastTerm uint64, stands bool) (*Record, Verdict) {
+func (r *Record) Lift(id string, term, lastIndex, lastTerm uint64, claimActive bool) (*Record, Verdict) {
 	switch {
-	case stands:
+	case claimActive:
 		return nil, Claimed
 	case r.covers(lastIndex, lastTerm):
 		return nil, Agreed

@@ -21,7 +21,7 @@ func NewKey() []byte {
 	return key
 }
 
-func sealer(key []byte) (cipher.AEAD, error) {
+func newAEAD(key []byte) (cipher.AEAD, error) {
 	if len(key) != KeySize {
 		return nil, fmt.Errorf("key of %d bytes: want %d", len(key), KeySize)
 	}
@@ -33,8 +33,8 @@ func sealer(key []byte) (cipher.AEAD, error) {
 }
 
 // Seal compresses and encrypts plain. The result can only be opened with the same key and associated data.
-func Seal(key, bound, plain []byte) ([]byte, error) {
-	aead, err := sealer(key)
+func Seal(key, associatedData, plain []byte) ([]byte, error) {
+	aead, err := newAEAD(key)
 	if err != nil {
 		return nil, fmt.Errorf("seal: %w", err)
 	}
@@ -46,25 +46,25 @@ func Seal(key, bound, plain []byte) ([]byte, error) {
 	if err = errors.Join(err, w.Close()); err != nil {
 		return nil, fmt.Errorf("seal: %w", err)
 	}
-	return aead.Seal(nil, nil, packed.Bytes(), bound), nil
+	return aead.Seal(nil, nil, packed.Bytes(), associatedData), nil
 }
 
 // Open is the inverse of [Seal]. It fails if the plaintext exceeds limit bytes.
-func Open(key, bound, sealed []byte, most int64) ([]byte, error) {
-	aead, err := sealer(key)
+func Open(key, associatedData, sealed []byte, limit int64) ([]byte, error) {
+	aead, err := newAEAD(key)
 	if err != nil {
 		return nil, fmt.Errorf("unseal: %w", err)
 	}
-	packed, err := aead.Open(nil, nil, sealed, bound)
+	packed, err := aead.Open(nil, nil, sealed, associatedData)
 	if err != nil {
 		return nil, fmt.Errorf("unseal: %w", err)
 	}
-	plain, err := io.ReadAll(io.LimitReader(flate.NewReader(bytes.NewReader(packed)), most+1))
+	plain, err := io.ReadAll(io.LimitReader(flate.NewReader(bytes.NewReader(packed)), limit+1))
 	if err != nil {
 		return nil, fmt.Errorf("unseal: %w", err)
 	}
-	if int64(len(plain)) > most {
-		return nil, fmt.Errorf("unseal: more than %d bytes", most)
+	if int64(len(plain)) > limit {
+		return nil, fmt.Errorf("unseal: more than %d bytes", limit)
 	}
 	return plain, nil
 }

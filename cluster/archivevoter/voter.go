@@ -27,20 +27,20 @@ type Config struct {
 // Voter runs the archive voter's logic on this host. It is safe for concurrent use; operations on the
 // record are serialized.
 type Voter struct {
-	cfg  Config
-	turn chan struct{} // semaphore that guards reg
-	reg  register      // guarded by sem
+	cfg Config
+	sem chan struct{} // semaphore that guards reg
+	reg register      // guarded by sem
 
 	primary atomic.Pointer[Claimant] // nil if this host does not claim the lease
 
-	mu      sync.Mutex
-	number  uint64        // highest record number seen; guarded by mu
-	record  *Record       // last known record, or nil; guarded by mu
-	led     uint64        // term of this host's last write as leader; guarded by mu
-	written time.Duration // when that write was sent; guarded by mu
-	agreed  time.Duration // when this host's own write was last seen to be current; guarded by mu
-	trying  time.Duration // start of the first request since the last success, or 0; guarded by mu
-	failed  error         // error of the last request; guarded by mu
+	mu           sync.Mutex
+	number       uint64        // highest record number seen; guarded by mu
+	record       *Record       // last known record, or nil; guarded by mu
+	writtenTerm  uint64        // term of this host's last write as leader; guarded by mu
+	writtenAt    time.Duration // when that write was sent; guarded by mu
+	agreedAt     time.Duration // when this host's own write was last seen to be current; guarded by mu
+	pendingSince time.Duration // start of the first request since the last success, or 0; guarded by mu
+	lastErr      error         // error of the last request; guarded by mu
 }
 
 // Claimant supplies the data that a primary adds to the Raft state in each write. Every such write renews
@@ -57,7 +57,7 @@ type Claimant struct {
 // New returns a Voter. It does not contact the store.
 func New(cfg Config) *Voter {
 	cfg.Timing = cfg.Timing.withDefaults()
-	v := &Voter{cfg: cfg, turn: make(chan struct{}, 1), number: cfg.Number}
+	v := &Voter{cfg: cfg, sem: make(chan struct{}, 1), number: cfg.Number}
 	v.reg = register{store: cfg.Store, id: cfg.ID, key: cfg.Key, now: cfg.Now, timing: cfg.Timing,
 		seen: Record{Number: cfg.Number}}
 	return v
@@ -71,35 +71,35 @@ func (v *Voter) Timing() Timing { return v.cfg.Timing }
 
 // acquire waits for exclusive use of the register. The returned function publishes the register's state and
 // releases it.
-func (v *Voter) take(ctx context.Context) (release func(), err error) {
+func (v *Voter) acquire(ctx context.Context) (release func(), err error) {
 	select {
-	case v.turn <- struct{}{}:
+	case v.sem <- struct{}{}:
 	case <-ctx.Done():
 		return nil, fmt.Errorf("wait for the voter's record: %w", ctx.Err())
 	}
 	v.mu.Lock()
-	if v.trying == 0 {
-		v.trying = v.cfg.Now()
+	if v.pendingSince == 0 {
+		v.pendingSince = v.cfg.Now()
 	}
 	v.mu.Unlock()
 	return func() {
 		v.mu.Lock()
 		v.number, v.record = max(v.number, v.reg.seen.Number), v.reg.record
-		if v.record != nil && v.record.Write == v.reg.sent {
-			v.agreed = v.reg.looked
+		if v.record != nil && v.record.Write == v.reg.lastWriteID {
+			v.agreedAt = v.reg.confirmedAt
 		}
 		v.mu.Unlock()
-		<-v.turn
+		<-v.sem
 	}, nil
 }
 
 // recordResult records the outcome of a request for Status.
-func (v *Voter) answered(err error) {
+func (v *Voter) recordResult(err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.failed = err
+	v.lastErr = err
 	if err == nil {
-		v.trying = 0
+		v.pendingSince = 0
 	}
 }
 
@@ -107,49 +107,49 @@ func (v *Voter) answered(err error) {
 // maxAge old. A maxAge of 0 accepts any age: a write based on a stale record fails, and a denial stays
 // correct. The exceptions are denials caused by the other host's claim or election, for which
 // recheckInterval applies.
-func (v *Voter) change(ctx context.Context, maxAge time.Duration,
-	decide func(r *Record, stands bool) (*Record, Verdict)) (*Record, time.Duration, Verdict, error) {
-	release, err := v.take(ctx)
+func (v *Voter) update(ctx context.Context, maxAge time.Duration,
+	decide func(r *Record, claimActive bool) (*Record, Verdict)) (*Record, time.Duration, Verdict, error) {
+	release, err := v.acquire(ctx)
 	if err != nil {
 		return nil, 0, 0, err
 	}
 	defer release()
-	if v.reg.record != nil && (v.stands(v.reg.record) || v.rivalled()) && maxAge == 0 {
-		maxAge = lookAgain // the claim or election may have ended
+	if v.reg.record != nil && (v.claimActive(v.reg.record) || v.rivalElecting()) && maxAge == 0 {
+		maxAge = recheckInterval // the claim or election may have ended
 	}
-	if maxAge != 0 && v.cfg.Now()-v.reg.looked >= maxAge {
-		v.reg.known = false
+	if maxAge != 0 && v.cfg.Now()-v.reg.confirmedAt >= maxAge {
+		v.reg.cacheValid = false
 	}
-	old, sent, verdict, err := v.reg.change(ctx, func(r *Record) (*Record, Verdict) { return decide(r, v.stands(r)) })
-	v.answered(err)
+	old, sent, verdict, err := v.reg.update(ctx, func(r *Record) (*Record, Verdict) { return decide(r, v.claimActive(r)) })
+	v.recordResult(err)
 	return old, sent, verdict, err
 }
 
 // claimActive reports whether r contains a lease claim of the other host that may still be valid. The
 // caller must hold v.sem.
-func (v *Voter) stands(r *Record) bool {
-	return r.Lease.Stands(v.cfg.Self, v.cfg.Fenced(), v.cfg.Now()-v.reg.claimed, v.cfg.Timing)
+func (v *Voter) claimActive(r *Record) bool {
+	return r.Lease.Stands(v.cfg.Self, v.cfg.Fenced(), v.cfg.Now()-v.reg.claimSeenAt, v.cfg.Timing)
 }
 
 // rivalElecting reports whether the other host is being elected. The caller must hold v.sem.
-func (v *Voter) rivalled() bool { return v.reg.rival.AtWork(v.cfg.Now(), v.cfg.Timing) }
+func (v *Voter) rivalElecting() bool { return v.reg.rival.AtWork(v.cfg.Now(), v.cfg.Timing) }
 
 // recheckInterval is the maximum age of a cached record that is used to deny a repeated request. The wait
 // for a claim to expire starts with the read that sees its last renewal, so this interval adds to the write
 // outage.
-const lookAgain = time.Second
+const recheckInterval = time.Second
 
 // alwaysReread is a maxAge that bypasses the cache.
-const anew = -1
+const alwaysReread = -1
 
 // Look reports whether the other host holds the lease or is about to acquire it, based on a record that is
 // at most a second old.
-func (v *Voter) Look(ctx context.Context) (stands bool, err error) {
-	_, _, verdict, err := v.change(ctx, lookAgain, func(_ *Record, stands bool) (*Record, Verdict) {
+func (v *Voter) Look(ctx context.Context) (claimActive bool, err error) {
+	_, _, verdict, err := v.update(ctx, recheckInterval, func(_ *Record, claimActive bool) (*Record, Verdict) {
 		switch {
-		case stands:
+		case claimActive:
 			return nil, Claimed
-		case v.rivalled():
+		case v.rivalElecting():
 			return nil, Electing
 		}
 		return nil, Agreed
@@ -161,10 +161,10 @@ func (v *Voter) Look(ctx context.Context) (stands bool, err error) {
 func (v *Voter) Vote(ctx context.Context, c Candidate) (_ Verdict, term uint64, err error) {
 	maxAge := time.Duration(0)
 	if c.Pre {
-		maxAge = lookAgain
+		maxAge = recheckInterval
 	}
-	old, _, verdict, err := v.change(ctx, maxAge, func(r *Record, stands bool) (*Record, Verdict) {
-		return v.reg.rival.Vote(r, c, stands, v.cfg.Now(), v.cfg.Timing)
+	old, _, verdict, err := v.update(ctx, maxAge, func(r *Record, claimActive bool) (*Record, Verdict) {
+		return v.reg.rival.Vote(r, c, claimActive, v.cfg.Now(), v.cfg.Timing)
 	})
 	if err != nil {
 		return 0, 0, fmt.Errorf("ask for the vote of the archive: %w", err)
@@ -173,15 +173,15 @@ func (v *Voter) Vote(ctx context.Context, c Candidate) (_ Verdict, term uint64, 
 }
 
 // voteRetryInterval is how often AwaitVote retries. Most retries are served from the cached record.
-const askAgain = 50 * time.Millisecond
+const voteRetryInterval = 50 * time.Millisecond
 
 // AwaitVote is like [Voter.Vote], but retries temporary denials (Claimed and Electing) for as long as
 // keepWaiting returns true.
 func (v *Voter) AwaitVote(ctx context.Context, c Candidate,
-	worth func() bool) (verdict Verdict, term uint64, err error) {
+	keepWaiting func() bool) (verdict Verdict, term uint64, err error) {
 	for {
 		verdict, term, err = v.Vote(ctx, c)
-		if err != nil || verdict != Claimed && verdict != Electing || !worth() || !sleep(ctx, askAgain) {
+		if err != nil || verdict != Claimed && verdict != Electing || !keepWaiting() || !sleep(ctx, voteRetryInterval) {
 			return verdict, term, err
 		}
 	}
@@ -189,7 +189,7 @@ func (v *Voter) AwaitVote(ctx context.Context, c Candidate,
 
 // Create writes the initial record of a new voter. The primary calls it while both hosts are up.
 func (v *Voter) Create(ctx context.Context, log Raft) error {
-	release, err := v.take(ctx)
+	release, err := v.acquire(ctx)
 	if err != nil {
 		return err
 	}
@@ -200,7 +200,7 @@ func (v *Voter) Create(ctx context.Context, log Raft) error {
 	if err != nil { // the write may have succeeded anyway
 		err = v.reg.read(ctx)
 	}
-	v.answered(err)
+	v.recordResult(err)
 	if err != nil {
 		return fmt.Errorf("create the voter's record: %w", err)
 	}
@@ -209,18 +209,18 @@ func (v *Voter) Create(ctx context.Context, log Raft) error {
 
 // Sign rewrites a new voter's record unchanged and returns the ID of that write. The other host passes the
 // ID to [Voter.Signed] to verify that it sees the same object and not a copy.
-func (v *Voter) Sign(ctx context.Context) (mark string, err error) {
-	release, err := v.take(ctx)
+func (v *Voter) Sign(ctx context.Context) (writeID string, err error) {
+	release, err := v.acquire(ctx)
 	if err != nil {
 		return "", err
 	}
 	defer release()
-	v.reg.known = false
-	_, _, _, err = v.reg.change(ctx, func(r *Record) (*Record, Verdict) {
+	v.reg.cacheValid = false
+	_, _, _, err = v.reg.update(ctx, func(r *Record) (*Record, Verdict) {
 		next := *r
 		return &next, Write
 	})
-	v.answered(err)
+	v.recordResult(err)
 	if err != nil {
 		return "", fmt.Errorf("sign the voter's record: %w", err)
 	}
@@ -229,15 +229,15 @@ func (v *Voter) Sign(ctx context.Context) (mark string, err error) {
 
 // Signed reads the record and returns [ErrCopy] unless it was last written with writeID, as returned by
 // [Voter.Sign] on the other host.
-func (v *Voter) Signed(ctx context.Context, mark string) error {
-	release, err := v.take(ctx)
+func (v *Voter) Signed(ctx context.Context, writeID string) error {
+	release, err := v.acquire(ctx)
 	if err != nil {
 		return err
 	}
 	defer release()
 	err = v.reg.read(ctx)
-	v.answered(err)
-	if err == nil && v.reg.record.Write != mark {
+	v.recordResult(err)
+	if err == nil && v.reg.record.Write != writeID {
 		err = ErrCopy
 	}
 	return err
@@ -254,32 +254,32 @@ type Log func(old Raft) (Raft, error)
 // primary. It skips the write if this host has already written in this term and upToDate accepts the cached
 // record, so concurrent callers can share one write. It returns the resulting record. A record with a
 // higher term means that the write was rejected.
-func (v *Voter) Write(ctx context.Context, term uint64, log Log, enough func(*Record) bool) (*Record, error) {
-	release, err := v.take(ctx)
+func (v *Voter) Write(ctx context.Context, term uint64, log Log, upToDate func(*Record) bool) (*Record, error) {
+	release, err := v.acquire(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	if _, ok := v.Written(term); ok && v.reg.known && enough(v.reg.record) {
-		v.answered(nil)
+	if _, ok := v.Written(term); ok && v.reg.cacheValid && upToDate(v.reg.record) {
+		v.recordResult(nil)
 		return v.reg.record, nil
 	}
 	primary := v.primary.Load()
-	var broken error
-	_, sent, verdict, err := v.reg.change(ctx, func(r *Record) (*Record, Verdict) {
+	var logErr error
+	_, sent, verdict, err := v.reg.update(ctx, func(r *Record) (*Record, Verdict) {
 		if r.Raft.Term > term { // check before calling log: this host may no longer be the leader
 			return nil, Higher
 		}
 		var next Raft
-		if next, broken = log(r.Raft); broken != nil {
+		if next, logErr = log(r.Raft); logErr != nil {
 			return nil, Agreed
 		}
 		next.Term = term
-		claim, held := primary.part(v.cfg.Self, r.Held)
+		claim, held := primary.claimAndTails(v.cfg.Self, r.Held)
 		return r.Lead(next, claim, held)
 	})
-	err = cmp.Or(err, broken)
-	v.answered(err)
+	err = cmp.Or(err, logErr)
+	v.recordResult(err)
 	if err != nil {
 		return nil, fmt.Errorf("write the voter's record: %w", err)
 	}
@@ -287,7 +287,7 @@ func (v *Voter) Write(ctx context.Context, term uint64, log Log, enough func(*Re
 		return v.reg.record, nil
 	}
 	v.mu.Lock()
-	v.led, v.written = term, sent
+	v.writtenTerm, v.writtenAt = term, sent
 	v.mu.Unlock()
 	if primary != nil {
 		primary.Renewed(sent + v.cfg.Timing.Lease - v.cfg.Timing.Margin)
@@ -296,7 +296,7 @@ func (v *Voter) Write(ctx context.Context, term uint64, log Log, enough func(*Re
 }
 
 // claimAndTails returns the claim and the database tails to add to a write. A nil Claimant adds nothing.
-func (r *Claimant) part(self string, old Held) (Claim, Held) {
+func (r *Claimant) claimAndTails(self string, old Held) (Claim, Held) {
 	if r == nil {
 		return Claim{}, nil
 	}
@@ -320,19 +320,19 @@ func (v *Voter) Held(term uint64) (Held, bool) {
 func (v *Voter) Agreed(term uint64) (ago time.Duration, ok bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.cfg.Now() - v.agreed, v.agreed != 0 && v.record != nil && v.record.Raft.Term == term
+	return v.cfg.Now() - v.agreedAt, v.agreedAt != 0 && v.record != nil && v.record.Raft.Term == term
 }
 
 // AwaitPace blocks until the store's rate limit allows another write, so that the caller can batch all
 // pending changes into it.
-func (v *Voter) AwaitPace(ctx context.Context) { v.reg.pace.Await(ctx, v.cfg.Now) }
+func (v *Voter) AwaitPace(ctx context.Context) { v.reg.throttle.Await(ctx, v.cfg.Now) }
 
 // Written returns the time since this host sent its last confirmed write as leader in term. ok is false if
 // there was none.
 func (v *Voter) Written(term uint64) (ago time.Duration, ok bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.cfg.Now() - v.written, v.led == term && term != 0
+	return v.cfg.Now() - v.writtenAt, v.writtenTerm == term && term != 0
 }
 
 // Claims reports whether this host's writes claim the lease.
@@ -341,8 +341,8 @@ func (v *Voter) Claims() bool { return v.primary.Load() != nil }
 // Promise makes the voter reject epochs below the candidate's and returns the voter's database tails. The
 // candidate must be the Raft leader in term, and its databases must be fenced.
 func (v *Voter) Promise(ctx context.Context, term, epoch uint64) (Held, Verdict, error) {
-	old, _, verdict, err := v.change(ctx, 0, func(r *Record, stands bool) (*Record, Verdict) {
-		return r.Ask(term, epoch, stands)
+	old, _, verdict, err := v.update(ctx, 0, func(r *Record, claimActive bool) (*Record, Verdict) {
+		return r.Ask(term, epoch, claimActive)
 	})
 	if err != nil {
 		return nil, 0, fmt.Errorf("ask the archive where databases stand: %w", err)
@@ -353,7 +353,7 @@ func (v *Voter) Promise(ctx context.Context, term, epoch uint64) (Held, Verdict,
 // Release clears this host's claim if it belongs to epoch or an earlier one. Call it only when the
 // databases are fenced or the lease no longer depends on the archive.
 func (v *Voter) Release(ctx context.Context, epoch uint64) error {
-	_, _, _, err := v.change(ctx, 0, func(r *Record, _ bool) (*Record, Verdict) { return r.Release(v.cfg.Self, epoch) })
+	_, _, _, err := v.update(ctx, 0, func(r *Record, _ bool) (*Record, Verdict) { return r.Release(v.cfg.Self, epoch) })
 	if err != nil {
 		return fmt.Errorf("release the lease in the archive: %w", err)
 	}
@@ -364,11 +364,11 @@ func (v *Voter) Release(ctx context.Context, epoch uint64) error {
 // because the voter has entries that no other node can send. It returns the voter's Raft state and the new
 // term.
 func (v *Voter) Lift(ctx context.Context, term, lastIndex, lastTerm uint64) (Raft, uint64, error) {
-	old, _, verdict, err := v.change(ctx, anew, func(r *Record, stands bool) (*Record, Verdict) {
-		if !stands && v.rivalled() {
+	old, _, verdict, err := v.update(ctx, alwaysReread, func(r *Record, claimActive bool) (*Record, Verdict) {
+		if !claimActive && v.rivalElecting() {
 			return nil, Electing
 		}
-		return r.Lift(v.cfg.ID, term, lastIndex, lastTerm, stands)
+		return r.Lift(v.cfg.ID, term, lastIndex, lastTerm, claimActive)
 	})
 	switch {
 	case err != nil:
@@ -382,7 +382,7 @@ func (v *Voter) Lift(ctx context.Context, term, lastIndex, lastTerm uint64) (Raf
 // Read fetches the record and returns the last position of each database. Success shows that this host can
 // use the voter.
 func (v *Voter) Read(ctx context.Context) (positions map[string]state.Position, err error) {
-	old, _, _, err := v.change(ctx, anew, func(*Record, bool) (*Record, Verdict) { return nil, Agreed })
+	old, _, _, err := v.update(ctx, alwaysReread, func(*Record, bool) (*Record, Verdict) { return nil, Agreed })
 	if err != nil {
 		return nil, err
 	}
@@ -400,9 +400,9 @@ type Status struct {
 func (v *Voter) Status() Status {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	s := Status{Number: v.number, Err: v.failed}
-	if v.trying != 0 {
-		s.Waits = max(v.cfg.Now()-v.trying, 1)
+	s := Status{Number: v.number, Err: v.lastErr}
+	if v.pendingSince != 0 {
+		s.Waits = max(v.cfg.Now()-v.pendingSince, 1)
 	}
 	return s
 }

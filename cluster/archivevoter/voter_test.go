@@ -28,16 +28,16 @@ func (c *clock) now() time.Duration {
 	return c.at
 }
 
-func (c *clock) pass(d time.Duration) {
+func (c *clock) advance(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.at += d
 }
 
 // storeAdapter adapts an archive store to the Store interface.
-type archived struct{ store.Store }
+type storeAdapter struct{ store.Store }
 
-func (r archived) Read(ctx context.Context, key string) ([]byte, string, error) {
+func (r storeAdapter) Read(ctx context.Context, key string) ([]byte, string, error) {
 	body, object, err := r.Get(ctx, key, 0, -1)
 	if errors.Is(err, store.ErrNotFound) {
 		return nil, "", ErrAbsent
@@ -49,7 +49,7 @@ func (r archived) Read(ctx context.Context, key string) ([]byte, string, error) 
 	return content, object.Version, errors.Join(err, body.Close())
 }
 
-func (r archived) Replace(ctx context.Context, key, version string, content []byte) (string, error) {
+func (r storeAdapter) Replace(ctx context.Context, key, version string, content []byte) (string, error) {
 	version, err := r.Store.Replace(ctx, key, version, content, nil)
 	if errors.Is(err, store.ErrChanged) {
 		err = ErrChanged
@@ -75,8 +75,8 @@ func (p *pair) voter(self string) *Voter {
 
 func newPair(t *testing.T, st store.Store) *pair {
 	t.Helper()
-	p := &pair{t: t, store: archived{st}, key: NewKey()}
-	p.clock.pass(time.Hour)
+	p := &pair{t: t, store: storeAdapter{st}, key: NewKey()}
+	p.clock.advance(time.Hour)
 	p.a, p.b = p.voter("a"), p.voter("b")
 	if err := p.a.Create(t.Context(), Raft{Term: 1, Entries: entries(1, 1, 1)}); err != nil {
 		t.Fatal(err)
@@ -127,7 +127,7 @@ func (p *pair) vote(v *Voter, term, index, lastTerm uint64, want Verdict) {
 }
 
 // forEachStore runs test against a memory store and a directory store.
-func stores(t *testing.T, test func(t *testing.T, st store.Store)) {
+func forEachStore(t *testing.T, test func(t *testing.T, st store.Store)) {
 	t.Run("memory", func(t *testing.T) { test(t, store.NewMemory(nil)) })
 	t.Run("directory", func(t *testing.T) {
 		st, err := dir.New(t.TempDir(), nil)
@@ -140,13 +140,13 @@ func stores(t *testing.T, test func(t *testing.T, st store.Store)) {
 
 // The voter votes once per term, never for an outdated log, and rejects writes from a lower term.
 func TestVotesAsAnyVoter(t *testing.T) {
-	stores(t, func(t *testing.T, st store.Store) {
+	forEachStore(t, func(t *testing.T, st store.Store) {
 		p := newPair(t, st)
 		p.vote(p.b, 2, 2, 1, Newer)
 		p.vote(p.a, 2, 3, 1, Write)
 		p.vote(p.b, 2, 3, 1, Voted)
 		p.vote(p.a, 2, 3, 1, Agreed) // retry after a lost response
-		p.clock.pass(10 * time.Second)
+		p.clock.advance(10 * time.Second)
 		p.vote(p.b, 3, 3, 1, Write)
 		p.vote(p.a, 2, 3, 1, Agreed) // a's cached record shows that it already has this vote
 		p.vote(p.voter("c"), 2, 3, 1, Higher)
@@ -163,7 +163,7 @@ func TestVotesAsAnyVoter(t *testing.T) {
 // A claim blocks the other host until that host has seen it unchanged for a full lease on its own clock.
 // The holder stops earlier.
 func TestClaimStands(t *testing.T) {
-	stores(t, func(t *testing.T, st store.Store) {
+	forEachStore(t, func(t *testing.T, st store.Store) {
 		p := newPair(t, st)
 		until := p.claim(p.a, 5, 7)
 		sent := p.clock.now()
@@ -171,17 +171,17 @@ func TestClaimStands(t *testing.T) {
 		if want := sent + 9*time.Second; *until != want {
 			t.Errorf("it holds until %v, want %v", *until, want)
 		}
-		p.clock.pass(8 * time.Second) // b first sees the claim now
+		p.clock.advance(8 * time.Second) // b first sees the claim now
 		p.vote(p.b, 2, 3, 1, Claimed)
-		p.clock.pass(9 * time.Second)
+		p.clock.advance(9 * time.Second)
 		p.vote(p.b, 2, 3, 1, Claimed)
 		p.lead(p.a, 1, 1, 1, 1) // renewed
-		p.clock.pass(2 * time.Second)
+		p.clock.advance(2 * time.Second)
 		p.vote(p.b, 2, 3, 1, Claimed)
 		if _, verdict, err := p.b.Promise(t.Context(), 2, 6); err != nil || verdict != Claimed {
 			t.Errorf("asked for positions it says %v, %v", verdict, err)
 		}
-		p.clock.pass(10 * time.Second)
+		p.clock.advance(10 * time.Second)
 		p.vote(p.b, 2, 3, 1, Write)
 		held, verdict, err := p.b.Promise(t.Context(), 2, 6)
 		if err != nil || !verdict.Yes() || held["app"].End().TXID != 7 {
@@ -228,7 +228,7 @@ func TestClaimIsOver(t *testing.T) {
 	p.vote(p.b, 2, 3, 1, Claimed)
 	p.vote(p.voter("a"), 2, 3, 1, Write) // a has restarted
 	p.fenced = 5
-	p.clock.pass(10 * time.Second)
+	p.clock.advance(10 * time.Second)
 	p.vote(p.b, 3, 3, 1, Write)
 	p.fenced = 0
 	p.claim(p.b, 6, 8)
@@ -241,7 +241,7 @@ func TestClaimIsOver(t *testing.T) {
 	if err := p.b.Release(t.Context(), 6); err != nil {
 		t.Fatal(err)
 	}
-	p.clock.pass(lookAgain)
+	p.clock.advance(recheckInterval)
 	p.vote(p.a, 4, 4, 3, Write)
 	if at, err := p.a.Read(t.Context()); err != nil || at["app"].TXID != 8 {
 		t.Errorf("after a release it holds %v, %v", at, err)
@@ -256,7 +256,7 @@ func TestLostAnswers(t *testing.T) {
 	st.Inject(store.Fault{Kind: store.KindPut, Times: 1, Lost: lost})
 	p.vote(p.a, 2, 3, 1, Write)
 	p.vote(p.b, 2, 3, 1, Voted)
-	p.clock.pass(10 * time.Second)
+	p.clock.advance(10 * time.Second)
 	st.Inject(store.Fault{Kind: store.KindPut, Times: 2, Err: lost})
 	p.vote(p.b, 3, 3, 1, Write)
 	st.Inject(store.Fault{Kind: store.KindPut, Err: lost})
@@ -271,7 +271,7 @@ func TestLostAnswers(t *testing.T) {
 
 // When two hosts request the vote concurrently, at most one gets it in each term.
 func TestBothWrite(t *testing.T) {
-	stores(t, func(t *testing.T, st store.Store) {
+	forEachStore(t, func(t *testing.T, st store.Store) {
 		p := newPair(t, st)
 		votes := make([][2]Verdict, 20)
 		var all sync.WaitGroup

@@ -27,10 +27,10 @@ func (c *Consensus) Apply(ctx context.Context, command []byte) (any, error) {
 // leadership transfer.
 func (c *Consensus) propose(ctx context.Context, begin func() raft.Future) error {
 	return c.await(ctx, func() error {
-		if !c.changes.TryRLock() {
+		if !c.proposalMu.TryRLock() {
 			return fmt.Errorf("%w: it is handing over", ErrNotLeader)
 		}
-		defer c.changes.RUnlock()
+		defer c.proposalMu.RUnlock()
 		return begin().Error()
 	})
 }

@@ -16,8 +16,8 @@ import (
 // returns errNotNeeded if that does not happen within slightly more than that time.
 func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, error) {
 	limit := a.c.timing().Silence
-	for begun := time.Now(); a.c.Silence() < limit; {
-		if time.Since(begun) > limit+limit/8 {
+	for started := time.Now(); a.c.Silence() < limit; {
+		if time.Since(started) > limit+limit/8 {
 			return nil, errNotNeeded
 		}
 		select {
@@ -34,7 +34,7 @@ func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, erro
 }
 
 // longestElection is the longest time that Raft waits for votes before it starts another election.
-const longestElection = 2 * archiveVote
+const longestElection = 2 * archiveElectionTimeout
 
 // vote requests the archive voter's vote for this node in term. A pre-vote that is denied only temporarily
 // blocks until the obstacle has expired, because Raft would not ask again for seconds.
@@ -48,15 +48,15 @@ func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 	defer cancel()
 	candidate := archivevoter.Candidate{Node: a.c.config.Mux.NodeID(), Term: term, LastIndex: lastIndex,
 		LastTerm: lastTerm, Pre: pre}
-	ask, begun := v.Vote, time.Now()
+	requestVote, started := v.Vote, time.Now()
 	if pre {
-		ask = func(ctx context.Context, c archivevoter.Candidate) (archivevoter.Verdict, uint64, error) {
+		requestVote = func(ctx context.Context, c archivevoter.Candidate) (archivevoter.Verdict, uint64, error) {
 			return v.AwaitVote(ctx, c, func() bool {
-				return time.Since(begun) < longestElection && a.c.Silence() >= a.c.timing().Silence
+				return time.Since(started) < longestElection && a.c.Silence() >= a.c.timing().Silence
 			})
 		}
 	}
-	verdict, known, err := ask(ctx, candidate)
+	verdict, known, err := requestVote(ctx, candidate)
 	if err != nil {
 		a.c.config.Logger.Info("the archive can't be asked for its vote", "term", term, "error", err)
 		return false, 0, err
@@ -75,12 +75,12 @@ func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 }
 
 // RequestVote implements [raft.Transport].
-func (t *patientTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestVoteRequest,
+func (t *peerTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestVoteRequest,
 	resp *raft.RequestVoteResponse) error {
 	if !archivevoter.Is(string(id)) {
 		err := retryStale(func() error { return t.NetworkTransport.RequestVote(id, target, req, resp) })
 		if err == nil {
-			t.heard(id)
+			t.recordResponse(id)
 		}
 		return err
 	}
@@ -90,12 +90,12 @@ func (t *patientTransport) RequestVote(id raft.ServerID, target raft.ServerAddre
 }
 
 // RequestPreVote implements [raft.WithPreVote].
-func (t *patientTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest,
+func (t *peerTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest,
 	resp *raft.RequestPreVoteResponse) error {
 	if !archivevoter.Is(string(id)) {
 		err := retryStale(func() error { return t.NetworkTransport.RequestPreVote(id, target, req, resp) })
 		if err == nil {
-			t.heard(id)
+			t.recordResponse(id)
 		}
 		return err
 	}
@@ -106,7 +106,7 @@ func (t *patientTransport) RequestPreVote(id raft.ServerID, target raft.ServerAd
 
 // catchUpLoop fetches the archive voter's log whenever the voter denies a vote because this node's log is
 // outdated.
-func (a *archiveVoter) liftLoop() {
+func (a *archiveVoter) catchUpLoop() {
 	for {
 		select {
 		case <-a.behind:
@@ -114,7 +114,7 @@ func (a *archiveVoter) liftLoop() {
 			return
 		}
 		ctx, cancel := a.context()
-		if err := a.lift(ctx); err != nil {
+		if err := a.catchUp(ctx); err != nil {
 			a.c.config.Logger.Info("get the cluster's log from the archive", "error", err)
 		}
 		cancel()
@@ -124,7 +124,7 @@ func (a *archiveVoter) liftLoop() {
 // catchUp handles the case in which the archive voter's log is newer and the host that wrote it is gone.
 // The voter wins an election with this node's vote, sends its log, and tells this node to campaign. All
 // steps are ordinary RPCs to the local Raft instance, so Raft's usual safety checks apply.
-func (a *archiveVoter) lift(ctx context.Context) error {
+func (a *archiveVoter) catchUp(ctx context.Context) error {
 	v := a.voter.Load()
 	if v == nil {
 		return errNoVoter
@@ -150,7 +150,7 @@ func (c *Consensus) lastEntry() (index, term uint64, err error) {
 	if err = c.log.GetLog(index, &entry); err == nil {
 		return index, entry.Term, nil
 	}
-	if snapshot, err := c.archive.newest(); err == nil && snapshot != nil && snapshot.Index == index {
+	if snapshot, err := c.archive.newestSnapshot(); err == nil && snapshot != nil && snapshot.Index == index {
 		return index, snapshot.Term, nil
 	}
 	return 0, 0, fmt.Errorf("read entry %d of this node's log: %w", index, err)

@@ -19,15 +19,15 @@ import (
 // responds. Replication requests then block instead of failing, because errors would make Raft back off.
 type archiveVoter struct {
 	c         *Consensus
-	transport *patientTransport
+	transport *peerTransport
 	voter     atomic.Pointer[archivevoter.Voter] // nil if this node cannot use the voter now
 	closed    <-chan struct{}
 	behind    chan uint64 // receives a term in which the voter's log was newer than ours
 
-	mu       sync.Mutex
-	snapshot *archivevoter.Snapshot // cached newest snapshot; guarded by mu
-	name     string                 // ID of the cached snapshot; guarded by mu
-	cutting  atomic.Bool            // a snapshot is in progress
+	mu           sync.Mutex
+	snapshot     *archivevoter.Snapshot // cached newest snapshot; guarded by mu
+	snapshotID   string                 // ID of the cached snapshot; guarded by mu
+	snapshotting atomic.Bool            // a snapshot is in progress
 }
 
 var (
@@ -38,16 +38,16 @@ var (
 const (
 	// stallTimeout is how long an entry may stay uncommitted before the archive voter is used although another
 	// host responds to heartbeats. That host's disk may be full, for example.
-	stalled = time.Second
+	stallTimeout = time.Second
 	// heartbeatCacheTTL is how long after a write the heartbeats of a leader without a lease claim are
 	// acknowledged locally.
-	remembered = 2 * time.Second
+	heartbeatCacheTTL = 2 * time.Second
 	// candidacyDelay is the time that a new leader typically needs to log its candidacy.
-	standing = 20 * time.Millisecond
+	candidacyDelay = 20 * time.Millisecond
 	// snapshotThreshold is the number of entries in the voter's record above which a snapshot is taken.
-	longLog = 256
+	snapshotThreshold = 256
 	// archiveTimeout limits calls to the archive voter, because Raft's RPCs carry no context.
-	archivePatience = 30 * time.Second
+	archiveTimeout = 30 * time.Second
 )
 
 // Speak sets the archive voter through which this node serves Raft's requests to the archive. Pass nil if
@@ -90,7 +90,7 @@ func (a *archiveVoter) await(id raft.ServerID, term uint64) (*archivevoter.Voter
 		silent, limit := a.c.Silence(), a.c.timing().Silence
 		v := a.voter.Load()
 		if v != nil && v.ID() == string(id) && (silent >= limit || v.Claims() || !since.IsZero() &&
-			time.Since(since) > stalled) {
+			time.Since(since) > stallTimeout) {
 			return v, nil
 		}
 		select {
@@ -109,19 +109,19 @@ func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	if err != nil {
 		return err
 	}
-	if isHeartbeat(req) && a.lately(v, req.Term) {
+	if isHeartbeat(req) && a.recentlyAcked(v, req.Term) {
 		*resp = raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: req.Term, Success: true}
 		return nil
 	}
 	upTo := req.PrevLogEntry + uint64(len(req.Entries))
 	if n := len(req.Entries); n > 0 && req.Entries[n-1].Type == raft.LogNoop {
-		a.awaitEntry(upTo, standing) // batch a new leader's no-op entry and its candidacy into one write
+		a.awaitEntry(upTo, candidacyDelay) // batch a new leader's no-op entry and its candidacy into one write
 	}
 	ctx, cancel := a.context()
 	defer cancel()
 	record, err := v.Write(ctx, req.Term, a.c.Disk(req.Term), func(r *archivevoter.Record) bool {
 		last, _ := r.Raft.Last()
-		return last >= upTo && (len(req.Entries) > 0 || a.lately(v, req.Term))
+		return last >= upTo && (len(req.Entries) > 0 || a.recentlyAcked(v, req.Term))
 	})
 	if err != nil {
 		return err
@@ -130,7 +130,7 @@ func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	*resp = raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: record.Raft.Term, LastLog: last,
 		Success: record.Raft.Term == req.Term && last >= upTo}
 	if len(req.Entries) == 0 && !isHeartbeat(req) {
-		a.awaitEntry(upTo, a.transport.rest) // the request only carried the commit index; delay the next one
+		a.awaitEntry(upTo, a.transport.idleInterval) // the request only carried the commit index; delay the next one
 	}
 	return nil
 }
@@ -138,12 +138,12 @@ func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 // awaitEntry waits up to atMost for the log to change. It returns immediately if the log already extends
 // beyond index after.
 func (a *archiveVoter) awaitEntry(after uint64, atMost time.Duration) {
-	news := a.transport.news.Next()
+	logChanged := a.transport.logChanged.Next()
 	if last, err := a.c.log.LastIndex(); err == nil && last > after {
 		return
 	}
 	select {
-	case <-news:
+	case <-logChanged:
 	case <-time.After(atMost):
 	case <-a.closed:
 	}
@@ -152,8 +152,8 @@ func (a *archiveVoter) awaitEntry(after uint64, atMost time.Duration) {
 // recentlyAcked reports whether a heartbeat may be acknowledged without contacting the store, because the
 // voter recently accepted a write from this leader or a request has just started. This only affects Raft's
 // leader lease, on which safety does not depend.
-func (a *archiveVoter) lately(v *archivevoter.Voter, term uint64) bool {
-	within := remembered
+func (a *archiveVoter) recentlyAcked(v *archivevoter.Voter, term uint64) bool {
+	within := heartbeatCacheTTL
 	if v.Claims() {
 		within = v.Timing().Lease - v.Timing().Margin
 	}
@@ -161,12 +161,12 @@ func (a *archiveVoter) lately(v *archivevoter.Voter, term uint64) bool {
 		return true
 	}
 	waits := v.Status().Waits
-	return waits != 0 && waits < stalled
+	return waits != 0 && waits < stallTimeout
 }
 
 // context returns a context that is canceled after archiveTimeout or when Raft is closed.
 func (a *archiveVoter) context() (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(context.Background(), archivePatience)
+	ctx, cancel := context.WithTimeout(context.Background(), archiveTimeout)
 	go func() {
 		select {
 		case <-a.closed:
@@ -187,7 +187,7 @@ func (c *Consensus) Disk(term uint64) archivevoter.Log {
 		if !a.leads(term) {
 			return next, ErrNotLeader
 		}
-		snapshot, err := a.newest()
+		snapshot, err := a.newestSnapshot()
 		if err != nil {
 			return next, fmt.Errorf("read the snapshot of the cluster's state: %w", err)
 		}
@@ -212,9 +212,9 @@ func (c *Consensus) Disk(term uint64) archivevoter.Log {
 		if !a.leads(term) {
 			return next, ErrNotLeader
 		}
-		if len(next.Entries) > longLog && a.cutting.CompareAndSwap(false, true) {
+		if len(next.Entries) > snapshotThreshold && a.snapshotting.CompareAndSwap(false, true) {
 			go func() { // exits at the latest when Raft shuts down
-				defer a.cutting.Store(false)
+				defer a.snapshotting.Store(false)
 				_ = c.raft.Snapshot().Error() // on failure, the next write retries
 			}()
 		}
@@ -223,11 +223,11 @@ func (c *Consensus) Disk(term uint64) archivevoter.Log {
 }
 
 // newestSnapshot returns the newest snapshot, or nil if there is none.
-func (a *archiveVoter) newest() (_ *archivevoter.Snapshot, err error) {
+func (a *archiveVoter) newestSnapshot() (_ *archivevoter.Snapshot, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	all, err := a.c.snapshots.List()
-	if err != nil || len(all) == 0 || all[0].ID == a.name {
+	if err != nil || len(all) == 0 || all[0].ID == a.snapshotID {
 		return a.snapshot, err
 	}
 	meta, content, err := a.c.snapshots.Open(all[0].ID)
@@ -239,7 +239,7 @@ func (a *archiveVoter) newest() (_ *archivevoter.Snapshot, err error) {
 	if err != nil {
 		return nil, err
 	}
-	a.name = meta.ID
+	a.snapshotID = meta.ID
 	a.snapshot = &archivevoter.Snapshot{
 		Index: meta.Index, Term: meta.Term, Version: int(meta.Version), State: text,
 		Configuration: raft.EncodeConfiguration(meta.Configuration), ConfiguredAt: meta.ConfigurationIndex,

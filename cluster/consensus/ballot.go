@@ -25,9 +25,9 @@ const (
 )
 
 const (
-	ballotFile    = "ballot.json"
-	ballotVersion = 1
-	ballotLine    = 1024
+	ballotFile     = "ballot.json"
+	ballotVersion  = 1
+	ballotLineSize = 1024
 )
 
 // ballot holds this node's current term and its last vote.
@@ -73,10 +73,10 @@ func parseBallot(line []byte) (b ballot, ok bool, err error) {
 // A clean shutdown also copies the values to the log store, where older versions of lsnode read them. If an
 // older version has since written newer values there, those take precedence.
 type ballots struct {
-	store *raftboltdb.BoltStore
-	path  string
-	now   ballot
-	voted uint64 // vote term, buffered until Raft sets the candidate
+	store           *raftboltdb.BoltStore
+	path            string
+	current         ballot
+	pendingVoteTerm uint64 // vote term, buffered until Raft sets the candidate
 }
 
 var _ raft.StableStore = (*ballots)(nil)
@@ -90,9 +90,9 @@ func openBallots(dir string, store *raftboltdb.BoltStore) (*ballots, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read term and vote: %w", err)
 	}
-	b.now.Term = max(b.now.Term, stored.Term)
-	if stored.VoteTerm > b.now.VoteTerm {
-		b.now.VoteTerm, b.now.Candidate = stored.VoteTerm, stored.Candidate
+	b.current.Term = max(b.current.Term, stored.Term)
+	if stored.VoteTerm > b.current.VoteTerm {
+		b.current.VoteTerm, b.current.Candidate = stored.VoteTerm, stored.Candidate
 	}
 	return b, nil
 }
@@ -107,12 +107,12 @@ func (b *ballots) read() error {
 	}
 	valid := false
 	for i := range 2 {
-		one, ok, err := parseBallot(durable.Line(text, ballotLine, i))
+		one, ok, err := parseBallot(durable.Line(text, ballotLineSize, i))
 		if err != nil {
 			return err
 		}
-		if ok && (!valid || one.Sequence > b.now.Sequence) {
-			b.now, valid = one, true
+		if ok && (!valid || one.Sequence > b.current.Sequence) {
+			b.current, valid = one, true
 		}
 	}
 	if !valid {
@@ -141,41 +141,41 @@ func (b *ballots) stored() (s ballot, err error) {
 // wait forever. Call it only if there is no log entry or snapshot. The reset is safe because it is skipped
 // if the node has ever voted.
 func (b *ballots) forgetBootstrap() {
-	if b.now.VoteTerm == 0 && b.now.Candidate == nil {
-		b.now.Term = 0
+	if b.current.VoteTerm == 0 && b.current.Candidate == nil {
+		b.current.Term = 0
 	}
 }
 
 // close copies the term and vote to the log store, where older versions of lsnode read them.
 func (b *ballots) close() error {
 	stored, err := b.stored()
-	if err != nil || stored.Term == b.now.Term && stored.VoteTerm == b.now.VoteTerm {
+	if err != nil || stored.Term == b.current.Term && stored.VoteTerm == b.current.VoteTerm {
 		return err
 	}
-	if err := b.store.SetUint64([]byte(keyTerm), b.now.Term); err != nil || b.now.Candidate == nil {
+	if err := b.store.SetUint64([]byte(keyTerm), b.current.Term); err != nil || b.current.Candidate == nil {
 		return err
 	}
-	if err := b.store.SetUint64([]byte(keyVoteTerm), b.now.VoteTerm); err != nil {
+	if err := b.store.SetUint64([]byte(keyVoteTerm), b.current.VoteTerm); err != nil {
 		return err
 	}
-	return b.store.Set([]byte(keyCandidate), b.now.Candidate)
+	return b.store.Set([]byte(keyCandidate), b.current.Candidate)
 }
 
 // write durably stores next. If it fails, the previous ballot remains intact.
 func (b *ballots) write(next ballot) error {
-	next.Sequence = b.now.Sequence + 1
+	next.Sequence = b.current.Sequence + 1
 	var lines [2][]byte
-	for _, one := range []ballot{b.now, next} {
+	for _, one := range []ballot{b.current, next} {
 		line, err := one.line()
 		if err != nil {
 			return err
 		}
 		lines[one.Sequence%2] = line
 	}
-	if err := durable.WriteLine(b.path, lines, ballotLine, int(next.Sequence%2)); err != nil {
+	if err := durable.WriteLine(b.path, lines, ballotLineSize, int(next.Sequence%2)); err != nil {
 		return fmt.Errorf("write term and vote: %w", err)
 	}
-	b.now = next
+	b.current = next
 	return nil
 }
 
@@ -184,8 +184,8 @@ func (b *ballots) Set(key, value []byte) error {
 	if string(key) != keyCandidate {
 		return b.store.Set(key, value)
 	}
-	next := b.now
-	next.VoteTerm, next.Candidate = b.voted, value
+	next := b.current
+	next.VoteTerm, next.Candidate = b.pendingVoteTerm, value
 	return b.write(next)
 }
 
@@ -194,7 +194,7 @@ func (b *ballots) Get(key []byte) ([]byte, error) {
 	if string(key) != keyCandidate {
 		return b.store.Get(key)
 	}
-	return b.now.Candidate, nil
+	return b.current.Candidate, nil
 }
 
 // SetUint64 implements [raft.StableStore]. The vote term is only buffered. It becomes durable together with
@@ -202,10 +202,10 @@ func (b *ballots) Get(key []byte) ([]byte, error) {
 func (b *ballots) SetUint64(key []byte, value uint64) error {
 	switch string(key) {
 	case keyVoteTerm:
-		b.voted = value
+		b.pendingVoteTerm = value
 		return nil
 	case keyTerm:
-		next := b.now
+		next := b.current
 		next.Term = value
 		return b.write(next)
 	}
@@ -216,9 +216,9 @@ func (b *ballots) SetUint64(key []byte, value uint64) error {
 func (b *ballots) GetUint64(key []byte) (uint64, error) {
 	switch string(key) {
 	case keyVoteTerm:
-		return b.now.VoteTerm, nil
+		return b.current.VoteTerm, nil
 	case keyTerm:
-		return b.now.Term, nil
+		return b.current.Term, nil
 	}
 	return b.store.GetUint64(key)
 }

@@ -72,7 +72,7 @@ func TestTornBallot(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		next := b.now
+		next := b.current
 		next.VoteTerm, next.Candidate = term+1, []byte("somebody else")
 		if err := b.write(next); err != nil {
 			t.Fatal(err)
@@ -89,7 +89,7 @@ func TestTornBallot(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := again.now; got.Term != term+1 || got.VoteTerm != term && got.VoteTerm != term+1 {
+			if got := again.current; got.Term != term+1 || got.VoteTerm != term && got.VoteTerm != term+1 {
 				t.Fatalf("cut at %d: %+v", cut, got)
 			}
 		}

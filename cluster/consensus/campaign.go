@@ -66,7 +66,7 @@ func (c *Consensus) Unhurried(on bool) error {
 }
 
 // archiveElectionTimeout is the minimum election timeout when the archive votes.
-const archiveVote = 1500 * time.Millisecond
+const archiveElectionTimeout = 1500 * time.Millisecond
 
 // StandAlone makes a sole voter start an election immediately instead of waiting for the heartbeat timeout.
 // On any other node it does nothing.

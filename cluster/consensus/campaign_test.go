@@ -9,7 +9,7 @@ import (
 func TestCampaign(t *testing.T) {
 	t.Parallel()
 	w := steady(t)
-	nodes := w.three()
+	nodes := w.startThree()
 	leading, err := nodes[0].Lead(w.ctx())
 	if err != nil {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func TestCampaign(t *testing.T) {
 func TestTransferByAFormerLeader(t *testing.T) {
 	t.Parallel()
 	w := steady(t)
-	nodes := w.three()
+	nodes := w.startThree()
 	a, b, c := nodes[0], nodes[1], nodes[2]
 	w.eventually("all follow with all entries", func() bool {
 		return b.Leader() == "a" && c.Leader() == "a" && b.LastIndex() >= a.LastIndex() && c.LastIndex() >= a.LastIndex()
@@ -80,10 +80,10 @@ func TestStandAlone(t *testing.T) {
 	if err := a.Bootstrap(w.ctx()); err != nil {
 		t.Fatal(err)
 	}
-	a.alone()
+	a.leadAlone()
 	a.stop()
 	a = w.start("a")
-	a.alone()
+	a.leadAlone()
 }
 
 // A candidate whose pooled connections date from before a voter's restart gets that vote in its first election.
@@ -91,15 +91,15 @@ func TestCampaignAfterVoterRestart(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.heartbeat = time.Hour // no election is repeated
-	nodes := w.three()
+	nodes := w.startThree()
 	a, b, c := nodes[0], nodes[1], nodes[2]
 	w.apply("all have the same log", nodes...)
-	w.haveAll([]string{"all have the same log"}, nodes...)
+	w.awaitCommands([]string{"all have the same log"}, nodes...)
 	if err := a.TransferTo(w.ctx(), "b"); err != nil { // a retains its connections
 		t.Fatal(err)
 	}
 	w.apply("b leads", b)
-	w.haveAll([]string{"all have the same log", "b leads"}, nodes...)
+	w.awaitCommands([]string{"all have the same log", "b leads"}, nodes...)
 	b.stop()
 	c.stop()
 	w.listen = w.resolve("c")

@@ -18,12 +18,12 @@ type Consensus struct {
 	config     Config
 	raft       *raft.Raft
 	ready      atomic.Pointer[raft.Raft]  // same as raft, for callbacks that may run before that field is set
-	electorate atomic.Pointer[electorate] // cache for Voters
+	voterCache atomic.Pointer[voterCache] // cache for Voters
 	store      *raftboltdb.BoltStore
 	ballots    *ballots
 	stream     *streamLayer
 	addresses  *addresses
-	transport  *patientTransport
+	transport  *peerTransport
 	leadership leadership
 	fsm        fsm
 	log        raft.LogStore
@@ -32,14 +32,14 @@ type Consensus struct {
 	hasState   bool
 	timers     timers
 
-	closed chan struct{} // closed by Close
-	once   sync.Once
-	wg     sync.WaitGroup        // background goroutines
-	own    chan bool             // receives every gain or loss of this node's leadership
-	seen   chan raft.Observation // receives observations of leader changes
+	closed       chan struct{} // closed by Close
+	once         sync.Once
+	wg           sync.WaitGroup        // background goroutines
+	leaderCh     chan bool             // receives every gain or loss of this node's leadership
+	observations chan raft.Observation // receives observations of leader changes
 
 	transferMu sync.Mutex   // held during a leadership transfer
-	changes    sync.RWMutex // read-locked by each proposal; write-locked during a leadership transfer
+	proposalMu sync.RWMutex // read-locked by each proposal; write-locked during a leadership transfer
 }
 
 // Open starts Raft with the state in config.Dir. A new node belongs to no cluster until it is bootstrapped
@@ -53,10 +53,10 @@ func Open(config Config) (_ *Consensus, err error) {
 		return nil, fmt.Errorf("open raft: %w", err)
 	}
 	c := &Consensus{
-		config: config,
-		closed: make(chan struct{}),
-		own:    make(chan bool),
-		seen:   make(chan raft.Observation, 16),
+		config:       config,
+		closed:       make(chan struct{}),
+		leaderCh:     make(chan bool),
+		observations: make(chan raft.Observation, 16),
 	}
 	if c.store, err = openStore(config.Dir); err != nil {
 		return nil, fmt.Errorf("open raft: %w", err)
@@ -74,7 +74,7 @@ func (c *Consensus) start() error {
 	if err != nil {
 		return fmt.Errorf("open snapshots: %w", err)
 	}
-	cache, err := raft.NewLogCache(256, toldLog{c.store, &c.fsm.news})
+	cache, err := raft.NewLogCache(256, notifyingLog{c.store, &c.fsm.logChanged})
 	if err != nil {
 		return err
 	}
@@ -85,18 +85,18 @@ func (c *Consensus) start() error {
 		return fmt.Errorf("read state: %w", err)
 	}
 	c.log, c.snapshots = cache, snapshots
-	begun := make(chan struct{})
-	defer close(begun)
+	started := make(chan struct{})
+	defer close(started)
 	c.stream = &streamLayer{
 		Listener: c.config.Mux.Listener(Protocol), mux: c.config.Mux, peerTimeout: c.config.Timing.Network,
-		refuse: c.refuses, begun: begun, ready: c.config.Ready, closed: make(chan struct{}),
+		refuse: c.refuses, started: started, ready: c.config.Ready, closed: make(chan struct{}),
 	}
-	c.addresses = &addresses{config: c.config, fallback: c.configured}
-	c.transport = newPatientTransport(c.member, c.config.Timing.Heartbeat/2, &c.fsm.news, c.closed,
+	c.addresses = &addresses{config: c.config, fallback: c.configuredAddress}
+	c.transport = newPeerTransport(c.member, c.config.Timing.Heartbeat/2, &c.fsm.logChanged, c.closed,
 		raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			ServerAddressProvider: c.addresses,
 			Stream:                c.stream,
-			MaxPool:               pooledEach,
+			MaxPool:               pooledPerPeer,
 			Timeout:               c.config.Timing.Network,
 			Logger:                logger,
 		}))
@@ -105,8 +105,8 @@ func (c *Consensus) start() error {
 	options := c.options()
 	options.Logger = logger
 	c.wg.Go(c.watch)
-	c.wg.Go(func() { c.transport.beats.pass(c.transport.NetworkTransport.Consumer()) })
-	stable := &patientStable{StableStore: c.ballots, logger: c.config.Logger, closed: c.closed}
+	c.wg.Go(func() { c.transport.heartbeats.forward(c.transport.NetworkTransport.Consumer()) })
+	stable := &retryingStableStore{StableStore: c.ballots, logger: c.config.Logger, closed: c.closed}
 	c.fsm.machine = c.config.Machine
 	c.raft, err = raft.NewRaft(options, &c.fsm, cache, stable, snapshots, c.transport)
 	if err != nil {
@@ -115,15 +115,15 @@ func (c *Consensus) start() error {
 		return errors.Join(err, c.transport.Close())
 	}
 	c.ready.Store(c.raft)
-	c.wg.Go(c.archive.liftLoop)
+	c.wg.Go(c.archive.catchUpLoop)
 	// The observer is never deregistered: Raft cannot change its observers while heartbeatRouter.observe is
 	// blocking.
-	c.raft.RegisterObserver(raft.NewObserver(c.seen, false, func(o *raft.Observation) bool {
-		c.transport.beats.observe(o)
+	c.raft.RegisterObserver(raft.NewObserver(c.observations, false, func(o *raft.Observation) bool {
+		c.transport.heartbeats.observe(o)
 		_, ok := o.Data.(raft.LeaderObservation)
 		return ok
 	}))
-	c.transport.beats.raft.Store(c.raft)
+	c.transport.heartbeats.raft.Store(c.raft)
 	return nil
 }
 
@@ -142,7 +142,7 @@ func (c *Consensus) options() *raft.Config {
 	o.LeaderLeaseTimeout = c.config.Timing.LeaderLease
 	o.CommitTimeout = c.config.Timing.Commit
 	o.ShutdownOnRemove = false
-	o.NotifyCh = c.own
+	o.NotifyCh = c.leaderCh
 	// The state is small, so frequent snapshots and few trailing entries are cheap.
 	o.SnapshotThreshold = 2048
 	o.TrailingLogs = 2048
@@ -154,12 +154,12 @@ func (c *Consensus) options() *raft.Config {
 func (c *Consensus) watch() {
 	for {
 		select {
-		case leads := <-c.own:
+		case leads := <-c.leaderCh:
 			ctx := c.leadership.set(leads)
 			if leads {
 				c.transport.setLeading(ctx)
 			}
-		case <-c.seen:
+		case <-c.observations:
 			c.leadership.changed.Notify()
 		case <-c.closed:
 			c.leadership.set(false)
@@ -208,7 +208,7 @@ func (c *Consensus) Bootstrap(ctx context.Context) error {
 func (c *Consensus) Close() error {
 	var err error
 	c.once.Do(func() {
-		c.fsm.news.Notify()
+		c.fsm.logChanged.Notify()
 		// Close the transport first so that pending requests do not delay the shutdown.
 		err = c.transport.Close()
 		c.transport.CloseStreams()

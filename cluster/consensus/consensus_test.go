@@ -27,7 +27,7 @@ func TestClusterOfOne(t *testing.T) {
 	if err := a.Bootstrap(w.ctx()); err != nil {
 		t.Fatal(err)
 	}
-	leading := a.alone()
+	leading := a.leadAlone()
 	result, err := a.Apply(w.ctx(), []byte("one"))
 	if err != nil || result != 1 {
 		t.Errorf("apply: %v, %v", result, err)
@@ -53,17 +53,17 @@ func TestClusterOfOne(t *testing.T) {
 	if err := a.Bootstrap(w.ctx()); err == nil {
 		t.Error("bootstrapped twice")
 	}
-	a.alone()
+	a.leadAlone()
 	w.apply("two", a)
-	w.haveAll([]string{"one", "two"}, a)
+	w.awaitCommands([]string{"one", "two"}, a)
 }
 
 func TestLeaderDies(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	nodes := w.three()
+	nodes := w.startThree()
 	w.apply("one", nodes[0])
-	w.haveAll([]string{"one"}, nodes...)
+	w.awaitCommands([]string{"one"}, nodes...)
 	for _, n := range nodes {
 		w.eventually("all know the leader", func() bool { return n.Leader() == "a" })
 	}
@@ -75,7 +75,7 @@ func TestLeaderDies(t *testing.T) {
 
 	// The old leader restarts at a new address and catches up.
 	nodes[0] = w.start("a")
-	w.haveAll([]string{"one", "two"}, nodes...)
+	w.awaitCommands([]string{"one", "two"}, nodes...)
 	w.eventually("it knows the leader", func() bool { return nodes[0].Leader() != "" })
 }
 
@@ -84,20 +84,20 @@ func TestLeaderDies(t *testing.T) {
 func TestReturnsAtOnce(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	nodes := w.three()
+	nodes := w.startThree()
 	nodes[2].stop()
 	for i := range 5 {
 		w.apply(fmt.Sprint(i), nodes[0])
 	}
 	w.eventually("the log waits for c's answer", func() bool { return nodes[0].Awaits("c") })
 	back := w.start("c")
-	w.haveAll([]string{"0", "1", "2", "3", "4"}, back)
+	w.awaitCommands([]string{"0", "1", "2", "3", "4"}, back)
 }
 
 func TestTransfer(t *testing.T) {
 	t.Parallel()
 	w := steady(t)
-	nodes := w.three()
+	nodes := w.startThree()
 	leading, err := nodes[0].Lead(w.ctx())
 	if err != nil {
 		t.Fatal(err)
@@ -120,7 +120,7 @@ func TestTransfer(t *testing.T) {
 	}
 	select {
 	case <-changed:
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Error("the change was not told")
 	}
 	if err := nodes[1].TransferTo(w.ctx(), "nobody"); err == nil {
@@ -135,7 +135,7 @@ func TestTransfer(t *testing.T) {
 func TestTransferToOneBehind(t *testing.T) {
 	t.Parallel()
 	w := steady(t)
-	nodes := w.three()
+	nodes := w.startThree()
 	for i := range 40 {
 		leader := w.leader(nodes...)
 		if _, err := leader.Apply(w.ctx(), []byte("on we go")); err != nil {
@@ -154,7 +154,7 @@ func TestTransferToOneBehind(t *testing.T) {
 func TestTransferToTheDead(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	nodes := w.three()
+	nodes := w.startThree()
 	w.eventually("c follows", func() bool { return nodes[2].Leader() == "a" })
 	_ = nodes[2].mux.Close()
 	apply := func(when string) {
@@ -183,7 +183,7 @@ func TestTransferToTheDead(t *testing.T) {
 func TestMembership(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	nodes := w.three()
+	nodes := w.startThree()
 	want := []consensus.Member{{"a", w.resolve("a"), true}, {"b", w.resolve("b"), true}, {"c", w.resolve("c"), true}}
 	if got := nodes[0].Configuration(); !slices.Equal(got, want) {
 		t.Errorf("configuration is %v", got)
@@ -211,7 +211,7 @@ func TestMembership(t *testing.T) {
 	nodes[2].stop()
 	w.apply("what c lacks", nodes[0])
 	w.eventually("the log waits for c's answer", func() bool { return nodes[0].Awaits("c") })
-	if n := nodes[0].beats(); n != 2 {
+	if n := nodes[0].heartbeatTargets(); n != 2 {
 		t.Errorf("%d nodes get heartbeats", n)
 	}
 	if err := nodes[0].Remove(w.ctx(), "c", 0); err != nil {
@@ -220,7 +220,7 @@ func TestMembership(t *testing.T) {
 	if got := nodes[0].Configuration(); len(got) != 2 {
 		t.Errorf("configuration is %v", got)
 	}
-	w.eventually("nobody calls a dead node that was removed", func() bool { return nodes[0].beats() == 1 })
+	w.eventually("nobody calls a dead node that was removed", func() bool { return nodes[0].heartbeatTargets() == 1 })
 	if err := nodes[1].Remove(w.ctx(), "a", 0); !errors.Is(err, consensus.ErrNotLeader) {
 		t.Errorf("change by a follower: %v", err)
 	}
@@ -239,7 +239,7 @@ func TestMembership(t *testing.T) {
 func TestMinority(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	nodes := w.three()
+	nodes := w.startThree()
 	leading, err := nodes[0].Lead(w.ctx())
 	if err != nil {
 		t.Fatal(err)
@@ -261,20 +261,20 @@ func TestSnapshots(t *testing.T) {
 	if err := a.Bootstrap(w.ctx()); err != nil {
 		t.Fatal(err)
 	}
-	a.alone()
+	a.leadAlone()
 	w.apply("first", a)
 	if err := a.Compact(); err != nil {
 		t.Fatal(err)
 	}
 	a.stop()
 	a = w.start("a")
-	a.alone()
+	a.leadAlone()
 	w.apply("second", a)
 	b := w.start("b")
 	if err := a.AddNonvoter(w.ctx(), "b", w.resolve("b"), 0); err != nil {
 		t.Fatal(err)
 	}
-	w.haveAll([]string{"first", "second"}, a, b)
+	w.awaitCommands([]string{"first", "second"}, a, b)
 	if n := b.list.restores(); n != 1 {
 		t.Errorf("b got %d snapshots", n)
 	}
@@ -284,7 +284,7 @@ func TestSnapshots(t *testing.T) {
 func TestStrangersDisturbNothing(t *testing.T) {
 	t.Parallel()
 	w := steady(t)
-	nodes := w.three()
+	nodes := w.startThree()
 	leading, err := nodes[0].Lead(w.ctx())
 	if err != nil {
 		t.Fatal(err)
@@ -318,7 +318,7 @@ func TestStrangersDisturbNothing(t *testing.T) {
 func TestWrongNodeAtTheAddress(t *testing.T) {
 	t.Parallel()
 	w := steady(t)
-	nodes := w.three()
+	nodes := w.startThree()
 	nodes[2].stop()
 	impostor := w.start("d")
 	w.mu.Lock()
@@ -335,7 +335,7 @@ func TestWrongNodeAtTheAddress(t *testing.T) {
 func TestNotReady(t *testing.T) {
 	t.Parallel()
 	w := steady(t)
-	nodes := w.three()
+	nodes := w.startThree()
 	nodes[1].stop()
 	nodes[2].stop()
 	w.ready = make(chan struct{})
@@ -349,5 +349,5 @@ func TestNotReady(t *testing.T) {
 		t.Errorf("it has heard of %v", got)
 	}
 	close(w.ready)
-	w.haveAll([]string{"x"}, nodes[0], late)
+	w.awaitCommands([]string{"x"}, nodes[0], late)
 }

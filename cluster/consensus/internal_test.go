@@ -20,18 +20,18 @@ import (
 )
 
 // concatMachine is a state machine whose state is the concatenation of its commands.
-type sum struct{ text string }
+type concatMachine struct{ text string }
 
-func (s *sum) Apply(_ uint64, command []byte) any { s.text += string(command); return nil }
-func (s *sum) Snapshot() ([]byte, error)          { return []byte(s.text), nil }
-func (s *sum) Restore(data []byte) error          { s.text = string(data); return nil }
+func (s *concatMachine) Apply(_ uint64, command []byte) any { s.text += string(command); return nil }
+func (s *concatMachine) Snapshot() ([]byte, error)          { return []byte(s.text), nil }
+func (s *concatMachine) Restore(data []byte) error          { s.text = string(data); return nil }
 
 // Awaits reports whether the transport has a response notifier for the node, on which failed replication
 // requests wait.
 func (c *Consensus) Awaits(node string) bool {
 	c.transport.mu.Lock()
 	defer c.transport.mu.Unlock()
-	return c.transport.answered[raft.ServerID(node)] != nil
+	return c.transport.responded[raft.ServerID(node)] != nil
 }
 
 // Compact replaces the entire log with a snapshot.
@@ -60,7 +60,7 @@ func TestRestartFromSnapshot(t *testing.T) {
 	defer m.Close()
 	dir := t.TempDir()
 	for i, want := range []string{"ab", "abab", "ababab"} {
-		machine := &sum{}
+		machine := &concatMachine{}
 		c, err := Open(Config{Dir: dir, Mux: m, Machine: machine})
 		if err != nil {
 			t.Fatal(err)
@@ -96,7 +96,7 @@ func TestRestartFromSnapshot(t *testing.T) {
 }
 
 func TestRestoreIsBounded(t *testing.T) {
-	machine := &sum{text: "kept"}
+	machine := &concatMachine{text: "kept"}
 	endless := io.NopCloser(io.LimitReader(zeros{}, maxSnapshot+10))
 	if err := (&fsm{machine: machine}).Restore(endless); err == nil || machine.text != "kept" {
 		t.Errorf("restore: %v", err)
@@ -155,7 +155,7 @@ func TestTiming(t *testing.T) {
 			t.Errorf("%+v becomes %+v", given, got)
 		}
 	}
-	for _, bad := range []Config{{}, {Dir: "x"}, {Dir: "x", Machine: &sum{}}} {
+	for _, bad := range []Config{{}, {Dir: "x"}, {Dir: "x", Machine: &concatMachine{}}} {
 		if _, err := Open(bad); err == nil {
 			t.Errorf("opened with %+v", bad)
 		}
@@ -166,8 +166,8 @@ func TestTiming(t *testing.T) {
 // wait.
 func TestEntryBeforeTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log := toldLog{raft.NewInmemStore(), new(notify.Notifier)}
-		a := &archiveVoter{c: &Consensus{log: log}, transport: &patientTransport{news: log.news}}
+		log := notifyingLog{raft.NewInmemStore(), new(notify.Notifier)}
+		a := &archiveVoter{c: &Consensus{log: log}, transport: &peerTransport{logChanged: log.logChanged}}
 		if err := log.StoreLog(&raft.Log{Index: 8}); err != nil {
 			t.Fatal(err)
 		}

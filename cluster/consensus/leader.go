@@ -70,7 +70,7 @@ func (c *Consensus) TransferTo(ctx context.Context, nodeID string) error {
 	c.transferMu.Lock()
 	defer c.transferMu.Unlock()
 	leading, _ := c.leadership.get()
-	target, err := c.target(ctx, nodeID)
+	target, err := c.pickTarget(ctx, nodeID)
 	if leading == nil {
 		err = ErrNotLeader
 	}
@@ -92,12 +92,12 @@ func (c *Consensus) TransferTo(ctx context.Context, nodeID string) error {
 // library's transfer: after two attempts to transfer to a hung node, that leaves the leader rejecting all
 // changes, even after it is re-elected.
 func (c *Consensus) handOver(ctx, leading context.Context, target Member) error {
-	c.changes.Lock() // waits for proposals in flight
-	defer c.changes.Unlock()
+	c.proposalMu.Lock() // waits for proposals in flight
+	defer c.proposalMu.Unlock()
 	timeout := c.raft.ReloadableConfig().ElectionTimeout
 	replicating, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if err := c.replicated(replicating, target); err != nil {
+	if err := c.awaitReplicated(replicating, target); err != nil {
 		return err
 	}
 	if err := c.timeoutNow(raft.ServerID(target.ID)); err != nil {
@@ -105,11 +105,11 @@ func (c *Consensus) handOver(ctx, leading context.Context, target Member) error 
 	}
 	again := time.NewTicker(timeout / 4)
 	defer again.Stop()
-	for over := time.After(timeout); ; {
+	for expired := time.After(timeout); ; {
 		select {
 		case <-leading.Done():
 			return nil
-		case <-over:
+		case <-expired:
 			return errors.New("it was not elected")
 		case <-ctx.Done():
 			return ctx.Err()
@@ -123,7 +123,7 @@ func (c *Consensus) handOver(ctx, leading context.Context, target Member) error 
 
 // awaitReplicated blocks until the target's Raft main loop confirms that it has this node's last log entry,
 // and therefore all earlier ones.
-func (c *Consensus) replicated(ctx context.Context, target Member) error {
+func (c *Consensus) awaitReplicated(ctx context.Context, target Member) error {
 	term := c.raft.CurrentTerm()
 	index, lastTerm, err := c.lastEntry()
 	if err != nil {
@@ -138,14 +138,14 @@ func (c *Consensus) replicated(ctx context.Context, target Member) error {
 	}
 	request := &raft.AppendEntriesRequest{RPCHeader: header, Term: term, PrevLogEntry: index, PrevLogTerm: lastTerm}
 	for {
-		var answer raft.AppendEntriesResponse
+		var resp raft.AppendEntriesResponse
 		err := c.await(ctx, func() error {
-			return c.transport.NetworkTransport.AppendEntries(raft.ServerID(target.ID), address, request, &answer)
+			return c.transport.NetworkTransport.AppendEntries(raft.ServerID(target.ID), address, request, &resp)
 		})
 		switch {
-		case err == nil && answer.Success:
+		case err == nil && resp.Success:
 			return nil
-		case err == nil && answer.Term > term:
+		case err == nil && resp.Term > term:
 			return ErrNotLeader
 		}
 		select {
@@ -159,16 +159,16 @@ func (c *Consensus) replicated(ctx context.Context, target Member) error {
 // pickTarget returns the voter to transfer leadership to. It requires a recent response, because an
 // unresponsive voter cannot be elected and the attempt would only block changes. A newly elected leader has
 // no responses yet, so pickTarget waits up to one heartbeat timeout.
-func (c *Consensus) target(ctx context.Context, nodeID string) (Member, error) {
+func (c *Consensus) pickTarget(ctx context.Context, nodeID string) (Member, error) {
 	if !c.IsLeader() {
 		return Member{}, ErrNotLeader
 	}
 	timeout := time.After(c.timing().Heartbeat)
 	for {
-		beat := c.transport.beat.Next()
-		possible := c.others(nodeID)
+		beat := c.transport.anyResponse.Next()
+		possible := c.eligibleTargets(nodeID)
 		for _, m := range possible {
-			if c.transport.answers(raft.ServerID(m.ID), c.timing().Heartbeat) {
+			if c.transport.respondedWithin(raft.ServerID(m.ID), c.timing().Heartbeat) {
 				return m, nil
 			}
 		}
@@ -187,7 +187,7 @@ func (c *Consensus) target(ctx context.Context, nodeID string) (Member, error) {
 
 // eligibleTargets returns the other voting hosts that match nodeID. An empty nodeID matches all but
 // witnesses.
-func (c *Consensus) others(nodeID string) []Member {
+func (c *Consensus) eligibleTargets(nodeID string) []Member {
 	return slices.DeleteFunc(c.Configuration(), func(m Member) bool {
 		return !m.Voter || archivevoter.Is(m.ID) || m.ID == c.config.Mux.NodeID() || nodeID != "" && m.ID != nodeID ||
 			nodeID == "" && c.config.Witness(m.ID)

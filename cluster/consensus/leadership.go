@@ -12,7 +12,7 @@ import (
 type leadership struct {
 	mu      sync.Mutex
 	current context.Context    // canceled when leadership ends; nil if not the leader; guarded by mu
-	end     context.CancelFunc // cancels current; guarded by mu
+	cancel  context.CancelFunc // cancels current; guarded by mu
 	changed notify.Notifier    // notified when the leader changes to or from any node
 }
 
@@ -20,12 +20,12 @@ type leadership struct {
 func (l *leadership) set(leads bool) context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.end != nil {
-		l.end()
+	if l.cancel != nil {
+		l.cancel()
 	}
-	l.current, l.end = nil, nil
+	l.current, l.cancel = nil, nil
 	if leads {
-		l.current, l.end = context.WithCancel(context.Background())
+		l.current, l.cancel = context.WithCancel(context.Background())
 	}
 	l.changed.Notify()
 	return l.current

@@ -18,11 +18,11 @@ import (
 
 // repeatInterval is how long duplicates of a Raft log message are suppressed. Raft logs every failed
 // heartbeat.
-const quiet = 10 * time.Second
+const repeatInterval = 10 * time.Second
 
 // routineMessages lists prefixes of messages that occur at every start or join. They are logged at debug
 // level because their outcome is reported elsewhere.
-var expected = []string{"heartbeat timeout reached", "appendEntries rejected, sending older logs",
+var routineMessages = []string{"heartbeat timeout reached", "appendEntries rejected, sending older logs",
 	"failed to get previous log"}
 
 // logSink forwards Raft's log messages to slog.
@@ -50,7 +50,7 @@ func (s *logSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	case hclog.Warn:
 		to = slog.LevelInfo
 	}
-	if aboutArchive(args) || slices.ContainsFunc(expected,
+	if aboutArchive(args) || slices.ContainsFunc(routineMessages,
 		func(begin string) bool { return strings.HasPrefix(msg, begin) }) {
 		to = slog.LevelDebug
 	}
@@ -93,7 +93,7 @@ func (s *logSink) isRepeated(msg string, args []any) bool {
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if now.Sub(s.last[key]) < quiet {
+	if now.Sub(s.last[key]) < repeatInterval {
 		return true
 	}
 	if len(s.last) > 1000 { // limit memory use as peers change

@@ -20,8 +20,8 @@ type fsm struct {
 	machine Machine
 	// configIndex is the index of the last configuration committed since startup, or 0 if there is none or a
 	// snapshot was restored since.
-	configured atomic.Uint64
-	news       notify.Notifier // notified when an entry is stored or committed
+	configIndex atomic.Uint64
+	logChanged  notify.Notifier // notified when an entry is stored or committed
 
 	mu      sync.Mutex // held while the machine changes
 	applied uint64     // index of the last command applied since the start; guarded by mu
@@ -31,13 +31,13 @@ var _ raft.ConfigurationStore = (*fsm)(nil)
 
 // StoreConfiguration implements [raft.ConfigurationStore].
 func (f *fsm) StoreConfiguration(index uint64, _ raft.Configuration) {
-	f.configured.Store(index)
-	f.news.Notify()
+	f.configIndex.Store(index)
+	f.logChanged.Notify()
 }
 
 // Apply implements [raft.FSM].
 func (f *fsm) Apply(entry *raft.Log) any {
-	f.news.Notify()
+	f.logChanged.Notify()
 	if entry.Type != raft.LogCommand {
 		return nil
 	}
@@ -66,7 +66,7 @@ func (f *fsm) Restore(r io.ReadCloser) (err error) {
 	if len(data) > maxSnapshot {
 		return fmt.Errorf("read snapshot of the cluster's state: more than %d bytes", maxSnapshot)
 	}
-	f.configured.Store(0) // the snapshot's configuration is newer, but Raft does not pass its index
+	f.configIndex.Store(0) // the snapshot's configuration is newer, but Raft does not pass its index
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.machine.Restore(data)

@@ -29,7 +29,7 @@ func (c *Consensus) Configuration() []Member {
 }
 
 // voterCache holds the voter IDs of one configuration.
-type electorate struct {
+type voterCache struct {
 	servers []raft.Server // cache key: Raft allocates a new slice for each configuration
 	voters  []string
 }
@@ -42,17 +42,17 @@ func (c *Consensus) Voters() []string {
 		return nil
 	}
 	servers := r.GetConfiguration().Configuration().Servers
-	known := c.electorate.Load()
+	known := c.voterCache.Load()
 	if known != nil && len(servers) > 0 && len(servers) == len(known.servers) && &servers[0] == &known.servers[0] {
 		return known.voters
 	}
-	now := &electorate{servers: servers}
+	now := &voterCache{servers: servers}
 	for _, s := range servers {
 		if s.Suffrage == raft.Voter {
 			now.voters = append(now.voters, string(s.ID))
 		}
 	}
-	c.electorate.Store(now)
+	c.voterCache.Store(now)
 	return now.voters
 }
 
@@ -65,7 +65,7 @@ func membersOf(c raft.Configuration) []Member {
 }
 
 // configuredAddress returns a node's address in the configuration, or "".
-func (c *Consensus) configured(id raft.ServerID) string {
+func (c *Consensus) configuredAddress(id raft.ServerID) string {
 	m, _ := c.member(id)
 	return m.Address
 }
@@ -88,14 +88,14 @@ func (c *Consensus) Settled(ctx context.Context) (uint64, error) {
 	if err := c.Barrier(ctx); err != nil {
 		return 0, err
 	}
-	return c.fsm.configured.Load(), nil
+	return c.fsm.configIndex.Load(), nil
 }
 
 // AddNonvoter adds a node that receives the log but does not vote, or updates its address. An existing
 // voter remains a voter. It must be called on the leader and returns once the change is committed. since is
 // the expected configuration index from [Consensus.Settled], or 0 for any.
 func (c *Consensus) AddNonvoter(ctx context.Context, nodeID, address string, since uint64) error {
-	return c.change(ctx, "add non-voter", nodeID, func() raft.Future {
+	return c.changeMembership(ctx, "add non-voter", nodeID, func() raft.Future {
 		return c.raft.AddNonvoter(raft.ServerID(nodeID), raft.ServerAddress(address), since, timeLeft(ctx))
 	})
 }
@@ -103,7 +103,7 @@ func (c *Consensus) AddNonvoter(ctx context.Context, nodeID, address string, sin
 // AddVoter adds a node as a voter, promotes a non-voter, or updates a voter's address. It must be called on
 // the leader and returns once the change is committed. since is as in AddNonvoter.
 func (c *Consensus) AddVoter(ctx context.Context, nodeID, address string, since uint64) error {
-	return c.change(ctx, "add voter", nodeID, func() raft.Future {
+	return c.changeMembership(ctx, "add voter", nodeID, func() raft.Future {
 		return c.raft.AddVoter(raft.ServerID(nodeID), raft.ServerAddress(address), since, timeLeft(ctx))
 	})
 }
@@ -111,7 +111,7 @@ func (c *Consensus) AddVoter(ctx context.Context, nodeID, address string, since 
 // Demote turns a voter into a non-voter. It must be called on the leader and returns once the change is
 // committed. since is as in AddNonvoter.
 func (c *Consensus) Demote(ctx context.Context, nodeID string, since uint64) error {
-	return c.change(ctx, "demote", nodeID, func() raft.Future {
+	return c.changeMembership(ctx, "demote", nodeID, func() raft.Future {
 		return c.raft.DemoteVoter(raft.ServerID(nodeID), since, timeLeft(ctx))
 	})
 }
@@ -120,14 +120,14 @@ func (c *Consensus) Demote(ctx context.Context, nodeID string, since uint64) err
 // is committed. The removed node may never learn of it. A leader that removes itself steps down. since is
 // as in AddNonvoter.
 func (c *Consensus) Remove(ctx context.Context, nodeID string, since uint64) error {
-	err := c.change(ctx, "remove", nodeID, func() raft.Future {
+	err := c.changeMembership(ctx, "remove", nodeID, func() raft.Future {
 		return c.raft.RemoveServer(raft.ServerID(nodeID), since, timeLeft(ctx))
 	})
 	c.transport.wake(raft.ServerID(nodeID)) // release requests that are waiting for the node
 	return err
 }
 
-func (c *Consensus) change(ctx context.Context, what, nodeID string, begin func() raft.Future) error {
+func (c *Consensus) changeMembership(ctx context.Context, what, nodeID string, begin func() raft.Future) error {
 	if err := c.propose(ctx, begin); err != nil {
 		return fmt.Errorf("%s %s: %w", what, nodeID, err)
 	}

@@ -16,15 +16,15 @@ import (
 //
 // A redundant request is still sent after a missed heartbeat, and otherwise once per resendInterval. That
 // lets a restarted peer learn the commit index and lets Raft detect a broken connection.
-type sparingPipeline struct {
+type dedupPipeline struct {
 	raft.AppendPipeline
-	rest time.Duration // minimum time between identical requests
-	news *notify.Notifier
-	miss *notify.Notifier // notified when a heartbeat fails
+	resendInterval  time.Duration // minimum time between identical requests
+	logChanged      *notify.Notifier
+	heartbeatFailed *notify.Notifier // notified when a heartbeat fails
 
-	answers chan raft.AppendFuture
-	closed  context.Context // canceled by close
-	close   context.CancelFunc
+	responses chan raft.AppendFuture
+	closed    context.Context // canceled by close
+	close     context.CancelFunc
 
 	// The remaining fields are used only by the sending goroutine.
 	commit uint64
@@ -36,10 +36,10 @@ type sparingPipeline struct {
 
 // idleThreshold is the number of suppressed requests after which the pipeline starts to block Raft. The
 // delay is needed because the commit index advances a few requests after an entry is stored.
-const idleFrom = 20
+const idleThreshold = 20
 
 // AppendEntriesPipeline implements [raft.Transport].
-func (t *patientTransport) AppendEntriesPipeline(id raft.ServerID,
+func (t *peerTransport) AppendEntriesPipeline(id raft.ServerID,
 	target raft.ServerAddress) (raft.AppendPipeline, error) {
 	if archivevoter.Is(string(id)) {
 		return nil, raft.ErrPipelineReplicationNotSupported
@@ -48,22 +48,22 @@ func (t *patientTransport) AppendEntriesPipeline(id raft.ServerID,
 	if err != nil {
 		return nil, err
 	}
-	return newPipeline(p, 10*t.rest, t.news, t.missOf(id)), nil
+	return newPipeline(p, 10*t.idleInterval, t.logChanged, t.missNotifier(id)), nil
 }
 
-func newPipeline(p raft.AppendPipeline, rest time.Duration, news, miss *notify.Notifier) *sparingPipeline {
-	sparing := &sparingPipeline{AppendPipeline: p, rest: rest, news: news, miss: miss,
-		answers: make(chan raft.AppendFuture)}
-	sparing.closed, sparing.close = context.WithCancel(context.Background())
-	go sparing.answer()
-	return sparing
+func newPipeline(p raft.AppendPipeline, resendInterval time.Duration, logChanged, miss *notify.Notifier) *dedupPipeline {
+	dedup := &dedupPipeline{AppendPipeline: p, resendInterval: resendInterval, logChanged: logChanged, heartbeatFailed: miss,
+		responses: make(chan raft.AppendFuture)}
+	dedup.closed, dedup.close = context.WithCancel(context.Background())
+	go dedup.forwardResponses()
+	return dedup
 }
 
 // Consumer implements [raft.AppendPipeline].
-func (p *sparingPipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
+func (p *dedupPipeline) Consumer() <-chan raft.AppendFuture { return p.responses }
 
 // Close implements [raft.AppendPipeline].
-func (p *sparingPipeline) Close() error {
+func (p *dedupPipeline) Close() error {
 	p.close()
 	return p.AppendPipeline.Close()
 }
@@ -71,16 +71,16 @@ func (p *sparingPipeline) Close() error {
 // forwardResponses passes responses to Raft until Close. Raft stops reading after the first unsuccessful
 // response but may keep sending briefly, so later responses are discarded. Otherwise the sender would block
 // forever, the peer would receive nothing more, and the node could not shut down.
-func (p *sparingPipeline) answer() {
-	for taken := true; ; {
+func (p *dedupPipeline) forwardResponses() {
+	for consuming := true; ; {
 		select {
 		case future := <-p.AppendPipeline.Consumer():
-			if !taken {
+			if !consuming {
 				continue
 			}
-			taken = future.Response().Success && future.Response().Term <= future.Request().Term
+			consuming = future.Response().Success && future.Response().Term <= future.Request().Term
 			select {
-			case p.answers <- future:
+			case p.responses <- future:
 			case <-p.closed.Done():
 				return
 			}
@@ -92,13 +92,13 @@ func (p *sparingPipeline) answer() {
 
 // AppendEntries implements [raft.AppendPipeline]. It returns a nil future for a suppressed request, which
 // is safe because Raft only uses the futures that it receives from Consumer.
-func (p *sparingPipeline) AppendEntries(req *raft.AppendEntriesRequest,
+func (p *dedupPipeline) AppendEntries(req *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if len(req.Entries) == 0 && req.LeaderCommitIndex == p.commit && time.Since(p.sent) < p.rest && !closed(p.missed) {
+	if len(req.Entries) == 0 && req.LeaderCommitIndex == p.commit && time.Since(p.sent) < p.resendInterval && !closed(p.missed) {
 		p.await()
 		return nil, nil
 	}
-	p.commit, p.sent, p.missed = req.LeaderCommitIndex, time.Now(), p.miss.Next()
+	p.commit, p.sent, p.missed = req.LeaderCommitIndex, time.Now(), p.heartbeatFailed.Next()
 	return p.AppendPipeline.AppendEntries(req, resp)
 }
 
@@ -113,14 +113,14 @@ func closed(ch <-chan struct{}) bool {
 
 // await returns immediately if the log changed recently. Otherwise it blocks Raft's replication to this
 // peer until the log changes, a heartbeat fails, or the next request is due.
-func (p *sparingPipeline) await() {
+func (p *dedupPipeline) await() {
 	if p.next == nil || closed(p.next) {
-		p.next, p.idle = p.news.Next(), 0
+		p.next, p.idle = p.logChanged.Next(), 0
 	}
-	if p.idle++; p.idle < idleFrom {
+	if p.idle++; p.idle < idleThreshold {
 		return
 	}
-	timer := time.NewTimer(p.rest - time.Since(p.sent))
+	timer := time.NewTimer(p.resendInterval - time.Since(p.sent))
 	defer timer.Stop()
 	select {
 	case <-p.next:
@@ -130,16 +130,16 @@ func (p *sparingPipeline) await() {
 }
 
 // notifyingLog is a log store that signals logChanged after each write.
-type toldLog struct {
+type notifyingLog struct {
 	raft.LogStore
-	news *notify.Notifier
+	logChanged *notify.Notifier
 }
 
 // StoreLog implements [raft.LogStore].
-func (l toldLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
+func (l notifyingLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
 // StoreLogs implements [raft.LogStore].
-func (l toldLog) StoreLogs(entries []*raft.Log) error {
-	defer l.news.Notify()
+func (l notifyingLog) StoreLogs(entries []*raft.Log) error {
+	defer l.logChanged.Notify()
 	return l.LogStore.StoreLogs(entries)
 }

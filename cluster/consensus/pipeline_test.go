@@ -36,19 +36,19 @@ type narrowPipeline struct {
 func (p *narrowPipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
 
 func (p *narrowPipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	p.answers <- answered{req: req, resp: resp}
+	p.answers <- completedFuture{req: req, resp: resp}
 	return nil, nil
 }
 
 // completedFuture is a request together with its response.
-type answered struct {
+type completedFuture struct {
 	raft.AppendFuture
 	req  *raft.AppendEntriesRequest
 	resp *raft.AppendEntriesResponse
 }
 
-func (a answered) Request() *raft.AppendEntriesRequest   { return a.req }
-func (a answered) Response() *raft.AppendEntriesResponse { return a.resp }
+func (a completedFuture) Request() *raft.AppendEntriesRequest   { return a.req }
+func (a completedFuture) Response() *raft.AppendEntriesResponse { return a.resp }
 
 // Raft stops reading responses after an unsuccessful one. Its further requests must not block.
 func TestPipelineAfterARefusal(t *testing.T) {
@@ -85,7 +85,7 @@ func TestSparingPipeline(t *testing.T) {
 		time.Sleep(200 * time.Millisecond)
 		send(1, 6)
 		send(0, 6)
-		p.miss.Notify() // the peer may have restarted
+		p.heartbeatFailed.Notify() // the peer may have restarted
 		send(1, 6)
 		send(0, 6)
 	})
@@ -95,8 +95,8 @@ func TestSparingPipeline(t *testing.T) {
 func TestPipelineAtRest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const rest = 200 * time.Millisecond
-		log := toldLog{raft.NewInmemStore(), new(notify.Notifier)}
-		p := newPipeline(&countingPipeline{}, rest, log.news, new(notify.Notifier))
+		log := notifyingLog{raft.NewInmemStore(), new(notify.Notifier)}
+		p := newPipeline(&countingPipeline{}, rest, log.logChanged, new(notify.Notifier))
 		defer p.Close()
 		last := make(chan time.Time, 10000)
 		ctx, stop := context.WithCancel(t.Context())
@@ -141,7 +141,7 @@ func TestPipelineAtRest(t *testing.T) {
 			<-last
 		}
 		missed := time.Now()
-		p.miss.Notify()
+		p.heartbeatFailed.Notify()
 		if after := (<-last).Sub(missed); after > 0 {
 			t.Errorf("went on %v after a heartbeat was missed", after)
 		}

@@ -110,7 +110,7 @@ func Recover(dir string, self Member, machine Machine, logger *slog.Logger) (err
 	if err := raft.RecoverCluster(options, &fsm{machine: machine}, store, store, snapshots, transport, alone); err != nil {
 		return fmt.Errorf("recover raft: %w", err)
 	}
-	if err := leap(dir, store, snapshots, transport); err != nil {
+	if err := skipAhead(dir, store, snapshots, transport); err != nil {
 		return fmt.Errorf("recover raft: leave the old log behind: %w", err)
 	}
 	return nil
@@ -118,13 +118,13 @@ func Recover(dir string, self Member, machine Machine, logger *slog.Logger) (err
 
 // recoveryGap is how far a recovery advances the log index and the term. It exceeds any progress that the
 // other nodes can have made without this one.
-const beyond = 1 << 20
+const recoveryGap = 1 << 20
 
 // skipAhead copies the newest snapshot to an index and term that the old log cannot contain, and raises
 // this node's term to match. Raft assumes that entries with the same index and term are identical. Without
 // the gap, a node that has entries of the old log, or receives them from a leader unaware of the recovery,
 // would never receive the recovered state.
-func leap(dir string, store *raftboltdb.BoltStore, snapshots *raft.FileSnapshotStore,
+func skipAhead(dir string, store *raftboltdb.BoltStore, snapshots *raft.FileSnapshotStore,
 	transport raft.Transport) (err error) {
 	all, err := snapshots.List()
 	if err != nil {
@@ -143,11 +143,11 @@ func leap(dir string, store *raftboltdb.BoltStore, snapshots *raft.FileSnapshotS
 	}
 	defer func() { err = errors.Join(err, content.Close()) }()
 	// Write the term first: a node's term must never be lower than that of its snapshot.
-	term := max(meta.Term, ballots.now.Term) + beyond
+	term := max(meta.Term, ballots.current.Term) + recoveryGap
 	if err := store.SetUint64([]byte(keyTerm), term); err != nil {
 		return err
 	}
-	sink, err := snapshots.Create(meta.Version, meta.Index+beyond, term, meta.Configuration, meta.ConfigurationIndex,
+	sink, err := snapshots.Create(meta.Version, meta.Index+recoveryGap, term, meta.Configuration, meta.ConfigurationIndex,
 		transport)
 	if err != nil {
 		return err

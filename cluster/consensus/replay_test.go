@@ -13,7 +13,7 @@ func TestCaughtUpAfterReplay(t *testing.T) {
 	if err := n.Bootstrap(w.ctx()); err != nil {
 		t.Fatal(err)
 	}
-	n.alone()
+	n.leadAlone()
 	for i := range commands {
 		w.apply(fmt.Sprint(i), n)
 	}

@@ -56,7 +56,7 @@ func (c *Consensus) reloadLocked() error {
 	wanted := now
 	wanted.HeartbeatTimeout, wanted.ElectionTimeout = t.Heartbeat, t.Election
 	if c.timers.unhurried {
-		wanted.ElectionTimeout = max(t.Election, archiveVote)
+		wanted.ElectionTimeout = max(t.Election, archiveElectionTimeout)
 	}
 	if wanted == now {
 		return nil

@@ -17,7 +17,7 @@ func TestRetimeExtendsLeaderLease(t *testing.T) {
 	if err := leader.Bootstrap(w.ctx()); err != nil {
 		t.Fatal(err)
 	}
-	leading := leader.alone()
+	leading := leader.leadAlone()
 	if err := leader.Retime(consensus.Timing{Heartbeat: 20 * time.Second}); err != nil {
 		t.Fatal(err)
 	}

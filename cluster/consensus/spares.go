@@ -15,10 +15,10 @@ import (
 const (
 	// spareTTL is how long an unused spare connection is retained. It is short because nothing checks whether
 	// the peer is still alive.
-	spareFor = 5 * time.Second
+	spareTTL = 5 * time.Second
 	// sparesPerPeer is how many connections a new leader needs to each voter: one for the vote and then
 	// heartbeats, and one for the log.
-	sparesEach = 2
+	sparesPerPeer = 2
 )
 
 // spares is a pool of connections that were dialed in advance. It is safe for concurrent use.
@@ -42,7 +42,7 @@ func (s *spares) put(address raft.ServerAddress, conn net.Conn) {
 		return
 	}
 	s.all = slices.Insert(s.all, 0, spare{address, conn})
-	time.AfterFunc(spareFor, func() {
+	time.AfterFunc(spareTTL, func() {
 		if s.remove(func(one spare) bool { return one.conn == conn }) != nil {
 			_ = conn.Close() // nothing was sent
 		}
@@ -55,10 +55,10 @@ func (s *spares) take(address raft.ServerAddress) net.Conn {
 }
 
 // remove removes and returns the first matching connection, or nil. The caller owns the result.
-func (s *spares) remove(meant func(spare) bool) net.Conn {
+func (s *spares) remove(match func(spare) bool) net.Conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i := slices.IndexFunc(s.all, meant)
+	i := slices.IndexFunc(s.all, match)
 	if i < 0 {
 		return nil
 	}
@@ -90,7 +90,7 @@ func (c *Consensus) Prepare(ctx context.Context) {
 		if err != nil {
 			continue
 		}
-		for range sparesEach {
+		for range sparesPerPeer {
 			wg.Go(func() {
 				if conn, err := c.stream.dial(ctx, address); err == nil {
 					c.stream.spares.put(address, conn)

@@ -34,7 +34,7 @@ func TestSpares(t *testing.T) {
 		if s.take("c") != nil || s.take("a") != conns[1] || s.take("b") != conns[2] || s.take("b") != nil {
 			t.Error("a spare was given for another address, or twice, or not at all")
 		}
-		time.Sleep(spareFor + time.Second)
+		time.Sleep(spareTTL + time.Second)
 		if s.take("a") != nil || !closed(conns[0]) {
 			t.Error("a spare that nobody has taken is still there")
 		}

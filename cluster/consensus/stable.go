@@ -8,7 +8,7 @@ import (
 )
 
 // writeRetryDelay is how long retryingStableStore waits before it retries a write.
-const retryWrite = 500 * time.Millisecond
+const writeRetryDelay = 500 * time.Millisecond
 
 // retryingStableStore retries failed writes of the term and vote until they succeed. Raft panics if it
 // cannot write them, so a full disk would otherwise crash the process, and with it the primary, repeatedly.
@@ -16,25 +16,25 @@ const retryWrite = 500 * time.Millisecond
 //
 // If Close interrupts the retries, a vote fails with an error. A term is reported as written, because Raft
 // would panic on an error. That is safe: a term without a vote commits this node to nothing.
-type patientStable struct {
+type retryingStableStore struct {
 	raft.StableStore
 	logger *slog.Logger
 	closed <-chan struct{}
 }
 
-var _ raft.StableStore = (*patientStable)(nil)
+var _ raft.StableStore = (*retryingStableStore)(nil)
 
 // Set implements [raft.StableStore].
-func (s *patientStable) Set(key, value []byte) error {
-	return s.repeat(key, func() error { return s.StableStore.Set(key, value) })
+func (s *retryingStableStore) Set(key, value []byte) error {
+	return s.retry(key, func() error { return s.StableStore.Set(key, value) })
 }
 
 // SetUint64 implements [raft.StableStore].
-func (s *patientStable) SetUint64(key []byte, value uint64) error {
-	return s.repeat(key, func() error { return s.StableStore.SetUint64(key, value) })
+func (s *retryingStableStore) SetUint64(key []byte, value uint64) error {
+	return s.retry(key, func() error { return s.StableStore.SetUint64(key, value) })
 }
 
-func (s *patientStable) repeat(key []byte, write func() error) error {
+func (s *retryingStableStore) retry(key []byte, write func() error) error {
 	for attempt := 0; ; attempt++ {
 		err := write()
 		if err == nil {
@@ -44,7 +44,7 @@ func (s *patientStable) repeat(key []byte, write func() error) error {
 			s.logger.Error("write term and vote of elections; this node takes no part in them until that succeeds", "error", err)
 		}
 		select {
-		case <-time.After(retryWrite):
+		case <-time.After(writeRetryDelay):
 		case <-s.closed:
 			if string(key) == keyTerm {
 				return nil

@@ -34,7 +34,7 @@ func TestWritesAreRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := &fullDisk{InmemStore: raft.NewInmemStore()}
 		closed := make(chan struct{})
-		stable := &patientStable{StableStore: disk, logger: slog.New(slog.DiscardHandler), closed: closed}
+		stable := &retryingStableStore{StableStore: disk, logger: slog.New(slog.DiscardHandler), closed: closed}
 		disk.refusals.Store(2)
 		if err := stable.SetUint64([]byte(keyTerm), 7); err != nil {
 			t.Error(err)
@@ -54,7 +54,7 @@ func TestWritesAreRepeated(t *testing.T) {
 }
 
 // openSingle opens a node without peers in dir.
-func alone(t *testing.T, dir string) (context.Context, *Consensus) {
+func openSingle(t *testing.T, dir string) (context.Context, *Consensus) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	t.Cleanup(cancel)
@@ -67,7 +67,7 @@ func alone(t *testing.T, dir string) (context.Context, *Consensus) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = m.Close() })
-	c, err := Open(Config{Dir: dir, Mux: m, Machine: &sum{}})
+	c, err := Open(Config{Dir: dir, Mux: m, Machine: &concatMachine{}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,7 +90,7 @@ func TestKilledWhileBootstrapping(t *testing.T) {
 		if err := store.Close(); err != nil {
 			t.Fatal(err)
 		}
-		ctx, c := alone(t, dir)
+		ctx, c := openSingle(t, dir)
 		if c.HasState() != voted {
 			t.Errorf("with a vote %t: it has a state: %t", voted, c.HasState())
 		}
@@ -111,7 +111,7 @@ func TestKilledWhileBootstrapping(t *testing.T) {
 
 // The keys that ballots intercepts are the ones that Raft really uses for the term and vote.
 func TestTermIsRaftsName(t *testing.T) {
-	ctx, c := alone(t, t.TempDir())
+	ctx, c := openSingle(t, t.TempDir())
 	if err := c.Bootstrap(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -125,7 +125,7 @@ func TestTermIsRaftsName(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if now := kept.now; now.Term != c.Status().Term || now.VoteTerm != now.Term || len(now.Candidate) == 0 {
+	if now := kept.current; now.Term != c.Status().Term || now.VoteTerm != now.Term || len(now.Candidate) == 0 {
 		t.Errorf("on disk is %+v; the term is %d", now, c.Status().Term)
 	}
 }

@@ -4,7 +4,7 @@ import "time"
 
 const (
 	// pooledPerPeer is how many idle connections Raft's transport retains for each peer.
-	pooledEach = 3
+	pooledPerPeer = 3
 	// staleWithin is how soon a request fails on a connection that the peer has closed.
 	staleWithin = 500 * time.Millisecond
 )
@@ -15,7 +15,7 @@ const (
 func retryStale(request func() error) error {
 	began := time.Now()
 	err := request()
-	for left := pooledEach + sparesEach; err != nil && left > 0 && time.Since(began) < staleWithin; left-- {
+	for left := pooledPerPeer + sparesPerPeer; err != nil && left > 0 && time.Since(began) < staleWithin; left-- {
 		err = request()
 	}
 	return err

@@ -16,7 +16,7 @@ func TestTransferToOneThatHangs(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.heartbeat = 1500 * time.Millisecond
-	nodes := w.three()
+	nodes := w.startThree()
 	a, b, c := nodes[0], nodes[1], nodes[2]
 	apply := func(command string) {
 		t.Helper()
@@ -27,7 +27,7 @@ func TestTransferToOneThatHangs(t *testing.T) {
 		}
 	}
 	apply("one")
-	w.haveAll([]string{"one"}, nodes...)
+	w.awaitCommands([]string{"one"}, nodes...)
 
 	c.list.mu.Lock()
 	hangs := true

@@ -23,7 +23,7 @@ type streamLayer struct {
 	mux         *mux.Mux
 	peerTimeout time.Duration
 	refuse      func(nodeID string) bool
-	begun       <-chan struct{} // closed once the state that refuse needs is loaded
+	started     <-chan struct{} // closed once the state that refuse needs is loaded
 	ready       <-chan struct{} // closed when this node may participate
 	closed      chan struct{}   // closed by Close, which is called once
 	spares      spares
@@ -38,7 +38,7 @@ func (s *streamLayer) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		<-s.begun
+		<-s.started
 		conn := accepted.(*mux.Conn)
 		if !s.awaitReady(nil) || s.refuse(conn.Peer()) {
 			_ = conn.Close()
@@ -62,7 +62,7 @@ func (s *streamLayer) dial(ctx context.Context, address raft.ServerAddress) (net
 	if !s.awaitReady(ctx.Done()) {
 		return nil, errNotReady
 	}
-	target, _, _ := strings.Cut(string(address), keyMark)
+	target, _, _ := strings.Cut(string(address), keySeparator)
 	conn, err := s.mux.Dial(ctx, target, Protocol)
 	if err != nil {
 		return nil, err
@@ -75,12 +75,12 @@ var errNotReady = errors.New("this node takes no part yet")
 
 // awaitReady blocks until this node may participate. It returns false if the stream layer or cancel is
 // closed first.
-func (s *streamLayer) awaitReady(over <-chan struct{}) bool {
+func (s *streamLayer) awaitReady(cancel <-chan struct{}) bool {
 	select {
 	case <-s.ready:
 		return true
 	case <-s.closed:
-	case <-over:
+	case <-cancel:
 	}
 	return false
 }
@@ -125,7 +125,7 @@ func (a *addresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	}
 	at := mux.At(string(id), address)
 	if string(id) != a.config.Mux.NodeID() {
-		at += keyMark + a.config.Mux.KeyID()
+		at += keySeparator + a.config.Mux.KeyID()
 	}
 	return raft.ServerAddress(at), nil
 }
@@ -133,7 +133,7 @@ func (a *addresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 // keySeparator separates a peer's address from the key ID of the cluster token in use. Raft's transport
 // pools connections by address, so including the key ID prevents the reuse of connections authenticated
 // with another token.
-const keyMark = "#"
+const keySeparator = "#"
 
 // peerTransport wraps Raft's network transport. It routes RPCs for the archive voter, restricts the
 // heartbeat fast path (see heartbeatRouter), and avoids Raft's replication back-off.
@@ -142,61 +142,61 @@ const keyMark = "#"
 // therefore withholds an error until the peer responds to a heartbeat. Raft then sees one error per outage
 // and retries immediately. Heartbeats continue meanwhile, at most half a heartbeat timeout apart. An error
 // is also released when the leadership ends or the peer is removed.
-type patientTransport struct {
+type peerTransport struct {
 	*raft.NetworkTransport
-	member  func(raft.ServerID) (Member, bool)
-	began   time.Time
-	rest    time.Duration    // minimum time between non-essential messages to a peer
-	news    *notify.Notifier // notified when the local log changes
-	beat    notify.Notifier  // notified when any peer responds
-	beats   beats            // routes incoming heartbeats
-	archive *archiveVoter    // handles RPCs for the archive voter
+	member       func(raft.ServerID) (Member, bool)
+	started      time.Time
+	idleInterval time.Duration    // minimum time between non-essential messages to a peer
+	logChanged   *notify.Notifier // notified when the local log changes
+	anyResponse  notify.Notifier  // notified when any peer responds
+	heartbeats   heartbeatRouter  // routes incoming heartbeats
+	archive      *archiveVoter    // handles RPCs for the archive voter
 
-	mu       sync.Mutex
-	leading  context.Context                    // canceled when leadership ends; guarded by mu
-	answered map[raft.ServerID]*notify.Notifier // notified when the peer responds or is removed; guarded by mu
-	last     map[raft.ServerID]time.Time        // time of each peer's last response; guarded by mu
-	misses   map[raft.ServerID]*notify.Notifier // notified when a heartbeat to the peer fails; guarded by mu
+	mu           sync.Mutex
+	leading      context.Context                    // canceled when leadership ends; guarded by mu
+	responded    map[raft.ServerID]*notify.Notifier // notified when the peer responds or is removed; guarded by mu
+	lastResponse map[raft.ServerID]time.Time        // time of each peer's last response; guarded by mu
+	misses       map[raft.ServerID]*notify.Notifier // notified when a heartbeat to the peer fails; guarded by mu
 }
 
-var _ raft.Transport = (*patientTransport)(nil)
-var _ raft.WithPreVote = (*patientTransport)(nil)
-var _ raft.WithClose = (*patientTransport)(nil)
+var _ raft.Transport = (*peerTransport)(nil)
+var _ raft.WithPreVote = (*peerTransport)(nil)
+var _ raft.WithClose = (*peerTransport)(nil)
 
-func newPatientTransport(member func(raft.ServerID) (Member, bool), rest time.Duration, news *notify.Notifier,
-	closed <-chan struct{}, t *raft.NetworkTransport) *patientTransport {
+func newPeerTransport(member func(raft.ServerID) (Member, bool), idleInterval time.Duration, logChanged *notify.Notifier,
+	closed <-chan struct{}, t *raft.NetworkTransport) *peerTransport {
 	none, cancel := context.WithCancel(context.Background())
 	cancel()
-	return &patientTransport{
+	return &peerTransport{
 		NetworkTransport: t,
 		member:           member,
-		rest:             rest,
-		began:            time.Now(),
-		news:             news,
-		beats:            beats{loop: make(chan raft.RPC), closed: closed},
+		idleInterval:     idleInterval,
+		started:          time.Now(),
+		logChanged:       logChanged,
+		heartbeats:       heartbeatRouter{loop: make(chan raft.RPC), closed: closed},
 		leading:          none,
-		answered:         make(map[raft.ServerID]*notify.Notifier),
-		last:             make(map[raft.ServerID]time.Time),
+		responded:        make(map[raft.ServerID]*notify.Notifier),
+		lastResponse:     make(map[raft.ServerID]time.Time),
 		misses:           make(map[raft.ServerID]*notify.Notifier),
 	}
 }
 
 // AppendEntries implements [raft.Transport].
-func (t *patientTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
+func (t *peerTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 	req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if archivevoter.Is(string(id)) {
 		return t.archive.append(id, req, resp)
 	}
 	heartbeat := isHeartbeat(req)
 	if heartbeat {
-		t.spare(id)
+		t.throttleNonvoter(id)
 	}
 	err := t.NetworkTransport.AppendEntries(id, target, req, resp)
 	switch {
 	case err == nil:
-		t.heard(id)
+		t.recordResponse(id)
 	case heartbeat:
-		t.missOf(id).Notify()
+		t.missNotifier(id).Notify()
 	default:
 		t.wait(id)
 	}
@@ -205,7 +205,7 @@ func (t *patientTransport) AppendEntries(id raft.ServerID, target raft.ServerAdd
 
 // InstallSnapshot implements [raft.Transport]. For the archive voter it performs an ordinary append, which
 // always copies the snapshot and log from this node's disk.
-func (t *patientTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
+func (t *peerTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if !archivevoter.Is(string(id)) {
 		return t.NetworkTransport.InstallSnapshot(id, target, req, resp, data)
@@ -218,10 +218,12 @@ func (t *patientTransport) InstallSnapshot(id raft.ServerID, target raft.ServerA
 }
 
 // missNotifier returns the notifier that signals a failed heartbeat to the peer.
-func (t *patientTransport) missOf(id raft.ServerID) *notify.Notifier { return t.notifier(t.misses, id) }
+func (t *peerTransport) missNotifier(id raft.ServerID) *notify.Notifier {
+	return t.notifier(t.misses, id)
+}
 
 // notifier returns the peer's entry in all, which is t.responded or t.misses, creating it if necessary.
-func (t *patientTransport) notifier(all map[raft.ServerID]*notify.Notifier, id raft.ServerID) *notify.Notifier {
+func (t *peerTransport) notifier(all map[raft.ServerID]*notify.Notifier, id raft.ServerID) *notify.Notifier {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if all[id] == nil {
@@ -232,7 +234,7 @@ func (t *patientTransport) notifier(all map[raft.ServerID]*notify.Notifier, id r
 
 // throttleNonvoter delays a heartbeat to a non-voter. There may be many non-voters, and elections do not
 // depend on them.
-func (t *patientTransport) spare(id raft.ServerID) {
+func (t *peerTransport) throttleNonvoter(id raft.ServerID) {
 	if m, _ := t.member(id); m.Voter {
 		return
 	}
@@ -240,7 +242,7 @@ func (t *patientTransport) spare(id raft.ServerID) {
 	leading := t.leading
 	t.mu.Unlock()
 	select {
-	case <-time.After(t.rest):
+	case <-time.After(t.idleInterval):
 	case <-leading.Done():
 	}
 }
@@ -251,35 +253,35 @@ func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 }
 
 // recordResponse records that a peer has responded to a request.
-func (t *patientTransport) heard(id raft.ServerID) {
+func (t *peerTransport) recordResponse(id raft.ServerID) {
 	t.mu.Lock()
-	t.last[id] = time.Now()
+	t.lastResponse[id] = time.Now()
 	t.mu.Unlock()
-	t.beat.Notify()
+	t.anyResponse.Notify()
 	t.wake(id)
 }
 
 // silence returns the time since the peer's last response, or since startup if there was none.
-func (t *patientTransport) silence(id raft.ServerID) time.Duration {
+func (t *peerTransport) silence(id raft.ServerID) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return time.Since(cmp.Or(t.last[id], t.began))
+	return time.Since(cmp.Or(t.lastResponse[id], t.started))
 }
 
 // respondedWithin reports whether the peer's last response is more recent than the given duration.
-func (t *patientTransport) answers(id raft.ServerID, within time.Duration) bool {
+func (t *peerTransport) respondedWithin(id raft.ServerID, within time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	at, ok := t.last[id]
+	at, ok := t.lastResponse[id]
 	return ok && time.Since(at) < within
 }
 
 // wake releases all calls to wait for the peer.
-func (t *patientTransport) wake(id raft.ServerID) { t.notifier(t.answered, id).Notify() }
+func (t *peerTransport) wake(id raft.ServerID) { t.notifier(t.responded, id).Notify() }
 
 // wait blocks until the peer responds, the peer is removed, or the leadership ends.
-func (t *patientTransport) wait(id raft.ServerID) {
-	answered := t.notifier(t.answered, id).Next()
+func (t *peerTransport) wait(id raft.ServerID) {
+	answered := t.notifier(t.responded, id).Next()
 	t.mu.Lock()
 	leading := t.leading
 	t.mu.Unlock()
@@ -293,7 +295,7 @@ func (t *patientTransport) wait(id raft.ServerID) {
 }
 
 // setLeading sets the context of the current leadership, which limits how long errors are withheld.
-func (t *patientTransport) setLeading(ctx context.Context) {
+func (t *peerTransport) setLeading(ctx context.Context) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.leading = ctx

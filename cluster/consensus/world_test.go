@@ -133,7 +133,7 @@ func (n *node) label() (key, value string) { return "node", n.w.t.Name() + " " +
 
 // heartbeatTargets returns the number of peers to which Raft sends heartbeats. It counts Raft's heartbeat
 // goroutines, because there is no other way to see that one has exited.
-func (n *node) beats() (count int) {
+func (n *node) heartbeatTargets() (count int) {
 	var all bytes.Buffer
 	if err := pprof.Lookup("goroutine").WriteTo(&all, 1); err != nil {
 		n.w.t.Fatal(err)
@@ -159,7 +159,7 @@ func (n *node) stop() {
 }
 
 // leadAlone makes a sole voter the leader and returns its leadership context.
-func (n *node) alone() context.Context {
+func (n *node) leadAlone() context.Context {
 	n.w.t.Helper()
 	if err := n.StandAlone(); err != nil {
 		n.w.t.Fatal(err)
@@ -172,10 +172,10 @@ func (n *node) alone() context.Context {
 }
 
 // testTimeout limits waits that take a second or two on an idle machine.
-const patience = 2 * time.Minute
+const testTimeout = 2 * time.Minute
 
 func (w *world) ctx() context.Context {
-	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(w.t.Context(), testTimeout)
 	w.t.Cleanup(cancel)
 	return ctx
 }
@@ -188,13 +188,13 @@ func steady(t *testing.T) *world {
 }
 
 // startThree starts a cluster of three voters with the first as leader.
-func (w *world) three() []*node {
+func (w *world) startThree() []*node {
 	w.t.Helper()
 	nodes := []*node{w.start("a"), w.start("b"), w.start("c")}
 	if err := nodes[0].Bootstrap(w.ctx()); err != nil {
 		w.t.Fatal(err)
 	}
-	nodes[0].alone()
+	nodes[0].leadAlone()
 	for _, n := range nodes[1:] {
 		if err := nodes[0].AddNonvoter(w.ctx(), n.id, w.resolve(n.id), 0); err != nil {
 			w.t.Fatal(err)
@@ -246,14 +246,14 @@ func (w *world) apply(command string, nodes ...*node) {
 
 func (w *world) eventually(what string, ok func() bool) {
 	w.t.Helper()
-	for deadline := time.Now().Add(patience); !ok(); time.Sleep(2 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); !ok(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			w.t.Fatalf("waited too long: %s", what)
 		}
 	}
 }
 
-func (w *world) haveAll(want []string, nodes ...*node) {
+func (w *world) awaitCommands(want []string, nodes ...*node) {
 	w.t.Helper()
 	for _, n := range nodes {
 		w.eventually(fmt.Sprintf("%s has %v, want %v", n.id, n.list.get(), want), func() bool {

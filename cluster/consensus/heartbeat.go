@@ -14,7 +14,7 @@ import (
 // Other heartbeats can end a leadership or candidacy and change the term, so they go through the main loop.
 // On the fast path, a deposed leader could store a concurrent proposal under the new leader's term and
 // diverge permanently, and a candidate's term could move backward.
-type beats struct {
+type heartbeatRouter struct {
 	handler func(raft.RPC) // Raft's fast-path handler; set before raft
 	loop    chan raft.RPC  // delivers all other RPCs to the main loop
 	closed  <-chan struct{}
@@ -24,8 +24,8 @@ type beats struct {
 }
 
 // handle routes a heartbeat to the fast path or the main loop.
-func (b *beats) handle(rpc raft.RPC) {
-	if b.beside(rpc) {
+func (b *heartbeatRouter) handle(rpc raft.RPC) {
+	if b.tryFastPath(rpc) {
 		return
 	}
 	select {
@@ -35,7 +35,7 @@ func (b *beats) handle(rpc raft.RPC) {
 }
 
 // tryFastPath handles a heartbeat that changes no state, and reports whether it did so.
-func (b *beats) beside(rpc raft.RPC) bool {
+func (b *heartbeatRouter) tryFastPath(rpc raft.RPC) bool {
 	r := b.raft.Load()
 	beat, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	if r == nil || !ok {
@@ -52,7 +52,7 @@ func (b *beats) beside(rpc raft.RPC) bool {
 
 // observe is called synchronously by Raft's main loop on each state change. It blocks the transition to
 // candidate until all running fast-path handlers have returned.
-func (b *beats) observe(o *raft.Observation) {
+func (b *heartbeatRouter) observe(o *raft.Observation) {
 	if state, ok := o.Data.(raft.RaftState); ok && state == raft.Candidate {
 		b.calls.Lock()
 		defer b.calls.Unlock()
@@ -60,7 +60,7 @@ func (b *beats) observe(o *raft.Observation) {
 }
 
 // forward passes incoming RPCs to the main loop until Raft is closed.
-func (b *beats) pass(from <-chan raft.RPC) {
+func (b *heartbeatRouter) forward(from <-chan raft.RPC) {
 	for {
 		select {
 		case rpc := <-from:
@@ -76,10 +76,10 @@ func (b *beats) pass(from <-chan raft.RPC) {
 }
 
 // Consumer implements [raft.Transport].
-func (t *patientTransport) Consumer() <-chan raft.RPC { return t.beats.loop }
+func (t *peerTransport) Consumer() <-chan raft.RPC { return t.heartbeats.loop }
 
 // SetHeartbeatHandler implements [raft.Transport].
-func (t *patientTransport) SetHeartbeatHandler(handler func(raft.RPC)) {
-	t.beats.handler = handler
-	t.NetworkTransport.SetHeartbeatHandler(t.beats.handle)
+func (t *peerTransport) SetHeartbeatHandler(handler func(raft.RPC)) {
+	t.heartbeats.handler = handler
+	t.NetworkTransport.SetHeartbeatHandler(t.heartbeats.handle)
 }

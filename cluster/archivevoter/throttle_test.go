@@ -19,10 +19,10 @@ type slowStore struct {
 	Store
 	after time.Duration // retry delay to return with a rejection
 
-	mu      sync.Mutex
-	last    time.Time // time of the last accepted write
-	taken   int
-	refused int
+	mu       sync.Mutex
+	last     time.Time // time of the last accepted write
+	accepted int
+	refused  int
 }
 
 func (s *slowStore) Replace(ctx context.Context, key, version string, content []byte) (string, error) {
@@ -34,7 +34,7 @@ func (s *slowStore) Replace(ctx context.Context, key, version string, content []
 		return "", &BusyError{After: s.after, Err: errors.New("429")}
 	}
 	s.last = time.Now()
-	s.taken++
+	s.accepted++
 	return s.Store.Replace(ctx, key, version, content)
 }
 
@@ -42,7 +42,7 @@ func (s *slowStore) Replace(ctx context.Context, key, version string, content []
 func TestOneWriteASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		st := &slowStore{Store: archived{store.NewMemory(nil)}}
+		st := &slowStore{Store: storeAdapter{store.NewMemory(nil)}}
 		v := New(Config{Store: st, ID: voterID, Key: NewKey(), Self: "a", Now: func() time.Duration { return time.Since(began) }, Fenced: func() uint64 { return 0 }})
 		if err := v.Create(t.Context(), Raft{Term: 1}); err != nil {
 			t.Fatal(err)
@@ -67,7 +67,7 @@ func TestOneWriteASecond(t *testing.T) {
 		}
 		all.Wait()
 		if took := time.Since(began); took > (commits+1)*1100*time.Millisecond || st.refused > 1 {
-			t.Errorf("%d commits of each of %d clients took %v: %d writes, %d refused", commits, clients, took, st.taken, st.refused)
+			t.Errorf("%d commits of each of %d clients took %v: %d writes, %d refused", commits, clients, took, st.accepted, st.refused)
 		}
 
 		st.after = 3 * time.Second

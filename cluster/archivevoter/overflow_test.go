@@ -18,7 +18,7 @@ import (
 // With thousands of databases the record is too large for one compare-and-swap. Its content then moves to
 // overflow objects, which are rewritten only when the content changes and deleted when it is replaced.
 func TestLargeRecord(t *testing.T) {
-	stores(t, func(t *testing.T, st store.Store) {
+	forEachStore(t, func(t *testing.T, st store.Store) {
 		p := newPair(t, st)
 		beside := func() (keys string) {
 			for o, err := range st.List(t.Context(), Folder(voterID), "", false) {
@@ -57,11 +57,11 @@ func TestLargeRecord(t *testing.T) {
 		if got, ok := p.b.Held(2); !ok || !reflect.DeepEqual(got, held(nil)) {
 			t.Errorf("the other host reads %d databases", len(got))
 		}
-		tails, err := Tails(t.Context(), archived{st}, Key(voterID))
+		tails, err := Tails(t.Context(), storeAdapter{st}, Key(voterID))
 		if err != nil || len(tails) != databases || len(tails["db7"]) != 300 {
 			t.Errorf("who restores reads %d databases, %v", len(tails), err)
 		}
-		text, _, err := archived{st}.Read(t.Context(), Key(voterID))
+		text, _, err := storeAdapter{st}.Read(t.Context(), Key(voterID))
 		if err != nil || !strings.HasPrefix(string(text), `{"version":2,`) { // older binaries reject this version
 			t.Errorf("%.40s, %v", text, err)
 		}
@@ -69,7 +69,7 @@ func TestLargeRecord(t *testing.T) {
 		databases = 10
 		p.b.Claim(&Claimant{Epoch: 6, Renewed: func(time.Duration) {}, Held: held})
 		p.lead(p.b, 2, 1, 1, 1, 2)
-		text, _, err = archived{st}.Read(t.Context(), Key(voterID))
+		text, _, err = storeAdapter{st}.Read(t.Context(), Key(voterID))
 		if got := beside(); err != nil || got != "" || !strings.HasPrefix(string(text), `{"version":1,`) {
 			t.Errorf("once it is small again: %q, %.40s, %v", got, text, err)
 		}

@@ -30,7 +30,7 @@ func TestOldLeaderHearsLaterOne(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c, err := Open(Config{Dir: t.TempDir(), Mux: m, Machine: &sum{}, Resolve: resolve})
+		c, err := Open(Config{Dir: t.TempDir(), Mux: m, Machine: &concatMachine{}, Resolve: resolve})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -73,13 +73,13 @@ func TestOldLeaderHearsLaterOne(t *testing.T) {
 // A follower does not become a candidate while a heartbeat is being handled on the fast path.
 func TestCandidateWaitsForHeartbeats(t *testing.T) {
 	handled := make(chan raft.RPC)
-	begun := make(chan struct{})
+	started := make(chan struct{})
 	r, transport := follower(t)
-	b := &beats{loop: make(chan raft.RPC, 1), handler: func(rpc raft.RPC) { close(begun); handled <- rpc }}
+	b := &heartbeatRouter{loop: make(chan raft.RPC, 1), handler: func(rpc raft.RPC) { close(started); handled <- rpc }}
 	b.raft.Store(r)
 	beat := raft.RPC{Command: &raft.AppendEntriesRequest{Term: r.CurrentTerm()}}
 	go b.handle(beat)
-	<-begun
+	<-started
 	var candidate atomic.Bool
 	done := make(chan struct{})
 	go func() {
@@ -109,7 +109,7 @@ func follower(t *testing.T) (*raft.Raft, *raft.InmemTransport) {
 	options.LocalID = "a"
 	options.Logger = newLogger(slog.New(slog.DiscardHandler))
 	store := raft.NewInmemStore()
-	r, err := raft.NewRaft(options, &fsm{machine: &sum{}}, store, store, raft.NewInmemSnapshotStore(), transport)
+	r, err := raft.NewRaft(options, &fsm{machine: &concatMachine{}}, store, store, raft.NewInmemSnapshotStore(), transport)
 	if err != nil {
 		t.Fatal(address, err)
 	}

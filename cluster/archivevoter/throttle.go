@@ -23,43 +23,43 @@ func (e *BusyError) Unwrap() error { return e.Err }
 // Storage and Cloudflare R2 allow one write per second to an object. Waiting is better than being rejected,
 // because the delayed write can include changes that arrived in the meantime. The zero value imposes no
 // limit. It is safe for concurrent use.
-type pace struct {
-	mu      sync.Mutex
-	next    time.Duration // earliest time for the next write; guarded by mu
-	wrote   time.Duration // time of the last confirmed write; guarded by mu
-	refused time.Duration // writes are spaced out until this time; guarded by mu
+type throttle struct {
+	mu          sync.Mutex
+	next        time.Duration // earliest time for the next write; guarded by mu
+	lastWrite   time.Duration // time of the last confirmed write; guarded by mu
+	activeUntil time.Duration // writes are spaced out until this time; guarded by mu
 }
 
 const (
 	// minWriteInterval is the time between writes to a rate-limited store.
-	between = time.Second
+	minWriteInterval = time.Second
 	// throttlePeriod is how long writes stay spaced out after a rejection.
-	believed = 10 * time.Second
+	throttlePeriod = 10 * time.Second
 	// minBusyDelay is the minimum delay before a rejected write is retried.
-	refusedAgain = 200 * time.Millisecond
+	minBusyDelay = 200 * time.Millisecond
 )
 
 // Rejected records that the store rejected a write. after is the retry delay that the store requested; it
 // is capped at limit.
-func (p *pace) Refused(now, after, most time.Duration) {
+func (p *throttle) Rejected(now, after, limit time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.refused = now + believed
-	p.next = max(p.wrote+between, now+max(refusedAgain, min(after, most)))
+	p.activeUntil = now + throttlePeriod
+	p.next = max(p.lastWrite+minWriteInterval, now+max(minBusyDelay, min(after, limit)))
 }
 
 // Accepted records a successful write.
-func (p *pace) Taken(now time.Duration) {
+func (p *throttle) Accepted(now time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.wrote = now
-	if now < p.refused {
-		p.next = now + between
+	p.lastWrite = now
+	if now < p.activeUntil {
+		p.next = now + minWriteInterval
 	}
 }
 
 // Await blocks until a write may be sent or ctx is done, and reports whether it had to wait.
-func (p *pace) Await(ctx context.Context, now func() time.Duration) (waited bool) {
+func (p *throttle) Await(ctx context.Context, now func() time.Duration) (waited bool) {
 	p.mu.Lock()
 	wait := p.next - now()
 	p.mu.Unlock()
