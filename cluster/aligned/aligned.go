@@ -1,6 +1,6 @@
-// Package aligned lets a process do together what it does now and then: an idle
-// processor that wakes once for ten loops uses a tenth of what it uses to wake for
-// each. The Linux kernel does the same with its deferrable work.
+// Package aligned coalesces the periodic timers of a process. An idle CPU that wakes once for ten loops
+// uses a tenth of the resources that ten separate wakeups would. The Linux kernel's deferrable timers work
+// in a similar way.
 package aligned
 
 import (
@@ -8,20 +8,19 @@ import (
 	"time"
 )
 
-// shortest is what waits that are in no hurry are rounded up to.
+// granularity is the interval to which Later rounds deadlines up.
 const shortest = 100 * time.Millisecond
 
-// began is a moment with which all aligned timers of this process are in step. Other
-// processes have their own, so that they don't all want the processor at once.
+// origin is the reference time for all aligned timers in this process. Each process has its own, so that
+// processes do not all wake at the same time.
 var began = time.Now()
 
-// After is [time.After] for what is done every d: the channel gets the time at the
-// next multiple of d, at which all that has d, or a part of it, for its interval wakes
-// as well. It is sooner than after d.
+// After is like [time.After] for a task that runs every d. It fires at the next multiple of d since process
+// start, so the wait is at most d. Timers whose interval is d or a divisor of d fire at the same moment.
 func After(d time.Duration) <-chan time.Time { return time.After(next(time.Since(began), d)) }
 
-// AfterAmong is [After] for one of thousands that do the same every d: together they would keep the
-// processor from all else. Each has one of several turns, by its name; a turn is at a multiple of step.
+// AfterAmong is like [After] for one of thousands of tasks with the same interval d, which would monopolize
+// the CPU if they all ran together. It hashes name to choose an offset within d that is a multiple of step.
 func AfterAmong(d, step time.Duration, name string) <-chan time.Time {
 	h := fnv.New32a()
 	h.Write([]byte(name))
@@ -29,11 +28,11 @@ func AfterAmong(d, step time.Duration, name string) <-chan time.Time {
 	return time.After(next(time.Since(began)-turn, d))
 }
 
-// Later returns a wait of d or a little longer, at whose end others wake as well.
+// Later returns d extended by up to 100 ms, so that the wait ends together with other aligned timers.
 func Later(d time.Duration) time.Duration {
 	passed := time.Since(began)
 	return d + next(passed+d, shortest)
 }
 
-// next returns how long it takes from a time until the next multiple of d.
+// untilNext returns the time from passed to the next multiple of d.
 func next(passed, d time.Duration) time.Duration { return d - (passed%d+d)%d }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Loops that began at different moments wake at the same ones.
+// Timers that start at different times fire on the same 100 ms grid.
 func TestTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		woken := map[time.Time]int{}
@@ -40,8 +40,7 @@ func TestWaits(t *testing.T) {
 	})
 }
 
-// Of many that do the same few do it at once, each as often as the others, and at moments at which
-// the process wakes anyway.
+// AfterAmong spreads many tasks evenly over multiples of step, and each task keeps the interval d.
 func TestAmongMany(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const many, d, step = 1000, 2 * time.Second, 200 * time.Millisecond

@@ -1,8 +1,7 @@
-// Package discover finds the addresses of other nodes by the names that an
-// operator gives: "HOST:PORT" itself, "dns:NAME:PORT" for every address (A and
-// AAAA) that a name has, and "srv:NAME" for the targets and ports of its SRV
-// records, as a Kubernetes headless service has them. Names are looked up each
-// time, since what they stand for changes.
+// Package discover resolves the peer names that an operator configures. "HOST:PORT" is used as is.
+// "dns:NAME:PORT" expands to all A and AAAA records of the name. "srv:NAME" expands to the targets and
+// ports of its SRV records, such as those of a Kubernetes headless service. Results are not cached, because
+// the records change.
 package discover
 
 import (
@@ -16,14 +15,13 @@ import (
 	"time"
 )
 
-// lookupTimeout bounds one look-up.
+// lookupTimeout limits one DNS lookup.
 const lookupTimeout = 5 * time.Second
 
-// ErrNotFound is wrapped when no name stands for any address at present.
+// ErrNotFound is wrapped when none of the peers currently resolves to an address.
 var ErrNotFound = errors.New("no address is known")
 
-// Resolver looks names up; a [*net.Resolver] does. It must be safe for concurrent
-// use.
+// Resolver performs DNS lookups. [*net.Resolver] implements it. It must be safe for concurrent use.
 type Resolver interface {
 	// LookupHost returns all addresses of a host.
 	LookupHost(ctx context.Context, host string) ([]string, error)
@@ -31,7 +29,7 @@ type Resolver interface {
 	LookupSRV(ctx context.Context, service, proto, name string) (cname string, records []*net.SRV, err error)
 }
 
-// Validate says what is wrong with one peer, without looking anything up.
+// Validate checks the syntax of a peer name without resolving it.
 func Validate(peer string) error {
 	if name, ok := strings.CutPrefix(peer, "srv:"); ok {
 		if name == "" || strings.ContainsAny(name, ":/ ") {
@@ -53,9 +51,9 @@ func Validate(peer string) error {
 	return nil
 }
 
-// Expand returns the addresses that peers stand for, "HOST:PORT" each, in the
-// order of the peers and sorted for each of them. What can't be looked up now is
-// left out; if nothing is left the error says why.
+// Expand resolves peers to distinct "HOST:PORT" addresses, in the order of peers and sorted within each
+// peer. Peers that fail to resolve are skipped. If no address remains, the error wraps [ErrNotFound] and
+// the lookup errors.
 func Expand(ctx context.Context, r Resolver, peers []string) ([]string, error) {
 	var (
 		all  []string

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// zone is a resolver that knows a few names.
+// fakeResolver resolves a few fixed names.
 type zone struct{}
 
 func (zone) LookupHost(_ context.Context, host string) ([]string, error) {
@@ -44,7 +44,7 @@ func TestExpand(t *testing.T) {
 	}
 }
 
-// The system's resolver is one.
+// Expand works with the system resolver.
 func TestLocalhost(t *testing.T) {
 	got, err := Expand(t.Context(), net.DefaultResolver, []string{"dns:localhost:7400"})
 	if err != nil || !slices.Contains(got, "127.0.0.1:7400") {

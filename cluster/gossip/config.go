@@ -15,39 +15,36 @@ import (
 // Protocol is the ALPN of gossip's streams.
 const Protocol = "lsnode-gossip/1"
 
-// Config says what [Open] works with. The fields without a default must be set.
+// Config configures [Open]. Fields without a default are required.
 type Config struct {
 	// Mux is the node's port.
 	Mux *mux.Mux
 	// Key is the gossip key, 32 bytes.
 	Key []byte
-	// Accept are keys with which others may encrypt besides. Default none.
+	// Accept lists additional keys for decrypting incoming gossip. Default none.
 	Accept [][]byte
-	// Cluster is the cluster's ID; gossip with another one is ignored. Default
-	// "".
+	// Cluster is the cluster ID. Gossip with a different ID is ignored. Default "".
 	Cluster string
-	// Advertise is where the others reach this node, "host:port". A name is looked
-	// up once.
+	// Advertise is the "host:port" at which other nodes reach this one. A host name is resolved once, by Open.
 	Advertise string
-	// Host is this host's address, in place of a name that can't be looked up. Default
-	// none: then Open fails.
+	// Host is the fallback address if the name in Advertise cannot be resolved. If it is unset, Open fails in
+	// that case.
 	Host netip.Addr
-	// Name is the node's name for people. Default "".
+	// Name is the node's display name. Default "".
 	Name string
 	// HTTP is the address of the node's HTTP interface. Default "".
 	HTTP string
-	// Version is the program's. Default "".
+	// Version is the lsnode version. Default "".
 	Version string
-	// Known returns the addresses of the nodes that ought to be there, "host:port"
-	// or "ID@host:port"; those that are not alive are called. Default none.
+	// Known returns the addresses of the expected nodes, as "host:port" or "ID@host:port". Those that are not
+	// alive are contacted periodically. Default none.
 	Known func() []string
-	// Probe is how often a node looks after another one; one that died is noticed
-	// after about four times that. Default 500 ms.
+	// Probe is the interval between liveness probes. A dead node is detected after about four intervals.
+	// Default 500 ms.
 	Probe time.Duration
-	// Rejoin is how often nodes are called that ought to be there and are not
-	// alive. Default 2 s.
+	// Rejoin is the interval between attempts to contact expected nodes that are not alive. Default 2 s.
 	Rejoin time.Duration
-	// Logger gets what happens. Default none.
+	// Logger receives log messages. By default they are discarded.
 	Logger *slog.Logger
 }
 
@@ -64,8 +61,7 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-// options is memberlist's own configuration for a local network, with the lines
-// that differ.
+// options returns memberlist's default LAN configuration with lsnode's overrides.
 func (c Config) options(name string, t *transport, m *members, keys *memberlist.Keyring) *memberlist.Config {
 	o := memberlist.DefaultLANConfig()
 	o.Name = name
@@ -75,8 +71,8 @@ func (c Config) options(name string, t *transport, m *members, keys *memberlist.
 	o.Delegate = m
 	o.Events = m
 	o.LogOutput = nil
-	// All its lines are for debugging: it reports as errors what any stranger can cause with a UDP
-	// packet, and what matters, who comes and goes, is logged by this package.
+	// Log all memberlist output at debug level. Any stray UDP packet can make it report an error, and this
+	// package logs joins and departures itself.
 	o.Logger = slog.NewLogLogger(c.Logger.With("part", "gossip").Handler(), slog.LevelDebug)
 	o.ProbeInterval = c.Probe
 	o.ProbeTimeout = c.Probe / 2
@@ -84,11 +80,11 @@ func (c Config) options(name string, t *transport, m *members, keys *memberlist.
 	o.SuspicionMaxTimeoutMult = 2
 	o.AwarenessMaxMultiplier = 3
 	o.GossipInterval = c.Probe / 2
-	o.EnableCompression = false // it saves nothing of a hundred bytes, and clears a table of 64 KiB for them
+	o.EnableCompression = false // useless for 100-byte messages, and clears a 64 KiB table for each
 	o.PushPullInterval = 20 * c.Probe
 	o.TCPTimeout = streamTimeout
 	return o
 }
 
-// streamTimeout bounds a whole exchange over a stream.
+// streamTimeout limits a complete exchange over a stream.
 const streamTimeout = 3 * time.Second

@@ -18,24 +18,24 @@ import (
 	"github.com/lsnode/lsnode/cluster/mux"
 )
 
-// maxRole bounds the length of a role that [Gossip.Announce] is given.
+// maxRole is the length in bytes to which [Gossip.Announce] truncates a role.
 const maxRole = 32
 
-// Gossip is this node's part. Its methods are safe for concurrent use.
+// Gossip is this node's gossip instance. It is safe for concurrent use.
 type Gossip struct {
 	config   Config
 	members  *members
 	list     *memberlist.Memberlist
 	keys     *memberlist.Keyring
-	announce chan struct{} // there is news to be told; one is enough
+	announce chan struct{} // signals announceLoop that the metadata has changed
 	cancel   context.CancelFunc
-	wg       sync.WaitGroup // the two loops
+	wg       sync.WaitGroup // announceLoop and rejoinLoop
 
 	mu     sync.Mutex
 	closed bool // guarded by mu, which is held during Close
 }
 
-// Open begins to gossip, with the nodes that config.Known names.
+// Open starts gossiping with the nodes that config.Known returns.
 func Open(ctx context.Context, config Config) (*Gossip, error) {
 	config, err := config.withDefaults()
 	if err != nil {
@@ -69,37 +69,35 @@ func Open(ctx context.Context, config Config) (*Gossip, error) {
 	return g, nil
 }
 
-// Members returns all nodes that were heard of since Open, this one included,
-// ordered by ID.
+// Members returns all nodes seen since Open, including this one, sorted by ID.
 func (g *Gossip) Members() []Member { return g.members.get() }
 
-// Member returns what is known of a node; ok is false if nothing is.
+// Member returns the last known state of a node. ok is false if the node was never seen.
 func (g *Gossip) Member(nodeID string) (m Member, ok bool) { return g.members.one(nodeID) }
 
-// Alive tells whether a node seems to be alive.
+// Alive reports whether a node appears to be alive.
 func (g *Gossip) Alive(nodeID string) bool {
 	m, _ := g.members.one(nodeID)
 	return m.Alive
 }
 
-// Changed returns a channel that is closed at the next change of Members. Get it
-// before looking.
+// Changed returns a channel that is closed at the next change of Members. Call it before reading Members,
+// so that no change is missed.
 func (g *Gossip) Changed() <-chan struct{} { return g.members.changed.Next() }
 
-// Announce tells the others, soon, what this node does now. A role has at most
-// 32 bytes. It does not block.
+// Announce publishes this node's role and epoch asynchronously. The role is truncated to 32 bytes.
 func (g *Gossip) Announce(role string, epoch uint64) {
 	if !g.members.say(role[:min(len(role), maxRole)], epoch) {
 		return
 	}
 	select {
 	case g.announce <- struct{}{}:
-	default: // the loop has not yet told the news before; it will tell both
+	default: // a signal is already pending and covers this change too
 	}
 }
 
-// Rekey changes the keys: what is sent from now on is encrypted with the first,
-// and what others have encrypted with any of them is understood.
+// Rekey replaces the gossip keys. Outgoing messages are encrypted with use. Incoming messages may be
+// encrypted with use or with any key in accept.
 func (g *Gossip) Rekey(use []byte, accept ...[]byte) error {
 	wanted := append([][]byte{use}, accept...)
 	for _, key := range wanted {
@@ -125,8 +123,8 @@ func (g *Gossip) announceLoop(ctx context.Context) {
 	for {
 		select {
 		case <-g.announce:
-			// It waits until one node has been told. If none can be, each exchange
-			// with another node tells it later.
+			// UpdateNode waits until the update has been broadcast. If that times out, later state exchanges deliver
+			// it.
 			g.members.tell(func() { _ = g.list.UpdateNode(time.Second) })
 		case <-ctx.Done():
 			return
@@ -134,7 +132,7 @@ func (g *Gossip) announceLoop(ctx context.Context) {
 	}
 }
 
-// rejoinLoop calls the nodes that ought to be there and are not alive.
+// rejoinLoop periodically contacts the expected nodes that are not alive.
 func (g *Gossip) rejoinLoop(ctx context.Context) {
 	for {
 		for _, address := range g.config.Known() {
@@ -151,27 +149,27 @@ func (g *Gossip) rejoinLoop(ctx context.Context) {
 	}
 }
 
-// call exchanges everything with a node, unless it is alive already.
+// join exchanges state with the node at address, unless it is this node or is already alive.
 func (g *Gossip) call(address string) {
 	id, hostport, err := mux.SplitAddress(address)
 	if err != nil || id == g.config.Mux.NodeID() || id != "" && g.Alive(id) || id == "" && g.isKnown(hostport) {
 		return
 	}
 	if id != "" {
-		hostport = id + "/" + hostport // memberlist's way to name who is meant
+		hostport = id + "/" + hostport // memberlist's syntax for the expected node name
 	}
 	if _, err := g.list.Join([]string{hostport}); err != nil {
 		g.config.Logger.Debug("call node", "part", "gossip", "address", address, "error", err)
 	}
 }
 
-// isKnown tells whether a node that is alive, or this one, has the address.
+// isKnown reports whether hostport belongs to this node or to a live member.
 func (g *Gossip) isKnown(hostport string) bool {
 	return hostport == g.config.Advertise ||
 		slices.ContainsFunc(g.Members(), func(m Member) bool { return m.Alive && m.Address == hostport })
 }
 
-// Close ends gossip without a goodbye. The port stays open.
+// Close stops gossiping without notifying other nodes. The port stays open.
 func (g *Gossip) Close() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -180,7 +178,7 @@ func (g *Gossip) Close() error {
 	}
 	g.closed = true
 	g.cancel()
-	err := g.list.Shutdown() // ends what the loops may wait for
+	err := g.list.Shutdown() // unblocks the loops
 	g.wg.Wait()
 	if err != nil {
 		return fmt.Errorf("close gossip: %w", err)
@@ -188,11 +186,11 @@ func (g *Gossip) Close() error {
 	return nil
 }
 
-// lookupWait bounds how long a name server may take.
+// lookupTimeout limits a DNS lookup.
 const lookupWait = 2 * time.Second
 
-// resolve looks up a host and prefers IPv4, which most clusters of this kind use
-// even where names have both. own stands for a name that can't be looked up now.
+// resolve looks up hostport and prefers IPv4, which most clusters use even if names have both kinds of
+// address. If the lookup fails, it uses fallback, provided that is valid.
 func resolve(ctx context.Context, hostport string, own netip.Addr) (netip.AddrPort, error) {
 	host, portText, err := net.SplitHostPort(hostport)
 	if err != nil {

@@ -22,7 +22,7 @@ type world struct {
 	token secure.Token
 
 	mu    sync.Mutex
-	known []string // addresses that all nodes call; guarded by mu
+	known []string // addresses that every node tries to join; guarded by mu
 }
 
 type node struct {
@@ -74,7 +74,7 @@ func (w *world) get() []string {
 	return append([]string(nil), w.known...)
 }
 
-// until waits until what n knows satisfies ok, woken by changes alone.
+// until waits for ok to return true, checking only when n signals a change.
 func (n *node) until(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	timeout := time.After(2 * time.Minute)
@@ -91,7 +91,7 @@ func (n *node) until(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// eventually waits for what no change tells of.
+// eventually polls ok, for conditions that Changed does not signal.
 func (n *node) eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(2 * time.Minute); !ok(); time.Sleep(2 * time.Millisecond) {
@@ -111,7 +111,7 @@ func TestConvergesAndSeesADeath(t *testing.T) {
 	want := gossip.Member{
 		ID: "b", Name: "name-b", Address: nodes[1].mux.Addr().String(), HTTP: "http-b", Version: "v0", Alive: true,
 	}
-	nodes[0].until(t, fmt.Sprintf("%+v", want), func() bool { // one that is busy may be taken for dead for a while
+	nodes[0].until(t, fmt.Sprintf("%+v", want), func() bool { // a busy node may briefly be reported as dead
 		got, _ := nodes[0].Member("b")
 		return got == want
 	})
@@ -130,7 +130,7 @@ func TestConvergesAndSeesADeath(t *testing.T) {
 		t.Errorf("the dead is forgotten: %+v", m)
 	}
 
-	// It comes back, at another address.
+	// The node restarts at a new address.
 	again := w.start("c", "c1")
 	nodes[0].until(t, "the return", func() bool {
 		m, _ := nodes[0].Member("c")
@@ -139,14 +139,14 @@ func TestConvergesAndSeesADeath(t *testing.T) {
 	again.until(t, "everything", func() bool { return again.Alive("a") && again.Alive("b") })
 }
 
-// TestQuickRestart: a node that is back before its death was noticed is known at its new
-// address, and the end of its former self does not make it look dead.
+// A node that restarts before its death is detected appears at its new address, and the death of its
+// previous incarnation does not mark it as dead.
 func TestQuickRestart(t *testing.T) {
 	t.Parallel()
 	w := &world{t: t, token: secure.NewToken()}
 	a, former := w.start("a", ""), w.start("b", "")
 	a.until(t, "b", func() bool { return a.Alive("b") })
-	b := w.start("b", "") // the former one falls silent later, so that no death can come first
+	b := w.start("b", "") // stop the old incarnation only later, so that its death cannot come first
 	atNew := func() bool {
 		m, _ := a.Member("b")
 		return m.Alive && m.Address == b.mux.Addr().String()
@@ -158,8 +158,7 @@ func TestQuickRestart(t *testing.T) {
 	a.until(t, "b, still at its new address", atNew)
 }
 
-// TestOthersAreIgnored: another cluster with the same token, another token, and
-// noise.
+// Gossip ignores another cluster with the same token, a node with another token, and random packets.
 func TestOthersAreIgnored(t *testing.T) {
 	t.Parallel()
 	w := &world{t: t, token: secure.NewToken()}

@@ -16,20 +16,20 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// Member is what is known of a node.
+// Member is the last known state of a node.
 type Member struct {
 	ID      string
-	Name    string // for people
-	Address string // of the node's port, "host:port"
+	Name    string // display name
+	Address string // node-to-node address, "host:port"
 	HTTP    string // address of its HTTP interface
-	Version string // of the program
-	Role    string // as it last said
-	Epoch   uint64 // as it last said
+	Version string // lsnode version
+	Role    string // as last announced
+	Epoch   uint64 // as last announced
 	Alive   bool   // as far as gossip knows
 }
 
-// meta is what a node says about itself, JSON of at most 512 bytes. Fields may
-// be added.
+// meta is the metadata that a node publishes about itself, as JSON of at most 512 bytes. Later versions may
+// add fields.
 type meta struct {
 	Name    string `json:"n,omitempty"`
 	Address string `json:"a,omitempty"`
@@ -39,22 +39,22 @@ type meta struct {
 	Epoch   uint64 `json:"e,omitempty"`
 }
 
-// members collects what memberlist tells, and tells it what this node says about
-// itself. memberlist calls it with its own lock held, so it calls nobody.
+// members records memberlist's events and supplies this node's metadata. memberlist calls it while holding
+// its own lock, so these callbacks must not call back into memberlist.
 type members struct {
-	nodeID  string // this node's
+	nodeID  string // ID of this node
 	logger  *slog.Logger
 	changed notify.Notifier
 
 	mu    sync.Mutex
 	self  meta              // guarded by mu
 	alive map[string]start  // by memberlist's name; guarded by mu
-	last  map[string]Member // by node ID: the last that was heard of it; guarded by mu
+	last  map[string]Member // last known state by node ID; guarded by mu
 }
 
-// start is one start of a node's process.
+// incarnation is one run of a node's process.
 type start struct {
-	at     int64 // Unix nanoseconds by the node's own clock: the newest one counts
+	at     int64 // start time in Unix nanoseconds on that node's clock; the newest wins
 	member Member
 }
 
@@ -73,12 +73,13 @@ func newMembers(nodeID string, self meta, logger *slog.Logger) *members {
 	}
 }
 
-// startName returns memberlist's name for one start of a node.
+// incarnationName returns the memberlist name for a node that started at the given time.
 func startName(nodeID string, at int64) string {
 	return nodeID + "." + strconv.FormatInt(at, 36)
 }
 
-// parseStart reads what memberlist says about one start.
+// parseIncarnation decodes a memberlist node's name and metadata. It returns false if the name is
+// malformed.
 func parseStart(node *memberlist.Node) (start, bool) {
 	id, text, ok := strings.Cut(node.Name, ".")
 	at, err := strconv.ParseInt(text, 36, 64)
@@ -134,8 +135,8 @@ func (m *members) NotifyLeave(node *memberlist.Node) {
 	}
 }
 
-// newestLocked returns what the newest start of a node that is alive says, or
-// the last that was heard.
+// newestLocked returns the newest live incarnation of a node. If there is none, it returns the last known
+// state, marked as not alive.
 func (m *members) newestLocked(id string) Member {
 	var newest start
 	for _, s := range m.alive {
@@ -151,7 +152,7 @@ func (m *members) newestLocked(id string) Member {
 	return gone
 }
 
-// get returns all nodes ever heard of, by ID.
+// all returns every node seen so far, sorted by ID.
 func (m *members) get() []Member {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -165,7 +166,7 @@ func (m *members) one(id string) (Member, bool) {
 	return member, ok
 }
 
-// say changes what this node says about itself, and tells whether that is new.
+// setRole updates this node's metadata and reports whether it changed.
 func (m *members) say(role string, epoch uint64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -176,8 +177,8 @@ func (m *members) say(role string, epoch uint64) bool {
 	return true
 }
 
-// tell has memberlist pass on what this node says. It drops an update during which it
-// denies that this node is dead, so that is looked for, and made again.
+// publish calls update until memberlist reflects this node's current role and epoch, at most five times.
+// memberlist drops an update that races with refuting a report of this node's death.
 func (m *members) tell(update func()) {
 	for range 5 {
 		update()
@@ -202,8 +203,8 @@ func (m *members) NodeMeta(limit int) []byte {
 	return data
 }
 
-// check tells whether what this node says is short enough, whatever role and
-// epoch it comes to have.
+// check returns an error if the metadata could exceed memberlist's size limit with the longest role and
+// epoch.
 func (s meta) check() error {
 	s.Role, s.Epoch = strings.Repeat("x", maxRole), 1<<63
 	data, err := json.Marshal(s)
@@ -216,14 +217,14 @@ func (s meta) check() error {
 	return nil
 }
 
-// NotifyMsg implements [memberlist.Delegate]; nothing is sent this way.
+// NotifyMsg implements [memberlist.Delegate]. It is unused.
 func (m *members) NotifyMsg([]byte) {}
 
-// GetBroadcasts implements [memberlist.Delegate]; nothing is sent this way.
+// GetBroadcasts implements [memberlist.Delegate]. It is unused.
 func (m *members) GetBroadcasts(_, _ int) [][]byte { return nil }
 
-// LocalState implements [memberlist.Delegate]; nothing is sent this way.
+// LocalState implements [memberlist.Delegate]. It is unused.
 func (m *members) LocalState(bool) []byte { return nil }
 
-// MergeRemoteState implements [memberlist.Delegate]; nothing is sent this way.
+// MergeRemoteState implements [memberlist.Delegate]. It is unused.
 func (m *members) MergeRemoteState([]byte, bool) {}

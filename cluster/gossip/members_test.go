@@ -14,7 +14,7 @@ func heard(name, meta string, port uint16) *memberlist.Node {
 	return &memberlist.Node{Name: name, Addr: net.IPv4(10, 0, 0, 1), Port: port, Meta: []byte(meta)}
 }
 
-// Starts returns how many starts of a node are taken to be alive.
+// Starts returns the number of live incarnations of a node.
 func (g *Gossip) Starts(node string) (count int) {
 	g.members.mu.Lock()
 	defer g.members.mu.Unlock()
@@ -26,7 +26,7 @@ func (g *Gossip) Starts(node string) (count int) {
 	return count
 }
 
-// TestNewestStartCounts: whatever the order in which starts and deaths are heard.
+// The newest live incarnation wins, regardless of the order of join and leave events.
 func TestNewestStartCounts(t *testing.T) {
 	first, second := heard(startName("n", 100), `{"a":"first:1"}`, 1), heard(startName("n", 200), `{"a":"second:1"}`, 2)
 	for _, c := range []struct {
@@ -60,7 +60,7 @@ func TestNewestStartCounts(t *testing.T) {
 	}
 }
 
-// An update that memberlist has dropped is made again, and no other.
+// An update that memberlist drops is retried, and a successful one is not.
 func TestDroppedUpdateIsRepeated(t *testing.T) {
 	m := newMembers("self", meta{Name: "n"}, slog.New(slog.DiscardHandler))
 	m.say("primary", 7)

@@ -6,11 +6,11 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// unread is in the log of who gets what none of its keys fits.
+// decryptFailure is the message that memberlist logs when none of its keys can decrypt a message.
 const unread = "no installed keys could decrypt"
 
-// Keys are changed one node at a time, and everybody understands everything; in the end
-// who has the old key is not understood any more.
+// While keys are rotated one node at a time, all nodes can decrypt all messages. Afterwards, a node with
+// the old key is rejected.
 func TestRekey(t *testing.T) {
 	t.Parallel()
 	w := &world{t: t, token: secure.NewToken()}
@@ -20,7 +20,7 @@ func TestRekey(t *testing.T) {
 	}
 	old, next := w.token.GossipKey(), secure.NewToken()
 	epoch := uint64(0)
-	heard := func(when string) { // of each by both others
+	heard := func(when string) { // checks that each node's announcement reaches the other two
 		t.Helper()
 		epoch++
 		for _, n := range nodes {
@@ -54,7 +54,7 @@ func TestRekey(t *testing.T) {
 			heard(step.when)
 		}
 	}
-	// One that still goes by the old key, but gets through TLS, is not understood.
+	// A node that passes TLS but still uses the old gossip key cannot join.
 	late := w.start("late", "c1")
 	for _, n := range nodes {
 		n.eventually(t, "the latecomer calls", func() bool { return n.log.Says(unread) })

@@ -23,9 +23,9 @@ type transport struct {
 	listener  *mux.Listener
 	packets   chan *memberlist.Packet
 	streams   chan net.Conn
-	ctx       context.Context // ends with Shutdown
+	ctx       context.Context // canceled by Shutdown
 	cancel    context.CancelFunc
-	wg        sync.WaitGroup // the two loops
+	wg        sync.WaitGroup // packetLoop and streamLoop
 }
 
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
@@ -47,13 +47,13 @@ func newTransport(m *mux.Mux, advertise netip.AddrPort) *transport {
 
 // packetLoop hands packets to memberlist until Shutdown.
 func (t *transport) packetLoop() {
-	_ = t.udp.SetReadDeadline(time.Time{}) // a former Shutdown has set one
+	_ = t.udp.SetReadDeadline(time.Time{}) // clear the deadline of an earlier Shutdown
 	buffer := make([]byte, 64<<10)
 	for t.ctx.Err() == nil {
 		n, from, err := t.udp.ReadFrom(buffer)
 		if err != nil {
-			// Either the end, or an ICMP error about something sent before, which
-			// is of no interest; if it is neither, don't spin.
+			// This is usually shutdown or a harmless ICMP error for an earlier packet. Sleep briefly so that a
+			// persistent error does not cause a busy loop.
 			select {
 			case <-t.ctx.Done():
 			case <-time.After(time.Millisecond):
@@ -111,8 +111,8 @@ func (t *transport) DialTimeout(address string, timeout time.Duration) (net.Conn
 	return t.DialAddressTimeout(memberlist.Address{Addr: address}, timeout)
 }
 
-// DialAddressTimeout implements [memberlist.NodeAwareTransport]. If the address
-// has a name, the node of that ID must answer.
+// DialAddressTimeout implements [memberlist.NodeAwareTransport]. If the address includes a member name, the
+// peer must prove the node ID in that name.
 func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
@@ -131,7 +131,7 @@ func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
 func (t *transport) Shutdown() error {
 	t.cancel()
 	err := t.listener.Close()
-	_ = t.udp.SetReadDeadline(time.Now()) // wakes the loop, unless the port is closed anyway
+	_ = t.udp.SetReadDeadline(time.Now()) // unblocks packetLoop; fails only if the port is already closed
 	t.wg.Wait()
 	return err
 }

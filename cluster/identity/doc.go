@@ -1,14 +1,12 @@
-// Package identity keeps what makes a data dir one node: the lock that keeps a
-// second process out, and the file with the node's random ID and the ID of the
-// cluster that it belongs to.
+// Package identity ties a data directory to one node. It provides the lock that excludes other processes,
+// and the file that stores the node's random ID and the ID of its cluster.
 //
-//	DATA-DIR/lock           held by flock for as long as the process lives; its content is for people
+//	DATA-DIR/lock           held with flock while the process runs; its content is informational
 //	DATA-DIR/identity.json  {"version":1,"node":"…","cluster":"…","created":"…"}
 //
-// The invariants: a node ID is made once, with the data dir, and never changes;
-// it is durable before anyone else can learn of it; the cluster ID is written
-// once, and a data dir never changes over to another cluster. A data dir that
-// was lost is a new node, whatever name it takes.
+// The node ID is generated once, never changes, and is durable before any other node can learn it. Once the
+// cluster ID is set, a different one is rejected unless [Identity.ClearCluster] is called first. A node
+// that loses its data directory is a new node, even if it reuses its name.
 //
-// It does not know what a cluster is: who is a member is the Raft state's word.
+// The package does not track membership; the Raft state does.
 package identity

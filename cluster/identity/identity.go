@@ -17,21 +17,19 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// ErrOtherCluster is wrapped when a data dir that belongs to one cluster is
-// asked to belong to another.
+// ErrOtherCluster is wrapped when a data directory already belongs to a different cluster.
 var ErrOtherCluster = errors.New("the data dir belongs to another cluster")
 
 const (
 	fileName    = "identity.json"
 	fileVersion = 1
-	// witnessVersion is that of a witness's file: a program that knows no witnesses
-	// would make a copy of every database there.
+	// witnessVersion is the file version of a witness. Older binaries must reject the file, because they would
+	// replicate every database to the witness.
 	witnessVersion = 2
 	maxFileSize    = 64 << 10
 )
 
-// Identity is who a data dir is. Its methods must not be called by several
-// goroutines at once.
+// Identity holds the node ID and cluster ID of a data directory. It is not safe for concurrent use.
 type Identity struct {
 	path string
 	file file
@@ -46,15 +44,15 @@ type file struct {
 	Created time.Time `json:"created"`
 }
 
-// Load reads the identity of a data dir, or makes it in one that has none. The
-// caller holds the [Lock]. On return the identity is durable.
+// Load reads the identity of a data directory, creating it if there is none. The caller must hold the
+// [Lock]. The identity is durable on return.
 func Load(dataDir string) (*Identity, error) {
 	f, err := peek(dataDir)
 	if err != nil {
 		return nil, err
 	}
 	id := &Identity{path: filepath.Join(dataDir, fileName), file: f}
-	if f.Node == "" { // a file that is there has one
+	if f.Node == "" { // no file yet: an existing one always has a node ID
 		if err := id.save("make identity", file{Version: fileVersion, Node: NewID(), Created: time.Now().UTC()}); err != nil {
 			return nil, err
 		}
@@ -62,15 +60,15 @@ func Load(dataDir string) (*Identity, error) {
 	return id, nil
 }
 
-// ClusterOf returns the ID of the cluster that a data dir belongs to, or "" for one that is
-// fresh or not there. Nothing is made.
+// ClusterOf returns the ID of the cluster to which a data directory belongs, or "" if the directory is new
+// or missing. It creates nothing.
 func ClusterOf(dataDir string) (string, error) {
 	f, err := peek(dataDir)
 	return f.Cluster, err
 }
 
-// peek reads who a data dir is: the zero value for one without an identity. Nothing is changed,
-// and no lock is needed.
+// readFile reads identity.json and returns the zero value if it does not exist. It changes nothing and
+// needs no lock.
 func peek(dataDir string) (file, error) {
 	path := filepath.Join(dataDir, fileName)
 	data, err := readSmall(path)
@@ -87,7 +85,7 @@ func peek(dataDir string) (file, error) {
 	return f, nil
 }
 
-// save makes a file the identity's, once it is durable.
+// save durably writes next and then updates id. op names the operation in errors.
 func (id *Identity) save(doing string, next file) error {
 	if err := durable.WriteJSON(id.path, next, 0o600); err != nil {
 		return fmt.Errorf("%s: %w", doing, err)
@@ -99,22 +97,20 @@ func (id *Identity) save(doing string, next file) error {
 // Node returns the node's ID.
 func (id *Identity) Node() string { return id.file.Node }
 
-// Cluster returns the ID of the cluster that the data dir belongs to, or "" if
-// it belongs to none yet.
+// Cluster returns the ID of the cluster to which the data directory belongs, or "" if there is none yet.
 func (id *Identity) Cluster() string { return id.file.Cluster }
 
-// Witness tells whether the node is one that keeps no databases.
+// Witness reports whether the node is a witness, which stores no databases.
 func (id *Identity) Witness() bool { return id.file.Witness }
 
-// IsWitness tells whether a data dir is that of such a node; one without an identity is
-// none. Nothing is changed, and no lock is needed.
+// IsWitness reports whether a data directory belongs to a witness. It returns false if there is no
+// identity. It changes nothing and needs no lock.
 func IsWitness(dataDir string) (bool, error) {
 	f, err := peek(dataDir)
 	return f.Witness, err
 }
 
-// SetWitness records whether the node is one that keeps no databases; durable on
-// return.
+// SetWitness durably records whether the node is a witness.
 func (id *Identity) SetWitness(witness bool) error {
 	if id.file.Witness == witness {
 		return nil
@@ -127,9 +123,8 @@ func (id *Identity) SetWitness(witness bool) error {
 	return id.save("set witness", next)
 }
 
-// SetCluster records the cluster that the data dir belongs to from now on;
-// durable on return. Recording the same again does nothing; another one is
-// refused with [ErrOtherCluster].
+// SetCluster durably records the cluster to which the data directory belongs. Setting the same ID again has
+// no effect, and a different ID fails with [ErrOtherCluster].
 func (id *Identity) SetCluster(cluster string) error {
 	if !ValidID(cluster) {
 		return fmt.Errorf("set cluster: %q is not an ID", cluster)
@@ -145,7 +140,7 @@ func (id *Identity) SetCluster(cluster string) error {
 	return id.save("set cluster", next)
 }
 
-// ClearCluster makes the data dir belong to no cluster; durable on return.
+// ClearCluster durably removes the cluster ID.
 func (id *Identity) ClearCluster() error {
 	next := id.file
 	next.Cluster = ""
@@ -165,12 +160,11 @@ func NewID() string {
 	return strings.ToLower(idEncoding.EncodeToString(b))
 }
 
-// ValidID tells whether s has the form that [NewID] makes.
+// ValidID reports whether s has the format that [NewID] produces.
 func ValidID(s string) bool { return idPattern.MatchString(s) }
 
-// parse decodes identity.json. Unknown fields of the same version are refused:
-// a later version that adds one must say so, since writing the file back would
-// lose it.
+// parse decodes identity.json. It rejects unknown fields because rewriting the file would lose them, so a
+// release that adds a field must raise the version.
 func parse(data []byte) (file, error) {
 	var version struct {
 		Version int  `json:"version"`

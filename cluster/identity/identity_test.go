@@ -50,8 +50,7 @@ func TestIdentityStays(t *testing.T) {
 	}
 }
 
-// TestIdentityOfWitness: a witness stays one over restarts, and its file is refused by
-// programs that know no witnesses.
+// The witness flag survives a restart and sets a file version that older binaries reject.
 func TestIdentityOfWitness(t *testing.T) {
 	dir := t.TempDir()
 	id, err := identity.Load(dir)
@@ -97,7 +96,8 @@ func TestIdentityRefused(t *testing.T) {
 	}
 }
 
-// What this process has open a process has too that it is just starting.
+// Release works while a duplicate of the descriptor is open, as it is in a child process between fork and
+// exec.
 func TestLockIsReleasedWhileAProcessStarts(t *testing.T) {
 	dir := t.TempDir()
 	lock, err := identity.Acquire(dir, "n1")
@@ -146,7 +146,7 @@ func TestLock(t *testing.T) {
 	if !errors.Is(err, identity.ErrLocked) || !strings.Contains(err.Error(), "lsnode n1 on this port") {
 		t.Errorf("second: %v", err)
 	}
-	// Another process sees it too.
+	// The lock also excludes other processes.
 	if flock, err := exec.LookPath("flock"); err == nil {
 		if err := exec.Command(flock, "-n", filepath.Join(dir, "lock"), "true").Run(); err == nil {
 			t.Error("another process got the lock")

@@ -14,18 +14,18 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// ErrLocked is wrapped when another process uses the data dir.
+// ErrLocked is wrapped when another process is using the data directory.
 var ErrLocked = errors.New("the data dir is in use")
 
-// Lock keeps every other process out of a data dir. The kernel drops it when
-// the process ends, however it ends; the file stays.
+// Lock is an exclusive lock on a data directory. The kernel releases it when the process exits for any
+// reason. The lock file is never deleted.
 type Lock struct {
 	file *os.File
 }
 
-// Acquire takes the lock of a data dir, which is made if it is not there, and
-// does not wait: if another process holds it the error wraps [ErrLocked] and
-// says who. description is for people, and is shown to whoever is refused.
+// Acquire locks a data directory, creating it if necessary. It does not block: if another process holds the
+// lock, the error wraps [ErrLocked] and identifies the holder. description appears in the error that other
+// processes get.
 func Acquire(dataDir, description string) (*Lock, error) {
 	if err := durable.MkdirAll(dataDir); err != nil {
 		return nil, err
@@ -47,8 +47,8 @@ func Acquire(dataDir, description string) (*Lock, error) {
 	return &Lock{file: f}, nil
 }
 
-// Release gives the lock up. Closing the file would not suffice: a process that is just being
-// started by this one has it open too, until it runs its program.
+// Release unlocks the data directory. Closing the file would not be enough, because a child process shares
+// the descriptor between fork and exec.
 func (l *Lock) Release() error {
 	if err := errors.Join(flock(l.file, unix.LOCK_UN), l.file.Close()); err != nil {
 		return fmt.Errorf("release data dir: %w", err)
@@ -65,7 +65,8 @@ func flock(f *os.File, how int) error {
 	}
 }
 
-// refusal says who holds the lock, from what the holder has written in it.
+// lockError returns the error for a failed flock. If the lock is held, it includes the holder's description
+// from the lock file.
 func refusal(f *os.File, dataDir string, err error) error {
 	if !errors.Is(err, unix.EWOULDBLOCK) {
 		return fmt.Errorf("lock data dir %s: %w", dataDir, err)

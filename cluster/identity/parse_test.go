@@ -18,7 +18,7 @@ func FuzzParse(f *testing.F) {
 			t.Errorf("accepted %+v", got)
 		}
 		again, err := json.Marshal(got)
-		if err != nil { // a year that JSON does not know
+		if err != nil { // the time cannot be encoded as JSON
 			return
 		}
 		if back, err := parse(again); err != nil || !back.Created.Equal(got.Created) || back.Node != got.Node {

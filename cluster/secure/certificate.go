@@ -14,8 +14,7 @@ import (
 	"time"
 )
 
-// ErrPeer is wrapped when a peer has shown no certificate of this cluster, or
-// one that does not say which node it is.
+// ErrPeer is wrapped when a peer presents no certificate of this cluster, or one without a node ID.
 var ErrPeer = errors.New("peer has not proved to be a node of this cluster")
 
 const (
@@ -23,15 +22,15 @@ const (
 	uriScheme = "lsnode"
 )
 
-// validFrom and validTo are the bounds of every certificate; the later one is
-// how RFC 5280 says "no end".
+// validFrom and validTo are the validity period of every certificate. validTo is the date that RFC 5280
+// specifies for "no expiration".
 var (
 	validFrom = time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 	validTo   = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 )
 
-// newCA makes the cluster's CA certificate. It is the same on every node: the
-// key comes from the token, and all else is fixed.
+// newCA creates the cluster's CA certificate. It is identical on every node, because the key is derived
+// from the token and all other fields are fixed.
 func newCA(key ed25519.PrivateKey, keyID string) (*x509.Certificate, error) {
 	template := &x509.Certificate{
 		SerialNumber:          big.NewInt(1),
@@ -51,14 +50,14 @@ func newCA(key ed25519.PrivateKey, keyID string) (*x509.Certificate, error) {
 	return x509.ParseCertificate(der)
 }
 
-// newNodeCertificate makes a fresh key and its certificate for a node.
+// newNodeCertificate generates a key pair and a certificate for a node.
 func newNodeCertificate(ca *x509.Certificate, caKey ed25519.PrivateKey, keyID, nodeID string) (tls.Certificate, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return tls.Certificate{}, fmt.Errorf("make node key: %w", err)
 	}
 	template := &x509.Certificate{
-		// No serial number: a random one is made.
+		// SerialNumber is omitted so that a random one is generated.
 		Subject:      pkix.Name{CommonName: nodeID},
 		URIs:         []*url.URL{nodeURI(nodeID)},
 		DNSNames:     []string{serverName(keyID)},
@@ -79,7 +78,7 @@ func newNodeCertificate(ca *x509.Certificate, caKey ed25519.PrivateKey, keyID, n
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private, Leaf: leaf}, nil
 }
 
-// PeerID returns which node the other side of a finished handshake is.
+// PeerID returns the node ID of the peer in a completed handshake.
 func PeerID(state tls.ConnectionState) (string, error) {
 	if len(state.VerifiedChains) == 0 || len(state.PeerCertificates) == 0 {
 		return "", fmt.Errorf("identify peer: %w: no certificate", ErrPeer)
@@ -93,14 +92,14 @@ func PeerID(state tls.ConnectionState) (string, error) {
 	return "", fmt.Errorf("identify peer: %w: its certificate names no node", ErrPeer)
 }
 
-// nodeURI is where a certificate says whose it is: lsnode://node/ID.
+// nodeURI returns the URI that identifies a node in its certificate: lsnode://node/ID.
 func nodeURI(nodeID string) *url.URL {
 	return &url.URL{Scheme: uriScheme, Host: "node", Path: "/" + nodeID}
 }
 
-// serverName is what a client puts in SNI, and what a node's certificate is
-// checked against: it names the token, not the host, since hosts have no names
-// that a certificate could vouch for.
+// serverName returns the name that a client sends in SNI and verifies in the server's certificate. It
+// identifies the token rather than the host, because hosts have no names that a certificate could vouch
+// for.
 func serverName(keyID string) string { return keyID + serverSuffix }
 
 const serverSuffix = ".key.lsnode.internal"

@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// TestForgedCertificate: knowing the key ID, which is public, helps nobody to
-// make a certificate, neither as a server nor as a client.
+// Knowing the public key ID is not enough to forge a server or client certificate.
 func TestForgedCertificate(t *testing.T) {
 	token, foreign := NewToken(), NewToken()
 	honest, err := NewCredentials(token, "node-a")
@@ -57,8 +56,8 @@ func TestForgedCertificate(t *testing.T) {
 	}
 }
 
-// TestCAIsTheSameOnEveryNode: byte for byte, so that nodes trust each other
-// whenever and wherever they start.
+// The CA certificate is byte-for-byte reproducible, so nodes trust each other regardless of when and where
+// they start.
 func TestCAIsTheSameOnEveryNode(t *testing.T) {
 	token := NewToken()
 	first, err := newCA(token.caKey(), token.KeyID())

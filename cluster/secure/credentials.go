@@ -6,16 +6,16 @@ import (
 	"fmt"
 )
 
-// Credentials prove in TLS handshakes that this process has the token, and
-// which node it is. They are immutable and safe for concurrent use.
+// Credentials prove in TLS handshakes that this process has the token, and identify its node. They are
+// immutable and safe for concurrent use.
 type Credentials struct {
 	nodeID      string
 	keyID       string
 	certificate tls.Certificate
-	pool        *x509.CertPool // the cluster CA alone
+	pool        *x509.CertPool // contains only the cluster CA
 }
 
-// NewCredentials mints a certificate for a node. The node ID has 1 to 64 bytes.
+// NewCredentials issues a certificate for a node. The node ID must be 1 to 64 bytes long.
 func NewCredentials(t Token, nodeID string) (*Credentials, error) {
 	if t.IsZero() {
 		return nil, fmt.Errorf("make credentials: %w: none given", ErrToken)
@@ -37,9 +37,8 @@ func NewCredentials(t Token, nodeID string) (*Credentials, error) {
 	return &Credentials{nodeID: nodeID, keyID: keyID, certificate: certificate, pool: pool}, nil
 }
 
-// ClientConfig returns a new configuration for a connection that speaks the
-// given protocol. The handshake succeeds only with a server that has the token;
-// [PeerID] then says which node it is.
+// ClientConfig returns a new TLS configuration for dialing with the given ALPN protocol. The handshake
+// succeeds only if the server has the token; [PeerID] then returns its node ID.
 func (c *Credentials) ClientConfig(alpn string) *tls.Config {
 	return &tls.Config{
 		MinVersion:   tls.VersionTLS13,
@@ -47,7 +46,7 @@ func (c *Credentials) ClientConfig(alpn string) *tls.Config {
 		RootCAs:      c.pool,
 		Certificates: []tls.Certificate{c.certificate},
 		NextProtos:   []string{alpn},
-		// Small first records spare a browser a wait; here they cut a commit in pieces.
+		// Small initial records help browsers, but here they would only fragment a commit.
 		DynamicRecordSizingDisabled: true,
 	}
 }

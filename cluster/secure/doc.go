@@ -1,41 +1,37 @@
-// Package secure makes everything that keeps strangers out of a cluster from
-// its one secret, the token:
+// Package secure derives a cluster's keys and certificates from its single secret, the token:
 //
-//	                        ┌─▶ key ID         public; names the token in each handshake
-//	token ── HKDF-SHA-256 ──┼─▶ gossip key     AES-256 for memberlist
-//	(256 random bits)       ├─▶ sealing key    for messages that go through a foreign broker
-//	                        ├─▶ succession key seals the token that comes after it
-//	                        └─▶ CA key         Ed25519 ──▶ CA certificate, the same on every node
-//	                                                  └──▶ this node's certificate, made at start
+//	                        ┌─▶ key ID          public; identifies the token in each handshake
+//	token ── HKDF-SHA-256 ──┼─▶ gossip key      AES-256 for memberlist
+//	(256 random bits)       ├─▶ sealing key     encrypts messages sent through an external broker
+//	                        ├─▶ archive key     proves ownership of the archive
+//	                        ├─▶ succession key  encrypts the next token
+//	                        └─▶ CA key          Ed25519 ──▶ CA certificate, the same on every node
+//	                                                          └──▶ node certificate, created at startup
 //
-// Whoever has the token can mint a certificate for any node ID; whoever lacks
-// it can mint none, and is refused in the TLS handshake, by both sides. A
-// certificate says which node the peer is, among nodes that trust each other.
+// Any holder of the token can issue a certificate for any node ID. Without the token, both clients and
+// servers fail the TLS handshake. A certificate therefore identifies a peer only among nodes that trust
+// each other.
 //
-// Choices:
+// Design choices:
 //
-//   - The CA key is Ed25519 because making one from a seed is deterministic in
-//     Go, which ECDSA is not.
-//   - Certificates are valid at any time. They live in memory only, next to the
-//     token that can make new ones, so that an end of validity would protect
-//     nothing, while a host whose clock is off (a wrong date after a reboot is
-//     common) would fall out of the cluster, and a process would have to renew
-//     its certificate while it runs. What ends the validity of all certificates
-//     is a new token.
-//   - The client says the key ID in SNI before it gets to see anything, and a
-//     server that does not have this key ends the handshake there, with an alert of
-//     its own by which the client knows why. So a server can know two tokens at once
-//     while the cluster's is changed ([Keyring]), and tell which one a peer means.
-//   - Session tickets are off: every connection proves the token afresh.
+//   - The CA key is Ed25519 because Go derives it deterministically from a seed, which is not true of
+//     ECDSA.
+//   - Certificates never expire. They exist only in memory, next to the token that can issue new ones, so
+//     expiry would protect nothing. It would, however, lock out a host with a wrong clock, which is common
+//     after a reboot, and require renewal at run time. Rotating the token invalidates all certificates.
+//   - The client sends the key ID in SNI. A server without that key aborts the handshake before it reveals
+//     anything, with a distinct alert from which the client learns the reason. This also lets a server
+//     accept two tokens during a rotation ([Keyring]) and select the one that a peer uses.
+//   - Session tickets are disabled, so every connection proves possession of the token.
 //
-// While the token is changed the next one lies in the Raft log, sealed with a key made
-// from the present one: whoever may read that has the present one beside it anyway.
-// In a data dir cluster.token is the token in use, and cluster.tokens.json ([Held])
-// what else is accepted at the moment; both are replaced as a whole.
+// During a rotation, the Raft log contains the next token, encrypted with a key derived from the current
+// one. Anyone who can read the log can also read the current token next to it. In the data directory,
+// cluster.token holds the token in use and cluster.tokens.json ([Held]) lists the other accepted tokens.
+// Both files are replaced atomically.
 //
-// The token is never printed: a [Token] shows itself as its key ID in logs,
-// errors and JSON. [Token.Reveal] is the only way to its text.
+// The token is never printed: logs, errors and JSON show a [Token] as its key ID. Only [Token.Reveal]
+// returns its text.
 //
-// The package does not encrypt what lies on disk, and does not tell nodes that
-// have the token apart in what they may do.
+// The package does not encrypt data at rest, and it grants the same permissions to all nodes that have the
+// token.
 package secure

@@ -11,18 +11,17 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// TokenFile is the name of the token's file in a data dir.
+// TokenFile is the name of the token file in a data directory.
 const TokenFile = "cluster.token"
 
-// ErrTokenFile is wrapped when every user of the host could read a token file.
+// ErrTokenFile is wrapped when a token file is accessible to all users of the host.
 var ErrTokenFile = errors.New("every user of this host has access to the token file")
 
 const maxTokenFile = 4096
 
-// LoadToken reads a token from a file. [fs.ErrNotExist] is wrapped if there is
-// none, [ErrTokenFile] if its mode lets anybody at it: who finds out late that the
-// secret was open must be told early. Its group may have access: container platforms
-// give a volume's files to one.
+// LoadToken reads a token from a file. The error wraps [fs.ErrNotExist] if the file is missing. It wraps
+// [ErrTokenFile] if the mode grants access to all users, so that the operator learns of the exposure early.
+// Group access is allowed because container platforms assign a volume's files to a group.
 func LoadToken(path string) (t Token, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -48,9 +47,8 @@ func LoadToken(path string) (t Token, err error) {
 	return t, nil
 }
 
-// SaveToken writes the token into a data dir, mode 0600; durable on return. The
-// same token may be there already; another one is not replaced, and the error
-// wraps [fs.ErrExist].
+// SaveToken durably writes the token to a data directory with mode 0600. It succeeds if the same token is
+// already there. A different token is not replaced, and the error wraps [fs.ErrExist].
 func SaveToken(dataDir string, t Token) error {
 	path := filepath.Join(dataDir, TokenFile)
 	err := durable.CreateFile(path, []byte(t.Reveal()+"\n"), 0o600)
@@ -68,7 +66,8 @@ func SaveToken(dataDir string, t Token) error {
 	return nil
 }
 
-// ReplaceToken has a data dir go by another token; durable on return. That of a member changes by [Held.Take].
+// ReplaceToken durably overwrites the token in a data directory. Cluster members change their token with
+// [Held.Take] instead.
 func ReplaceToken(dataDir string, t Token) error {
 	if err := durable.WriteFile(filepath.Join(dataDir, TokenFile), []byte(t.Reveal()+"\n"), 0o600); err != nil {
 		return fmt.Errorf("replace token: %w", err)
@@ -76,8 +75,8 @@ func ReplaceToken(dataDir string, t Token) error {
 	return nil
 }
 
-// LoadOrCreateToken returns the token of a data dir, or makes one if it has
-// none, durable on return; created says which.
+// LoadOrCreateToken returns the token of a data directory. If there is none, it generates and durably saves
+// one, and created is true.
 func LoadOrCreateToken(dataDir string) (t Token, created bool, err error) {
 	t, err = LoadToken(filepath.Join(dataDir, TokenFile))
 	if !errors.Is(err, fs.ErrNotExist) {

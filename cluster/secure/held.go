@@ -12,8 +12,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// HeldFile is the name of the file in a data dir that says what a node holds
-// besides the token that it uses.
+// HeldFile is the name of the file in a data directory that stores [Held].
 const HeldFile = "cluster.tokens.json"
 
 const (
@@ -21,28 +20,28 @@ const (
 	maxFormer   = 64
 )
 
-// Held is what a node keeps of changes of the cluster's token, beside the token
-// that it uses. The zero value stands for none.
+// Held is a node's local token rotation state, apart from the token in use. The zero value means that there
+// has been no rotation.
 type Held struct {
-	// Serial numbers the newest step of the cluster's that the node has done: what
-	// it is told again after a restart, of an earlier one, it leaves alone.
+	// Serial is the number of the last rotation step that the node completed. The node ignores earlier steps
+	// that are replayed after a restart.
 	Serial uint64
-	// Accept are the tokens with which others may prove themselves, while the token is
-	// changed. The used one may be among them.
+	// Accept lists the tokens with which peers may authenticate during a rotation. It may include the token in
+	// use.
 	Accept []Token
-	// Former are the key IDs of tokens that the node has used, the newest last.
+	// Former lists the key IDs of previously used tokens, oldest first.
 	Former []string
 }
 
-// heldFile is the form of the file.
+// heldFile is the JSON format of HeldFile.
 type heldFile struct {
 	Version int      `json:"version"`
 	Serial  uint64   `json:"serial"`
-	Accept  []string `json:"accept,omitempty"` // secrets
+	Accept  []string `json:"accept,omitempty"` // tokens in plain text
 	Former  []string `json:"former,omitempty"`
 }
 
-// LoadHeld reads what a data dir holds; a data dir without the file holds nothing.
+// LoadHeld reads the rotation state of a data directory. It returns the zero value if the file is missing.
 func LoadHeld(dataDir string) (Held, error) {
 	path := filepath.Join(dataDir, HeldFile)
 	text, err := os.ReadFile(path)
@@ -54,7 +53,7 @@ func LoadHeld(dataDir string) (Held, error) {
 	}
 	var f heldFile
 	if err := json.Unmarshal(text, &f); err != nil {
-		return Held{}, fmt.Errorf("read %s: it is damaged", path) // the cause may show what it holds
+		return Held{}, fmt.Errorf("read %s: it is damaged", path) // omit the cause, which could reveal a token
 	}
 	if f.Version != heldVersion {
 		return Held{}, fmt.Errorf("read %s: version %d, this program knows %d", path, f.Version, heldVersion)
@@ -70,8 +69,7 @@ func LoadHeld(dataDir string) (Held, error) {
 	return h, nil
 }
 
-// Save writes what a data dir holds, mode 0600; durable on return, whole or not
-// at all.
+// Save atomically and durably writes h to a data directory with mode 0600.
 func (h Held) Save(dataDir string) error {
 	f := heldFile{Version: heldVersion, Serial: h.Serial, Former: h.Former}
 	for _, t := range h.Accept {
@@ -80,10 +78,10 @@ func (h Held) Save(dataDir string) error {
 	return durable.WriteJSON(filepath.Join(dataDir, HeldFile), f, 0o600)
 }
 
-// WasUsed tells whether the node has used a token before the one that it uses.
+// WasUsed reports whether t is one of the node's former tokens.
 func (h Held) WasUsed(t Token) bool { return slices.Contains(h.Former, t.KeyID()) }
 
-// succeeded returns what is held once one token has come after another.
+// withFormer returns h with Former updated for a switch from old to next.
 func (h Held) succeeded(old, next Token) Held {
 	h.Former = slices.DeleteFunc(slices.Clone(h.Former),
 		func(id string) bool { return id == next.KeyID() || id == old.KeyID() })
@@ -92,9 +90,9 @@ func (h Held) succeeded(old, next Token) Held {
 	return h
 }
 
-// Take makes a data dir's the token that is used, those that are accepted besides,
-// and the serial, each durable before the next. A crash in between leaves a node
-// that can be talked to with the old and the new, and takes the step again.
+// Take durably applies one rotation step to a data directory and returns the new state. If the token
+// changes, it first records both tokens as accepted and then replaces the token file. It writes accept and
+// serial last. After a crash in between, the node accepts both tokens and repeats the step.
 func (h Held) Take(dataDir string, old, use Token, accept []Token, serial uint64) (Held, error) {
 	if !old.Equal(use) {
 		both := h.succeeded(old, use)

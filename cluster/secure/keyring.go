@@ -10,39 +10,37 @@ import (
 	"sync/atomic"
 )
 
-// ErrKeyID is wrapped when a peer means another token than ours.
+// ErrKeyID is wrapped when a peer uses a different cluster token.
 var ErrKeyID = errors.New("peer uses another cluster token")
 
-// Keyring is the tokens that a node goes by at present: the one with which it
-// proves itself, and those, while the cluster's token is changed, with which
-// others may prove themselves besides. It is safe for concurrent use.
+// Keyring holds the token with which a node authenticates itself and, during a rotation, the other tokens
+// that it accepts from peers. It is safe for concurrent use.
 type Keyring struct {
 	nodeID string
 	now    atomic.Pointer[ring]
 }
 
-// ring is never changed. The first of each is what is used.
+// ring is an immutable set of tokens. The first element of each slice is the one in use.
 type ring struct {
 	tokens      []Token
 	credentials []*Credentials
 }
 
-// NewKeyring returns the keyring of a node that uses one token, and accepts others
-// besides.
+// NewKeyring returns a keyring that authenticates with use and also accepts the tokens in accept.
 func NewKeyring(nodeID string, use Token, accept ...Token) (*Keyring, error) {
 	k := &Keyring{nodeID: nodeID}
 	k.now.Store(&ring{})
 	return k, k.Set(use, accept...)
 }
 
-// RingOf returns a keyring that has no token but what these credentials prove.
+// RingOf returns a keyring that contains only the given credentials. Its Tokens method returns nil.
 func RingOf(c *Credentials) *Keyring {
 	k := &Keyring{nodeID: c.nodeID}
 	k.now.Store(&ring{credentials: []*Credentials{c}})
 	return k
 }
 
-// Set changes the tokens: handshakes that begin from now on go by them.
+// Set replaces the tokens for all future handshakes.
 func (k *Keyring) Set(use Token, accept ...Token) error {
 	old, next := k.now.Load(), &ring{}
 	for _, t := range append([]Token{use}, accept...) {
@@ -72,40 +70,39 @@ func (r *ring) find(keyID string) *Credentials {
 	return nil
 }
 
-// NodeID returns which node it is.
+// NodeID returns the ID of this node.
 func (k *Keyring) NodeID() string { return k.nodeID }
 
-// Tokens returns the tokens, the one that is used first.
+// Tokens returns all tokens, starting with the one in use.
 func (k *Keyring) Tokens() []Token { return k.now.Load().tokens }
 
-// KeyID returns the public name of the token that is used.
+// KeyID returns the key ID of the token in use.
 func (k *Keyring) KeyID() string { return k.now.Load().credentials[0].keyID }
 
-// Accepts tells whether others may prove themselves with a token at present.
+// Accepts reports whether peers may currently authenticate with the token that has keyID.
 func (k *Keyring) Accepts(keyID string) bool { return k.now.Load().find(keyID) != nil }
 
-// Credentials returns what proves the tokens, the one that is used first.
+// Credentials returns the TLS credentials for each token, starting with the one in use.
 func (k *Keyring) Credentials() []*Credentials { return k.now.Load().credentials }
 
-// ServerConfig returns a new configuration for accepted connections. protocols
-// is asked in every handshake for what is spoken here right now, and must be
-// safe for concurrent use. A client that names no protocol, an unknown one, or a
-// key that is not accepted, or shows no certificate made with that key, is refused
-// before it has read anything but a TLS alert; only with a right key does it get to
-// see a certificate. [Explain] tells of a handshake's error what it means.
+// ServerConfig returns a new TLS configuration for incoming connections. protocols is called in every
+// handshake to list the supported ALPN protocols and must be safe for concurrent use. A client is rejected
+// before it receives any application data if it offers no supported protocol, names a key that is not
+// accepted, or presents no certificate issued with that key. The server sends its certificate only to
+// clients that name an accepted key. Use [Explain] to interpret handshake errors.
 func (k *Keyring) ServerConfig(protocols func() []string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			c := k.now.Load().find(keyOf(hello.ServerName))
 			if c == nil {
-				// Without a certificate TLS ends the handshake with the alert "unrecognized
-				// name", by which the client knows that it was the key.
+				// Without a certificate, crypto/tls sends the "unrecognized name" alert, from which the client learns
+				// that its key was rejected.
 				return &tls.Config{MinVersion: tls.VersionTLS13}, nil
 			}
 			known := protocols()
 			if len(hello.SupportedProtos) == 0 || len(known) == 0 {
-				// TLS itself would let this pass.
+				// crypto/tls would allow a handshake without a protocol.
 				return nil, errors.New("accept client: no protocol in common")
 			}
 			return &tls.Config{
@@ -121,11 +118,10 @@ func (k *Keyring) ServerConfig(protocols func() []string) *tls.Config {
 	}
 }
 
-// ConnectionKeyID returns the public name of the token that both sides of a
-// finished handshake have proved.
+// ConnectionKeyID returns the key ID of the token that authenticated a completed handshake.
 func ConnectionKeyID(state tls.ConnectionState) string { return keyOf(state.ServerName) }
 
-// keyOf is the inverse of serverName, or "".
+// keyIDFromServerName is the inverse of serverName. It returns "" for other names.
 func keyOf(name string) string {
 	id, ok := strings.CutSuffix(name, serverSuffix)
 	if !ok {
@@ -134,8 +130,8 @@ func keyOf(name string) string {
 	return id
 }
 
-// Explain makes a handshake's error one that wraps [ErrKeyID] if it was the token
-// that one of the sides has refused. TLS itself has words for it only.
+// Explain wraps a handshake error with [ErrKeyID] if either side rejected the other's token. It matches
+// error text, because crypto/tls has no typed errors for these cases.
 func Explain(err error) error {
 	if err == nil || errors.Is(err, ErrKeyID) {
 		return err

@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// While a token is changed, who has either gets in; before only the old one, and
-// afterwards only the new one.
+// A server accepts only the old token before a rotation, both tokens during it, and only the new token
+// afterwards.
 func TestKeyring(t *testing.T) {
 	old, next := secure.NewToken(), secure.NewToken()
 	ring := func(use secure.Token, accept ...secure.Token) *secure.Keyring {
@@ -26,7 +26,7 @@ func TestKeyring(t *testing.T) {
 	config := server.ServerConfig(known)
 	for _, step := range []struct {
 		set     func() error
-		old, in bool // who gets in: with the old one, with the new one
+		old, in bool // whether the old and the new token are accepted
 	}{
 		{func() error { return nil }, true, false},
 		{func() error { return server.Set(old, next) }, true, true},
@@ -54,7 +54,7 @@ func TestKeyring(t *testing.T) {
 	}
 }
 
-// A successor is read by who has the token before it, and by nobody else.
+// A successor token can be decrypted only with the previous token and the same context.
 func TestSuccessor(t *testing.T) {
 	old, next := secure.NewToken(), secure.NewToken()
 	sealed, err := old.SealSuccessor(next, "here")
@@ -82,8 +82,7 @@ func TestSuccessor(t *testing.T) {
 	}
 }
 
-// A data dir can be talked to, with the old token and the new one, whatever of a
-// step has come to disk.
+// Take stores the token in use, the accepted tokens and the serial for each step of a rotation.
 func TestTake(t *testing.T) {
 	old, next := secure.NewToken(), secure.NewToken()
 	dir := t.TempDir()
@@ -135,17 +134,16 @@ func TestTake(t *testing.T) {
 			t.Errorf("mode of %s: %v, %v", name, st.Mode(), err)
 		}
 	}
-	// Back to the first: it is no former one then.
+	// After rotating back, the first token no longer counts as a former one.
 	if h, err = h.Take(dir, next, old, nil, 4); err != nil || h.WasUsed(old) || !h.WasUsed(next) {
 		t.Errorf("back: %+v, %v", h, err)
 	}
 }
 
-// A step that fails in its middle leaves the old token, with both accepted, or
-// nothing done at all.
+// If Take fails partway, either nothing has changed or the old token is still in use and both are accepted.
 func TestTakeFails(t *testing.T) {
 	old, next := secure.NewToken(), secure.NewToken()
-	inTheWay := func(dir, name string) { // of a rename
+	inTheWay := func(dir, name string) { // creates a directory that makes the rename fail
 		if err := os.MkdirAll(filepath.Join(dir, name, "full"), 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -172,7 +170,7 @@ func TestTakeFails(t *testing.T) {
 	}
 }
 
-// What is no such file is an error that shows nothing of it.
+// LoadHeld rejects a malformed file without revealing its content in the error.
 func TestLoadHeldRefuses(t *testing.T) {
 	secret := secure.NewToken().Reveal()
 	for _, text := range []string{"", "{", `{"version":2}`, `{"version":1,"accept":["x"]}`, `{"version":1,"accept":"` + secret + `"}`, secret} {

@@ -7,8 +7,8 @@ import (
 	"encoding/hex"
 )
 
-// The purposes for which keys are derived. They are part of the protocol: nodes
-// that derive differently can't talk to each other.
+// HKDF info strings, one per purpose. They are part of the protocol: nodes with different strings cannot
+// communicate.
 const (
 	infoKeyID   = "lsnode 1 key id"
 	infoGossip  = "lsnode 1 gossip key"
@@ -22,24 +22,21 @@ const (
 func (t Token) derive(info string, n int) []byte {
 	key, err := hkdf.Key(sha256.New, t.bytes(), nil, info, n)
 	if err != nil {
-		panic("secure: derive key: " + err.Error()) // only for a length beyond 255 hashes
+		panic("secure: derive key: " + err.Error()) // only if n exceeds 255 hash lengths
 	}
 	return key
 }
 
-// KeyID returns the public name of the token: 16 hex digits from which nothing
-// about the secret can be learned.
+// KeyID returns the token's public identifier: 16 hex digits that reveal nothing about the secret.
 func (t Token) KeyID() string { return hex.EncodeToString(t.derive(infoKeyID, 8)) }
 
 // GossipKey returns the 32 bytes with which gossip is encrypted (AES-256).
 func (t Token) GossipKey() []byte { return t.derive(infoGossip, 32) }
 
-// SealingKey returns the 32 bytes from which messages are sealed that go through
-// a broker that is not ours.
+// SealingKey returns the 32-byte key material for encrypting messages that pass through an external broker.
 func (t Token) SealingKey() []byte { return t.derive(infoSealing, 32) }
 
-// ArchiveKey returns the 32 bytes with which a cluster proves that an archive is
-// its own.
+// ArchiveKey returns the 32-byte key with which a cluster proves that it owns an archive.
 func (t Token) ArchiveKey() []byte { return t.derive(infoArchive, 32) }
 
 // caKey returns the cluster CA's key, the same on every node.

@@ -9,12 +9,10 @@ import (
 
 const infoSuccession = "lsnode 1 succession key"
 
-// errSealed says that a successor could not be opened. The cause tells nothing
-// more.
+// errSealed means that a successor token could not be decrypted. The underlying error adds no information.
 var errSealed = errors.New("it was not sealed with this token, or was changed")
 
-// SealSuccessor returns another token such that only who has this one can read it.
-// It opens only for the same context.
+// SealSuccessor encrypts next with a key derived from t. Decrypting it requires t and the same context.
 func (t Token) SealSuccessor(next Token, context string) ([]byte, error) {
 	aead, err := t.succession()
 	if err != nil {

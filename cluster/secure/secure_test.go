@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// sample is the token whose derived values are part of the protocol.
+// sample is the token for the test vectors in vectors_test.go.
 const sample = "lsn1-aaaqeayeaudaocajbifqydiob4ibceqtcqkrmfyydenbwha5dypq"
 
 func parse(t *testing.T, s string) secure.Token {
@@ -29,7 +29,7 @@ func parse(t *testing.T, s string) secure.Token {
 	return token
 }
 
-// TestDerivedKeysAreFixed: another version of the program must derive the same.
+// Derived keys are part of the protocol and must not change between versions.
 func TestDerivedKeysAreFixed(t *testing.T) {
 	token := parse(t, sample)
 	if got, want := token.KeyID(), wantKeyID; got != want {
@@ -55,7 +55,7 @@ func TestParseToken(t *testing.T) {
 			t.Errorf("%q is another token", text)
 		}
 	}
-	other := sample[:len(sample)-1] + "r" // spare bits set: same secret, another text
+	other := sample[:len(sample)-1] + "r" // same secret, but with the unused bits set
 	for _, text := range []string{
 		"", "lsn1-", "lsn2" + sample[4:], sample[5:], sample[:len(sample)-1], sample + "a",
 		strings.Replace(sample, "a", "1", 3), other, "lsn1-" + strings.Repeat("é", 26),
@@ -73,7 +73,7 @@ func TestParseToken(t *testing.T) {
 	}
 }
 
-// TestTokenIsNotPrinted: by no verb, nor from within something else.
+// No formatting verb reveals the secret, even if the token is nested in another value.
 func TestTokenIsNotPrinted(t *testing.T) {
 	token := parse(t, sample)
 	type config struct {
@@ -106,7 +106,7 @@ func TestTokenIsNotPrinted(t *testing.T) {
 	}
 }
 
-// print keeps vet from checking the verb.
+// print formats each argument with verb, in a way that vet does not check.
 func print(verb string, args ...any) (text string) {
 	for _, arg := range args {
 		text += fmt.Sprintf(verb, arg) + " "
@@ -158,8 +158,8 @@ func TestTokenFile(t *testing.T) {
 	}
 }
 
-// handshake connects two ends in memory and returns which node the server sees,
-// and what each end makes of it.
+// handshake runs a TLS handshake in memory. It returns the client's node ID as seen by the server, and each
+// side's error.
 func handshake(client, server *tls.Config) (peer string, clientErr, serverErr error) {
 	a, b := net.Pipe()
 	defer a.Close()

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// ErrToken is wrapped by what [ParseToken] returns for text that is no token.
+// ErrToken is wrapped when [ParseToken] is given an invalid token.
 var ErrToken = errors.New("not a cluster token")
 
 const (
@@ -21,15 +21,15 @@ const (
 
 var tokenEncoding = base32.StdEncoding.WithPadding(base32.NoPadding)
 
-// Token is the secret of a cluster, compared with [Token.Equal]. The zero value
-// means "none". Printing, logging or marshalling one shows its key ID only.
+// Token is a cluster's secret. Compare tokens with [Token.Equal]. The zero value means no token. Printing,
+// logging or marshaling a Token shows only its key ID.
 type Token struct {
-	// A function, because fmt can't call String on an unexported field of some
-	// other struct: it would print bytes there, also behind a pointer.
+	// secret is a function so that fmt cannot print it. If a Token is an unexported field of another struct,
+	// fmt bypasses its methods and would print the bytes, even behind a pointer.
 	secret func() [secretSize]byte
 }
 
-// NewToken makes a random token.
+// NewToken returns a random token.
 func NewToken() Token {
 	var secret [secretSize]byte
 	rand.Read(secret[:]) // never returns an error
@@ -57,28 +57,29 @@ func ParseToken(s string) (Token, error) {
 		return Token{}, fmt.Errorf("parse token: %w: letters that no token has", ErrToken)
 	}
 	t := newToken([secretSize]byte(secret))
-	// The last letter has bits to spare, and two texts must not be one token.
+	// The last character has unused bits. Reject non-canonical encodings so that each token has only one text.
 	if t.Reveal() != s {
 		return Token{}, fmt.Errorf("parse token: %w: letters that no token has", ErrToken)
 	}
 	return t, nil
 }
 
-// Reveal returns the token as text, for its file and for the person who asked
-// for it. Nothing else may print it.
+// Reveal returns the secret as text. Use it only to store the token or to show it to a user who asked for
+// it.
 func (t Token) Reveal() string {
 	return tokenPrefix + strings.ToLower(tokenEncoding.EncodeToString(t.bytes()))
 }
 
-// IsZero tells whether there is no token.
+// IsZero reports whether t is the zero Token.
 func (t Token) IsZero() bool { return t.secret == nil }
 
-// Equal compares in constant time.
+// Equal reports whether t and u are the same token, comparing the secrets in constant time.
 func (t Token) Equal(u Token) bool {
 	return t.IsZero() == u.IsZero() && subtle.ConstantTimeCompare(t.bytes(), u.bytes()) == 1
 }
 
-// bytes returns the secret; that of no token is all zeros, which nobody draws.
+// bytes returns the secret. For the zero Token it returns all zeros, which NewToken will not generate in
+// practice.
 func (t Token) bytes() []byte {
 	if t.secret == nil {
 		return make([]byte, secretSize)
@@ -104,6 +105,6 @@ func (t Token) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, t.String()
 // LogValue is [Token.String].
 func (t Token) LogValue() slog.Value { return slog.StringValue(t.String()) }
 
-// MarshalText is [Token.String]: a token that is marshalled by accident is not
-// given away, and can't be read back.
+// MarshalText returns [Token.String], so that marshaling a token by accident does not leak it. The result
+// cannot be parsed back.
 func (t Token) MarshalText() ([]byte, error) { return []byte(t.String()), nil }

@@ -2,30 +2,28 @@ package state
 
 import "fmt"
 
-// ArchiveVote is about the voter that the archive is where two hosts vote. States of
-// earlier versions have none, and members of such a version would stop at its commands:
-// it is there only once all know it.
+// ArchiveVote configures the archive as the third voter of a two-host cluster. Older versions stop at the
+// related commands, so it is set only once all members support it.
 type ArchiveVote struct {
 	Wanted bool `json:"wanted,omitempty"`
-	// ID and Key are of the voter that was made for it, and of its record; empty: there is
-	// none.
+	// ID and Key are the voter's ID and the encryption key of its record. They are empty if no voter has been
+	// created.
 	ID  string `json:"id,omitempty"`
 	Key []byte `json:"key,omitempty"`
 }
 
-// SetArchiveVote says whether the archive is to vote.
+// SetArchiveVote enables or disables the archive's vote.
 type SetArchiveVote struct {
 	Wanted bool `json:"wanted"`
 }
 
-// MakeVoter names the archive's voter, or with an empty ID forgets it.
+// MakeVoter records the archive voter's ID and key. An empty ID removes the voter.
 type MakeVoter struct {
 	ID  string `json:"id,omitempty"`
 	Key []byte `json:"key,omitempty"`
 }
 
-// ArchiveVoter returns what is known of the archive's vote; the zero value if nobody has
-// asked for it.
+// ArchiveVoter returns the archive vote configuration, or the zero value if it was never set.
 func (s *State) ArchiveVoter() ArchiveVote {
 	if s.ArchiveVote == nil {
 		return ArchiveVote{}

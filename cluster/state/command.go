@@ -12,23 +12,21 @@ import (
 	"time"
 )
 
-// CommandVersion is the version of the commands in the Raft log. A later program
-// may add a field that an older one can do without; a new kind of command, or a
-// field that changes what a command means, is one that an older program must not
-// skip: there [Apply] says [ErrVersion], and the node stops.
+// CommandVersion is the format version of commands in the Raft log. A newer binary may add fields that
+// older ones can ignore. Older binaries must not skip a new kind of command or a change in a command's
+// meaning: for those, [Apply] returns [ErrVersion] and the node stops.
 const CommandVersion = 1
 
-// MaxHistory and MaxStarts bound the terms that are kept, and the starts in them
-// all together, so that the history fits in a message. Older terms are dropped,
-// but for those that hold the newest start of some database: a log that ends that
-// far back is repaired by comparing pages.
+// MaxHistory limits the number of retained terms and MaxStarts the total number of their start positions,
+// so that the history fits in one message. Older terms are dropped unless they hold the newest start of
+// some database. A replica whose log ends before the retained history is repaired by comparing pages.
 const (
 	MaxHistory = 512
 	MaxStarts  = 20_000
 )
 
-// What a command can be refused for. The state stays as it was. With ErrVersion it
-// is not what it should be: whoever gets that must not go on from it.
+// Errors for rejected commands, which leave the state unchanged. After ErrVersion the local state may
+// differ from that of other nodes, so the caller must stop using it.
 var (
 	ErrVersion      = errors.New("written by a later version of lsnode")
 	ErrInvalid      = errors.New("invalid")
@@ -39,8 +37,8 @@ var (
 	ErrOffLine      = errors.New("start position is not on the history's line")
 )
 
-// Command is one entry of the Raft log: exactly one of its pointers is set. None
-// is in what an old leader made of a newer node's proposal; it does nothing.
+// Command is one Raft log entry. Exactly one of its pointers is set. An older leader that re-encodes a
+// newer node's proposal can produce a command with none set, which has no effect.
 type Command struct {
 	Version        int             `json:"v"`
 	Init           *Init           `json:"init,omitempty"`
@@ -73,62 +71,62 @@ type Command struct {
 	SetTiming *TimingChange `json:"setTiming,omitempty"`
 }
 
-// Init names a new cluster. Repeated with the same ID it does nothing.
+// Init sets the ID of a new cluster. Repeating it with the same ID has no effect.
 type Init struct {
 	ClusterID string `json:"clusterID"`
 }
 
-// RemoveNode forgets a node, so that its name is free.
+// RemoveNode removes a member and frees its name.
 type RemoveNode struct {
 	ID string `json:"id"`
 }
 
-// AddDatabase registers a database and begins it from nothing in the term of an
-// epoch, unless that term has begun it already. Epoch zero only registers; with a File it only
-// names that.
+// AddDatabase registers a database and starts it from the zero position in the term of Epoch, unless that
+// term already has a start for it. If Epoch is zero, it only registers the database or, if File is set,
+// only records the file name.
 type AddDatabase struct {
 	Name  string `json:"name"`
 	Epoch uint64 `json:"epoch,omitempty"`
-	// File is how its file is called on every node. Programs that don't know it register the database
-	// all the same.
+	// File is the database's file name on every node. Older binaries ignore it and register the database.
 	File string `json:"file,omitempty"`
 }
 
-// RemoveDatabase unregisters a database, if it is registered. Its history stays.
+// RemoveDatabase unregisters a database if it is registered. Its history is retained.
 type RemoveDatabase struct {
 	Name string `json:"name"`
 }
 
-// Candidacy makes the next epoch, above Floor, for a node.
+// Candidacy allocates the next epoch, above Floor, to a node that wants to become primary.
 type Candidacy struct {
 	Node  string `json:"node"`
 	Floor uint64 `json:"floor,omitempty"`
 }
 
-// Promote makes the node of the newest candidacy primary. A zero start begins
-// the database from nothing if no term has begun it yet, otherwise it is left
-// out: an empty copy does not end a line.
+// Promote makes the node of the newest candidacy the primary. A zero start position begins a new timeline
+// only if no earlier term has started the database. Otherwise it is ignored, so that an empty replica
+// cannot cut off existing data.
 type Promote struct {
 	Epoch uint64              `json:"epoch"`
 	Node  string              `json:"node"`
 	Start map[string]Position `json:"start,omitempty"`
 	At    time.Time           `json:"at"`
-	// Record says how it came about; what the state knows itself is left out.
+	// Record describes the failover. Fields that the state can derive, such as the epoch and node names, may be
+	// omitted.
 	Record *Failover `json:"record,omitempty"`
 }
 
-// RaiseEpoch sets the counter to at least Floor.
+// RaiseEpoch raises the epoch counter to at least Floor.
 type RaiseEpoch struct {
 	Floor uint64 `json:"floor"`
 }
 
-// Archive keeps the coarse progress of archiving a database.
+// Archive records the approximate archiving progress of a database.
 type Archive struct {
 	Database string          `json:"database"`
 	Progress json.RawMessage `json:"progress"`
 }
 
-// Encode returns the command as the Raft log keeps it.
+// Encode returns the command as a Raft log entry.
 func (c Command) Encode() ([]byte, error) {
 	c.Version = CommandVersion
 	b, err := json.Marshal(c)
@@ -138,9 +136,9 @@ func (c Command) Encode() ([]byte, error) {
 	return b, nil
 }
 
-// Apply returns the state after an entry of the Raft log, and the epoch of a
-// candidacy. A refused command returns its reason and the state as it was. It
-// depends on nothing but its arguments.
+// Apply applies a Raft log entry and returns the new state and its epoch counter, which for a candidacy is
+// the allocated epoch. If the command is rejected, it returns s unchanged and the reason. The result
+// depends only on the arguments.
 func Apply(s *State, entry []byte) (*State, uint64, error) {
 	c, err := decodeCommand(entry)
 	if err != nil {
@@ -153,7 +151,8 @@ func Apply(s *State, entry []byte) (*State, uint64, error) {
 	return next, next.Epoch, nil
 }
 
-// decodeCommand reads an entry of the Raft log.
+// decodeCommand decodes a Raft log entry. It returns ErrVersion for a newer version or an unknown kind of
+// command.
 func decodeCommand(entry []byte) (Command, error) {
 	var parts map[string]json.RawMessage
 	var c Command
@@ -184,7 +183,7 @@ func decodeCommand(entry []byte) (Command, error) {
 	return c, nil
 }
 
-// kinds are the names of the pointers in a [Command].
+// kinds lists the JSON names of the pointer fields of [Command].
 var kinds = commandKinds()
 
 func commandKinds() (names []string) {
@@ -215,7 +214,8 @@ func (s *State) apply(c Command) error {
 	case c.Promote != nil:
 		return s.promote(*c.Promote)
 	case c.RaiseEpoch != nil:
-		s.Epoch = max(s.Epoch, c.RaiseEpoch.Floor) // a candidacy below it is void: promote compares
+		// raising it voids a pending candidacy, because promote compares epochs
+		s.Epoch = max(s.Epoch, c.RaiseEpoch.Floor)
 		return nil
 	case c.Archive != nil:
 		return s.archive(*c.Archive)
@@ -324,9 +324,9 @@ func (s *State) addDatabase(c AddDatabase) error {
 	return nil
 }
 
-// begin lets a database begin from nothing in the newest term, if that has not
-// begun it. A newer candidacy that has asked for positions already is no
-// obstacle: its starts are checked against the line when it is promoted.
+// startDatabase starts a database from the zero position in the newest term, unless that term already has a
+// start for it. This is safe even if a newer candidate has already collected positions, because its starts
+// are checked against the timeline at promotion.
 func (s *State) begin(db string, epoch uint64) error {
 	last := len(s.History) - 1
 	if last < 0 || s.History[last].Epoch != epoch {
@@ -378,7 +378,7 @@ func (s *State) promote(c Promote) error {
 		case !line.OnLine(db, p) || uint64(p.Epoch) >= c.Epoch:
 			return fmt.Errorf("promote node %s in epoch %d: database %s at %s: %w", c.Node, c.Epoch, db, p, ErrOffLine)
 		case p.IsZero() && len(line.Segments(db)) > 0:
-			// Whoever has the data may still come back.
+			// Record no start: a node that has the data may still return.
 		default:
 			start[db] = p
 		}
@@ -391,10 +391,10 @@ func (s *State) promote(c Promote) error {
 	return nil
 }
 
-// trim drops the oldest terms beyond MaxHistory and MaxStarts, but for those that
-// hold the newest start of a database.
+// trimHistory drops the oldest terms beyond MaxHistory and MaxStarts, except those that hold the newest
+// start of a database.
 func trim(history []Term) []Term {
-	keep, starts := 0, 0 // of the newest
+	keep, starts := 0, 0 // count the newest terms that fit, and their starts
 	for keep < min(len(history), MaxHistory) {
 		starts += len(history[len(history)-1-keep].Start)
 		if starts > MaxStarts && keep > 0 {
@@ -406,13 +406,13 @@ func trim(history []Term) []Term {
 	if excess == 0 {
 		return history
 	}
-	newest := map[string]bool{} // databases begun in a later term
+	newest := map[string]bool{} // databases started in a later term
 	for _, r := range history[excess:] {
 		for db := range r.Start {
 			newest[db] = true
 		}
 	}
-	var kept []Term // of the excess, the newest first
+	var kept []Term // excess terms that are still needed, newest first
 	for i := excess - 1; i >= 0; i-- {
 		needed := false
 		for db := range history[i].Start {

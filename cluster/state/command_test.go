@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// must applies commands that are accepted.
+// mustApply applies commands and fails the test if one is rejected.
 func must(t *testing.T, s *State, commands ...Command) *State {
 	t.Helper()
 	for _, c := range commands {
@@ -23,7 +23,7 @@ func must(t *testing.T, s *State, commands ...Command) *State {
 	return s
 }
 
-// try applies one, and checks that the old state did not change.
+// tryApply applies a command and checks that the old state was not modified.
 func try(t *testing.T, s *State, c Command) (*State, error) {
 	t.Helper()
 	before, err := s.Encode()
@@ -45,7 +45,7 @@ func try(t *testing.T, s *State, c Command) (*State, error) {
 	return next, refused
 }
 
-// grow applies one, for states that are too large to be compared at every step.
+// applyUnchecked applies a command without the immutability check, which is too slow for large states.
 func grow(t *testing.T, s *State, c Command) *State {
 	t.Helper()
 	entry, err := c.Encode()
@@ -69,7 +69,7 @@ func promote(epoch uint64, name string, start Position) Command {
 	return Command{Promote: &Promote{Epoch: epoch, Node: "id-" + name, Start: map[string]Position{"app": start}}}
 }
 
-// cluster is a state with three nodes and a database that has no history yet.
+// cluster returns a state with three nodes and one database that has no history yet.
 func cluster(t *testing.T) *State {
 	return must(t, New(), Command{Init: &Init{ClusterID: "c1"}}, node("n1"), node("n2"), node("n3"),
 		Command{AddDatabase: &AddDatabase{Name: "app"}})
@@ -135,8 +135,8 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestEmptyEndsNoLine: a primary without data leaves the line where it was, so
-// that who has the data may come back, until it begins the database itself.
+// Promoting a node without data leaves the timeline unchanged, so a node that has the data can still
+// return. That ends when the primary starts the database itself.
 func TestEmptyEndsNoLine(t *testing.T) {
 	s := must(t, cluster(t), stand("n1"), promote(1, "n1", Position{}), stand("n2"), promote(2, "n2", Position{}))
 	if _, ok := s.Line().Start("app", 2); ok || !s.Line().OnLine("app", pos(1, 9)) {
@@ -209,7 +209,7 @@ func TestHistoryIsBounded(t *testing.T) {
 	}
 }
 
-// TestManyDatabases: the history of thousands of databases fits in a message.
+// The history of thousands of databases fits in one message.
 func TestManyDatabases(t *testing.T) {
 	s := must(t, cluster(t))
 	for range 30 {

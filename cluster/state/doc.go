@@ -1,25 +1,25 @@
-// Package state is what Raft replicates: who the nodes are, which databases
-// there are, and who was primary from where. It is pure: no clock, no lock, no
-// goroutine, no I/O. [Apply] takes a state and a command and returns a new
-// state, the same on every node; a [State] handed out is never changed again,
-// so that readers need no lock.
+// Package state defines the state that Raft replicates: the members, the databases, and the history of
+// primaries with their start positions. It is pure: it uses no clock, lock, goroutine or I/O. [Apply] takes
+// a state and a command and returns a new state, identical on every node. A published [State] is immutable,
+// so readers need no lock.
 //
-//	candidacy ──▶ Epoch+1, Candidate ──▶ (positions asked, files advanced) ──▶ promote
-//	                                                                             │
-//	History: [ {epoch 1, n1, starts} {epoch 2, n2, starts} … ] ◀─────────────────┘
+//	candidacy ──▶ Epoch+1, Candidate ──▶ (collect positions, catch up) ──▶ promote
+//	                                                                         │
+//	History: [ {epoch 1, n1, starts} {epoch 2, n2, starts} … ] ◀─────────────┘
 //
 // Invariants:
-//   - The epoch counter only grows; a candidacy raises it by at least one.
-//   - Only the newest candidacy can be promoted, once: the history holds at most
-//     one term for each epoch, in ascending order.
-//   - The start positions of a term are on the history's line as it was before.
 //
-// A change of the cluster's token goes on by itself: with the last confirmation that
-// a phase has waited for the state is in the next, whoever leads then.
+//   - The epoch counter only grows, and a candidacy raises it by at least one.
+//   - Only the newest candidacy can be promoted, and only once. The history holds at most one term per
+//     epoch, in ascending order.
+//   - The start positions of a term lie on the timeline as it was before that term.
+//
+// A rotation of the cluster token advances automatically: the last confirmation of a phase moves the state
+// to the next phase, regardless of which node is the leader.
 //
 //	begin ──▶ accept ──(all members)──▶ use ──(all, archive)──▶ retire ──(all, archive)──▶ done
 //	            └──▶ cancelled
 //
-// [Line] is the history as logs see it: which positions are on the line that
-// leads to the newest term, and where a log that left it has to be cut back.
+// [Line] is the timeline derived from the history. It determines which positions lead to the newest term,
+// and where a diverged log must be truncated.
 package state

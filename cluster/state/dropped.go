@@ -15,10 +15,12 @@ type Recovery struct {
 func (s *State) LastRecovery() Recovery { return Recovery{Epoch: s.Recovered, At: s.RecoveredAt} }
 
 // DroppedBy reports whether a recovery on another node has replaced this cluster, as far as one member can
-// judge. heard is that member's last contact with the primary, or zero if it has had none since it started.
+// judge. lastContact is that member's last contact with the primary, or zero if it has had none since it
+// started.
 //
-// A cluster is not replaced by a recovery that it continues from, nor by one during which it kept a primary.
-// For the first seconds after a recovery, clock skew hides which came first, so any recent contact counts.
+// A cluster is not replaced by a recovery that it continues from, nor by one during which it kept a
+// primary. For the first seconds after a recovery, clock skew hides which came first, so any recent contact
+// counts.
 func (s *State) DroppedBy(r Recovery, heard, now time.Time) bool {
 	switch {
 	case r.Epoch <= s.Recovered:

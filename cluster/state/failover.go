@@ -6,78 +6,77 @@ import (
 	"time"
 )
 
-// Bounds on what is kept of changes of primary, so that a state stays small.
+// Limits on failover records, which keep the state small.
 const (
-	MaxFailovers   = 64 // the newest
-	maxCandidates  = 16 // of one change
-	maxPositions   = 16 // databases of one candidate
-	maxQuarantined = 64 // entries of one change
+	MaxFailovers   = 64 // only the newest are retained
+	maxCandidates  = 16 // per failover
+	maxPositions   = 16 // databases per candidate
+	maxQuarantined = 64 // quarantine entries per failover
 )
 
-// Cause says why the primary has changed.
+// Cause is the reason for a change of primary.
 type Cause string
 
 // The causes.
 const (
-	CauseStart      Cause = "start"      // nobody was primary before
+	CauseStart      Cause = "start"      // there was no previous primary
 	CauseRestart    Cause = "restart"    // the same node is primary again
-	CauseSwitchover Cause = "switchover" // somebody asked for it, or the primary was stopped in order
-	CauseGuard      Cause = "guard"      // the old one's guard has closed its databases: lsnode had died or hung there
-	CauseFenced     Cause = "fenced"     // the old one has closed its databases itself: it had lost its lease
-	CauseLost       Cause = "lost"       // nothing was heard of the old one any more
+	CauseSwitchover Cause = "switchover" // requested switchover, or clean shutdown of the primary
+	CauseGuard      Cause = "guard"      // lsnode died or hung on the old primary, and its guard fenced the databases
+	CauseFenced     Cause = "fenced"     // the old primary lost its lease and fenced itself
+	CauseLost       Cause = "lost"       // the old primary stopped responding
 )
 
-// Failover is how one primary came after another: when what happened, by the new
-// one's clock. A time that is zero is not known, or has not come.
+// Failover records the steps of one change of primary. Times are from the new primary's clock. A zero time
+// means that the step is unknown or has not happened yet.
 type Failover struct {
 	Epoch   uint64 `json:"epoch"`
 	Node    string `json:"node"` // ID of the new primary
-	Name    string `json:"name"` // as it was called then
+	Name    string `json:"name"` // its name at the time
 	Was     string `json:"was,omitempty"`
 	WasName string `json:"wasName,omitempty"`
 	Cause   Cause  `json:"cause,omitempty"`
 
-	Contact   time.Time `json:"contact,omitzero"`   // the last sign of life of the old one
-	Stopped   time.Time `json:"stopped,omitzero"`   // since when nobody could write, as far as it is known
-	Fenced    time.Time `json:"fenced,omitzero"`    // when the new one heard that the old one's databases are closed
-	Elected   time.Time `json:"elected,omitzero"`   // by Raft
-	Candidacy time.Time `json:"candidacy,omitzero"` // committed
-	Answered  time.Time `json:"answered,omitzero"`  // a majority has promised and said where it stands
-	Advanced  time.Time `json:"advanced,omitzero"`  // the new one has all that these had
+	Contact   time.Time `json:"contact,omitzero"`   // last contact with the old primary
+	Stopped   time.Time `json:"stopped,omitzero"`   // start of the write outage, as far as known
+	Fenced    time.Time `json:"fenced,omitzero"`    // the new primary learned that the old one is fenced
+	Elected   time.Time `json:"elected,omitzero"`   // it won the Raft election
+	Candidacy time.Time `json:"candidacy,omitzero"` // its candidacy was committed
+	Answered  time.Time `json:"answered,omitzero"`  // a quorum promised the epoch and reported its positions
+	Advanced  time.Time `json:"advanced,omitzero"`  // it caught up with those positions
 	Promoted  time.Time `json:"promoted,omitzero"`
-	Opened    time.Time `json:"opened,omitzero"` // its databases are open for writing
-	Wrote     time.Time `json:"wrote,omitzero"`  // the first commit there
-	// OutageMS is how long nobody could write, in milliseconds: from Stopped to
-	// Opened, by a clock that is never set. Zero: not known.
+	Opened    time.Time `json:"opened,omitzero"` // its databases became writable
+	Wrote     time.Time `json:"wrote,omitzero"`  // first commit on the new primary
+	// OutageMS is the duration of the write outage, from Stopped to Opened, in milliseconds on a monotonic
+	// clock. It is zero if unknown.
 	OutageMS float64 `json:"outageMS,omitempty"`
 
 	Candidates  []Candidate   `json:"candidates,omitempty"`
 	Quarantined []Quarantined `json:"quarantined,omitempty"`
 }
 
-// Candidate is where a voter stood that has answered.
+// Candidate records the positions that a voter reported during a promotion.
 type Candidate struct {
 	Node      string              `json:"node"` // ID
 	Name      string              `json:"name"`
-	Positions map[string]Position `json:"positions,omitempty"` // by database, some of them if there are many
-	More      int                 `json:"more,omitempty"`      // databases that are left out
+	Positions map[string]Position `json:"positions,omitempty"` // by database; truncated if there are many
+	More      int                 `json:"more,omitempty"`      // number of databases omitted
 }
 
-// Quarantined is commits that a node had and the cluster has not, since a change
-// of primary.
+// Quarantined describes commits on a node that were lost from the cluster's timeline in a failover.
 type Quarantined struct {
-	ID       string    `json:"id"`   // of the entry on that node
+	ID       string    `json:"id"`   // ID of the quarantine entry on that node
 	Node     string    `json:"node"` // ID
 	Name     string    `json:"name"`
 	Database string    `json:"database"`
-	Epoch    uint64    `json:"epoch"` // in which they were made
+	Epoch    uint64    `json:"epoch"` // epoch of the commits
 	Commits  uint64    `json:"commits"`
-	Exact    bool      `json:"exact"` // otherwise at least so many
+	Exact    bool      `json:"exact"` // if false, Commits is a lower bound
 	Found    time.Time `json:"found"`
 }
 
-// Opened adds to a change of primary what came after it. Times that are zero
-// leave what is there.
+// Opened adds the times of later steps to a failover record. Zero times leave the recorded values
+// unchanged.
 type Opened struct {
 	Epoch    uint64    `json:"epoch"`
 	Opened   time.Time `json:"opened,omitzero"`
@@ -85,8 +84,8 @@ type Opened struct {
 	OutageMS float64   `json:"outageMS,omitempty"`
 }
 
-// NewCandidate returns where a voter stands, with no more positions than are
-// kept: those first that differ from another's.
+// NewCandidate returns a Candidate with at most maxPositions positions. It prefers the databases in
+// differs, on whose position the voters disagree.
 func NewCandidate(node, name string, positions map[string]Position, differs map[string]bool) Candidate {
 	c := Candidate{Node: node, Name: name, Positions: map[string]Position{}}
 	names := slices.SortedFunc(maps.Keys(positions), func(a, b string) int {
@@ -108,7 +107,7 @@ func NewCandidate(node, name string, positions map[string]Position, differs map[
 	return c
 }
 
-// failover keeps how a promotion came about.
+// recordFailover appends the failover record of a promotion.
 func (s *State) failover(c Promote, was Primary) {
 	f := Failover{}
 	if c.Record != nil {
@@ -122,7 +121,7 @@ func (s *State) failover(c Promote, was Primary) {
 	s.Failovers = all[max(0, len(all)-MaxFailovers):]
 }
 
-// opened notes what came after a change of primary, if that is kept still.
+// recordOpened updates a failover record, if it is still retained.
 func (s *State) opened(c Opened) error {
 	i := slices.IndexFunc(s.Failovers, func(f Failover) bool { return f.Epoch == c.Epoch })
 	if i < 0 {
@@ -140,8 +139,7 @@ func (s *State) opened(c Opened) error {
 	return nil
 }
 
-// quarantine notes commits that the change of primary has left behind which came
-// after them, once.
+// recordQuarantined adds q to the first failover after q's epoch. Duplicates are ignored.
 func (s *State) quarantine(q Quarantined) error {
 	i := slices.IndexFunc(s.Failovers, func(f Failover) bool { return f.Epoch > q.Epoch })
 	if i < 0 {
@@ -161,7 +159,7 @@ func (s *State) quarantine(q Quarantined) error {
 	return nil
 }
 
-// Wall returns a time as it is recorded.
+// Wall normalizes a time for storage: UTC with microsecond precision.
 func Wall(t time.Time) time.Time {
 	if t.IsZero() {
 		return t

@@ -11,7 +11,8 @@ var noon = time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
 
 func TestFailoverRecord(t *testing.T) {
 	record := Failover{
-		Cause: CauseLost, Contact: noon, Stopped: noon, Elected: noon.Add(time.Second), Node: "somebody", Epoch: 99, // what is known here counts
+		// the state overrides Node and Epoch
+		Cause: CauseLost, Contact: noon, Stopped: noon, Elected: noon.Add(time.Second), Node: "somebody", Epoch: 99,
 		Quarantined: []Quarantined{{ID: "made up"}},
 	}
 	second := promote(2, "n2", pos(1, 5))
@@ -19,10 +20,12 @@ func TestFailoverRecord(t *testing.T) {
 	s := must(t, cluster(t), stand("n1"), promote(1, "n1", Position{}), stand("n2"), second,
 		Command{Opened: &Opened{Epoch: 2, Opened: noon.Add(3 * time.Second), OutageMS: 3000}},
 		Command{Opened: &Opened{Epoch: 2, Wrote: noon.Add(4 * time.Second)}},
-		Command{Opened: &Opened{Epoch: 7, Wrote: noon}}, // not kept any more
+		Command{Opened: &Opened{Epoch: 7, Wrote: noon}}, // no such record: ignored
 		Command{Quarantined: &Quarantined{ID: "q1", Node: "id-n1", Database: "app", Epoch: 1, Commits: 3}},
-		Command{Quarantined: &Quarantined{ID: "q1", Node: "id-n1", Database: "app", Epoch: 1, Commits: 3}}, // told again
-		Command{Quarantined: &Quarantined{ID: "q2", Node: "id-n1", Database: "app", Epoch: 2, Commits: 3}}, // of the present term
+		// duplicate: ignored
+		Command{Quarantined: &Quarantined{ID: "q1", Node: "id-n1", Database: "app", Epoch: 1, Commits: 3}},
+		// from the current term: ignored
+		Command{Quarantined: &Quarantined{ID: "q2", Node: "id-n1", Database: "app", Epoch: 2, Commits: 3}},
 	)
 	want := []Failover{
 		{Epoch: 1, Node: "id-n1", Name: "n1"},
@@ -61,7 +64,7 @@ func TestFailoversAreBounded(t *testing.T) {
 	}
 }
 
-// A snapshot from before there were records is read.
+// A snapshot from a version without failover records can be decoded.
 func TestStateWithoutFailovers(t *testing.T) {
 	s, err := Decode([]byte(`{"version":1,"clusterID":"c1","epoch":3,"primary":{"node":"a","epoch":3,"since":"2026-01-02T12:00:00Z"},"history":[{"epoch":3,"node":"a"}]}`))
 	if err != nil || s.Failovers != nil || s.Primary.Epoch != 3 {

@@ -7,32 +7,30 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Term is one primary's time: from the commit of its promotion until the next
-// one's.
+// Term is the tenure of one primary, from the commit of its promotion to that of the next. It is unrelated
+// to Raft's terms.
 type Term struct {
 	Epoch uint64 `json:"epoch"`
-	Node  string `json:"node"` // the ID
-	// Start is, for each database, the position that the term goes on from: the
-	// last one before its epoch record, so of an earlier epoch. The zero position
-	// means that the database begins here, from nothing. A database that is
-	// missing was not begun in this term: its line is where it was.
+	Node  string `json:"node"` // ID of the primary
+	// Start maps each database to the position from which the term continues. That is the last position before
+	// the term's epoch record, so it belongs to an earlier epoch. The zero position means that the database
+	// starts from scratch in this term. A missing database was not started in this term, and its timeline is
+	// unchanged.
 	Start map[string]Position `json:"start,omitempty"`
 }
 
-// Line is the history as the logs see it: the terms in ascending order of their
-// epochs. It is a value to be sent and compared with logs; it is never changed
-// in place.
+// Line is the cluster's timeline: the terms in ascending order of epoch. It is sent between nodes and
+// compared with their logs, and is never modified in place.
 type Line struct {
 	Terms []Term `json:"reigns,omitempty"`
 }
 
-// Segment is a part of the line of one database: the positions of one epoch that
-// count.
+// Segment is the part of a database's timeline that lies within one epoch.
 type Segment struct {
 	Epoch walstream.Epoch
-	From  Position       // what the epoch went on from; zero at the oldest end
-	To    walstream.TXID // the last one that counts; math.MaxUint64 while the line is open there
-	// End is the position at To; the zero value while the line is open.
+	From  Position       // position from which the epoch continued; zero in the oldest segment
+	To    walstream.TXID // last TXID on the timeline; math.MaxUint64 if the segment is still open
+	// End is the position at To, or zero if the segment is still open.
 	End Position
 }
 
@@ -44,7 +42,7 @@ func (l Line) Newest() uint64 {
 	return l.Terms[len(l.Terms)-1].Epoch
 }
 
-// Start returns where a term begins for a database, and whether it does.
+// Start returns the start position of a database in the term of epoch, and whether there is one.
 func (l Line) Start(db string, epoch uint64) (Position, bool) {
 	for i := len(l.Terms) - 1; i >= 0; i-- {
 		if r := l.Terms[i]; r.Epoch == epoch {
@@ -55,9 +53,8 @@ func (l Line) Start(db string, epoch uint64) (Position, bool) {
 	return Position{}, false
 }
 
-// BranchPoint returns where the line left an epoch: the last position of that
-// epoch that counts. It reports false if the epoch is not on the line, or if the
-// line is still open there.
+// BranchPoint returns the last position of epoch that is on the database's timeline. It returns false if
+// the epoch is not on the timeline or its segment is still open.
 func (l Line) BranchPoint(db string, epoch walstream.Epoch) (Position, bool) {
 	for _, s := range l.Segments(db) {
 		if s.Epoch == epoch && s.To != math.MaxUint64 {
@@ -67,13 +64,12 @@ func (l Line) BranchPoint(db string, epoch walstream.Epoch) (Position, bool) {
 	return Position{}, false
 }
 
-// Segments returns the line of one database, the newest part first. It is empty
-// while no term has begun the database: then nothing is known against any
-// position. A term from which no later one went on has no part in it, whatever
-// it wrote.
+// Segments returns the timeline of one database, newest segment first. If no term has started the database,
+// the result is empty and no position counts as diverged. An earlier term from which no later one continued
+// has no segment, even if it wrote commits.
 func (l Line) Segments(db string) []Segment {
 	var out []Segment
-	end := Segment{To: math.MaxUint64} // of the part that is looked for
+	end := Segment{To: math.MaxUint64} // end of the next segment to find
 	for i := len(l.Terms) - 1; i >= 0; i-- {
 		r := l.Terms[i]
 		start, ok := r.Start[db]
@@ -82,7 +78,7 @@ func (l Line) Segments(db string) []Segment {
 			continue
 		}
 		if len(out) > 0 && epoch < end.Epoch {
-			break // the epoch gone on from is older than the history that is kept
+			break // the parent epoch is older than the retained history
 		}
 		out = append(out, Segment{Epoch: epoch, From: start, To: end.To, End: end.End})
 		if start.IsZero() {
@@ -96,7 +92,7 @@ func (l Line) Segments(db string) []Segment {
 	return out
 }
 
-// holds tells whether a position of the segment's epoch counts.
+// contains reports whether p lies within the segment. At either end, the checksum must match as well.
 func (s Segment) holds(p Position) bool {
 	switch {
 	case p.Epoch != s.Epoch || p.TXID > s.To || p.TXID < s.From.TXID:
@@ -109,11 +105,11 @@ func (s Segment) holds(p Position) bool {
 	return true
 }
 
-// countable returns the segments with what may count before the line says so. A
-// term can begin a database that it was promoted without, and its positions can
-// be met before the line that has it: in the log of a follower, or of a candidate
-// whose line is of a moment before. They are there only because it is committed,
-// and that can have happened only while the term was the newest.
+// effectiveSegments returns the database's segments, plus an open segment for the newest term if that term
+// has no start for the database yet. A term can start a database after its promotion, and the resulting
+// positions can show up before the updated timeline does: in a follower's log, or on a candidate whose
+// timeline is slightly stale. Such positions are valid, because they exist only if the start was committed,
+// which is possible only while the term is the newest.
 func (l Line) countable(db string) []Segment {
 	segments := l.Segments(db)
 	if newest := walstream.Epoch(l.Newest()); len(segments) > 0 && segments[0].Epoch < newest {
@@ -122,8 +118,8 @@ func (l Line) countable(db string) []Segment {
 	return segments
 }
 
-// OnLine tells whether a log that ends at a position is on the line. Since a log
-// is a chain, all before it is then on the line as well. The zero position is.
+// OnLine reports whether a log that ends at p is on the timeline. A log is a chain, so all its earlier
+// positions are then on the timeline too. The zero position is always on the timeline.
 func (l Line) OnLine(db string, p Position) bool {
 	segments := l.countable(db)
 	if p.IsZero() || len(segments) == 0 {
@@ -137,14 +133,13 @@ func (l Line) OnLine(db string, p Position) bool {
 	return false
 }
 
-// Lookup answers from a log of one database: its most advanced position that is
-// at most (epoch, txid) in that order. It reports false if there is none.
+// Lookup returns the last position in a database's log that is at or before (epoch, txid), comparing the
+// epoch first. It returns false if there is none.
 type Lookup func(epoch walstream.Epoch, txid walstream.TXID) (Position, bool)
 
-// Cut returns where the log of a database has to be cut back to be on the line:
-// the most advanced of its positions that is. It is last itself if nothing has
-// to be cut, and zero if nothing can stay. It calls at only for positions that
-// are too far.
+// Cut returns the position to which a database's log must be truncated: its last position that is on the
+// timeline. The result is last if nothing has diverged, and zero if nothing can be retained. Cut calls at
+// only to step back from diverged positions.
 func (l Line) Cut(db string, last Position, at Lookup) Position {
 	segments := l.countable(db)
 	if len(segments) == 0 {
@@ -152,8 +147,8 @@ func (l Line) Cut(db string, last Position, at Lookup) Position {
 	}
 	p, ok := last, !last.IsZero()
 	for _, s := range segments {
-		// From above the segment down to its end, then past an end with other
-		// content, then below a beginning with other content.
+		// If p is past the segment, step back to the segment's end. If the checksum differs there, step back once
+		// more. If p is still not in the segment, move on to the previous epoch.
 		if ok && p.Compare(Position{Epoch: s.Epoch, TXID: s.To}) > 0 {
 			p, ok = at(s.Epoch, s.To)
 		}

@@ -14,7 +14,7 @@ func pos(epoch, txid uint64) Position {
 	return Position{Epoch: walstream.Epoch(epoch), TXID: walstream.TXID(txid), Checksum: walstream.Checksum(1<<63 | txid*1000)}
 }
 
-// other is a position of the same epoch and TXID with other content.
+// divergedPos is like pos, but with a different checksum.
 func other(epoch, txid uint64) Position {
 	p := pos(epoch, txid)
 	p.Checksum++
@@ -25,9 +25,9 @@ func term(epoch uint64, start Position) Term {
 	return Term{Epoch: epoch, Node: "n1", Start: map[string]Position{"app": start}}
 }
 
-// The history of these tests: epoch 1 begins the database and counts up to TXID
-// 10; epoch 2 was promoted at 10 and nobody ever went on from it; epoch 4 went on
-// from 1/10 up to 25; epoch 5 did not begin it; epoch 7 is open.
+// history returns the timeline for these tests. Epoch 1 starts the database and is valid up to TXID 10.
+// Epoch 2 starts at 10, but no later term continues from it. Epoch 4 continues from 1/10 up to 25. Epoch 5
+// does not start the database. Epoch 7 is open.
 func history() Line {
 	return Line{Terms: []Term{
 		term(1, Position{}), term(2, pos(1, 10)), term(4, pos(1, 10)),
@@ -47,13 +47,13 @@ func TestSegments(t *testing.T) {
 	if got := history().Segments("unknown"); got != nil {
 		t.Errorf("of an unknown database: %v", got)
 	}
-	// Older history was dropped: what it went on from is known, no more.
+	// If older terms were dropped, only the end of the parent epoch is known.
 	trimmed := Line{Terms: history().Terms[2:]}
 	want = append(want[:2:2], Segment{Epoch: 1, To: 10, End: pos(1, 10)})
 	if got := trimmed.Segments("app"); !reflect.DeepEqual(got, want) {
 		t.Errorf("trimmed: got  %v\nwant %v", got, want)
 	}
-	// Begun from nothing a second time.
+	// The database is started from scratch a second time.
 	again := Line{Terms: append(history().Terms, term(8, Position{}))}
 	want = []Segment{{Epoch: 8, To: math.MaxUint64}}
 	if got := again.Segments("app"); !reflect.DeepEqual(got, want) {
@@ -81,7 +81,7 @@ func TestOnLine(t *testing.T) {
 	}
 }
 
-// logOf is a log with positions as given.
+// logOf returns a Lookup for a log with the given positions.
 func logOf(log ...Position) Lookup {
 	return func(epoch walstream.Epoch, txid walstream.TXID) (Position, bool) {
 		for _, p := range slices.Backward(log) {
@@ -130,14 +130,13 @@ func TestCut(t *testing.T) {
 	}
 }
 
-// TestNotBegunYet: what the newest term ships of a database counts although the
-// line is older than the database's beginning in it, and what an older term that
-// did not begin it is said to have does not.
+// Positions of the newest term are valid even if the timeline does not yet show that the term started the
+// database. Positions of an older term that never started it are not.
 func TestNotBegunYet(t *testing.T) {
 	line := Line{Terms: append(history().Terms, Term{Epoch: 8, Node: "n3"})}
 	for _, log := range [][]Position{
-		{pos(8, 1), pos(8, 2)},    // begun in the newest term
-		{pos(4, 25), pos(7, 200)}, // as it was before
+		{pos(8, 1), pos(8, 2)},    // started in the newest term
+		{pos(4, 25), pos(7, 200)}, // still on the previous timeline
 	} {
 		last := log[len(log)-1]
 		if got := line.Cut("app", last, logOf(log...)); got != last || !line.OnLine("app", last) {
@@ -152,8 +151,7 @@ func TestNotBegunYet(t *testing.T) {
 	}
 }
 
-// TestCutIsOnLine: whatever log, what is left is on the line, and nothing that is
-// on the line and in the log was cut off.
+// For any log, Cut returns a position on the timeline and removes no position that is on it.
 func TestCutIsOnLine(t *testing.T) {
 	var all []Position
 	for epoch := uint64(1); epoch <= 8; epoch++ {

@@ -3,17 +3,17 @@ package state
 import "time"
 
 const (
-	// interruption is how long a cluster may have been without a primary and still be the one
-	// that it was: longer, and others may have given it up for good reason.
+	// maxInterruption is the longest time without a primary that still counts as continuous operation. After a
+	// longer outage, an operator may reasonably have given the cluster up.
 	interruption = time.Minute
-	// ClocksDiffer is how far the clocks of two hosts may be apart where times of both are compared.
+	// ClocksDiffer is the clock skew that is tolerated when times from two hosts are compared.
 	ClocksDiffer = 2 * time.Second
 )
 
-// LivedThrough tells whether the cluster had its primaries through a moment, and after it, as far
-// as the state knows; heard is the last sign of life of the present one, zero if there was none
-// since this node has started. So a majority that was there all the time is told from one that
-// came back.
+// LivedThrough reports whether the cluster has operated continuously from at until a later contact with its
+// primary, according to the retained failover records. lastContact is the last contact with the current
+// primary, or zero if there was none since this node started. This distinguishes a quorum that stayed up
+// from one that came back after an outage.
 func (s *State) LivedThrough(at, heard time.Time) bool {
 	if s.Primary.Since.IsZero() {
 		return false
@@ -38,10 +38,10 @@ func (s *State) LivedThrough(at, heard time.Time) bool {
 			return false
 		}
 		if !end.After(at) {
-			return true // it was between two primaries just then
+			return true // at falls within a short failover
 		}
 		if i == 0 {
-			return false // what was before is not kept
+			return false // earlier records are not retained
 		}
 		began, until = s.Failovers[i-1].Promoted, end
 	}

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A majority that goes on has had a primary at a moment; one that comes back has not.
+// LivedThrough is true for a quorum that stayed up and false for one that returned after an outage.
 func TestLivedThrough(t *testing.T) {
 	at := func(minutes float64) time.Time {
 		return time.Date(2026, 1, 2, 3, 0, 0, 0, time.UTC).Add(time.Duration(minutes * float64(time.Minute)))

@@ -2,28 +2,27 @@ package state
 
 import "time"
 
-// Pause says that no failover happens by itself: whoever was primary last, or the
-// heir of a switchover, may be it again, and nobody else. The zero time of an older
-// program's state is none.
+// Pause disables automatic failover. While it is set, only the last primary or the target of a switchover
+// may be promoted. States written by older binaries have no pause.
 type Pause struct {
 	Since time.Time `json:"since"`
-	By    string    `json:"by,omitempty"`   // name of the node on which it was asked for
-	Heir  string    `json:"heir,omitempty"` // ID of a switchover's target, until it is primary
+	By    string    `json:"by,omitempty"`   // name of the node on which the pause was requested
+	Heir  string    `json:"heir,omitempty"` // ID of the switchover target, until the next promotion
 }
 
-// SetPause pauses failover, or lets it happen again. Programs that don't know it
-// refuse it, and go on as before: pause when all nodes run one that does.
+// SetPause pauses or resumes automatic failover. Older binaries do not accept this command, so upgrade all
+// nodes before pausing.
 type SetPause struct {
-	Pause *Pause `json:"pause,omitempty"` // nil: none from now on
+	Pause *Pause `json:"pause,omitempty"` // nil resumes failover
 }
 
-// MayBePrimary tells whether a node may be promoted as far as a pause goes.
+// MayBePrimary reports whether the current pause, if any, allows node to be promoted.
 func (s *State) MayBePrimary(node string) bool {
 	p := s.Paused
 	if p == nil || node == p.Heir || node == s.Primary.Node {
 		return true
 	}
-	_, there := s.Nodes[s.Primary.Node] // nobody has been primary, or it is no member any more
+	_, there := s.Nodes[s.Primary.Node] // any node may if there was no primary or it has been removed
 	return !there
 }
 
@@ -36,7 +35,7 @@ func (s *State) setPause(c SetPause) error {
 	return nil
 }
 
-// endSuccession forgets a switchover's target, which is primary now or never.
+// clearSwitchoverTarget clears Pause.Heir after a promotion, whether or not the target was promoted.
 func (s *State) endSuccession() {
 	if s.Paused != nil && s.Paused.Heir != "" {
 		paused := *s.Paused

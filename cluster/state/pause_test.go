@@ -50,7 +50,7 @@ func decoded(t *testing.T, s *State) *State {
 	return back
 }
 
-// What an older program has kept is read.
+// A snapshot written by an older version can be decoded.
 func TestOlderSnapshot(t *testing.T) {
 	s, err := Decode([]byte(`{"version":1,"clusterID":"c","nodes":{"a":{"id":"a","name":"n1","address":"x:1","joined":"2026-01-01T00:00:00Z"}},
 		"databases":["app"],"epoch":3,"primary":{"node":"a","epoch":3,"since":"2026-01-01T00:00:00Z"}}`))
@@ -59,7 +59,7 @@ func TestOlderSnapshot(t *testing.T) {
 	}
 }
 
-// A database that was unregistered stays so until it is registered again.
+// An unregistered database stays unregistered, across a snapshot, until it is added again.
 func TestUnregistered(t *testing.T) {
 	s := must(t, cluster(t), Command{RemoveDatabase: &RemoveDatabase{Name: "app"}})
 	if len(s.Databases) != 0 || !s.IsUnregistered("app") || s.IsUnregistered("other") {
@@ -74,8 +74,8 @@ func TestUnregistered(t *testing.T) {
 	}
 }
 
-// How a database's file is called is known from its beginning, or is told later, which registers
-// nothing; also while it is unregistered.
+// A database's file name can be recorded later, even while the database is unregistered. Doing so does not
+// register it.
 func TestFiles(t *testing.T) {
 	s := must(t, cluster(t), Command{AddDatabase: &AddDatabase{Name: "app", File: "app.sqlite3"}})
 	s = must(t, s, Command{RemoveDatabase: &RemoveDatabase{Name: "app"}})

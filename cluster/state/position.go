@@ -2,6 +2,5 @@ package state
 
 import "github.com/lsnode/lsnode/walstream"
 
-// Position says where the log of a database stands. Its text is the form in every JSON of the
-// cluster.
+// Position is a position in a database's log. The cluster's JSON always uses its text form.
 type Position = walstream.Position

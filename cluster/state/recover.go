@@ -6,29 +6,30 @@ import (
 	"maps"
 )
 
-// epochStep is how far the counter is set ahead where not everybody could be
-// asked. Those who do so at once begin at different ones of as many places, each so
-// wide, in the first half of a step: the second half is for what nobody knows of.
+// When some nodes cannot be asked for their epochs, the counter jumps to the next multiple of epochStep.
+// The first half of a step is divided into epochSlots slots of epochSlotSize epochs, so that nodes that
+// jump concurrently are likely to start in different slots. The second half is headroom for epochs that
+// other nodes reach unobserved.
 const (
 	epochStep  = 1_000_000
 	epochPlace = 100
 	places     = epochStep / 2 / epochPlace
 )
 
-// Beyond returns an epoch above any that can have been reached where one is known
-// of: nodes that are gone may have been in more than that, and none may come twice.
-// Another node may go on from the same epoch at the same time, unheard: with another
-// ID it does so elsewhere.
+// Beyond returns an epoch above any that unreachable nodes can have used, given the highest known epoch.
+// Those nodes may have advanced further, and an epoch must never be reused. The result includes an offset
+// hashed from the node ID, so two nodes that independently continue from the same epoch are unlikely to
+// collide.
 func Beyond(known uint64, node string) uint64 {
 	return above(known) + uint64(crc32.ChecksumIEEE([]byte(node))%places)*epochPlace
 }
 
-// above returns the next whole step.
+// nextStep returns the smallest multiple of epochStep that is greater than known.
 func above(known uint64) uint64 { return (known/epochStep + 1) * epochStep }
 
-// Began returns the epoch of the oldest term that is kept; zero: there was none. A
-// cluster that has begun anew from its archive has none below that beginning, while
-// one that was recovered keeps its history.
+// Began returns the epoch of the oldest retained term, or zero if there is none. A cluster that was
+// bootstrapped from its archive has no terms before that bootstrap, whereas a recovered cluster retains its
+// history.
 func (s *State) Began() uint64 {
 	if len(s.History) == 0 {
 		return 0
@@ -36,10 +37,9 @@ func (s *State) Began() uint64 {
 	return s.History[0].Epoch
 }
 
-// Recover returns the state in which one node goes on alone, after a majority of
-// the voters was lost: all other members are dropped, and the counter is above
-// the floor and above any epoch that the others can have reached. The history
-// stays, so that what is off its line is found on those who come back.
+// Recover returns the state in which node self continues alone after the quorum was lost. All other members
+// are dropped, and the epoch counter moves above floor and above any epoch that they can have reached. The
+// history is retained so that diverged commits are detected on nodes that return.
 func (s *State) Recover(self string, floor uint64) (*State, error) {
 	node, ok := s.Nodes[self]
 	if !ok {
@@ -55,8 +55,8 @@ func (s *State) Recover(self string, floor uint64) (*State, error) {
 	next.Epoch = Beyond(max(s.Epoch, floor), self)
 	next.Recovered, next.Candidate = next.Epoch, ""
 	next.recoverRotation()
-	next.Paused = nil                            // else nobody could be primary
-	if vote := s.ArchiveVoter(); vote.ID != "" { // the others may go on with it, unheard
+	next.Paused = nil                            // a pause could prevent this node's promotion
+	if vote := s.ArchiveVoter(); vote.ID != "" { // the dropped nodes may still be using this voter
 		next.ArchiveVote = &ArchiveVote{Wanted: vote.Wanted}
 	}
 	return next, nil

@@ -5,16 +5,18 @@ import (
 	"maps"
 )
 
-// ResumeDatabase records the position from which a term continues a database that it was promoted without, for
-// example because the database was unregistered at that time. Without this record the line would end at that
-// term, and every position of an earlier epoch would count as diverged. Earlier versions stop at this command.
+// ResumeDatabase records the position from which a term continues a database that it was promoted without,
+// for example because the database was unregistered at that time. Without this record the timeline would
+// end at that term, and every position of an earlier epoch would count as diverged. Earlier versions stop
+// at this command.
 type ResumeDatabase struct {
 	Name  string   `json:"name"`
 	Epoch uint64   `json:"epoch"`
 	From  Position `json:"from"` // the last position before the term's epoch record
 }
 
-// Resumable reports whether a term lacks the start of a database and can continue the line from a position.
+// Resumable reports whether the term of epoch has no start for a database and can continue its timeline at
+// from.
 func (l Line) Resumable(db string, epoch uint64, from Position) bool {
 	_, begun := l.Start(db, epoch)
 	return !begun && !from.IsZero() && uint64(from.Epoch) < epoch && len(l.Segments(db)) > 0 && l.OnLine(db, from)

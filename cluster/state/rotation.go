@@ -8,35 +8,34 @@ import (
 	"time"
 )
 
-// ErrRotating says that the cluster's token is being changed, and that something
-// has to wait until that is done.
+// ErrRotating means that an operation must wait until the current token rotation has finished.
 var ErrRotating = errors.New("the cluster's token is being changed")
 
-// maxSealedToken bounds a token in its sealed form.
+// maxSealedToken limits the size of an encrypted token.
 const maxSealedToken = 1024
 
-// RotationPhase is how far a change of the cluster's token is. Each one ends when
-// every member has confirmed it.
+// RotationPhase is a phase of a token rotation. A phase ends when every member that was not left behind has
+// confirmed it.
 type RotationPhase string
 
 // The phases, in their order.
 const (
-	RotationAccept RotationPhase = "accept" // nodes accept the new token besides the old one
-	RotationUse    RotationPhase = "use"    // they use the new one, and accept the old one besides
-	RotationRetire RotationPhase = "retire" // they accept the new one alone
+	RotationAccept RotationPhase = "accept" // nodes use the old token and also accept the new one
+	RotationUse    RotationPhase = "use"    // nodes use the new token and also accept the old one
+	RotationRetire RotationPhase = "retire" // nodes accept only the new token
 )
 
-// Tokens is what the cluster agrees on about its token. It holds no secret but a
-// sealed one. It is replaced, never changed.
+// Tokens is the replicated state of the cluster token. Its only secret is encrypted. A Tokens value is
+// replaced, never modified.
 type Tokens struct {
-	// Serial grows with each step of a change: a node that is told an earlier one
-	// again, after a restart, knows it by that.
+	// Serial increases with each step of a rotation. It lets a node recognize steps that are replayed after a
+	// restart.
 	Serial uint64 `json:"serial"`
-	// KeyID is the public name of the token that all nodes use, as of the last change.
+	// KeyID identifies the cluster's token. During a rotation it still refers to the old token.
 	KeyID string `json:"keyID"`
-	// Left are the IDs of members that the last change went on without.
+	// Left lists the IDs of the members that the last rotation left behind.
 	Left []string `json:"left,omitempty"`
-	// Rotation is the change that is under way; nil: none is.
+	// Rotation is the rotation in progress, or nil.
 	Rotation *Rotation `json:"rotation,omitempty"`
 }
 
@@ -44,20 +43,20 @@ type Tokens struct {
 type Rotation struct {
 	From string `json:"from"` // key ID of the old token
 	To   string `json:"to"`   // key ID of the new one
-	// Sealed is the new token, readable for who has the old one.
+	// Sealed is the new token, encrypted with a key derived from the old one.
 	Sealed []byte        `json:"sealed"`
 	Phase  RotationPhase `json:"phase"`
-	// Confirmed are the IDs of the members that have done this phase, durable, and
-	// Archived says that the archive's proof is as this phase wants it.
+	// Confirmed lists the IDs of the members that have durably completed this phase. Archived reports that the
+	// archive's ownership proof has been updated for it.
 	Confirmed []string  `json:"confirmed,omitempty"`
 	Archived  bool      `json:"archived,omitempty"`
-	Left      []string  `json:"left,omitempty"` // IDs of members that are not waited for
+	Left      []string  `json:"left,omitempty"` // IDs of members that the rotation does not wait for
 	Since     time.Time `json:"since"`
-	By        string    `json:"by,omitempty"` // name of the node on which it was asked for
+	By        string    `json:"by,omitempty"` // name of the node on which the rotation was requested
 }
 
-// BeginRotation begins a change of the token. Repeated it does nothing. Programs
-// that don't know it refuse it: change the token when all nodes run one that does.
+// BeginRotation starts a token rotation. Repeating it has no effect. Older binaries do not accept this
+// command, so upgrade all nodes first.
 type BeginRotation struct {
 	From   string    `json:"from"`
 	To     string    `json:"to"`
@@ -66,8 +65,8 @@ type BeginRotation struct {
 	By     string    `json:"by,omitempty"`
 }
 
-// ConfirmRotation says that a node has done a phase, or that the archive is as the
-// phase wants it. One that comes late does nothing.
+// ConfirmRotation records that a node or the archive has completed a phase. A confirmation for any phase
+// but the current one is ignored.
 type ConfirmRotation struct {
 	To      string        `json:"to"`
 	Phase   RotationPhase `json:"phase"`
@@ -75,19 +74,20 @@ type ConfirmRotation struct {
 	Archive bool          `json:"archive,omitempty"`
 }
 
-// LeaveBehind lets the change go on without some members: when they come back they
-// have to be given the new token by hand.
+// LeaveBehind lets a rotation continue without some members. When they return, an operator must give them
+// the new token.
 type LeaveBehind struct {
 	To    string   `json:"to"`
 	Nodes []string `json:"nodes"` // IDs
 }
 
-// CancelRotation takes a change back that no node has used the new token of yet.
+// CancelRotation aborts a rotation. It is allowed only in the accept phase, before any node uses the new
+// token.
 type CancelRotation struct {
 	To string `json:"to"`
 }
 
-// Rotation returns the change of the token that is under way, or nil.
+// Rotation returns the token rotation in progress, or nil.
 func (s *State) Rotation() *Rotation {
 	if s.Tokens == nil {
 		return nil
@@ -95,8 +95,7 @@ func (s *State) Rotation() *Rotation {
 	return s.Tokens.Rotation
 }
 
-// WaitsFor returns the IDs of the members that have to confirm the phase yet,
-// sorted.
+// WaitsFor returns the sorted IDs of the members that still have to confirm the current phase.
 func (s *State) WaitsFor() (nodes []string) {
 	r := s.Rotation()
 	if r == nil {
@@ -110,8 +109,8 @@ func (s *State) WaitsFor() (nodes []string) {
 	return nodes
 }
 
-// WaitsForArchive tells whether the archive's proof is not yet as the phase wants
-// it. The primary changes it, or says that there is no archive.
+// WaitsForArchive reports whether the archive's ownership proof still has to be updated for this phase. The
+// primary confirms after updating it, or if there is no archive.
 func (r *Rotation) WaitsForArchive() bool { return r.Phase != RotationAccept && !r.Archived }
 
 func (s *State) beginRotation(c BeginRotation) error {
@@ -148,7 +147,8 @@ func (s *State) confirmRotation(c ConfirmRotation) error {
 	if _, member := s.Nodes[c.Node]; member && !slices.Contains(r.Confirmed, c.Node) {
 		next.Confirmed = append(slices.Clone(r.Confirmed), c.Node)
 		slices.Sort(next.Confirmed)
-		next.Left = slices.DeleteFunc(slices.Clone(r.Left), func(id string) bool { return id == c.Node }) // it has come back
+		// the node is no longer left behind
+		next.Left = slices.DeleteFunc(slices.Clone(r.Left), func(id string) bool { return id == c.Node })
 	}
 	s.Tokens = &Tokens{Serial: s.Tokens.Serial, KeyID: s.Tokens.KeyID, Rotation: &next}
 	s.advanceRotation()
@@ -188,7 +188,7 @@ func (s *State) cancelRotation(c CancelRotation) error {
 	return nil
 }
 
-// setTokens takes a step.
+// setTokens replaces s.Tokens and increments its serial.
 func (s *State) setTokens(next Tokens) {
 	if s.Tokens != nil {
 		next.Serial = s.Tokens.Serial
@@ -197,7 +197,7 @@ func (s *State) setTokens(next Tokens) {
 	s.Tokens = &next
 }
 
-// advanceRotation goes on to the next phase once nobody is waited for any more.
+// advanceRotation moves to the next phase, or finishes the rotation, once all confirmations have arrived.
 func (s *State) advanceRotation() {
 	r := s.Rotation()
 	if r == nil || r.WaitsForArchive() || len(s.WaitsFor()) > 0 {
@@ -217,11 +217,10 @@ func (s *State) advanceRotation() {
 	s.setTokens(Tokens{KeyID: r.From, Rotation: &next})
 }
 
-// recoverRotation is what becomes of a change of the token when a node goes on
-// alone. One that this node may have been the last to hear of is taken back: those
-// who use the new token accept the old one still. A later phase goes on: all that
-// there were have the new token by then. The serial is above any that the others
-// can have seen.
+// recoverRotation adjusts a token rotation when a node continues alone. A rotation in the accept phase is
+// canceled, which is safe because nodes that already use the new token still accept the old one. A later
+// phase continues, because the members have the new token by then. The serial jumps above any that the
+// dropped nodes can have seen.
 func (s *State) recoverRotation() {
 	if s.Tokens == nil {
 		return

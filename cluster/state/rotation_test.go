@@ -25,7 +25,7 @@ func confirm(to string, phase RotationPhase, names ...string) (all []Command) {
 	return all
 }
 
-// told says how far a change is, in one line.
+// describeRotation returns a one-line summary of the rotation's progress.
 func told(s *State) string {
 	if s.Tokens == nil {
 		return "never"
@@ -133,8 +133,8 @@ func TestRotationRefuses(t *testing.T) {
 	}
 }
 
-// A node that goes on alone takes back what nobody needs to have heard of, and goes
-// on with the rest; what it says from then on is newer than anything that was said.
+// Recovery cancels a rotation in the accept phase and continues one in a later phase. The serial jumps well
+// above its previous value.
 func TestRotationRecovered(t *testing.T) {
 	begun := must(t, cluster(t), beginTo("A", "B"))
 	used := must(t, begun, confirm("B", RotationAccept, "n1", "n2", "n3")...)
@@ -156,9 +156,8 @@ func TestRotationRecovered(t *testing.T) {
 	}
 }
 
-// Whatever comes in whatever order, the serial grows with each step and with nothing
-// else, no phase ends before all have confirmed it, and states that were handed out
-// stay as they are.
+// For commands in random order, the serial increases exactly once per step, no phase ends before all
+// members have confirmed it, and published states are not modified.
 func TestRotationInAnyOrder(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -171,7 +170,7 @@ func TestRotationInAnyOrder(t *testing.T) {
 		s := cluster(t)
 		for range 80 {
 			to, phase := pick(tokens), phases[rng.IntN(3)]
-			if r := s.Rotation(); r != nil && rng.IntN(2) == 0 { // or hardly any would get to its end
+			if r := s.Rotation(); r != nil && rng.IntN(2) == 0 { // otherwise few rotations would finish
 				to, phase = r.To, r.Phase
 			}
 			c := confirm(to, phase, pick([]string{"n1", "n2", "n3", "archive"}))[0]

@@ -8,27 +8,27 @@ import (
 	"strings"
 )
 
-// Bounds on what is kept of receivers: how many places, and how long one is.
+// Limits on the number of stored sink cursors and on the length of each.
 const (
 	MaxSent      = 10_000
 	MaxSentPlace = 1024
 )
 
-// ErrManySent says that there are more places than are kept.
+// ErrManySent means that there are more than MaxSent sink cursors.
 var ErrManySent = errors.New("too many receivers of changed rows")
 
-// Sent says how far the primary of an epoch has sent changed rows. Programs that don't know it
-// stop at it: it is proposed only where all members do.
+// Sent records how far the primary of Epoch has delivered row changes to sinks. Older binaries stop at this
+// command, so it is proposed only if all members support it.
 type Sent struct {
 	Epoch uint64 `json:"epoch"`
-	// Places has the ID of the last change that was taken, by [SentKey].
+	// Places maps each [SentKey] to its cursor: the ID of the last change that the sink accepted.
 	Places map[string]string `json:"places"`
-	// Receivers are the names of all that there are: where there are too many places, those of
-	// others are dropped.
+	// Receivers lists the names of all configured sinks. If there are too many cursors, those of other sinks
+	// are dropped.
 	Receivers []string `json:"receivers"`
 }
 
-// SentKey names a receiver's place in the changes of a database.
+// SentKey returns the key of a sink's cursor for a database.
 func SentKey(receiver, database string) string { return receiver + "/" + database }
 
 func (s *State) noteSent(c Sent) error {
@@ -44,7 +44,7 @@ func (s *State) noteSent(c Sent) error {
 		if !namePattern.MatchString(receiver) || len(place) > MaxSentPlace {
 			return fmt.Errorf("note what was sent to %.64q: %w", key, ErrInvalid)
 		}
-		if slices.Contains(s.Databases, db) { // else it was taken out meanwhile
+		if slices.Contains(s.Databases, db) { // skip databases that were unregistered meanwhile
 			next[key] = place
 		}
 	}
@@ -62,7 +62,7 @@ func (s *State) noteSent(c Sent) error {
 	return nil
 }
 
-// Knows tells whether the state has what was sent, of the databases that there are.
+// Knows reports whether the state already contains all cursors in sent, ignoring unregistered databases.
 func (s *State) Knows(sent Sent) bool {
 	for key, place := range sent.Places {
 		_, db, _ := strings.Cut(key, "/")
@@ -73,7 +73,7 @@ func (s *State) Knows(sent Sent) bool {
 	return true
 }
 
-// forgetSent drops the places in the changes of a database.
+// deleteCursors removes all sink cursors for a database.
 func (s *State) forgetSent(db string) {
 	s.Sent = maps.Clone(s.Sent)
 	maps.DeleteFunc(s.Sent, func(key, _ string) bool { return strings.HasSuffix(key, "/"+db) })

@@ -12,8 +12,8 @@ func sentIn(epoch uint64, places map[string]string, receivers ...string) Command
 	return Command{Sent: &Sent{Epoch: epoch, Places: places, Receivers: receivers}}
 }
 
-// The places of receivers stay over a change of primary, which the last one can't undo, and go with
-// their database. A program that doesn't know them must not read a state that has some.
+// Sink cursors survive a failover, cannot be overwritten by the old primary, and are deleted with their
+// database. A snapshot with cursors has a version that older binaries reject.
 func TestSent(t *testing.T) {
 	s := must(t, cluster(t), Command{AddDatabase: &AddDatabase{Name: "web"}}, stand("n1"), promote(1, "n1", Position{}),
 		sentIn(1, map[string]string{"crm/app": "a1", "crm/web": "w1", "crm/gone": "g1"}),
@@ -42,7 +42,7 @@ func TestSent(t *testing.T) {
 	}
 }
 
-// Beyond the bound the places of receivers go that there are no more, and then it is refused.
+// Above MaxSent, the cursors of removed sinks are dropped. If that is not enough, the command is rejected.
 func TestSentIsBounded(t *testing.T) {
 	s := must(t, cluster(t), stand("n1"), promote(1, "n1", Position{}))
 	places := map[string]string{}

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// Version is the version of the state as it is kept in Raft's snapshots, unless there is in it
-// what an older program would leave out: tasks, which would run again, places of receivers, which
-// would miss changes, or a timing level. A state of a higher version than versionTiming is refused.
+// Snapshot format versions. Version is used unless the state contains data that an older binary must not
+// drop: tasks (they would run again), sink cursors (sinks would miss changes), or a timing level. Snapshots
+// newer than versionTiming are rejected.
 const (
 	Version       = 1
 	versionTasks  = 2
@@ -19,56 +19,53 @@ const (
 	versionTiming = 4
 )
 
-// State is everything that Raft replicates. A State that was handed out is never
-// changed: read it without a lock, never write to it.
+// State is everything that Raft replicates. A published State is immutable: it may be read without a lock
+// and must not be modified.
 type State struct {
 	Version   int             `json:"version"`
 	ClusterID string          `json:"clusterID"`
 	Nodes     map[string]Node `json:"nodes,omitempty"` // by ID
 	Databases []string        `json:"databases,omitempty"`
-	// Unregistered are databases that were taken out, sorted: nodes that have them
-	// leave them alone until they are registered again.
+	// Unregistered is the sorted list of removed databases. Nodes leave their files alone until they are
+	// registered again.
 	Unregistered []string `json:"unregistered,omitempty"`
-	// Files are the names of databases' files, by database: copies are called so on every node.
-	// States of earlier versions have none, and programs of those lose them until a node tells again.
+	// Files maps each database to the file name that its replicas have on every node. Older binaries drop this
+	// field, and it stays empty until a node reports the names again.
 	Files map[string]string `json:"files,omitempty"`
 
-	Epoch     uint64  `json:"epoch"`               // the counter: of the newest candidacy, or a floor
-	Candidate string  `json:"candidate,omitempty"` // ID of the newest candidacy's node; empty once promoted or void
-	Primary   Primary `json:"primary"`             // the newest that was promoted
+	Epoch     uint64  `json:"epoch"`               // epoch counter: the newest candidacy's epoch, or a higher floor
+	Candidate string  `json:"candidate,omitempty"` // node ID of the pending candidacy, or empty
+	Primary   Primary `json:"primary"`             // the most recently promoted node
 	History   []Term  `json:"history,omitempty"`
 
-	// Failovers are the newest changes of primary, oldest first. States of earlier
-	// versions of the program have none.
+	// Failovers lists the most recent changes of primary, oldest first. States written by older versions have
+	// none.
 	Failovers []Failover `json:"failovers,omitempty"`
 
-	// Recovered is the counter as the last recovery of a lost majority has set it,
-	// zero if there was none; Dropped are the members that it went on without, by
-	// ID, until they join anew.
+	// Recovered is the epoch set by the last recovery from quorum loss, or zero. Dropped holds the members that
+	// recoveries have removed, by ID, until they rejoin.
 	Recovered uint64          `json:"recovered,omitempty"`
 	Dropped   map[string]Node `json:"dropped,omitempty"`
-	// RecoveredAt is when that was. States of earlier versions don't have it.
+	// RecoveredAt is the time of the last recovery. States written by older versions lack it.
 	RecoveredAt time.Time `json:"recoveredAt,omitzero"`
 
-	// Paused says that no failover happens by itself; nil: it does.
+	// Paused is non-nil while automatic failover is paused.
 	Paused *Pause `json:"paused,omitempty"`
 
-	// Tokens is about the cluster's token; nil: it was never changed while the cluster
-	// ran.
+	// Tokens is the token rotation state. It is nil if no rotation was ever started.
 	Tokens *Tokens `json:"tokens,omitempty"`
 
-	// ArchiveVote is about the vote of the archive; nil: nobody has asked for it.
+	// ArchiveVote configures the archive's vote. It is nil if that was never set.
 	ArchiveVote *ArchiveVote `json:"archiveVote,omitempty"`
 
-	// Archive is the coarse progress of archiving each database. Its form is
-	// the archive's business.
+	// Archive holds the approximate archiving progress of each database, in a format that is opaque to this
+	// package.
 	Archive map[string]json.RawMessage `json:"archive,omitempty"`
 
-	// Tasks are commands that have run, or run, once in the cluster: the newest attempt at
-	// each, in the order in which they began.
+	// Tasks holds the latest attempt of each run-once command, in order of start.
 	Tasks []Task `json:"tasks,omitempty"`
 
-	// Sent is how far changed rows were sent: the ID of the last change that was taken, by [SentKey].
+	// Sent maps each [SentKey] to the ID of the last row change that the sink accepted.
 	Sent map[string]string `json:"sent,omitempty"`
 
 	// TimingChanges are the newest changes of the timing level, oldest first. The last one is in force.
@@ -81,21 +78,21 @@ type Node struct {
 	Name     string `json:"name"`
 	Address  string `json:"address"`
 	HTTP     string `json:"http,omitempty"`
-	Nonvoter bool   `json:"nonvoter,omitempty"` // it wishes to stay a read replica
-	Priority int    `json:"priority,omitempty"` // breaks ties in a promotion: the higher one first
-	// NoPromote says that it abstains from being primary. A state that an older program
-	// has kept lacks it until the node announces itself.
+	Nonvoter bool   `json:"nonvoter,omitempty"` // the node asks to remain a read replica without a vote
+	Priority int    `json:"priority,omitempty"` // breaks ties in a promotion; higher wins
+	// NoPromote marks a node that declines to become primary. Older binaries drop this field until the node
+	// announces itself again.
 	NoPromote bool `json:"noPromote,omitempty"`
-	// Witness says that it votes, keeps no databases and is never primary. Programs that
-	// don't know it lose it, until the node announces itself. A primary of theirs waits
-	// for a majority of copies as well, and a witness never says that it has one.
+	// Witness marks a node that votes but stores no databases and is never primary. Older binaries drop this
+	// field until the node announces itself again. That is safe: an older primary also waits for a quorum of
+	// replicas, and a witness never acknowledges data.
 	Witness bool      `json:"witness,omitempty"`
 	Joined  time.Time `json:"joined"`
 }
 
-// Primary says who was promoted last. The zero value means that nobody was yet.
+// Primary identifies the most recently promoted node. The zero value means that there has been no primary.
 type Primary struct {
-	Node  string    `json:"node,omitempty"` // the ID
+	Node  string    `json:"node,omitempty"` // node ID
 	Epoch uint64    `json:"epoch,omitempty"`
 	Since time.Time `json:"since"`
 }
@@ -103,10 +100,10 @@ type Primary struct {
 // New returns the state before the first command.
 func New() *State { return &State{Version: Version} }
 
-// Line returns the history as the logs see it.
+// Line returns the timeline defined by the history.
 func (s *State) Line() Line { return Line{Terms: s.History} }
 
-// Named returns the node of a name, and whether there is one.
+// Named looks up a node by name.
 func (s *State) Named(name string) (Node, bool) {
 	for _, n := range s.Nodes {
 		if n.Name == name {
@@ -116,7 +113,7 @@ func (s *State) Named(name string) (Node, bool) {
 	return Node{}, false
 }
 
-// Find returns the node of an ID or, failing that, of a name.
+// Find looks up a node by ID or, failing that, by name.
 func (s *State) Find(idOrName string) (Node, bool) {
 	if n, ok := s.Nodes[idOrName]; ok {
 		return n, true
@@ -124,18 +121,18 @@ func (s *State) Find(idOrName string) (Node, bool) {
 	return s.Named(idOrName)
 }
 
-// Members returns the nodes in the order of their names.
+// Members returns the nodes sorted by name.
 func (s *State) Members() []Node {
 	return slices.SortedFunc(maps.Values(s.Nodes), func(a, b Node) int { return cmp.Compare(a.Name, b.Name) })
 }
 
-// IsUnregistered tells whether a database was taken out and not registered again.
+// IsUnregistered reports whether a database was removed and has not been registered again.
 func (s *State) IsUnregistered(db string) bool {
 	_, found := slices.BinarySearch(s.Unregistered, db)
 	return found
 }
 
-// Encode returns the state as a Raft snapshot keeps it.
+// Encode returns the state as a Raft snapshot, using the lowest format version that can represent it.
 func (s *State) Encode() ([]byte, error) {
 	kept := *s
 	if kept.Version = Version; len(s.Tasks) > 0 {
@@ -159,7 +156,7 @@ func Decode(b []byte) (*State, error) {
 	var version struct {
 		Version int `json:"version"`
 	}
-	if err := json.Unmarshal(b, &version); err != nil { // before what a later version may have changed
+	if err := json.Unmarshal(b, &version); err != nil { // check the version first: newer formats may differ
 		return nil, fmt.Errorf("decode cluster state: %w", err)
 	}
 	switch v := version.Version; {
@@ -177,8 +174,8 @@ func Decode(b []byte) (*State, error) {
 	return s, nil
 }
 
-// clone returns a copy whose own maps and slices may be changed. The values in
-// them may not: they are replaced.
+// clone returns a copy for Apply to modify. The maps and slices cloned below may be changed in place. Their
+// elements and all other referenced data are shared with s and must be replaced instead.
 func (s *State) clone() *State {
 	c := *s
 	c.Nodes = maps.Clone(s.Nodes)

@@ -7,60 +7,58 @@ import (
 	"time"
 )
 
-// ErrTaskBusy says that a task can't begin: it runs, it is done, or another one runs
-// on the same databases.
+// ErrTaskBusy means that a task cannot start because it is running, has already succeeded, or conflicts
+// with another running task.
 var ErrTaskBusy = errors.New("a task runs, or has run")
 
-// Bounds on the tasks that are kept. Each database of a task counts as much as a task,
-// so that all of them together stay a small part of the state. Running ones are never
-// dropped.
+// Limits on retained tasks. Each task, and each of its databases, counts as one toward MaxTasks, so that
+// tasks remain a small part of the state. Running tasks are never dropped.
 const (
 	MaxTasks         = 4096
 	MaxTaskDatabases = 64
 	maxTaskText      = 512
 )
 
-// TaskEnd is how a task has ended.
+// TaskEnd is the outcome of a task.
 type TaskEnd string
 
-// The ends. A task without one runs, or was cut off: see [State.TaskRuns].
+// Task outcomes. A task without an outcome is running or was interrupted; see [State.TaskRuns].
 const (
 	TaskDone   TaskEnd = "done"
-	TaskFailed TaskEnd = "failed" // the command has ended with another status than 0
+	TaskFailed TaskEnd = "failed" // the command exited with a non-zero status
 	TaskCutOff TaskEnd = "cut-off"
 )
 
-// Task is a command that runs once in the cluster, on the primary: a migration of the
-// databases for a release, say.
+// Task is a command that runs once per cluster, on the primary, such as a schema migration.
 type Task struct {
 	ID      string    `json:"id"`
-	Command string    `json:"command"` // for people
-	Digest  string    `json:"digest"`  // of the whole command
-	Attempt uint64    `json:"attempt"` // from 1 on
+	Command string    `json:"command"` // for display
+	Digest  string    `json:"digest"`  // hash of the full command
+	Attempt uint64    `json:"attempt"` // starts at 1
 	Node    string    `json:"node"`    // ID of the node on whose host it runs
-	Name    string    `json:"name"`    // as it was called then
-	Epoch   uint64    `json:"epoch"`   // of the term in which it runs
+	Name    string    `json:"name"`    // that node's name at the time
+	Epoch   uint64    `json:"epoch"`   // epoch in which the task runs
 	Began   time.Time `json:"began"`
 	Ended   time.Time `json:"ended,omitzero"`
 	End     TaskEnd   `json:"end,omitempty"`
-	Status  int       `json:"status,omitempty"` // with which the command has failed
-	// Before has a bookmark for each of its databases, of what it held when the task
-	// began; empty: it was not there yet. After has those of what a done one has left.
+	Status  int       `json:"status,omitempty"` // exit status of a failed command
+	// Before maps each of the task's databases to its bookmark at the start, or to "" if it did not exist yet.
+	// After holds the bookmarks at the end of a successful task.
 	Before map[string]string `json:"before,omitempty"`
 	After  map[string]string `json:"after,omitempty"`
-	// Contents is a checksum of what its databases held when it began, where they are more
-	// than MaxTaskDatabases: then Before is empty. After is where it has left more than that.
+	// Contents replaces Before if the task has more than MaxTaskDatabases databases: it is a checksum of their
+	// content at the start. Likewise, After is empty if there are too many databases at the end.
 	Contents string `json:"contents,omitempty"`
 }
 
-// BeginTask begins an attempt at a task, in the term that the task names. Programs that
-// don't know it stop at it: it is proposed only where all members do.
+// BeginTask starts an attempt of a task in the task's epoch. Older binaries stop at this command, so it is
+// proposed only if all members support it.
 type BeginTask struct {
 	Task Task `json:"task"`
 }
 
-// EndTask ends an attempt. One that has ended already stays as it is. A task is done only
-// if the term in which it ran goes on.
+// EndTask records the outcome of an attempt, unless it already has one. TaskDone is accepted only while the
+// attempt's epoch is still current.
 type EndTask struct {
 	ID      string            `json:"id"`
 	Attempt uint64            `json:"attempt"`
@@ -82,14 +80,14 @@ func (s *State) taskIndex(id string) int {
 	return slices.IndexFunc(s.Tasks, func(t Task) bool { return t.ID == id })
 }
 
-// TaskRuns tells whether a task runs. One whose term is over has been cut off, also
-// while nobody has said so.
+// TaskRuns reports whether t is running. A task from an earlier epoch counts as interrupted even if no
+// outcome was recorded.
 func (s *State) TaskRuns(t Task) bool {
 	return t.ID != "" && t.End == "" && t.Epoch == s.Primary.Epoch
 }
 
-// TaskRival returns a task that runs and has a database in common with one that would
-// begin. A task that names none may touch any.
+// TaskRival returns a running task, other than id, that shares a database with the given set. A task that
+// lists no databases conflicts with every other task.
 func (s *State) TaskRival(id string, databases map[string]string) (Task, bool) {
 	for _, t := range s.Tasks {
 		if t.ID == id || !s.TaskRuns(t) {
@@ -131,7 +129,7 @@ func (s *State) beginTask(c BeginTask) error {
 	return nil
 }
 
-// trimTasks drops the oldest tasks beyond the bound.
+// trimTasks drops the oldest tasks beyond MaxTasks, except running ones.
 func (s *State) trimTasks() {
 	size := 0
 	for i := len(s.Tasks) - 1; i >= 0; i-- {

@@ -19,7 +19,7 @@ func endTaskOf(id string, attempt uint64, end TaskEnd) Command {
 	return Command{EndTask: &EndTask{ID: id, Attempt: attempt, End: end, After: map[string]string{"app": "after"}}}
 }
 
-// shown says how the tasks are, in one line.
+// describeTasks returns a one-line summary of the tasks.
 func shown(s *State) string {
 	var all []string
 	for _, t := range s.Tasks {
@@ -37,7 +37,7 @@ func TestTasks(t *testing.T) {
 	for name, tt := range map[string]struct {
 		do      []Command
 		want    string
-		refused error // of the last one
+		refused error // expected error of the last command
 	}{
 		"begun":                      {[]Command{beginTaskOf("a", 1, 1, "app")}, "a/1 runs", nil},
 		"begun twice":                {[]Command{beginTaskOf("a", 1, 1, "app"), beginTaskOf("a", 1, 1, "app")}, "a/1 runs", ErrTaskBusy},
@@ -77,7 +77,7 @@ func TestTasks(t *testing.T) {
 	}
 }
 
-// A task that runs is never dropped, whatever comes after it.
+// A running task is never dropped, however many tasks follow it.
 func TestTasksAreBounded(t *testing.T) {
 	s := must(t, cluster(t), stand("n1"), promote(1, "n1", Position{}), beginTaskOf("runs", 1, 1, "app"))
 	var many []string
@@ -96,8 +96,8 @@ func TestTasksAreBounded(t *testing.T) {
 	}
 }
 
-// A program that knows no tasks must not read a state that has some: it would leave them
-// out. Without any the state stays readable for it.
+// A snapshot with tasks has a version that older binaries reject, because they would drop the tasks.
+// Without tasks they can still read it.
 func TestTasksInSnapshots(t *testing.T) {
 	s := must(t, cluster(t), stand("n1"), promote(1, "n1", Position{}))
 	for _, want := range []string{`"version":1,`, `"version":2,`} {

@@ -31,7 +31,7 @@ type TimingChange struct {
 	// Fixed is set while a member's explicit setting determines the level, which then does not adapt.
 	Fixed  bool        `json:"fixed,omitempty"`
 	Cause  TimingCause `json:"cause"`
-	Reason string      `json:"reason"` // for people
+	Reason string      `json:"reason"` // human-readable explanation
 	Epoch  uint64      `json:"epoch"`  // of the newest primary at the time; set by the state
 	At     time.Time   `json:"at"`
 }

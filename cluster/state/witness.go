@@ -2,13 +2,13 @@ package state
 
 import "slices"
 
-// Caught returns how many of some voters have to have everything that was acknowledged
-// before these may be the voters, if so many of them are witnesses: each majority has to
-// have one that does. Without witnesses a majority itself is wanted.
+// Caught returns how many members of a proposed voter set must have all acknowledged commits before the set
+// may take effect. voters includes witnesses. Every quorum must contain at least one such member. Without
+// witnesses, a full majority is required.
 //
-// This is not how many a sync waits for: that is a majority, witnesses counted among the
-// voters and never among the copies. With fewer, a commit could be acknowledged by voters
-// who come and be lost by a majority of those that were.
+// This is not the number for which a sync waits. A sync needs a majority, with witnesses counted as voters
+// but never as replicas. With fewer, newly added voters could acknowledge a commit that a quorum of the
+// previous voters would lose.
 func Caught(voters, witnesses int) int {
 	if witnesses == 0 {
 		return voters/2 + 1
@@ -16,10 +16,11 @@ func Caught(voters, witnesses int) int {
 	return voters - voters/2
 }
 
-// IsWitness tells whether a member votes and keeps no databases.
+// IsWitness reports whether a member is a witness, which votes but stores no databases.
 func (s *State) IsWitness(id string) bool { return s.Nodes[id].Witness }
 
-// Keepers returns those of some nodes that keep databases: the same slice if all do.
+// Keepers returns the nodes in ids that store databases. If there is no witness among them, it returns ids
+// itself.
 func (s *State) Keepers(ids []string) []string {
 	if !slices.ContainsFunc(ids, s.IsWitness) {
 		return ids

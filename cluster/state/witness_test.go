@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// TestCaughtMeetsEveryMajority: whoever of the voters has caught up, each majority has one
-// of them; with one less some majority has none.
+// Any set of Caught replicas intersects every quorum. If there are witnesses, no smaller number is enough.
 func TestCaughtMeetsEveryMajority(t *testing.T) {
 	for voters := 1; voters <= 7; voters++ {
 		for witnesses := 0; witnesses < voters; witnesses++ {

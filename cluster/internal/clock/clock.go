@@ -1,5 +1,4 @@
-// Package clock reads the clock by which leases and promises are held. Whoever gives,
-// keeps or waits for a promise calls it.
+// Package clock provides the lease clock. All code that grants, holds or waits for a lease must use it.
 package clock
 
 import (
@@ -11,20 +10,18 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// Now reads the clock of leases: it never steps, and goes on while the host is
-// suspended.
+// Now reads the lease clock, CLOCK_BOOTTIME. It never jumps and keeps running while the host is suspended.
 func Now() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-		// Linux has had this clock since 2.6.39; without any clock no promise can
-		// be given.
+		// Linux has had this clock since 2.6.39. Without it, no lease can be granted safely.
 		panic("cluster: read CLOCK_BOOTTIME: " + err.Error())
 	}
 	return time.Duration(ts.Nano())
 }
 
-// Wall returns the wall time, with monotonic reading, of an instant on the
-// clock of leases.
+// Wall converts a time on the lease clock to a wall time with a monotonic reading. lease.Forever maps to a
+// time in the distant future.
 func Wall(at time.Duration) time.Time {
 	if at == lease.Forever {
 		return time.Unix(math.MaxInt32, 0).AddDate(1000, 0, 0)

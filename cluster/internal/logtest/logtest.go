@@ -1,5 +1,5 @@
-// Package logtest lets a test wait for what is logged, where nothing else tells that it
-// has happened.
+// Package logtest captures log output, so that tests can wait for events that are not observable in any
+// other way.
 package logtest
 
 import (
@@ -8,13 +8,13 @@ import (
 	"sync"
 )
 
-// Log keeps lines. Its zero value is ready, and its methods are safe for concurrent use.
+// Log records log lines. The zero value is ready to use, and it is safe for concurrent use.
 type Log struct {
 	mu    sync.Mutex
 	lines []string // guarded by mu
 }
 
-// Logger returns a logger of all levels whose lines are kept.
+// Logger returns a logger that records messages of all levels in l.
 func (l *Log) Logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelDebug}))
 }
@@ -27,10 +27,10 @@ func (l *Log) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Says tells whether there is a line with all of these texts.
+// Contains reports whether some line contains all of the given texts.
 func (l *Log) Says(texts ...string) bool { return l.Count(texts...) > 0 }
 
-// Count returns how many lines have all of these texts.
+// Count returns the number of lines that contain all of the given texts.
 func (l *Log) Count(texts ...string) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -1,5 +1,5 @@
-// Package retry has the pause between attempts at something that fails for a while, as
-// calls of a leader do. It makes no attempt itself.
+// Package retry provides exponential back-off for operations that fail temporarily, such as calls to the
+// leader. The caller runs the retry loop.
 package retry
 
 import (
@@ -7,20 +7,20 @@ import (
 	"time"
 )
 
-// The pauses between repeated attempts.
+// The minimum and maximum delay between attempts.
 const (
 	minPause = 50 * time.Millisecond
 	maxPause = time.Second
 )
 
-// Pause is a wait that grows while attempts fail. Its zero value is ready.
+// Backoff is a delay that doubles with each failed attempt. The zero value is ready to use.
 type Pause struct{ next time.Duration }
 
-// Reset says that an attempt has succeeded.
+// Reset restores the minimum delay. Call it after a successful attempt.
 func (p *Pause) Reset() { p.next = 0 }
 
-// Wait waits until the next attempt is due, or ctx ends, or one of the channels
-// that say that something has changed is closed.
+// Wait blocks until the next attempt is due, ctx is done, or the optional changed channel is closed. Only
+// the first channel is used.
 func (p *Pause) Wait(ctx context.Context, changed ...<-chan struct{}) {
 	p.next = min(max(2*p.next, minPause), maxPause)
 	var any <-chan struct{}
