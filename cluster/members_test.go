@@ -236,7 +236,7 @@ func TestLeaveWhileBecomingAVoter(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.eventually("it was tried", func() bool {
-		return p.log.Says("a voter: unknown node") || p.log.Says("node is a voter now", "voters=4")
+		return p.log.Contains("a voter: unknown node") || p.log.Contains("node is a voter now", "voters=4")
 	})
 	if voters := p.c.Voters(); len(voters) != 3 {
 		t.Fatalf("%d voters after a member that was none has left", len(voters))

@@ -66,7 +66,7 @@ func (c *Cluster) Run(ctx context.Context, data Data) error {
 	c.setData(data)
 	defer c.setData(nil)
 
-	var p retry.Pause
+	var p retry.Backoff
 	for ctx.Err() == nil {
 		err := c.runRole(ctx, data)
 		if err == nil || ctx.Err() != nil {

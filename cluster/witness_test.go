@@ -64,7 +64,7 @@ func TestWitnessPassesOn(t *testing.T) {
 	if err := old.c.Call(timeoutCtx(t), witness.c.Self(), "cluster.campaign", struct{}{}, nil); err != nil {
 		t.Fatal(err)
 	}
-	w.eventually("the witness has led", func() bool { return witness.log.Says("a witness lets another node lead") })
+	w.eventually("the witness has led", func() bool { return witness.log.Contains("a witness lets another node lead") })
 	w.eventually("the next primary", func() bool { return w.primary().c.State().Primary.Epoch > epoch })
 	if now := w.primary(); now == witness || now.c.State().Epoch > epoch+2 {
 		t.Errorf("%s is primary in epoch %d after %d", now.name, now.c.State().Epoch, epoch)

@@ -51,7 +51,7 @@ func (c *Controller) reportStalls(ctx context.Context) {
 func (c *Controller) report(ctx context.Context, s stall) {
 	ctx, cancel := context.WithTimeout(ctx, max(c.config.Quiet, time.Minute))
 	defer cancel()
-	for p := new(retry.Pause); ctx.Err() == nil; {
+	for p := new(retry.Backoff); ctx.Err() == nil; {
 		changed := c.member.Raft.Changed()
 		s.Age = clock.Now() - s.began
 		_, err := member.Attempt(ctx, c.member, methodStalled, s, c.raiseAfter)

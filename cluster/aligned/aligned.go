@@ -9,30 +9,30 @@ import (
 )
 
 // granularity is the interval to which Later rounds deadlines up.
-const shortest = 100 * time.Millisecond
+const granularity = 100 * time.Millisecond
 
 // origin is the reference time for all aligned timers in this process. Each process has its own, so that
 // processes do not all wake at the same time.
-var began = time.Now()
+var origin = time.Now()
 
 // After is like [time.After] for a task that runs every d. It fires at the next multiple of d since process
 // start, so the wait is at most d. Timers whose interval is d or a divisor of d fire at the same moment.
-func After(d time.Duration) <-chan time.Time { return time.After(next(time.Since(began), d)) }
+func After(d time.Duration) <-chan time.Time { return time.After(untilNext(time.Since(origin), d)) }
 
 // AfterAmong is like [After] for one of thousands of tasks with the same interval d, which would monopolize
 // the CPU if they all ran together. It hashes name to choose an offset within d that is a multiple of step.
 func AfterAmong(d, step time.Duration, name string) <-chan time.Time {
 	h := fnv.New32a()
 	h.Write([]byte(name))
-	turn := time.Duration(h.Sum32()%uint32(d/step)) * step
-	return time.After(next(time.Since(began)-turn, d))
+	offset := time.Duration(h.Sum32()%uint32(d/step)) * step
+	return time.After(untilNext(time.Since(origin)-offset, d))
 }
 
 // Later returns d extended by up to 100 ms, so that the wait ends together with other aligned timers.
 func Later(d time.Duration) time.Duration {
-	passed := time.Since(began)
-	return d + next(passed+d, shortest)
+	passed := time.Since(origin)
+	return d + untilNext(passed+d, granularity)
 }
 
 // untilNext returns the time from passed to the next multiple of d.
-func next(passed, d time.Duration) time.Duration { return d - (passed%d+d)%d }
+func untilNext(passed, d time.Duration) time.Duration { return d - (passed%d+d)%d }

@@ -18,7 +18,7 @@ func TestTogether(t *testing.T) {
 			woken[time.Now().Add(Later(time.Second))]++
 		}
 		for at := range woken {
-			if off := at.Sub(began) % (100 * time.Millisecond); off != 0 {
+			if off := at.Sub(origin) % (100 * time.Millisecond); off != 0 {
 				t.Errorf("woke %v after a beat", off)
 			}
 		}
@@ -51,7 +51,7 @@ func TestAmongMany(t *testing.T) {
 			if again := (<-AfterAmong(d, step, name)).Sub(first); again != d {
 				t.Fatalf("%s waits for %v", name, again)
 			}
-			at[first.Sub(began)%d]++
+			at[first.Sub(origin)%d]++
 		}
 		for turn, n := range at {
 			if turn%step != 0 || n > 2*many/int(d/step) {

@@ -325,7 +325,7 @@ func TestWrongNodeAtTheAddress(t *testing.T) {
 	w.addresses["c"] = w.addresses["d"]
 	w.mu.Unlock()
 	w.apply("on we go", nodes[0])
-	w.eventually("a has called the new node", func() bool { return w.log.Says("node=a", mux.ErrWrongNode.Error()) })
+	w.eventually("a has called the new node", func() bool { return w.log.Contains("node=a", mux.ErrWrongNode.Error()) })
 	if got := impostor.list.get(); len(got) != 0 || impostor.Leader() != "" {
 		t.Errorf("the new node got %v, meant for the old one", got)
 	}

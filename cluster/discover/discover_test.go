@@ -9,16 +9,16 @@ import (
 )
 
 // fakeResolver resolves a few fixed names.
-type zone struct{}
+type fakeResolver struct{}
 
-func (zone) LookupHost(_ context.Context, host string) ([]string, error) {
+func (fakeResolver) LookupHost(_ context.Context, host string) ([]string, error) {
 	if host == "lsnode.example" {
 		return []string{"10.0.0.2", "fd00::1", "10.0.0.1"}, nil
 	}
 	return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
 }
 
-func (zone) LookupSRV(_ context.Context, service, proto, name string) (string, []*net.SRV, error) {
+func (fakeResolver) LookupSRV(_ context.Context, service, proto, name string) (string, []*net.SRV, error) {
 	if service+proto == "" && name == "_lsnode._tcp.example" {
 		return name, []*net.SRV{{Target: "n2.example.", Port: 7402}, {Target: "n1.example.", Port: 7401}}, nil
 	}
@@ -32,13 +32,13 @@ func TestExpand(t *testing.T) {
 		{[]string{"srv:_lsnode._tcp.example"}, []string{"n1.example:7401", "n2.example:7402"}},
 		{[]string{"dns:nowhere.example:1", "n1:7400"}, []string{"n1:7400"}},
 	} {
-		got, err := Expand(t.Context(), zone{}, tt.peers)
+		got, err := Expand(t.Context(), fakeResolver{}, tt.peers)
 		if err != nil || !slices.Equal(got, tt.want) {
 			t.Errorf("%q: %q, %v, want %q", tt.peers, got, err, tt.want)
 		}
 	}
 	for _, peer := range []string{"dns:nowhere.example:7400", "srv:nowhere.example"} {
-		if got, err := Expand(t.Context(), zone{}, []string{peer}); !errors.Is(err, ErrNotFound) {
+		if got, err := Expand(t.Context(), fakeResolver{}, []string{peer}); !errors.Is(err, ErrNotFound) {
 			t.Errorf("%s: %q, %v", peer, got, err)
 		}
 	}

@@ -103,7 +103,7 @@ func (g *Founding) Begin(expect int) error {
 // retries until that is decided or ctx is done. Begin must be called first.
 func (g *Founding) Run(ctx context.Context, peers []string) (begin bool, err error) {
 	f := g.founder.Load()
-	var p retry.Pause
+	var p retry.Backoff
 	for {
 		begin, joined, err := f.round(ctx, peers)
 		if err == nil && (begin || joined) {

@@ -58,7 +58,7 @@ func Open(ctx context.Context, config Config) (*Gossip, error) {
 		return nil, fmt.Errorf("open gossip: %w", err)
 	}
 	t := newTransport(config.Mux, advertise)
-	name := startName(config.Mux.NodeID(), time.Now().UnixNano())
+	name := incarnationName(config.Mux.NodeID(), time.Now().UnixNano())
 	if g.list, err = memberlist.Create(config.options(name, t, g.members, g.keys)); err != nil {
 		return nil, fmt.Errorf("open gossip: %w", errors.Join(err, t.Shutdown()))
 	}
@@ -70,14 +70,14 @@ func Open(ctx context.Context, config Config) (*Gossip, error) {
 }
 
 // Members returns all nodes seen since Open, including this one, sorted by ID.
-func (g *Gossip) Members() []Member { return g.members.get() }
+func (g *Gossip) Members() []Member { return g.members.all() }
 
 // Member returns the last known state of a node. ok is false if the node was never seen.
-func (g *Gossip) Member(nodeID string) (m Member, ok bool) { return g.members.one(nodeID) }
+func (g *Gossip) Member(nodeID string) (m Member, ok bool) { return g.members.lookup(nodeID) }
 
 // Alive reports whether a node appears to be alive.
 func (g *Gossip) Alive(nodeID string) bool {
-	m, _ := g.members.one(nodeID)
+	m, _ := g.members.lookup(nodeID)
 	return m.Alive
 }
 
@@ -87,7 +87,7 @@ func (g *Gossip) Changed() <-chan struct{} { return g.members.changed.Next() }
 
 // Announce publishes this node's role and epoch asynchronously. The role is truncated to 32 bytes.
 func (g *Gossip) Announce(role string, epoch uint64) {
-	if !g.members.say(role[:min(len(role), maxRole)], epoch) {
+	if !g.members.setRole(role[:min(len(role), maxRole)], epoch) {
 		return
 	}
 	select {
@@ -125,7 +125,7 @@ func (g *Gossip) announceLoop(ctx context.Context) {
 		case <-g.announce:
 			// UpdateNode waits until the update has been broadcast. If that times out, later state exchanges deliver
 			// it.
-			g.members.tell(func() { _ = g.list.UpdateNode(time.Second) })
+			g.members.publish(func() { _ = g.list.UpdateNode(time.Second) })
 		case <-ctx.Done():
 			return
 		}
@@ -139,7 +139,7 @@ func (g *Gossip) rejoinLoop(ctx context.Context) {
 			if ctx.Err() != nil {
 				return
 			}
-			g.call(address)
+			g.join(address)
 		}
 		select {
 		case <-aligned.After(g.config.Rejoin):
@@ -150,7 +150,7 @@ func (g *Gossip) rejoinLoop(ctx context.Context) {
 }
 
 // join exchanges state with the node at address, unless it is this node or is already alive.
-func (g *Gossip) call(address string) {
+func (g *Gossip) join(address string) {
 	id, hostport, err := mux.SplitAddress(address)
 	if err != nil || id == g.config.Mux.NodeID() || id != "" && g.Alive(id) || id == "" && g.isKnown(hostport) {
 		return
@@ -187,11 +187,11 @@ func (g *Gossip) Close() error {
 }
 
 // lookupTimeout limits a DNS lookup.
-const lookupWait = 2 * time.Second
+const lookupTimeout = 2 * time.Second
 
 // resolve looks up hostport and prefers IPv4, which most clusters use even if names have both kinds of
 // address. If the lookup fails, it uses fallback, provided that is valid.
-func resolve(ctx context.Context, hostport string, own netip.Addr) (netip.AddrPort, error) {
+func resolve(ctx context.Context, hostport string, fallback netip.Addr) (netip.AddrPort, error) {
 	host, portText, err := net.SplitHostPort(hostport)
 	if err != nil {
 		return netip.AddrPort{}, err
@@ -200,11 +200,11 @@ func resolve(ctx context.Context, hostport string, own netip.Addr) (netip.AddrPo
 	if err != nil {
 		return netip.AddrPort{}, fmt.Errorf("port of %q: %w", hostport, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookupWait)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	addresses, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-	if err != nil && own.IsValid() {
-		return netip.AddrPortFrom(own, uint16(port)), nil
+	if err != nil && fallback.IsValid() {
+		return netip.AddrPortFrom(fallback, uint16(port)), nil
 	}
 	if err != nil {
 		return netip.AddrPort{}, err

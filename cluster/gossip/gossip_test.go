@@ -195,8 +195,8 @@ func TestOthersAreIgnored(t *testing.T) {
 		return m.Role == "primary"
 	})
 	for _, n := range []*node{a, b} {
-		n.eventually(t, "the other cluster calls", func() bool { return n.log.Says("unacceptable label") })
-		s.eventually(t, "it is refused", func() bool { return s.log.Says("call node", n.mux.Addr().String(), "error=") })
+		n.eventually(t, "the other cluster calls", func() bool { return n.log.Contains("unacceptable label") })
+		s.eventually(t, "it is refused", func() bool { return s.log.Contains("call node", n.mux.Addr().String(), "error=") })
 		if n.Alive("o") || n.Alive("s") {
 			t.Errorf("%s knows %+v", n.id, n.Members())
 		}

@@ -47,13 +47,13 @@ type members struct {
 	changed notify.Notifier
 
 	mu    sync.Mutex
-	self  meta              // guarded by mu
-	alive map[string]start  // by memberlist's name; guarded by mu
-	last  map[string]Member // last known state by node ID; guarded by mu
+	self  meta                   // guarded by mu
+	alive map[string]incarnation // by memberlist's name; guarded by mu
+	last  map[string]Member      // last known state by node ID; guarded by mu
 }
 
 // incarnation is one run of a node's process.
-type start struct {
+type incarnation struct {
 	at     int64 // start time in Unix nanoseconds on that node's clock; the newest wins
 	member Member
 }
@@ -68,41 +68,41 @@ func newMembers(nodeID string, self meta, logger *slog.Logger) *members {
 		nodeID: nodeID,
 		logger: logger,
 		self:   self,
-		alive:  make(map[string]start),
+		alive:  make(map[string]incarnation),
 		last:   make(map[string]Member),
 	}
 }
 
 // incarnationName returns the memberlist name for a node that started at the given time.
-func startName(nodeID string, at int64) string {
+func incarnationName(nodeID string, at int64) string {
 	return nodeID + "." + strconv.FormatInt(at, 36)
 }
 
 // parseIncarnation decodes a memberlist node's name and metadata. It returns false if the name is
 // malformed.
-func parseStart(node *memberlist.Node) (start, bool) {
+func parseIncarnation(node *memberlist.Node) (incarnation, bool) {
 	id, text, ok := strings.Cut(node.Name, ".")
 	at, err := strconv.ParseInt(text, 36, 64)
 	if !ok || err != nil || id == "" {
-		return start{}, false
+		return incarnation{}, false
 	}
 	m := Member{ID: id, Address: node.Address(), Alive: true}
-	var said meta
-	if err := json.Unmarshal(node.Meta, &said); err == nil {
-		m.Name, m.HTTP, m.Version, m.Role, m.Epoch = said.Name, said.HTTP, said.Version, said.Role, said.Epoch
-		m.Address = cmp.Or(said.Address, m.Address)
+	var metadata meta
+	if err := json.Unmarshal(node.Meta, &metadata); err == nil {
+		m.Name, m.HTTP, m.Version, m.Role, m.Epoch = metadata.Name, metadata.HTTP, metadata.Version, metadata.Role, metadata.Epoch
+		m.Address = cmp.Or(metadata.Address, m.Address)
 	}
-	return start{at: at, member: m}, true
+	return incarnation{at: at, member: m}, true
 }
 
 // NotifyJoin implements [memberlist.EventDelegate].
-func (m *members) NotifyJoin(node *memberlist.Node) { m.heard(node, "node is alive") }
+func (m *members) NotifyJoin(node *memberlist.Node) { m.recordAlive(node, "node is alive") }
 
 // NotifyUpdate implements [memberlist.EventDelegate].
-func (m *members) NotifyUpdate(node *memberlist.Node) { m.heard(node, "") }
+func (m *members) NotifyUpdate(node *memberlist.Node) { m.recordAlive(node, "") }
 
-func (m *members) heard(node *memberlist.Node, line string) {
-	s, ok := parseStart(node)
+func (m *members) recordAlive(node *memberlist.Node, line string) {
+	s, ok := parseIncarnation(node)
 	if !ok {
 		m.logger.Warn("ignore gossip about a node without an ID", "name", node.Name)
 		return
@@ -138,7 +138,7 @@ func (m *members) NotifyLeave(node *memberlist.Node) {
 // newestLocked returns the newest live incarnation of a node. If there is none, it returns the last known
 // state, marked as not alive.
 func (m *members) newestLocked(id string) Member {
-	var newest start
+	var newest incarnation
 	for _, s := range m.alive {
 		if s.member.ID == id && (newest.member.ID == "" || s.at > newest.at) {
 			newest = s
@@ -153,13 +153,13 @@ func (m *members) newestLocked(id string) Member {
 }
 
 // all returns every node seen so far, sorted by ID.
-func (m *members) get() []Member {
+func (m *members) all() []Member {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.SortedFunc(maps.Values(m.last), func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-func (m *members) one(id string) (Member, bool) {
+func (m *members) lookup(id string) (Member, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	member, ok := m.last[id]
@@ -167,7 +167,7 @@ func (m *members) one(id string) (Member, bool) {
 }
 
 // setRole updates this node's metadata and reports whether it changed.
-func (m *members) say(role string, epoch uint64) bool {
+func (m *members) setRole(role string, epoch uint64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.self.Role == role && m.self.Epoch == epoch {
@@ -179,7 +179,7 @@ func (m *members) say(role string, epoch uint64) bool {
 
 // publish calls update until memberlist reflects this node's current role and epoch, at most five times.
 // memberlist drops an update that races with refuting a report of this node's death.
-func (m *members) tell(update func()) {
+func (m *members) publish(update func()) {
 	for range 5 {
 		update()
 		m.mu.Lock()

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-func heard(name, meta string, port uint16) *memberlist.Node {
+func memberlistNode(name, meta string, port uint16) *memberlist.Node {
 	return &memberlist.Node{Name: name, Addr: net.IPv4(10, 0, 0, 1), Port: port, Meta: []byte(meta)}
 }
 
@@ -28,7 +28,7 @@ func (g *Gossip) Starts(node string) (count int) {
 
 // The newest live incarnation wins, regardless of the order of join and leave events.
 func TestNewestStartCounts(t *testing.T) {
-	first, second := heard(startName("n", 100), `{"a":"first:1"}`, 1), heard(startName("n", 200), `{"a":"second:1"}`, 2)
+	first, second := memberlistNode(incarnationName("n", 100), `{"a":"first:1"}`, 1), memberlistNode(incarnationName("n", 200), `{"a":"second:1"}`, 2)
 	for _, c := range []struct {
 		what  string
 		play  func(*members)
@@ -50,11 +50,11 @@ func TestNewestStartCounts(t *testing.T) {
 	} {
 		m := newMembers("self", meta{}, slog.New(slog.DiscardHandler))
 		c.play(m)
-		got, ok := m.one("n")
+		got, ok := m.lookup("n")
 		if !ok || got.Address != c.want || got.Alive != c.alive {
 			t.Errorf("%s: %+v", c.what, got)
 		}
-		if n := len(m.get()); n != 1 {
+		if n := len(m.all()); n != 1 {
 			t.Errorf("%s: %d nodes", c.what, n)
 		}
 	}
@@ -63,11 +63,11 @@ func TestNewestStartCounts(t *testing.T) {
 // An update that memberlist drops is retried, and a successful one is not.
 func TestDroppedUpdateIsRepeated(t *testing.T) {
 	m := newMembers("self", meta{Name: "n"}, slog.New(slog.DiscardHandler))
-	m.say("primary", 7)
+	m.setRole("primary", 7)
 	updates := 0
-	m.tell(func() {
+	m.publish(func() {
 		if updates++; updates == 2 {
-			m.NotifyUpdate(heard(startName("self", 1), string(m.NodeMeta(memberlist.MetaMaxSize)), 1))
+			m.NotifyUpdate(memberlistNode(incarnationName("self", 1), string(m.NodeMeta(memberlist.MetaMaxSize)), 1))
 		}
 	})
 	if updates != 2 {
@@ -77,9 +77,9 @@ func TestDroppedUpdateIsRepeated(t *testing.T) {
 
 func TestParseStart(t *testing.T) {
 	for name, want := range map[string]bool{
-		startName("n", 1): true, startName("n", 0): true, "": false, "n": false, "n.": false, ".1": false, "n.!": false,
+		incarnationName("n", 1): true, incarnationName("n", 0): true, "": false, "n": false, "n.": false, ".1": false, "n.!": false,
 	} {
-		if _, ok := parseStart(heard(name, "", 7)); ok != want {
+		if _, ok := parseIncarnation(memberlistNode(name, "", 7)); ok != want {
 			t.Errorf("%q: %v", name, ok)
 		}
 	}
@@ -93,7 +93,7 @@ func TestParseStart(t *testing.T) {
 			ID: "n", Name: "x", Address: "h:1", HTTP: "h:2", Version: "v1", Role: "primary", Epoch: 9, Alive: true,
 		},
 	} {
-		got, ok := parseStart(heard(startName("n", 1), meta, 7))
+		got, ok := parseIncarnation(memberlistNode(incarnationName("n", 1), meta, 7))
 		if !ok || !reflect.DeepEqual(got.member, want) {
 			t.Errorf("%s: %+v, want %+v", meta, got.member, want)
 		}
@@ -105,11 +105,11 @@ func TestMetaStaysWithinItsBound(t *testing.T) {
 	if err := m.self.check(); err != nil {
 		t.Fatal(err)
 	}
-	m.say(strings.Repeat("x", maxRole), 1<<63)
+	m.setRole(strings.Repeat("x", maxRole), 1<<63)
 	if got := len(m.NodeMeta(memberlist.MetaMaxSize)); got == 0 || got > memberlist.MetaMaxSize {
 		t.Errorf("%d bytes", got)
 	}
-	if m.say(strings.Repeat("x", maxRole), 1<<63) {
+	if m.setRole(strings.Repeat("x", maxRole), 1<<63) {
 		t.Error("the same is news")
 	}
 	if err := (meta{Name: strings.Repeat("n", 500)}).check(); err == nil {

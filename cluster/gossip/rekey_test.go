@@ -7,7 +7,7 @@ import (
 )
 
 // decryptFailure is the message that memberlist logs when none of its keys can decrypt a message.
-const unread = "no installed keys could decrypt"
+const decryptFailure = "no installed keys could decrypt"
 
 // While keys are rotated one node at a time, all nodes can decrypt all messages. Afterwards, a node with
 // the old key is rejected.
@@ -33,7 +33,7 @@ func TestRekey(t *testing.T) {
 					return n == o || m.Epoch == epoch
 				})
 			}
-			if n.log.Says(unread) {
+			if n.log.Contains(decryptFailure) {
 				t.Fatalf("%s: %s was sent what it can't read", when, n.id)
 			}
 		}
@@ -57,7 +57,7 @@ func TestRekey(t *testing.T) {
 	// A node that passes TLS but still uses the old gossip key cannot join.
 	late := w.start("late", "c1")
 	for _, n := range nodes {
-		n.eventually(t, "the latecomer calls", func() bool { return n.log.Says(unread) })
+		n.eventually(t, "the latecomer calls", func() bool { return n.log.Contains(decryptFailure) })
 		if n.Alive("late") || late.Alive(n.id) {
 			t.Errorf("%s understands the old key", n.id)
 		}

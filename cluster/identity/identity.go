@@ -47,7 +47,7 @@ type file struct {
 // Load reads the identity of a data directory, creating it if there is none. The caller must hold the
 // [Lock]. The identity is durable on return.
 func Load(dataDir string) (*Identity, error) {
-	f, err := peek(dataDir)
+	f, err := readFile(dataDir)
 	if err != nil {
 		return nil, err
 	}
@@ -63,13 +63,13 @@ func Load(dataDir string) (*Identity, error) {
 // ClusterOf returns the ID of the cluster to which a data directory belongs, or "" if the directory is new
 // or missing. It creates nothing.
 func ClusterOf(dataDir string) (string, error) {
-	f, err := peek(dataDir)
+	f, err := readFile(dataDir)
 	return f.Cluster, err
 }
 
 // readFile reads identity.json and returns the zero value if it does not exist. It changes nothing and
 // needs no lock.
-func peek(dataDir string) (file, error) {
+func readFile(dataDir string) (file, error) {
 	path := filepath.Join(dataDir, fileName)
 	data, err := readSmall(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -86,9 +86,9 @@ func peek(dataDir string) (file, error) {
 }
 
 // save durably writes next and then updates id. op names the operation in errors.
-func (id *Identity) save(doing string, next file) error {
+func (id *Identity) save(op string, next file) error {
 	if err := durable.WriteJSON(id.path, next, 0o600); err != nil {
-		return fmt.Errorf("%s: %w", doing, err)
+		return fmt.Errorf("%s: %w", op, err)
 	}
 	id.file = next
 	return nil
@@ -106,7 +106,7 @@ func (id *Identity) Witness() bool { return id.file.Witness }
 // IsWitness reports whether a data directory belongs to a witness. It returns false if there is no
 // identity. It changes nothing and needs no lock.
 func IsWitness(dataDir string) (bool, error) {
-	f, err := peek(dataDir)
+	f, err := readFile(dataDir)
 	return f.Witness, err
 }
 

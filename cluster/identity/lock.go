@@ -36,7 +36,7 @@ func Acquire(dataDir, description string) (*Lock, error) {
 		return nil, fmt.Errorf("lock data dir: %w", err)
 	}
 	if err := flock(f, unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		err = refusal(f, dataDir, err)
+		err = lockError(f, dataDir, err)
 		return nil, errors.Join(err, f.Close())
 	}
 	// Nothing depends on this text, so it is not synced.
@@ -67,7 +67,7 @@ func flock(f *os.File, how int) error {
 
 // lockError returns the error for a failed flock. If the lock is held, it includes the holder's description
 // from the lock file.
-func refusal(f *os.File, dataDir string, err error) error {
+func lockError(f *os.File, dataDir string, err error) error {
 	if !errors.Is(err, unix.EWOULDBLOCK) {
 		return fmt.Errorf("lock data dir %s: %w", dataDir, err)
 	}

@@ -17,7 +17,7 @@ import (
 // peers to forward the announcement. Run returns when ctx is done or the node is no longer a member.
 func (j *Joining) Run(ctx context.Context) {
 	var (
-		p      retry.Pause
+		p      retry.Backoff
 		warned time.Time
 		failed time.Time // when announcements started to fail; zero after a success
 	)

@@ -21,7 +21,7 @@ func (j *Joining) Join(ctx context.Context, peers []string) error {
 	self := j.nodeRecord()
 	self.Joined = time.Now().UTC()
 	var (
-		p       retry.Pause
+		p       retry.Backoff
 		lastErr error // from the last attempt that ctx did not interrupt
 	)
 	j.member.JoinBy(peers)

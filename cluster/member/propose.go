@@ -108,7 +108,7 @@ func AnswerAtLeader[In, Out any](m *Member, name string, do func(context.Context
 // request must be idempotent.
 func Lead[In, Out any](ctx context.Context, m *Member, name string, in In,
 	do func(context.Context, In) (Out, error)) (Out, error) {
-	var p retry.Pause
+	var p retry.Backoff
 	for {
 		changed := m.Raft.Changed()
 		out, err := Attempt(ctx, m, name, in, do)

@@ -119,7 +119,7 @@ func (k *Keys) loadToken(create bool) (secure.Token, error) {
 
 // Run performs this node's part of every token rotation, until ctx is done.
 func (k *Keys) Run(ctx context.Context) {
-	var p retry.Pause
+	var p retry.Backoff
 	for ctx.Err() == nil {
 		changed := k.member.Changed()
 		err := k.followTokens(ctx)

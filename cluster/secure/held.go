@@ -82,7 +82,7 @@ func (h Held) Save(dataDir string) error {
 func (h Held) WasUsed(t Token) bool { return slices.Contains(h.Former, t.KeyID()) }
 
 // withFormer returns h with Former updated for a switch from old to next.
-func (h Held) succeeded(old, next Token) Held {
+func (h Held) withFormer(old, next Token) Held {
 	h.Former = slices.DeleteFunc(slices.Clone(h.Former),
 		func(id string) bool { return id == next.KeyID() || id == old.KeyID() })
 	h.Former = append(h.Former, old.KeyID())
@@ -95,7 +95,7 @@ func (h Held) succeeded(old, next Token) Held {
 // serial last. After a crash in between, the node accepts both tokens and repeats the step.
 func (h Held) Take(dataDir string, old, use Token, accept []Token, serial uint64) (Held, error) {
 	if !old.Equal(use) {
-		both := h.succeeded(old, use)
+		both := h.withFormer(old, use)
 		both.Accept = append([]Token{old, use}, accept...)
 		if err := both.Save(dataDir); err != nil {
 			return h, err

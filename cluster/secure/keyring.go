@@ -16,8 +16,8 @@ var ErrKeyID = errors.New("peer uses another cluster token")
 // Keyring holds the token with which a node authenticates itself and, during a rotation, the other tokens
 // that it accepts from peers. It is safe for concurrent use.
 type Keyring struct {
-	nodeID string
-	now    atomic.Pointer[ring]
+	nodeID  string
+	current atomic.Pointer[ring]
 }
 
 // ring is an immutable set of tokens. The first element of each slice is the one in use.
@@ -29,20 +29,20 @@ type ring struct {
 // NewKeyring returns a keyring that authenticates with use and also accepts the tokens in accept.
 func NewKeyring(nodeID string, use Token, accept ...Token) (*Keyring, error) {
 	k := &Keyring{nodeID: nodeID}
-	k.now.Store(&ring{})
+	k.current.Store(&ring{})
 	return k, k.Set(use, accept...)
 }
 
 // RingOf returns a keyring that contains only the given credentials. Its Tokens method returns nil.
 func RingOf(c *Credentials) *Keyring {
 	k := &Keyring{nodeID: c.nodeID}
-	k.now.Store(&ring{credentials: []*Credentials{c}})
+	k.current.Store(&ring{credentials: []*Credentials{c}})
 	return k
 }
 
 // Set replaces the tokens for all future handshakes.
 func (k *Keyring) Set(use Token, accept ...Token) error {
-	old, next := k.now.Load(), &ring{}
+	old, next := k.current.Load(), &ring{}
 	for _, t := range append([]Token{use}, accept...) {
 		id := t.KeyID()
 		if slices.ContainsFunc(next.credentials, func(c *Credentials) bool { return c.keyID == id }) {
@@ -57,7 +57,7 @@ func (k *Keyring) Set(use Token, accept ...Token) error {
 		}
 		next.tokens, next.credentials = append(next.tokens, t), append(next.credentials, c)
 	}
-	k.now.Store(next)
+	k.current.Store(next)
 	return nil
 }
 
@@ -74,16 +74,16 @@ func (r *ring) find(keyID string) *Credentials {
 func (k *Keyring) NodeID() string { return k.nodeID }
 
 // Tokens returns all tokens, starting with the one in use.
-func (k *Keyring) Tokens() []Token { return k.now.Load().tokens }
+func (k *Keyring) Tokens() []Token { return k.current.Load().tokens }
 
 // KeyID returns the key ID of the token in use.
-func (k *Keyring) KeyID() string { return k.now.Load().credentials[0].keyID }
+func (k *Keyring) KeyID() string { return k.current.Load().credentials[0].keyID }
 
 // Accepts reports whether peers may currently authenticate with the token that has keyID.
-func (k *Keyring) Accepts(keyID string) bool { return k.now.Load().find(keyID) != nil }
+func (k *Keyring) Accepts(keyID string) bool { return k.current.Load().find(keyID) != nil }
 
 // Credentials returns the TLS credentials for each token, starting with the one in use.
-func (k *Keyring) Credentials() []*Credentials { return k.now.Load().credentials }
+func (k *Keyring) Credentials() []*Credentials { return k.current.Load().credentials }
 
 // ServerConfig returns a new TLS configuration for incoming connections. protocols is called in every
 // handshake to list the supported ALPN protocols and must be safe for concurrent use. A client is rejected
@@ -94,7 +94,7 @@ func (k *Keyring) ServerConfig(protocols func() []string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-			c := k.now.Load().find(keyOf(hello.ServerName))
+			c := k.current.Load().find(keyIDFromServerName(hello.ServerName))
 			if c == nil {
 				// Without a certificate, crypto/tls sends the "unrecognized name" alert, from which the client learns
 				// that its key was rejected.
@@ -119,10 +119,10 @@ func (k *Keyring) ServerConfig(protocols func() []string) *tls.Config {
 }
 
 // ConnectionKeyID returns the key ID of the token that authenticated a completed handshake.
-func ConnectionKeyID(state tls.ConnectionState) string { return keyOf(state.ServerName) }
+func ConnectionKeyID(state tls.ConnectionState) string { return keyIDFromServerName(state.ServerName) }
 
 // keyIDFromServerName is the inverse of serverName. It returns "" for other names.
-func keyOf(name string) string {
+func keyIDFromServerName(name string) string {
 	id, ok := strings.CutSuffix(name, serverSuffix)
 	if !ok {
 		return ""

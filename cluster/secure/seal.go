@@ -14,7 +14,7 @@ var errSealed = errors.New("it was not sealed with this token, or was changed")
 
 // SealSuccessor encrypts next with a key derived from t. Decrypting it requires t and the same context.
 func (t Token) SealSuccessor(next Token, context string) ([]byte, error) {
-	aead, err := t.succession()
+	aead, err := t.successionAEAD()
 	if err != nil {
 		return nil, fmt.Errorf("seal token: %w", err)
 	}
@@ -23,7 +23,7 @@ func (t Token) SealSuccessor(next Token, context string) ([]byte, error) {
 
 // OpenSuccessor is the inverse of [Token.SealSuccessor].
 func (t Token) OpenSuccessor(sealed []byte, context string) (Token, error) {
-	aead, err := t.succession()
+	aead, err := t.successionAEAD()
 	if err != nil {
 		return Token{}, fmt.Errorf("open sealed token: %w", err)
 	}
@@ -34,7 +34,7 @@ func (t Token) OpenSuccessor(sealed []byte, context string) (Token, error) {
 	return ParseToken(string(text))
 }
 
-func (t Token) succession() (cipher.AEAD, error) {
+func (t Token) successionAEAD() (cipher.AEAD, error) {
 	block, err := aes.NewCipher(t.derive(infoSuccession, 32))
 	if err != nil {
 		return nil, err

@@ -218,11 +218,11 @@ func (s *State) apply(c Command) error {
 		s.Epoch = max(s.Epoch, c.RaiseEpoch.Floor)
 		return nil
 	case c.Archive != nil:
-		return s.archive(*c.Archive)
+		return s.recordArchiveProgress(*c.Archive)
 	case c.Opened != nil:
-		return s.opened(*c.Opened)
+		return s.recordOpened(*c.Opened)
 	case c.Quarantined != nil:
-		return s.quarantine(*c.Quarantined)
+		return s.recordQuarantined(*c.Quarantined)
 	case c.SetPause != nil:
 		return s.setPause(*c.SetPause)
 	case c.BeginRotation != nil:
@@ -242,7 +242,7 @@ func (s *State) apply(c Command) error {
 	case c.MakeVoter != nil:
 		return s.makeVoter(*c.MakeVoter)
 	case c.Sent != nil:
-		return s.noteSent(*c.Sent)
+		return s.recordSent(*c.Sent)
 	case c.SetTiming != nil:
 		return s.setTiming(*c.SetTiming)
 	}
@@ -303,7 +303,7 @@ func (s *State) addDatabase(c AddDatabase) error {
 		return fmt.Errorf("add database %q: %w name", c.Name, ErrInvalid)
 	}
 	if c.Epoch != 0 {
-		if err := s.begin(c.Name, c.Epoch); err != nil {
+		if err := s.startDatabase(c.Name, c.Epoch); err != nil {
 			return err
 		}
 	}
@@ -327,7 +327,7 @@ func (s *State) addDatabase(c AddDatabase) error {
 // startDatabase starts a database from the zero position in the newest term, unless that term already has a
 // start for it. This is safe even if a newer candidate has already collected positions, because its starts
 // are checked against the timeline at promotion.
-func (s *State) begin(db string, epoch uint64) error {
+func (s *State) startDatabase(db string, epoch uint64) error {
 	last := len(s.History) - 1
 	if last < 0 || s.History[last].Epoch != epoch {
 		return fmt.Errorf("begin database %s in epoch %d: %w: that is %d", db, epoch, ErrStaleEpoch, s.Primary.Epoch)
@@ -353,7 +353,7 @@ func (s *State) removeDatabase(c RemoveDatabase) error {
 	s.Unregistered = append(s.Unregistered, c.Name)
 	slices.Sort(s.Unregistered)
 	delete(s.Archive, c.Name)
-	s.forgetSent(c.Name)
+	s.deleteCursors(c.Name)
 	return nil
 }
 
@@ -383,17 +383,17 @@ func (s *State) promote(c Promote) error {
 			start[db] = p
 		}
 	}
-	s.History = trim(append(s.History, Term{Epoch: c.Epoch, Node: c.Node, Start: start}))
-	s.failover(c, s.Primary)
+	s.History = trimHistory(append(s.History, Term{Epoch: c.Epoch, Node: c.Node, Start: start}))
+	s.recordFailover(c, s.Primary)
 	s.Primary = Primary{Node: c.Node, Epoch: c.Epoch, Since: c.At}
 	s.Candidate = ""
-	s.endSuccession()
+	s.clearSwitchoverTarget()
 	return nil
 }
 
 // trimHistory drops the oldest terms beyond MaxHistory and MaxStarts, except those that hold the newest
 // start of a database.
-func trim(history []Term) []Term {
+func trimHistory(history []Term) []Term {
 	keep, starts := 0, 0 // count the newest terms that fit, and their starts
 	for keep < min(len(history), MaxHistory) {
 		starts += len(history[len(history)-1-keep].Start)
@@ -427,7 +427,7 @@ func trim(history []Term) []Term {
 	return append(kept, history[excess:]...)
 }
 
-func (s *State) archive(c Archive) error {
+func (s *State) recordArchiveProgress(c Archive) error {
 	if !slices.Contains(s.Databases, c.Database) {
 		return fmt.Errorf("record archive of database %q: %w: it is not registered", c.Database, ErrInvalid)
 	}

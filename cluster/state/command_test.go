@@ -11,10 +11,10 @@ import (
 )
 
 // mustApply applies commands and fails the test if one is rejected.
-func must(t *testing.T, s *State, commands ...Command) *State {
+func mustApply(t *testing.T, s *State, commands ...Command) *State {
 	t.Helper()
 	for _, c := range commands {
-		next, err := try(t, s, c)
+		next, err := tryApply(t, s, c)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -24,7 +24,7 @@ func must(t *testing.T, s *State, commands ...Command) *State {
 }
 
 // tryApply applies a command and checks that the old state was not modified.
-func try(t *testing.T, s *State, c Command) (*State, error) {
+func tryApply(t *testing.T, s *State, c Command) (*State, error) {
 	t.Helper()
 	before, err := s.Encode()
 	if err != nil {
@@ -46,7 +46,7 @@ func try(t *testing.T, s *State, c Command) (*State, error) {
 }
 
 // applyUnchecked applies a command without the immutability check, which is too slow for large states.
-func grow(t *testing.T, s *State, c Command) *State {
+func applyUnchecked(t *testing.T, s *State, c Command) *State {
 	t.Helper()
 	entry, err := c.Encode()
 	if err != nil {
@@ -63,7 +63,7 @@ func node(name string) Command {
 	return Command{PutNode: &Node{ID: "id-" + name, Name: name, Address: name + ":7400"}}
 }
 
-func stand(name string) Command { return Command{Candidacy: &Candidacy{Node: "id-" + name}} }
+func candidacy(name string) Command { return Command{Candidacy: &Candidacy{Node: "id-" + name}} }
 
 func promote(epoch uint64, name string, start Position) Command {
 	return Command{Promote: &Promote{Epoch: epoch, Node: "id-" + name, Start: map[string]Position{"app": start}}}
@@ -71,14 +71,14 @@ func promote(epoch uint64, name string, start Position) Command {
 
 // cluster returns a state with three nodes and one database that has no history yet.
 func cluster(t *testing.T) *State {
-	return must(t, New(), Command{Init: &Init{ClusterID: "c1"}}, node("n1"), node("n2"), node("n3"),
+	return mustApply(t, New(), Command{Init: &Init{ClusterID: "c1"}}, node("n1"), node("n2"), node("n3"),
 		Command{AddDatabase: &AddDatabase{Name: "app"}})
 }
 
 func TestElections(t *testing.T) {
-	s := must(t, cluster(t),
-		stand("n1"), promote(1, "n1", Position{}),
-		stand("n2"), stand("n3"), promote(3, "n3", pos(1, 5)))
+	s := mustApply(t, cluster(t),
+		candidacy("n1"), promote(1, "n1", Position{}),
+		candidacy("n2"), candidacy("n3"), promote(3, "n3", pos(1, 5)))
 	want := []Term{
 		{Epoch: 1, Node: "id-n1", Start: map[string]Position{"app": {}}},
 		{Epoch: 3, Node: "id-n3", Start: map[string]Position{"app": pos(1, 5)}},
@@ -89,7 +89,7 @@ func TestElections(t *testing.T) {
 }
 
 func TestRefusals(t *testing.T) {
-	base := must(t, cluster(t), stand("n1"), promote(1, "n1", Position{}), stand("n2"), stand("n3"))
+	base := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}), candidacy("n2"), candidacy("n3"))
 	for name, c := range map[string]struct {
 		command Command
 		want    error
@@ -99,7 +99,7 @@ func TestRefusals(t *testing.T) {
 		"an epoch that nobody stood in": {promote(4, "n3", pos(1, 5)), ErrStaleEpoch},
 		"a start off the line":          {promote(3, "n3", pos(2, 5)), ErrOffLine},
 		"a start in its own epoch":      {promote(3, "n3", pos(3, 5)), ErrOffLine},
-		"candidacy of a stranger":       {stand("n9"), ErrUnknownNode},
+		"candidacy of a stranger":       {candidacy("n9"), ErrUnknownNode},
 		"removal of a stranger":         {Command{RemoveNode: &RemoveNode{ID: "id-n9"}}, ErrUnknownNode},
 		"another cluster":               {Command{Init: &Init{ClusterID: "c2"}}, ErrOtherCluster},
 		"a taken name":                  {Command{PutNode: &Node{ID: "id-x", Name: "n1", Address: "x:1"}}, ErrNameTaken},
@@ -111,7 +111,7 @@ func TestRefusals(t *testing.T) {
 		"nothing":                       {Command{}, ErrInvalid},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if _, err := try(t, base, c.command); !errors.Is(err, c.want) {
+			if _, err := tryApply(t, base, c.command); !errors.Is(err, c.want) {
 				t.Errorf("got %v, want %v", err, c.want)
 			}
 		})
@@ -138,19 +138,19 @@ func TestRefusals(t *testing.T) {
 // Promoting a node without data leaves the timeline unchanged, so a node that has the data can still
 // return. That ends when the primary starts the database itself.
 func TestEmptyEndsNoLine(t *testing.T) {
-	s := must(t, cluster(t), stand("n1"), promote(1, "n1", Position{}), stand("n2"), promote(2, "n2", Position{}))
+	s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}), candidacy("n2"), promote(2, "n2", Position{}))
 	if _, ok := s.Line().Start("app", 2); ok || !s.Line().OnLine("app", pos(1, 9)) {
 		t.Errorf("history is %v", s.History)
 	}
-	back := must(t, s, stand("n1"), promote(3, "n1", pos(1, 9)))
+	back := mustApply(t, s, candidacy("n1"), promote(3, "n1", pos(1, 9)))
 	if got, _ := back.Line().Start("app", 3); got != pos(1, 9) {
 		t.Errorf("it comes back at %v", got)
 	}
-	begun := must(t, s, Command{AddDatabase: &AddDatabase{Name: "app", Epoch: 2}}, Command{AddDatabase: &AddDatabase{Name: "app", Epoch: 2}})
+	begun := mustApply(t, s, Command{AddDatabase: &AddDatabase{Name: "app", Epoch: 2}}, Command{AddDatabase: &AddDatabase{Name: "app", Epoch: 2}})
 	if got, ok := begun.Line().Start("app", 2); !ok || !got.IsZero() || begun.Line().OnLine("app", pos(1, 9)) {
 		t.Errorf("history is %v", begun.History)
 	}
-	if _, err := try(t, begun, Command{AddDatabase: &AddDatabase{Name: "app", Epoch: 1}}); !errors.Is(err, ErrStaleEpoch) {
+	if _, err := tryApply(t, begun, Command{AddDatabase: &AddDatabase{Name: "app", Epoch: 1}}); !errors.Is(err, ErrStaleEpoch) {
 		t.Errorf("begun in a term that is over: %v", err)
 	}
 	if len(begun.Databases) != 1 {
@@ -159,15 +159,15 @@ func TestEmptyEndsNoLine(t *testing.T) {
 }
 
 func TestEpochOnlyGrows(t *testing.T) {
-	s := must(t, cluster(t), Command{RaiseEpoch: &RaiseEpoch{Floor: 40}}, Command{RaiseEpoch: &RaiseEpoch{Floor: 4}}, stand("n1"))
+	s := mustApply(t, cluster(t), Command{RaiseEpoch: &RaiseEpoch{Floor: 40}}, Command{RaiseEpoch: &RaiseEpoch{Floor: 4}}, candidacy("n1"))
 	if s.Epoch != 41 {
 		t.Errorf("epoch is %d", s.Epoch)
 	}
-	raised := must(t, s, Command{RaiseEpoch: &RaiseEpoch{Floor: 50}})
-	if _, err := try(t, raised, promote(41, "n1", Position{})); !errors.Is(err, ErrStaleEpoch) {
+	raised := mustApply(t, s, Command{RaiseEpoch: &RaiseEpoch{Floor: 50}})
+	if _, err := tryApply(t, raised, promote(41, "n1", Position{})); !errors.Is(err, ErrStaleEpoch) {
 		t.Errorf("promoted below the floor: %v", err)
 	}
-	s = must(t, raised, Command{Candidacy: &Candidacy{Node: "id-n2", Floor: 60}}, promote(61, "n2", Position{}))
+	s = mustApply(t, raised, Command{Candidacy: &Candidacy{Node: "id-n2", Floor: 60}}, promote(61, "n2", Position{}))
 	if s.Primary.Epoch != 61 {
 		t.Errorf("primary is %+v", s.Primary)
 	}
@@ -175,7 +175,7 @@ func TestEpochOnlyGrows(t *testing.T) {
 
 func TestNodes(t *testing.T) {
 	joined := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	s := must(t, New(),
+	s := mustApply(t, New(),
 		Command{PutNode: &Node{ID: "b", Name: "n2", Address: "h:1", Joined: joined}},
 		Command{PutNode: &Node{ID: "a", Name: "n1", Address: "h:2"}},
 		Command{PutNode: &Node{ID: "b", Name: "n2", Address: "h:3", Nonvoter: true}})
@@ -185,17 +185,17 @@ func TestNodes(t *testing.T) {
 	if m := s.Members(); len(m) != 2 || m[0].Name != "n1" {
 		t.Errorf("members are %v", m)
 	}
-	s = must(t, s, Command{RemoveNode: &RemoveNode{ID: "b"}}, Command{PutNode: &Node{ID: "c", Name: "n2", Address: "h:4"}})
+	s = mustApply(t, s, Command{RemoveNode: &RemoveNode{ID: "b"}}, Command{PutNode: &Node{ID: "c", Name: "n2", Address: "h:4"}})
 	if n, _ := s.Find("n2"); n.ID != "c" {
 		t.Errorf("n2 is %+v", n)
 	}
 }
 
 func TestHistoryIsBounded(t *testing.T) {
-	s := must(t, cluster(t), stand("n1"), promote(1, "n1", Position{}), Command{AddDatabase: &AddDatabase{Name: "rare", Epoch: 1}})
+	s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}), Command{AddDatabase: &AddDatabase{Name: "rare", Epoch: 1}})
 	txid := uint64(0)
 	for range MaxHistory + 50 {
-		s = grow(t, grow(t, s, stand("n1")), promote(s.Epoch+1, "n1", pos(s.Epoch, txid)))
+		s = applyUnchecked(t, applyUnchecked(t, s, candidacy("n1")), promote(s.Epoch+1, "n1", pos(s.Epoch, txid)))
 		txid++
 	}
 	if len(s.History) > MaxHistory+1 {
@@ -211,7 +211,7 @@ func TestHistoryIsBounded(t *testing.T) {
 
 // The history of thousands of databases fits in one message.
 func TestManyDatabases(t *testing.T) {
-	s := must(t, cluster(t))
+	s := mustApply(t, cluster(t))
 	for range 30 {
 		start := map[string]Position{}
 		for i := range 3000 {
@@ -220,7 +220,7 @@ func TestManyDatabases(t *testing.T) {
 				start[fmt.Sprintf("database-%d", i)] = Position{}
 			}
 		}
-		s = grow(t, grow(t, s, stand("n1")), Command{Promote: &Promote{Epoch: s.Epoch + 1, Node: "id-n1", Start: start}})
+		s = applyUnchecked(t, applyUnchecked(t, s, candidacy("n1")), Command{Promote: &Promote{Epoch: s.Epoch + 1, Node: "id-n1", Start: start}})
 	}
 	data, err := json.Marshal(s.Line())
 	if err != nil || len(data) > 3<<20 {
@@ -232,7 +232,7 @@ func TestManyDatabases(t *testing.T) {
 }
 
 func TestSnapshotRoundTrip(t *testing.T) {
-	s := must(t, cluster(t), stand("n1"), promote(1, "n1", Position{}),
+	s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}),
 		Command{Archive: &Archive{Database: "app", Progress: json.RawMessage(`{"txid":5}`)}})
 	data, err := s.Encode()
 	if err != nil {
@@ -253,7 +253,7 @@ func TestSnapshotRoundTrip(t *testing.T) {
 }
 
 func FuzzApply(f *testing.F) {
-	for _, c := range []Command{node("n1"), stand("n1"), promote(1, "n1", pos(1, 1)), {AddDatabase: &AddDatabase{Name: "app", Epoch: 1}}} {
+	for _, c := range []Command{node("n1"), candidacy("n1"), promote(1, "n1", pos(1, 1)), {AddDatabase: &AddDatabase{Name: "app", Epoch: 1}}} {
 		data, err := c.Encode()
 		if err != nil {
 			f.Fatal(err)

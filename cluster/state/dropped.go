@@ -21,21 +21,21 @@ func (s *State) LastRecovery() Recovery { return Recovery{Epoch: s.Recovered, At
 // A cluster is not replaced by a recovery that it continues from, nor by one during which it kept a
 // primary. For the first seconds after a recovery, clock skew hides which came first, so any recent contact
 // counts.
-func (s *State) DroppedBy(r Recovery, heard, now time.Time) bool {
+func (s *State) DroppedBy(r Recovery, lastContact, now time.Time) bool {
 	switch {
 	case r.Epoch <= s.Recovered:
 		return false
 	case r.At.IsZero():
 		return true
-	case now.Sub(heard) < 2*ClocksDiffer && now.Sub(r.At) < 2*ClocksDiffer:
+	case now.Sub(lastContact) < 2*ClocksDiffer && now.Sub(r.At) < 2*ClocksDiffer:
 		return false
 	}
-	return now.Sub(heard) >= interruption || !s.LivedThrough(r.At, heard)
+	return now.Sub(lastContact) >= maxInterruption || !s.LivedThrough(r.At, lastContact)
 }
 
 // FromRecovery reports whether an epoch that a voter has promised belongs to a recovery that a candidate in
 // epoch own does not continue from. Elections count up by one; a recovery skips to the next step.
-func FromRecovery(promised, own uint64) bool { return promised >= above(own) }
+func FromRecovery(promised, own uint64) bool { return promised >= nextStep(own) }
 
 // HasJoined reports whether each of the named nodes is a member that joined at or after since. A name that a
 // dropped node has as well does not count: that node may still be running elsewhere.

@@ -108,7 +108,7 @@ func NewCandidate(node, name string, positions map[string]Position, differs map[
 }
 
 // recordFailover appends the failover record of a promotion.
-func (s *State) failover(c Promote, was Primary) {
+func (s *State) recordFailover(c Promote, was Primary) {
 	f := Failover{}
 	if c.Record != nil {
 		f = *c.Record
@@ -122,7 +122,7 @@ func (s *State) failover(c Promote, was Primary) {
 }
 
 // recordOpened updates a failover record, if it is still retained.
-func (s *State) opened(c Opened) error {
+func (s *State) recordOpened(c Opened) error {
 	i := slices.IndexFunc(s.Failovers, func(f Failover) bool { return f.Epoch == c.Epoch })
 	if i < 0 {
 		return nil
@@ -140,7 +140,7 @@ func (s *State) opened(c Opened) error {
 }
 
 // recordQuarantined adds q to the first failover after q's epoch. Duplicates are ignored.
-func (s *State) quarantine(q Quarantined) error {
+func (s *State) recordQuarantined(q Quarantined) error {
 	i := slices.IndexFunc(s.Failovers, func(f Failover) bool { return f.Epoch > q.Epoch })
 	if i < 0 {
 		return nil

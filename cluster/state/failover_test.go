@@ -17,7 +17,7 @@ func TestFailoverRecord(t *testing.T) {
 	}
 	second := promote(2, "n2", pos(1, 5))
 	second.Promote.Record, second.Promote.At = &record, noon.Add(2*time.Second)
-	s := must(t, cluster(t), stand("n1"), promote(1, "n1", Position{}), stand("n2"), second,
+	s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}), candidacy("n2"), second,
 		Command{Opened: &Opened{Epoch: 2, Opened: noon.Add(3 * time.Second), OutageMS: 3000}},
 		Command{Opened: &Opened{Epoch: 2, Wrote: noon.Add(4 * time.Second)}},
 		Command{Opened: &Opened{Epoch: 7, Wrote: noon}}, // no such record: ignored
@@ -51,13 +51,13 @@ func TestFailoverRecord(t *testing.T) {
 func TestFailoversAreBounded(t *testing.T) {
 	s := cluster(t)
 	for i := range uint64(MaxFailovers + 10) {
-		s = must(t, s, stand("n1"), Command{Promote: &Promote{Epoch: i + 1, Node: "id-n1"}})
+		s = mustApply(t, s, candidacy("n1"), Command{Promote: &Promote{Epoch: i + 1, Node: "id-n1"}})
 	}
 	if n := len(s.Failovers); n != MaxFailovers || s.Failovers[n-1].Epoch != MaxFailovers+10 {
 		t.Errorf("%d are kept, the last %+v", n, s.Failovers[n-1])
 	}
 	for i := range 2 * maxQuarantined {
-		s = must(t, s, Command{Quarantined: &Quarantined{ID: fmt.Sprint(i), Epoch: MaxFailovers + 9}})
+		s = mustApply(t, s, Command{Quarantined: &Quarantined{ID: fmt.Sprint(i), Epoch: MaxFailovers + 9}})
 	}
 	if n := len(s.Failovers[MaxFailovers-1].Quarantined); n != maxQuarantined {
 		t.Errorf("%d entries of quarantine", n)

@@ -93,7 +93,7 @@ func (l Line) Segments(db string) []Segment {
 }
 
 // contains reports whether p lies within the segment. At either end, the checksum must match as well.
-func (s Segment) holds(p Position) bool {
+func (s Segment) contains(p Position) bool {
 	switch {
 	case p.Epoch != s.Epoch || p.TXID > s.To || p.TXID < s.From.TXID:
 		return false
@@ -110,7 +110,7 @@ func (s Segment) holds(p Position) bool {
 // positions can show up before the updated timeline does: in a follower's log, or on a candidate whose
 // timeline is slightly stale. Such positions are valid, because they exist only if the start was committed,
 // which is possible only while the term is the newest.
-func (l Line) countable(db string) []Segment {
+func (l Line) effectiveSegments(db string) []Segment {
 	segments := l.Segments(db)
 	if newest := walstream.Epoch(l.Newest()); len(segments) > 0 && segments[0].Epoch < newest {
 		return slices.Insert(segments, 0, Segment{Epoch: newest, To: math.MaxUint64})
@@ -121,13 +121,13 @@ func (l Line) countable(db string) []Segment {
 // OnLine reports whether a log that ends at p is on the timeline. A log is a chain, so all its earlier
 // positions are then on the timeline too. The zero position is always on the timeline.
 func (l Line) OnLine(db string, p Position) bool {
-	segments := l.countable(db)
+	segments := l.effectiveSegments(db)
 	if p.IsZero() || len(segments) == 0 {
 		return true
 	}
 	for _, s := range segments {
 		if s.Epoch == p.Epoch {
-			return s.holds(p)
+			return s.contains(p)
 		}
 	}
 	return false
@@ -141,7 +141,7 @@ type Lookup func(epoch walstream.Epoch, txid walstream.TXID) (Position, bool)
 // timeline. The result is last if nothing has diverged, and zero if nothing can be retained. Cut calls at
 // only to step back from diverged positions.
 func (l Line) Cut(db string, last Position, at Lookup) Position {
-	segments := l.countable(db)
+	segments := l.effectiveSegments(db)
 	if len(segments) == 0 {
 		return last
 	}
@@ -152,13 +152,13 @@ func (l Line) Cut(db string, last Position, at Lookup) Position {
 		if ok && p.Compare(Position{Epoch: s.Epoch, TXID: s.To}) > 0 {
 			p, ok = at(s.Epoch, s.To)
 		}
-		if ok && p.Epoch == s.Epoch && p.TXID == s.To && !s.holds(p) && s.To > 0 {
+		if ok && p.Epoch == s.Epoch && p.TXID == s.To && !s.contains(p) && s.To > 0 {
 			p, ok = at(s.Epoch, s.To-1)
 		}
 		if !ok {
 			return Position{}
 		}
-		if s.holds(p) {
+		if s.contains(p) {
 			return p
 		}
 		if p.Epoch == s.Epoch && s.Epoch > 0 {

@@ -15,7 +15,7 @@ func pos(epoch, txid uint64) Position {
 }
 
 // divergedPos is like pos, but with a different checksum.
-func other(epoch, txid uint64) Position {
+func divergedPos(epoch, txid uint64) Position {
 	p := pos(epoch, txid)
 	p.Checksum++
 	return p
@@ -67,9 +67,9 @@ func TestOnLine(t *testing.T) {
 		want bool
 	}{
 		{Position{}, true},
-		{pos(1, 1), true}, {pos(1, 10), true}, {pos(1, 11), false}, {other(1, 10), false},
+		{pos(1, 1), true}, {pos(1, 10), true}, {pos(1, 11), false}, {divergedPos(1, 10), false},
 		{pos(2, 10), false}, {pos(2, 12), false}, {pos(3, 10), false},
-		{pos(4, 9), false}, {pos(4, 10), true}, {other(4, 10), false}, {pos(4, 25), true}, {other(4, 25), false}, {pos(4, 26), false},
+		{pos(4, 9), false}, {pos(4, 10), true}, {divergedPos(4, 10), false}, {pos(4, 25), true}, {divergedPos(4, 25), false}, {pos(4, 26), false},
 		{pos(5, 25), false}, {pos(7, 25), true}, {pos(7, 1000), true}, {pos(8, 1000), false},
 	} {
 		if got := history().OnLine("app", c.p); got != c.want {
@@ -108,9 +108,9 @@ func TestCut(t *testing.T) {
 		"a tail, then a dead branch":     {[]Position{pos(1, 9), pos(1, 10), pos(2, 10), pos(2, 30)}, pos(1, 10)},
 		"in the middle of an epoch":      {[]Position{pos(1, 10), pos(4, 10), pos(4, 20)}, pos(4, 20)},
 		"beyond the end of an epoch":     {[]Position{pos(1, 10), pos(4, 10), pos(4, 20), pos(4, 30)}, pos(4, 20)},
-		"other content at a branch":      {[]Position{pos(1, 8), pos(1, 9), other(1, 10)}, pos(1, 9)},
-		"other content at a beginning":   {[]Position{pos(1, 9), pos(1, 10), other(4, 10), other(4, 11)}, other(4, 11)},
-		"other content at the beginning": {[]Position{pos(1, 9), pos(1, 10), other(4, 10)}, pos(1, 10)},
+		"other content at a branch":      {[]Position{pos(1, 8), pos(1, 9), divergedPos(1, 10)}, pos(1, 9)},
+		"other content at a beginning":   {[]Position{pos(1, 9), pos(1, 10), divergedPos(4, 10), divergedPos(4, 11)}, divergedPos(4, 11)},
+		"other content at the beginning": {[]Position{pos(1, 9), pos(1, 10), divergedPos(4, 10)}, pos(1, 10)},
 		"up to date":                     {[]Position{pos(1, 10), pos(4, 25), pos(7, 25), pos(7, 26)}, pos(7, 26)},
 		"newer than the history":         {[]Position{pos(4, 25), pos(7, 25), pos(7, 26), pos(8, 26)}, pos(7, 26)},
 		"from before a gap in the log":   {[]Position{pos(7, 40)}, pos(7, 40)},
@@ -156,7 +156,7 @@ func TestCutIsOnLine(t *testing.T) {
 	var all []Position
 	for epoch := uint64(1); epoch <= 8; epoch++ {
 		for _, txid := range []uint64{0, 9, 10, 11, 24, 25, 26} {
-			all = append(all, pos(epoch, txid), other(epoch, txid))
+			all = append(all, pos(epoch, txid), divergedPos(epoch, txid))
 		}
 	}
 	for _, line := range []Line{history(), {Terms: append(history().Terms, Term{Epoch: 8})}} {

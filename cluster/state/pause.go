@@ -22,8 +22,8 @@ func (s *State) MayBePrimary(node string) bool {
 	if p == nil || node == p.Heir || node == s.Primary.Node {
 		return true
 	}
-	_, there := s.Nodes[s.Primary.Node] // any node may if there was no primary or it has been removed
-	return !there
+	_, isMember := s.Nodes[s.Primary.Node] // any node may if there was no primary or it has been removed
+	return !isMember
 }
 
 func (s *State) setPause(c SetPause) error {
@@ -36,7 +36,7 @@ func (s *State) setPause(c SetPause) error {
 }
 
 // clearSwitchoverTarget clears Pause.Heir after a promotion, whether or not the target was promoted.
-func (s *State) endSuccession() {
+func (s *State) clearSwitchoverTarget() {
 	if s.Paused != nil && s.Paused.Heir != "" {
 		paused := *s.Paused
 		paused.Heir = ""

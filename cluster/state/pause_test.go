@@ -10,20 +10,20 @@ func pauseWith(heir string) Command {
 }
 
 func TestMayBePrimary(t *testing.T) {
-	promoted := must(t, cluster(t), stand("n1"), promote(1, "n1", Position{}))
+	promoted := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}))
 	for name, tt := range map[string]struct {
 		state *State
 		may   string
 	}{
 		"not paused":               {promoted, "n1 n2 n3"},
-		"there was no primary yet": {must(t, cluster(t), pauseWith("")), "n1 n2 n3"},
-		"paused":                   {must(t, promoted, pauseWith("")), "n1"},
-		"a switchover":             {must(t, promoted, pauseWith("id-n3")), "n1 n3"},
-		"switched over":            {must(t, promoted, pauseWith("id-n3"), stand("n3"), promote(2, "n3", Position{})), "n3"},
-		"the heir failed":          {must(t, promoted, pauseWith("id-n3"), stand("n1"), promote(2, "n1", Position{})), "n1"},
-		"the primary is gone":      {must(t, promoted, pauseWith(""), Command{RemoveNode: &RemoveNode{ID: "id-n1"}}), "n1 n2 n3"},
-		"resumed":                  {must(t, promoted, pauseWith(""), Command{SetPause: &SetPause{}}), "n1 n2 n3"},
-		"known after a restart":    {decoded(t, must(t, promoted, pauseWith("id-n2"))), "n1 n2"},
+		"there was no primary yet": {mustApply(t, cluster(t), pauseWith("")), "n1 n2 n3"},
+		"paused":                   {mustApply(t, promoted, pauseWith("")), "n1"},
+		"a switchover":             {mustApply(t, promoted, pauseWith("id-n3")), "n1 n3"},
+		"switched over":            {mustApply(t, promoted, pauseWith("id-n3"), candidacy("n3"), promote(2, "n3", Position{})), "n3"},
+		"the heir failed":          {mustApply(t, promoted, pauseWith("id-n3"), candidacy("n1"), promote(2, "n1", Position{})), "n1"},
+		"the primary is gone":      {mustApply(t, promoted, pauseWith(""), Command{RemoveNode: &RemoveNode{ID: "id-n1"}}), "n1 n2 n3"},
+		"resumed":                  {mustApply(t, promoted, pauseWith(""), Command{SetPause: &SetPause{}}), "n1 n2 n3"},
+		"known after a restart":    {decoded(t, mustApply(t, promoted, pauseWith("id-n2"))), "n1 n2"},
 	} {
 		got := ""
 		for _, n := range []string{"n1", "n2", "n3"} {
@@ -61,14 +61,14 @@ func TestOlderSnapshot(t *testing.T) {
 
 // An unregistered database stays unregistered, across a snapshot, until it is added again.
 func TestUnregistered(t *testing.T) {
-	s := must(t, cluster(t), Command{RemoveDatabase: &RemoveDatabase{Name: "app"}})
+	s := mustApply(t, cluster(t), Command{RemoveDatabase: &RemoveDatabase{Name: "app"}})
 	if len(s.Databases) != 0 || !s.IsUnregistered("app") || s.IsUnregistered("other") {
 		t.Errorf("%+v", s)
 	}
 	if s = decoded(t, s); !s.IsUnregistered("app") {
 		t.Errorf("after a restart: %+v", s)
 	}
-	s = must(t, s, Command{AddDatabase: &AddDatabase{Name: "app"}})
+	s = mustApply(t, s, Command{AddDatabase: &AddDatabase{Name: "app"}})
 	if len(s.Databases) != 1 || s.IsUnregistered("app") {
 		t.Errorf("%+v", s)
 	}
@@ -77,9 +77,9 @@ func TestUnregistered(t *testing.T) {
 // A database's file name can be recorded later, even while the database is unregistered. Doing so does not
 // register it.
 func TestFiles(t *testing.T) {
-	s := must(t, cluster(t), Command{AddDatabase: &AddDatabase{Name: "app", File: "app.sqlite3"}})
-	s = must(t, s, Command{RemoveDatabase: &RemoveDatabase{Name: "app"}})
-	s = must(t, s, Command{AddDatabase: &AddDatabase{Name: "app", File: "app.sqlite"}})
+	s := mustApply(t, cluster(t), Command{AddDatabase: &AddDatabase{Name: "app", File: "app.sqlite3"}})
+	s = mustApply(t, s, Command{RemoveDatabase: &RemoveDatabase{Name: "app"}})
+	s = mustApply(t, s, Command{AddDatabase: &AddDatabase{Name: "app", File: "app.sqlite"}})
 	if s = decoded(t, s); s.Files["app"] != "app.sqlite" || !s.IsUnregistered("app") {
 		t.Errorf("%+v", s)
 	}

@@ -11,9 +11,9 @@ import (
 // jump concurrently are likely to start in different slots. The second half is headroom for epochs that
 // other nodes reach unobserved.
 const (
-	epochStep  = 1_000_000
-	epochPlace = 100
-	places     = epochStep / 2 / epochPlace
+	epochStep     = 1_000_000
+	epochSlotSize = 100
+	epochSlots    = epochStep / 2 / epochSlotSize
 )
 
 // Beyond returns an epoch above any that unreachable nodes can have used, given the highest known epoch.
@@ -21,11 +21,11 @@ const (
 // hashed from the node ID, so two nodes that independently continue from the same epoch are unlikely to
 // collide.
 func Beyond(known uint64, node string) uint64 {
-	return above(known) + uint64(crc32.ChecksumIEEE([]byte(node))%places)*epochPlace
+	return nextStep(known) + uint64(crc32.ChecksumIEEE([]byte(node))%epochSlots)*epochSlotSize
 }
 
 // nextStep returns the smallest multiple of epochStep that is greater than known.
-func above(known uint64) uint64 { return (known/epochStep + 1) * epochStep }
+func nextStep(known uint64) uint64 { return (known/epochStep + 1) * epochStep }
 
 // Began returns the epoch of the oldest retained term, or zero if there is none. A cluster that was
 // bootstrapped from its archive has no terms before that bootstrap, whereas a recovered cluster retains its

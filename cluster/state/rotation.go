@@ -226,7 +226,7 @@ func (s *State) recoverRotation() {
 		return
 	}
 	next := *s.Tokens
-	next.Serial = above(next.Serial)
+	next.Serial = nextStep(next.Serial)
 	if r := next.Rotation; r != nil && r.Phase == RotationAccept {
 		next.KeyID, next.Rotation = r.From, nil
 	}

@@ -26,7 +26,7 @@ func confirm(to string, phase RotationPhase, names ...string) (all []Command) {
 }
 
 // describeRotation returns a one-line summary of the rotation's progress.
-func told(s *State) string {
+func describeRotation(s *State) string {
 	if s.Tokens == nil {
 		return "never"
 	}
@@ -79,11 +79,11 @@ func TestRotation(t *testing.T) {
 		"a member at a new address":  {with(nil, beginTo("A", "B"), Command{PutNode: &Node{ID: "id-n2", Name: "n2", Address: "new:1"}}), "accept A to B waits for n1 n2 n3"},
 		"a member's name is changed": {with(nil, beginTo("A", "B"), Command{PutNode: &Node{ID: "id-n2", Name: "other", Address: "new:1"}}), "accept A to B waits for n1 n2 n3"},
 	} {
-		s := must(t, cluster(t), tt.do...)
-		if got := told(s); got != tt.want {
+		s := mustApply(t, cluster(t), tt.do...)
+		if got := describeRotation(s); got != tt.want {
 			t.Errorf("%s: %s, want %s", name, got, tt.want)
 		}
-		if got := told(decoded(t, s)); got != tt.want {
+		if got := describeRotation(decoded(t, s)); got != tt.want {
 			t.Errorf("%s, after a restart: %s, want %s", name, got, tt.want)
 		}
 		if s.Rotation() == nil && s.Tokens != nil && strings.Contains(encoded(t, s), "sealed") {
@@ -102,9 +102,9 @@ func encoded(t *testing.T, s *State) string {
 }
 
 func TestRotationRefuses(t *testing.T) {
-	begun := must(t, cluster(t), beginTo("A", "B"))
-	used := must(t, begun, confirm("B", RotationAccept, "n1", "n2", "n3")...)
-	done := must(t, used, append(confirm("B", RotationUse, "n1", "n2", "n3", "archive"), confirm("B", RotationRetire, "n1", "n2", "n3", "archive")...)...)
+	begun := mustApply(t, cluster(t), beginTo("A", "B"))
+	used := mustApply(t, begun, confirm("B", RotationAccept, "n1", "n2", "n3")...)
+	done := mustApply(t, used, append(confirm("B", RotationUse, "n1", "n2", "n3", "archive"), confirm("B", RotationRetire, "n1", "n2", "n3", "archive")...)...)
 	long := beginTo("A", "B")
 	long.BeginRotation.Sealed = make([]byte, maxSealedToken+1)
 	for name, tt := range map[string]struct {
@@ -128,7 +128,7 @@ func TestRotationRefuses(t *testing.T) {
 			t.Fatal(err)
 		}
 		if next, _, err := Apply(tt.s, b); !errors.Is(err, tt.want) || next != tt.s {
-			t.Errorf("%s: %v, want %v; %s", name, err, tt.want, told(next))
+			t.Errorf("%s: %v, want %v; %s", name, err, tt.want, describeRotation(next))
 		}
 	}
 }
@@ -136,19 +136,19 @@ func TestRotationRefuses(t *testing.T) {
 // Recovery cancels a rotation in the accept phase and continues one in a later phase. The serial jumps well
 // above its previous value.
 func TestRotationRecovered(t *testing.T) {
-	begun := must(t, cluster(t), beginTo("A", "B"))
-	used := must(t, begun, confirm("B", RotationAccept, "n1", "n2", "n3")...)
-	retiring := must(t, used, confirm("B", RotationUse, "n1", "n2", "n3", "archive")...)
+	begun := mustApply(t, cluster(t), beginTo("A", "B"))
+	used := mustApply(t, begun, confirm("B", RotationAccept, "n1", "n2", "n3")...)
+	retiring := mustApply(t, used, confirm("B", RotationUse, "n1", "n2", "n3", "archive")...)
 	for s, want := range map[*State]string{
 		cluster(t): "never", begun: "has A", used: "use A to B waits for n1 archive", retiring: "retire A to B waits for n1 archive",
-		must(t, used, confirm("B", RotationUse, "n1", "archive")...): "retire A to B waits for n1 archive",
+		mustApply(t, used, confirm("B", RotationUse, "n1", "archive")...): "retire A to B waits for n1 archive",
 	} {
 		next, err := s.Recover("id-n1", 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := told(next); got != want {
-			t.Errorf("%s becomes %s, want %s", told(s), got, want)
+		if got := describeRotation(next); got != want {
+			t.Errorf("%s becomes %s, want %s", describeRotation(s), got, want)
 		}
 		if s.Tokens != nil && next.Tokens.Serial < s.Tokens.Serial+1000 {
 			t.Errorf("serial %d becomes %d", s.Tokens.Serial, next.Tokens.Serial)
@@ -182,14 +182,14 @@ func TestRotationInAnyOrder(t *testing.T) {
 			case 3:
 				c = Command{LeaveBehind: &LeaveBehind{To: pick(tokens), Nodes: []string{"id-" + pick([]string{"n1", "n2", "n3"})}}}
 			}
-			before, text := s, told(s)
+			before, text := s, describeRotation(s)
 			b, err := c.Encode()
 			if err != nil {
 				t.Fatal(err)
 			}
 			s, _, _ = Apply(before, b)
-			if told(before) != text {
-				t.Fatalf("a state that was handed out became %s, from %s", told(before), text)
+			if describeRotation(before) != text {
+				t.Fatalf("a state that was handed out became %s, from %s", describeRotation(before), text)
 			}
 			checkStep(t, before, s)
 			if r := before.Rotation(); r != nil && s.Rotation() == nil {
@@ -216,9 +216,9 @@ func checkStep(t *testing.T, a, b *State) {
 	ra, rb := was.Rotation, b.Tokens.Rotation
 	same := ra == rb || ra != nil && rb != nil && ra.To == rb.To && ra.Phase == rb.Phase
 	if want := was.Serial; same && b.Tokens.Serial != want || !same && b.Tokens.Serial != want+1 {
-		t.Fatalf("serial %d, then %d: %s, then %s", was.Serial, b.Tokens.Serial, told(a), told(b))
+		t.Fatalf("serial %d, then %d: %s, then %s", was.Serial, b.Tokens.Serial, describeRotation(a), describeRotation(b))
 	}
 	if ra != nil && !same && (rb != nil || b.Tokens.KeyID == ra.To) && len(a.WaitsFor()) > 1 {
-		t.Fatalf("%s, then %s", told(a), told(b))
+		t.Fatalf("%s, then %s", describeRotation(a), describeRotation(b))
 	}
 }

@@ -31,7 +31,7 @@ type Sent struct {
 // SentKey returns the key of a sink's cursor for a database.
 func SentKey(receiver, database string) string { return receiver + "/" + database }
 
-func (s *State) noteSent(c Sent) error {
+func (s *State) recordSent(c Sent) error {
 	if c.Epoch != s.Primary.Epoch {
 		return fmt.Errorf("note what was sent in epoch %d: %w: that is %d", c.Epoch, ErrStaleEpoch, s.Primary.Epoch)
 	}
@@ -39,13 +39,13 @@ func (s *State) noteSent(c Sent) error {
 	if next == nil {
 		next = map[string]string{}
 	}
-	for key, place := range c.Places {
+	for key, cursor := range c.Places {
 		receiver, db, _ := strings.Cut(key, "/")
-		if !namePattern.MatchString(receiver) || len(place) > MaxSentPlace {
+		if !namePattern.MatchString(receiver) || len(cursor) > MaxSentPlace {
 			return fmt.Errorf("note what was sent to %.64q: %w", key, ErrInvalid)
 		}
 		if slices.Contains(s.Databases, db) { // skip databases that were unregistered meanwhile
-			next[key] = place
+			next[key] = cursor
 		}
 	}
 	if len(next) > MaxSent {
@@ -64,9 +64,9 @@ func (s *State) noteSent(c Sent) error {
 
 // Knows reports whether the state already contains all cursors in sent, ignoring unregistered databases.
 func (s *State) Knows(sent Sent) bool {
-	for key, place := range sent.Places {
+	for key, cursor := range sent.Places {
 		_, db, _ := strings.Cut(key, "/")
-		if s.Sent[key] != place && slices.Contains(s.Databases, db) {
+		if s.Sent[key] != cursor && slices.Contains(s.Databases, db) {
 			return false
 		}
 	}
@@ -74,7 +74,7 @@ func (s *State) Knows(sent Sent) bool {
 }
 
 // deleteCursors removes all sink cursors for a database.
-func (s *State) forgetSent(db string) {
+func (s *State) deleteCursors(db string) {
 	s.Sent = maps.Clone(s.Sent)
 	maps.DeleteFunc(s.Sent, func(key, _ string) bool { return strings.HasSuffix(key, "/"+db) })
 }

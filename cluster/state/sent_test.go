@@ -8,21 +8,21 @@ import (
 	"testing"
 )
 
-func sentIn(epoch uint64, places map[string]string, receivers ...string) Command {
-	return Command{Sent: &Sent{Epoch: epoch, Places: places, Receivers: receivers}}
+func sentIn(epoch uint64, cursors map[string]string, receivers ...string) Command {
+	return Command{Sent: &Sent{Epoch: epoch, Places: cursors, Receivers: receivers}}
 }
 
 // Sink cursors survive a failover, cannot be overwritten by the old primary, and are deleted with their
 // database. A snapshot with cursors has a version that older binaries reject.
 func TestSent(t *testing.T) {
-	s := must(t, cluster(t), Command{AddDatabase: &AddDatabase{Name: "web"}}, stand("n1"), promote(1, "n1", Position{}),
+	s := mustApply(t, cluster(t), Command{AddDatabase: &AddDatabase{Name: "web"}}, candidacy("n1"), promote(1, "n1", Position{}),
 		sentIn(1, map[string]string{"crm/app": "a1", "crm/web": "w1", "crm/gone": "g1"}),
-		stand("n2"), promote(2, "n2", Position{Epoch: 1, TXID: 1}), sentIn(2, map[string]string{"crm/app": "a2"}))
-	if _, err := try(t, s, sentIn(1, map[string]string{"crm/app": "a1"})); !errors.Is(err, ErrStaleEpoch) {
+		candidacy("n2"), promote(2, "n2", Position{Epoch: 1, TXID: 1}), sentIn(2, map[string]string{"crm/app": "a2"}))
+	if _, err := tryApply(t, s, sentIn(1, map[string]string{"crm/app": "a1"})); !errors.Is(err, ErrStaleEpoch) {
 		t.Errorf("the last primary notes: %v", err)
 	}
 	for _, c := range []Command{sentIn(2, map[string]string{"": "a"}), sentIn(2, map[string]string{"crm/app": strings.Repeat("x", MaxSentPlace+1)})} {
-		if _, err := try(t, s, c); !errors.Is(err, ErrInvalid) {
+		if _, err := tryApply(t, s, c); !errors.Is(err, ErrInvalid) {
 			t.Errorf("%.80v: %v", c.Sent, err)
 		}
 	}
@@ -36,7 +36,7 @@ func TestSent(t *testing.T) {
 	if s, err = Decode(b); err != nil {
 		t.Fatal(err)
 	}
-	s = must(t, s, Command{RemoveDatabase: &RemoveDatabase{Name: "app"}})
+	s = mustApply(t, s, Command{RemoveDatabase: &RemoveDatabase{Name: "app"}})
 	if want := map[string]string{"crm/web": "w1"}; !maps.Equal(s.Sent, want) {
 		t.Errorf("%v, want %v", s.Sent, want)
 	}
@@ -44,22 +44,22 @@ func TestSent(t *testing.T) {
 
 // Above MaxSent, the cursors of removed sinks are dropped. If that is not enough, the command is rejected.
 func TestSentIsBounded(t *testing.T) {
-	s := must(t, cluster(t), stand("n1"), promote(1, "n1", Position{}))
-	places := map[string]string{}
+	s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}))
+	cursors := map[string]string{}
 	for i := range MaxSent {
-		places[SentKey(fmt.Sprint("old", i), "app")] = "x"
+		cursors[SentKey(fmt.Sprint("old", i), "app")] = "x"
 	}
-	s = grow(t, s, sentIn(1, places))
-	s = grow(t, s, sentIn(1, map[string]string{"crm/app": "a"}, "crm", "old7"))
+	s = applyUnchecked(t, s, sentIn(1, cursors))
+	s = applyUnchecked(t, s, sentIn(1, map[string]string{"crm/app": "a"}, "crm", "old7"))
 	if len(s.Sent) != 2 {
 		t.Errorf("%d are kept", len(s.Sent))
 	}
-	places["crm/app"] = "a"
+	cursors["crm/app"] = "a"
 	var all []string
-	for key := range places {
+	for key := range cursors {
 		all = append(all, strings.TrimSuffix(key, "/app"))
 	}
-	if err := s.noteSent(*sentIn(1, places, all...).Sent); !errors.Is(err, ErrManySent) || len(s.Sent) != 2 {
+	if err := s.recordSent(*sentIn(1, cursors, all...).Sent); !errors.Is(err, ErrManySent) || len(s.Sent) != 2 {
 		t.Errorf("%v; %d are kept", err, len(s.Sent))
 	}
 }

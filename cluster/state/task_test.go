@@ -20,7 +20,7 @@ func endTaskOf(id string, attempt uint64, end TaskEnd) Command {
 }
 
 // describeTasks returns a one-line summary of the tasks.
-func shown(s *State) string {
+func describeTasks(s *State) string {
 	var all []string
 	for _, t := range s.Tasks {
 		how := string(t.End)
@@ -33,7 +33,7 @@ func shown(s *State) string {
 }
 
 func TestTasks(t *testing.T) {
-	next := []Command{stand("n2"), promote(2, "n2", Position{})}
+	next := []Command{candidacy("n2"), promote(2, "n2", Position{})}
 	for name, tt := range map[string]struct {
 		do      []Command
 		want    string
@@ -56,7 +56,7 @@ func TestTasks(t *testing.T) {
 		"again by the next primary":  {append([]Command{beginTaskOf("a", 1, 1, "app")}, append(next, beginTaskOf("a", 2, 2, "app"))...), "a/2 runs", nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := must(t, cluster(t), stand("n1"), promote(1, "n1", Position{}))
+			s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}))
 			var err error
 			for i, c := range tt.do {
 				entry, bad := c.Encode()
@@ -70,7 +70,7 @@ func TestTasks(t *testing.T) {
 			if !errors.Is(err, tt.refused) || (err == nil) != (tt.refused == nil) {
 				t.Errorf("refused with %v, want %v", err, tt.refused)
 			}
-			if got := shown(s); got != tt.want {
+			if got := describeTasks(s); got != tt.want {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
 		})
@@ -79,7 +79,7 @@ func TestTasks(t *testing.T) {
 
 // A running task is never dropped, however many tasks follow it.
 func TestTasksAreBounded(t *testing.T) {
-	s := must(t, cluster(t), stand("n1"), promote(1, "n1", Position{}), beginTaskOf("runs", 1, 1, "app"))
+	s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}), beginTaskOf("runs", 1, 1, "app"))
 	var many []string
 	for i := range MaxTaskDatabases {
 		many = append(many, fmt.Sprint("db", i))
@@ -99,16 +99,16 @@ func TestTasksAreBounded(t *testing.T) {
 // A snapshot with tasks has a version that older binaries reject, because they would drop the tasks.
 // Without tasks they can still read it.
 func TestTasksInSnapshots(t *testing.T) {
-	s := must(t, cluster(t), stand("n1"), promote(1, "n1", Position{}))
+	s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}))
 	for _, want := range []string{`"version":1,`, `"version":2,`} {
 		b, err := s.Encode()
 		if err != nil || !strings.Contains(string(b), want) {
 			t.Errorf("%s, %v: want %s", b, err, want)
 		}
 		again, err := Decode(b)
-		if err != nil || shown(again) != shown(s) {
+		if err != nil || describeTasks(again) != describeTasks(s) {
 			t.Errorf("decoded %+v, %v", again, err)
 		}
-		s = must(t, again, beginTaskOf(want, 1, 1, "app"), endTaskOf(want, 1, TaskDone))
+		s = mustApply(t, again, beginTaskOf(want, 1, 1, "app"), endTaskOf(want, 1, TaskDone))
 	}
 }

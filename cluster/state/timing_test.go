@@ -13,13 +13,13 @@ func TestTimingChanges(t *testing.T) {
 	s := cluster(t)
 	set := func(seq uint64) Command { return Command{SetTiming: &TimingChange{Seq: seq, Level: lease.LevelMedium}} }
 	for seq := range uint64(MaxTimingChanges + 2) {
-		s = must(t, s, set(seq+1))
+		s = mustApply(t, s, set(seq+1))
 	}
 	newest, _ := s.Timing()
 	if newest.Seq != MaxTimingChanges+2 || len(s.TimingChanges) != MaxTimingChanges {
 		t.Errorf("%d changes, the newest is %+v", len(s.TimingChanges), newest)
 	}
-	if _, err := try(t, s, set(newest.Seq)); !errors.Is(err, ErrInvalid) {
+	if _, err := tryApply(t, s, set(newest.Seq)); !errors.Is(err, ErrInvalid) {
 		t.Errorf("a change that was decided for an earlier level: %v", err)
 	}
 	data, err := s.Encode()

@@ -28,7 +28,7 @@ func (l *Log) Write(b []byte) (int, error) {
 }
 
 // Contains reports whether some line contains all of the given texts.
-func (l *Log) Says(texts ...string) bool { return l.Count(texts...) > 0 }
+func (l *Log) Contains(texts ...string) bool { return l.Count(texts...) > 0 }
 
 // Count returns the number of lines that contain all of the given texts.
 func (l *Log) Count(texts ...string) (n int) {

@@ -5,7 +5,7 @@ import "time"
 const (
 	// maxInterruption is the longest time without a primary that still counts as continuous operation. After a
 	// longer outage, an operator may reasonably have given the cluster up.
-	interruption = time.Minute
+	maxInterruption = time.Minute
 	// ClocksDiffer is the clock skew that is tolerated when times from two hosts are compared.
 	ClocksDiffer = 2 * time.Second
 )
@@ -14,12 +14,12 @@ const (
 // primary, according to the retained failover records. lastContact is the last contact with the current
 // primary, or zero if there was none since this node started. This distinguishes a quorum that stayed up
 // from one that came back after an outage.
-func (s *State) LivedThrough(at, heard time.Time) bool {
+func (s *State) LivedThrough(at, lastContact time.Time) bool {
 	if s.Primary.Since.IsZero() {
 		return false
 	}
 	at = at.Add(ClocksDiffer)
-	began, until := s.Primary.Since, heard
+	began, until := s.Primary.Since, lastContact
 	for i := len(s.Failovers) - 1; ; i-- {
 		switch {
 		case !until.After(at):
@@ -34,7 +34,7 @@ func (s *State) LivedThrough(at, heard time.Time) bool {
 		if end.IsZero() {
 			end = f.Contact
 		}
-		if end.IsZero() || f.Promoted.Sub(end) > interruption {
+		if end.IsZero() || f.Promoted.Sub(end) > maxInterruption {
 			return false
 		}
 		if !end.After(at) {
