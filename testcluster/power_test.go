@@ -18,11 +18,11 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// powered is a world in which power fails, and what must be there afterwards.
+// powerCluster is a cluster whose hosts can lose power. It tracks which commits must survive.
 type powered struct {
 	*world
-	cut    map[int64]bool      // writers whose host lost power
-	sealed map[oracle.Key]bool // commits that must not go: of which a sync has answered, or which a primary went on with
+	cut    map[int64]bool      // worker IDs of the writers whose host lost power
+	sealed map[oracle.Key]bool // commits that must survive: synced, or seen on a primary that kept serving
 }
 
 func newPowered(t *testing.T, limit time.Duration, o testcluster.Options) *powered {
@@ -35,11 +35,11 @@ func (p *powered) host(n *testcluster.Node) *testcluster.Host {
 	return p.Hosts[slices.Index(p.Nodes, n)]
 }
 
-// chance is true one time in n.
+// chance returns true with probability 1/n.
 func (p *powered) chance(n int) bool { return p.rng.IntN(n) == 0 }
 
-// syncs asks a node for syncs until it no longer answers. What a writer had been
-// told of before the question must not go after the answer.
+// startSyncing sends sync requests to n in a loop. The returned function stops the loop and returns the
+// commits that were in record before the last successful sync. Those commits must survive.
 func (p *powered) syncs(n *testcluster.Node, record string) (sealed func() []oracle.Key) {
 	var (
 		wg   sync.WaitGroup
@@ -50,7 +50,7 @@ func (p *powered) syncs(n *testcluster.Node, record string) (sealed func() []ora
 		for ctx.Err() == nil {
 			before, err := oracle.Read(record)
 			if err != nil {
-				continue // the writer has not begun it yet
+				continue // the writer has not created the record yet
 			}
 			a, err := p.sync(n, time.Second)
 			if err == nil && a.Code == http.StatusOK {
@@ -61,14 +61,14 @@ func (p *powered) syncs(n *testcluster.Node, record string) (sealed func() []ora
 	return func() []oracle.Key { stop(); wg.Wait(); return last }
 }
 
-// seal notes commits that must not go.
+// seal marks commits as ones that must survive.
 func (p *powered) seal(keys []oracle.Key) {
 	for _, k := range keys {
 		p.sealed[k] = true
 	}
 }
 
-// sealShown notes what a node shows.
+// sealVisible marks all commits visible on n as ones that must survive.
 func (p *powered) sealShown(n *testcluster.Node) {
 	p.t.Helper()
 	rows, err := oracle.Rows(p.ctx, n.DB(testcluster.DatabaseName))
@@ -78,16 +78,16 @@ func (p *powered) sealShown(n *testcluster.Node) {
 	}
 }
 
-// load starts a writer on the primary, an ordinary one that does not fsync its
-// commits, with syncs beside it, and lets it work for a while.
+// load starts a writer on primary that, like most applications, does not fsync its commits. It usually also
+// starts a sync loop, and then lets both run for a random time.
 func (p *powered) load(primary *testcluster.Node) (bank *app.Child, worker int64, sealed func() []oracle.Key) {
 	p.t.Helper()
-	// Some checkpoint often, so that the WAL has restarted; some never do, so that
-	// all of it is at risk.
+	// Vary the checkpoint interval: frequent checkpoints restart the WAL, and rare ones leave all of it at
+	// risk.
 	every := []string{"20", "200", "1000"}[p.rng.IntN(3)]
 	bank = p.writer(primary, "bank", "--rate", []string{"0", "300"}[p.rng.IntN(2)], "--autocheckpoint", every)
 	sealed = func() []oracle.Key { return nil }
-	if !p.chance(3) { // a sync makes the log durable, and else only time does
+	if !p.chance(3) { // without syncs, the log becomes durable only after a delay
 		sealed = p.syncs(primary, p.records[len(p.records)-1])
 	}
 	p.more(bank, 30)
@@ -95,8 +95,8 @@ func (p *powered) load(primary *testcluster.Node) (bank *app.Child, worker int64
 	return bank, int64(p.workers), sealed
 }
 
-// boot brings hosts and their nodes up again. One time in three an application
-// is there before lsnode.
+// boot powers the hosts on and starts their nodes. On each host, with probability 1/3, it starts a writer
+// before lsnode. It returns those writers.
 func (p *powered) boot(hosts ...*testcluster.Host) (early []*app.Child) {
 	p.t.Helper()
 	for _, h := range hosts {
@@ -114,9 +114,9 @@ func (p *powered) boot(hosts ...*testcluster.Host) (early []*app.Child) {
 	return early
 }
 
-// check compares all copies with each other, with the record, and with what must
-// not have gone. A commit may be gone only with the power of its writer's host,
-// the newest ones of that writer, and only if no log had it.
+// check compares all replicas with each other, with the records, and with the sealed commits. A sealed
+// commit must be in the database. Any other commit may be missing from both the database and quarantine
+// only if its writer's host lost power and no later commit of that writer survived.
 func (p *powered) check() {
 	p.t.Helper()
 	p.must(p.WaitSettled(p.ctx))
@@ -137,7 +137,7 @@ func (p *powered) check() {
 	}
 	rows, err := oracle.Rows(p.ctx, path)
 	p.must(err)
-	newest := map[int64]int64{} // by writer, in the cluster or in quarantine
+	newest := map[int64]int64{} // each writer's last commit in the cluster or in quarantine
 	for k := range rows {
 		newest[k.Worker] = max(newest[k.Worker], k.Seq)
 	}
@@ -160,7 +160,7 @@ func (p *powered) check() {
 		record.Committed(), len(missing)-len(lost), len(copies), len(lost), len(p.sealed))
 }
 
-// keptEntry is what a node says of an entry of its quarantine.
+// quarantineEntry holds the fields of a quarantine entry.json that the test uses.
 type keptEntry struct {
 	path string
 	From string `json:"from"`
@@ -168,7 +168,7 @@ type keptEntry struct {
 	File string `json:"file"`
 }
 
-// kept returns what all nodes have in quarantine.
+// quarantineEntries returns the quarantine entries of all nodes.
 func (p *powered) kept() (all []keptEntry) {
 	p.t.Helper()
 	for _, n := range p.Nodes {
@@ -186,11 +186,12 @@ func (p *powered) kept() (all []keptEntry) {
 	return all
 }
 
-// checkKept fails the test unless a copy in quarantine holds all that the node had
-// logged. Each row is a commit, and the first transaction of each term made none; one that
-// was found by comparing pages is several. An entry without a range of the log is
-// the file as the power loss left it, kept before the log brings it to its end: that may be
-// behind the log, which loses nothing.
+// checkQuarantineEntry checks that a quarantined file contains all commits that the node had logged, and
+// updates newest from its rows. Each commit adds one row, except the first transaction of each term, which
+// adds none. A transaction recovered by comparing pages may add several.
+//
+// An entry without a log range is exempt. It is the file as the power failure left it, saved before the log
+// was replayed, so it may lag behind the log without any loss.
 func (p *powered) checkKept(e keptEntry, newest map[int64]int64) {
 	p.t.Helper()
 	got, err := oracle.Rows(p.ctx, e.path)
@@ -206,9 +207,8 @@ func (p *powered) checkKept(e keptEntry, newest map[int64]int64) {
 	}
 }
 
-// primaryFails takes the power from the primary. The others go on with what one
-// of them has; the old one comes back with a file that is behind its log, or
-// ahead of it, and follows.
+// primaryFails cuts the primary's power. Another node takes over. The old primary then boots with a file
+// that may be behind or ahead of its log, and must rejoin.
 func (p *powered) primaryFails() {
 	old := p.primary()
 	bank, worker, sealed := p.load(old)
@@ -230,7 +230,7 @@ func (p *powered) primaryFails() {
 	p.finish(early...)
 }
 
-// followerFails takes the power from a follower while it applies.
+// followerFails cuts a follower's power while it applies commits.
 func (p *powered) followerFails() {
 	primary := p.primary()
 	follower := p.Nodes[(slices.Index(p.Nodes, primary)+1+p.rng.IntN(2))%3]
@@ -248,7 +248,7 @@ func (p *powered) followerFails() {
 	p.sealShown(primary)
 }
 
-// allFail takes the power from all hosts at once.
+// allFail cuts the power of all hosts concurrently.
 func (p *powered) allFail() {
 	primary := p.primary()
 	bank, worker, sealed := p.load(primary)
@@ -273,10 +273,9 @@ func (p *powered) allFail() {
 	p.finish(early...)
 }
 
-// Power fails under an application that doesn't fsync its commits: nothing goes
-// of which a sync has answered or which the cluster went on with, no log is
-// undone by a file that is behind it, and what a log had is in quarantine if it
-// is not in the cluster.
+// TestPowerFails cuts the power under an application that does not fsync its commits. Commits that were
+// synced or that the cluster continued from must survive. A file that lags behind its log must not roll the
+// log back, and logged commits that the cluster lacks must be in quarantine.
 func TestPowerFails(t *testing.T) {
 	t.Parallel()
 	p := newPowered(t, time.Duration(pick(4, 40))*time.Minute, testcluster.Options{Args: calm})
@@ -288,8 +287,8 @@ func TestPowerFails(t *testing.T) {
 	}
 }
 
-// The only voter loses power: its application's file counts, and holds all of
-// which a sync has answered; the followers are led to it.
+// TestPowerFailsOnSoleVoter cuts the sole voter's power. Its database file is authoritative afterwards and
+// must contain every synced commit, and the follower must converge to it.
 func TestPowerFailsOnSoleVoter(t *testing.T) {
 	t.Parallel()
 	p := newPowered(t, time.Duration(pick(3, 20))*time.Minute, testcluster.Options{Nonvoters: true, Size: 2})
@@ -306,14 +305,14 @@ func TestPowerFailsOnSoleVoter(t *testing.T) {
 		_, err = next.Wait()
 		p.must(err)
 		p.finish(early...)
-		// What was committed since may go with the power the next time, unless a sync answers.
+		// Sync before sealing, or the next power failure could legitimately lose the new commits.
 		p.mustSync(first, 10*time.Second, http.StatusOK)
 		p.sealShown(first)
 		p.check()
 	}
 }
 
-// A disk that loses power keeps what was fsynced, and not all that was not.
+// TestDiskLosesPower checks that a Disk that loses power keeps fsynced data and sometimes loses other data.
 func TestDiskLosesPower(t *testing.T) {
 	t.Parallel()
 	if why := testcluster.DiskMissing(); why != "" {

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// TestPreferences: of nodes that have everything the one with the highest --priority
-// takes over, and one with --no-promote never does, not even when it is told to.
+// TestPreferences checks that, among up-to-date nodes, the one with the highest --priority takes over, and
+// that a node with --no-promote never does, even by explicit switchover.
 func TestPreferences(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 3*time.Minute, testcluster.Options{Size: 4, Args: calm})
@@ -45,7 +45,8 @@ func TestPreferences(t *testing.T) {
 		w.must(err)
 	}
 	w.must(w.WaitSettled(w.ctx))
-	// Of those that the new primary has heard from.
+	// A switchover chooses among the followers that the primary has heard from, so wait until it reports n3 as
+	// caught up.
 	for lag := -1.0; lag != 0; time.Sleep(20 * time.Millisecond) {
 		var err error
 		if lag, err = metric(w.ctx, n1, `lsnode_follower_lag_transactions{database="app",follower="n3"}`); err != nil {
@@ -53,15 +54,15 @@ func TestPreferences(t *testing.T) {
 		}
 		w.must(w.ctx.Err())
 	}
-	_, err := n1.Run(w.ctx, "switchover") // to the best placed one
+	_, err := n1.Run(w.ctx, "switchover") // without --to, the primary picks the best candidate
 	w.must(err)
 	if got := w.primary(n1); got != n3 {
 		t.Errorf("the best placed one is %s, and %s should be", got, n3)
 	}
 }
 
-// TestJoinByName: a peer may be a name with several addresses, of which not all need
-// answer.
+// TestJoinByName checks that a peer can be a DNS name with several addresses, not all of which need to
+// respond.
 func TestJoinByName(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{Size: 2})

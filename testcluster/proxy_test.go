@@ -19,16 +19,16 @@ import (
 	"github.com/lsnode/lsnode/testcluster/ports"
 )
 
-// webs are a web application on every node with its proxy in front.
+// webCluster is a cluster with a web application on every node, each behind that node's lsnode proxy.
 type webs struct {
 	*world
-	fronts  map[*testcluster.Node]string // address of the proxy
-	targets map[*testcluster.Node]string // and of the application
+	fronts  map[*testcluster.Node]string // address of each node's proxy
+	targets map[*testcluster.Node]string // address of each node's application
 	apps    map[*testcluster.Node]*app.Child
-	down    sync.Map // nodes whose proxy may be gone
+	down    sync.Map // set of nodes whose proxy may be down
 }
 
-// newWebs starts a cluster with them.
+// startWebCluster creates a webCluster and starts its nodes and applications.
 func newWebs(t *testing.T, limit time.Duration, flags ...string) *webs {
 	t.Helper()
 	w := plannedWebs(t, limit, flags...)
@@ -36,7 +36,7 @@ func newWebs(t *testing.T, limit time.Duration, flags ...string) *webs {
 	return w
 }
 
-// plannedWebs is newWebs that starts nothing yet.
+// newWebCluster creates a webCluster without starting it.
 func plannedWebs(t *testing.T, limit time.Duration, flags ...string) *webs {
 	t.Helper()
 	w := &webs{
@@ -67,7 +67,7 @@ func (w *webs) web(n *testcluster.Node) *app.Child {
 	return w.app(n, "web", "--listen", w.targets[n], "--name", n.Name)
 }
 
-// pageOf sends a request and returns the application's answer.
+// pageOf sends request and decodes the application's response.
 func pageOf(client *http.Client, request *http.Request) (page app.Page, err error) {
 	answer, err := client.Do(request)
 	if err != nil {
@@ -84,7 +84,7 @@ func pageOf(client *http.Client, request *http.Request) (page app.Page, err erro
 	return page, json.Unmarshal(text, &page)
 }
 
-// statusError is an answer that is not the application's page.
+// statusError is an HTTP response with a status other than 200.
 type statusError struct {
 	code int
 	text string
@@ -92,25 +92,25 @@ type statusError struct {
 
 func (e *statusError) Error() string { return fmt.Sprintf("%d %.300s", e.code, e.text) }
 
-// visitor is a browser that goes to one node after the other, and checks that it
-// finds what it wrote and that nothing it saw is gone. One goroutine uses it.
+// visitor simulates a browser that sends requests to random nodes. It checks that it reads its own writes
+// and that its reads never go back in time. It is not safe for concurrent use.
 type visitor struct {
-	deaths bool // a primary may die with commits of others that were seen and no majority had
+	deaths bool // tolerate losing other visitors' commits that no quorum had when a primary died
 	w      *webs
 	id     int64
 	rng    *rand.Rand
 	http   *http.Client
-	sent   int64 // the newest write that was sent
-	acked  int64 // the newest that was answered
+	sent   int64 // sequence number of the last write sent
+	acked  int64 // sequence number of the last write acknowledged
 	seen   app.Page
 	reads  int
 	writes int
-	local  map[string]int // reads that the node's own application has answered, by node
+	local  map[string]int // per node, the reads served by that node's own application
 	failed []string
 }
 
 func (w *webs) visitor(id int64) *visitor {
-	jar, err := cookiejar.New(nil) // all proxies are on one host, and cookies know no ports
+	jar, err := cookiejar.New(nil) // cookies ignore ports, so all proxies share them
 	w.must(err)
 	return &visitor{
 		w: w, id: id, rng: rand.New(rand.NewPCG(w.rng.Uint64(), uint64(id))),
@@ -142,14 +142,14 @@ func (v *visitor) visit() error {
 		v.failed = append(v.failed, fmt.Sprintf("%s on %s: %v", method, n.Name, err))
 		return nil
 	case err != nil && down:
-		return nil // its proxy went with it
+		return nil // the proxy died with its node
 	case err != nil:
 		return fmt.Errorf("visitor %d: %s on %s: %w", v.id, method, n.Name, err)
 	}
 	return v.check(n, method, page)
 }
 
-// check compares an answer with what the visitor has seen before.
+// check verifies a response against the visitor's earlier writes and reads.
 func (v *visitor) check(n *testcluster.Node, method string, page app.Page) error {
 	if page.Seq < v.acked || page.All < v.seen.All && !v.deaths {
 		return fmt.Errorf("visitor %d: %s on %s was answered by %s with %+v: it had seen %+v, and its write %d was answered",
@@ -171,12 +171,12 @@ func (v *visitor) check(n *testcluster.Node, method string, page app.Page) error
 	return nil
 }
 
-// satisfied tells whether a visitor has written, and has read from more applications
-// than the primary's.
+// satisfied reports whether the visitor has written, and has had reads served locally by at least two
+// nodes.
 func (v *visitor) satisfied() bool { return v.writes > 0 && len(v.local) > 1 }
 
-// comers lets visitors come until the returned function is called, which returns them
-// once each is satisfied.
+// startVisitors starts size visitors. The returned function waits until each is satisfied, stops them, and
+// returns them.
 func (w *webs) comers(size int, deaths bool) (end func() []*visitor) {
 	var (
 		wg   sync.WaitGroup
@@ -191,7 +191,7 @@ func (w *webs) comers(size int, deaths bool) (end func() []*visitor) {
 		wg.Go(func() {
 			for errs[i] == nil && !(over.Load() && v.satisfied()) {
 				errs[i] = v.visit()
-				time.Sleep(20 * time.Millisecond) // a person's
+				time.Sleep(20 * time.Millisecond) // think time
 			}
 		})
 	}
@@ -204,7 +204,7 @@ func (w *webs) comers(size int, deaths bool) (end func() []*visitor) {
 	}
 }
 
-// tell logs what visitors did, and returns the requests that were not answered.
+// summarize logs the visitors' request counts and returns their failed requests.
 func (w *webs) tell(what string, all []*visitor) (failed []string) {
 	reads, writes, local := 0, 0, map[string]int{}
 	for _, v := range all {
@@ -219,8 +219,8 @@ func (w *webs) tell(what string, all []*visitor) (failed []string) {
 	return failed
 }
 
-// Visitors go to any node: they find what they wrote, nothing goes back, and
-// neither a switchover nor the primary's death shows to them but by waiting.
+// TestProxy checks read-your-writes and monotonic reads through the proxies of all nodes. A switchover may
+// only delay requests, and the death of the primary may fail only writes.
 func TestProxy(t *testing.T) {
 	t.Parallel()
 	w := newWebs(t, 4*time.Minute, "--proxy-sync")
@@ -252,7 +252,7 @@ func TestProxy(t *testing.T) {
 	}
 	w.pause(time.Second)
 	for _, failed := range w.tell("through deaths", end()) {
-		// What the dead one may have done is told, and nothing else.
+		// A write may fail, because its outcome on the dead primary is unknown. A read must not.
 		if failed[:3] == "GET" {
 			t.Error(failed)
 		}
@@ -260,8 +260,8 @@ func TestProxy(t *testing.T) {
 	w.finishWebs()
 }
 
-// A primary that stops, and whose application has ended before, answers who waits at its proxy: the next
-// primary's application has the answer, also if it takes some seconds to start.
+// TestProxyOfStoppingPrimary shuts down a primary whose application has already exited. Requests waiting at
+// its proxy must be served by the next primary's application, even if that takes seconds to start.
 func TestProxyOfStoppingPrimary(t *testing.T) {
 	t.Parallel()
 	w := newWebs(t, 2*time.Minute)
@@ -273,7 +273,7 @@ func TestProxyOfStoppingPrimary(t *testing.T) {
 	const writes = 20
 	answers := make(chan error, writes)
 	for i := range writes {
-		go func() { // waited for below
+		go func() {
 			page, err := w.ask(&http.Client{Timeout: 30 * time.Second}, http.MethodPost, w.fronts[old], int64(i+1))
 			if err == nil && page.Node == old.Name {
 				err = fmt.Errorf("%s has answered, whose application had ended", page.Node)
@@ -299,7 +299,7 @@ func TestProxyOfStoppingPrimary(t *testing.T) {
 	}
 }
 
-// finishWebs ends the applications and compares the copies.
+// finishWebs stops the web applications and compares the replicas.
 func (w *webs) finishWebs() {
 	w.t.Helper()
 	for _, c := range w.apps {

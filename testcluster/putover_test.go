@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// All nodes are stopped, and somebody puts another state of the database over the last primary's
-// file, with which an application has gone on: the cluster goes on with its own, and keeps that.
+// TestFileWrittenOverWhileAllAreStopped stops all nodes and overwrites the last primary's file with a
+// diverged copy of the database. The cluster must continue from its own state and quarantine that file.
 func TestFileWrittenOverWhileAllAreStopped(t *testing.T) {
 	if !long() {
 		t.Skip("package database tests each part of it")
@@ -38,7 +38,7 @@ func TestFileWrittenOverWhileAllAreStopped(t *testing.T) {
 	sql(other, strings.Repeat("CREATE TABLE stranger(a); DROP TABLE stranger; VACUUM;", 200)+"CREATE TABLE stranger(a)")
 	var wg sync.WaitGroup
 	for _, node := range w.Nodes {
-		wg.Go(func() { _ = node.Terminate(30 * time.Second) }) // a majority may be gone before the last one
+		wg.Go(func() { _ = node.Terminate(30 * time.Second) }) // may fail if the quorum is already gone
 	}
 	wg.Wait()
 	for _, suffix := range []string{"-wal", "-shm"} {

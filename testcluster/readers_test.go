@@ -10,9 +10,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// Readers in other processes, of several SQLite versions, see every transaction
-// whole and never go back, whatever is streamed; one that holds a transaction
-// open disturbs nobody, and when it leaves the WAL is short again.
+// TestReadersSeeWholeTransactions checks that readers in other processes, with several SQLite versions, see
+// only complete transactions and never an older state. A long-running read transaction must not block
+// replication, and the WAL must shrink after it ends.
 func TestReadersSeeWholeTransactions(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Duration(pick(3, 30))*time.Minute, testcluster.Options{Nonvoters: true})
@@ -55,7 +55,7 @@ func TestReadersSeeWholeTransactions(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// walSize looks at the file's size without opening it.
+// walSize returns the size of n's WAL file, without opening it.
 func walSize(t *testing.T, n *testcluster.Node) int64 {
 	t.Helper()
 	info, err := os.Stat(n.DB(testcluster.DatabaseName) + "-wal")
@@ -65,7 +65,7 @@ func walSize(t *testing.T, n *testcluster.Node) int64 {
 	return info.Size()
 }
 
-// settled makes a few commits and waits until all nodes have them.
+// commitAndWait makes the given number of commits on the first node and waits until all nodes have them.
 func (w *world) settled(commits int) {
 	w.t.Helper()
 	_, err := w.writer(w.Nodes[0], "bank", "--count", fmt.Sprint(commits)).Wait()

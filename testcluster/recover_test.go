@@ -12,9 +12,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// Two of three nodes are gone, one with its disk. The third goes on alone, with
-// all that it had; the former primary comes back from its disk, joins by itself,
-// and what only it had is in its quarantine.
+// TestRecoverLostMajority kills two of three nodes and deletes the data directory of one. After "lsnode
+// recover", the survivor must serve alone with all the data it had. The former primary must then rejoin
+// automatically and quarantine the commits that the survivor lacks.
 func TestRecoverLostMajority(t *testing.T) {
 	t.Parallel()
 	w := started(t, 4*time.Minute, testcluster.Options{Args: calm})
@@ -34,7 +34,7 @@ func TestRecoverLostMajority(t *testing.T) {
 	_, err := w.WaitEqual(w.ctx, testcluster.DatabaseName)
 	w.must(err)
 
-	// While the node runs it is refused; while the others do as well.
+	// Recovery is refused while the node is running, and while a quorum of the others is running.
 	if _, err := survivor.Run(w.ctx, "recover", "--yes"); err == nil || !strings.Contains(err.Error(), "must not be running") {
 		t.Errorf("recover beside a running node: %v", err)
 	}
@@ -43,7 +43,7 @@ func TestRecoverLostMajority(t *testing.T) {
 		t.Errorf("recover beside a majority: %v", err)
 	}
 
-	// What follows only the primary has, and the node that is lost with its disk.
+	// These commits reach only the primary and the node that is about to lose its disk.
 	bank := w.writer(primary, "bank", "--rate", "200")
 	w.more(bank, 50)
 	primary.Kill()
@@ -93,9 +93,9 @@ func TestRecoverLostMajority(t *testing.T) {
 	t.Logf("%+v", v)
 }
 
-// The primary is left over and goes on alone, with all that its application had
-// committed. The other two, a majority before, come back at the same time: they
-// become followers.
+// TestRecoverPrimaryWhileOthersComeBack kills all nodes, recovers the former primary, and restarts all
+// three together. The primary must keep all its commits, and the other two must become its followers even
+// though they form a quorum of the old cluster.
 func TestRecoverPrimaryWhileOthersComeBack(t *testing.T) {
 	t.Parallel()
 	w := started(t, 4*time.Minute, testcluster.Options{Args: calm})
@@ -127,9 +127,9 @@ func TestRecoverPrimaryWhileOthersComeBack(t *testing.T) {
 	}
 }
 
-// A node that is merely cut off is made to go on alone, by mistake. Once the network is back it joins
-// the majority, which has never been away and loses nothing; what the node took meanwhile is in its
-// quarantine.
+// TestRecoverBesideMajority mistakenly recovers a node that is only partitioned. When the partition heals,
+// the node must rejoin the majority, which loses nothing, and quarantine the commits that it accepted
+// alone.
 func TestRecoverBesideMajority(t *testing.T) {
 	if !long() {
 		t.Skip("package cluster shows it in one process; LSNODE_LONG=1 runs it with networks")
@@ -163,9 +163,9 @@ func TestRecoverBesideMajority(t *testing.T) {
 	}
 }
 
-// Two hosts that can't reach each other are both made to go on alone, each with applications of its own. One
-// of them archives; when they meet they are one cluster, with what the other took in quarantine, and the
-// archive is the cluster's.
+// TestRecoverBothSides recovers two partitioned nodes separately, and both accept writes. When the
+// partition heals, they must merge into one cluster, with the losing side's commits in quarantine and an
+// archive that matches the primary.
 func TestRecoverBothSides(t *testing.T) {
 	if !long() {
 		t.Skip("package owner shows it without nodes; LSNODE_LONG=1 runs it with networks")

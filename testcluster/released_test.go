@@ -12,12 +12,12 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// released is the first commit whose users count: what it stored and did, every later version
-// opens and works with.
+// released is the Git commit of the first supported release. Every later version must open its data and
+// interoperate with it.
 const released = "830b9ae"
 
-// stored is a cluster that the released version left, of which files in testdata have all:
-// data dirs, databases and archive. The nodes' addresses are part of it.
+// releasedCluster is a cluster created by the released version and unpacked from testdata, including its
+// data directories, databases and archive. The nodes' addresses are stored in that data, so they are fixed.
 type stored struct {
 	*testcluster.Cluster
 	t   *testing.T
@@ -33,7 +33,8 @@ func (s *stored) must(err error) {
 	}
 }
 
-// newStored unpacks one and readies its nodes, in a network where their addresses are free.
+// newReleasedCluster unpacks a cluster from file and configures its nodes, without starting them. It uses a
+// private network namespace, where their fixed addresses are free.
 func newStored(t *testing.T, file string) *stored {
 	t.Helper()
 	if testing.Short() {
@@ -81,9 +82,9 @@ func (s *stored) rows(path, sql string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// What the released version stored is opened whole, whether its nodes were stopped or all died
-// under load: the same cluster goes on with all rows, its quarantine is there, and its archive
-// can be restored with what is committed now.
+// TestReleasedDataIsOpened opens data written by the released version, both after a clean shutdown and
+// after all nodes were killed under load. The cluster must keep its ID, rows and quarantine, and a restore
+// from its archive must include new commits.
 func TestReleasedDataIsOpened(t *testing.T) {
 	t.Parallel()
 	for _, file := range []string{"stopped.tar.gz", "killed.tar.gz"} {
@@ -124,7 +125,8 @@ func TestReleasedDataIsOpened(t *testing.T) {
 	}
 }
 
-// fromReleased builds the released version, and returns its program and this one's by version.
+// fromReleased builds the released version and the current tree, and returns the paths of the binaries
+// keyed by oldVersion and newVersion.
 func fromReleased(t *testing.T) map[string]string {
 	t.Helper()
 	if !long() {
@@ -146,8 +148,8 @@ func fromReleased(t *testing.T) map[string]string {
 	return map[string]string{oldVersion: older, newVersion: programs[newVersion]}
 }
 
-// The nodes of the released version get this one under load, one after the other: they work
-// together all the while, and no commit is lost.
+// TestUpgradeFromReleased performs a rolling upgrade from the released version under load. The two versions
+// must interoperate, and no commit may be lost.
 func TestUpgradeFromReleased(t *testing.T) {
 	t.Parallel()
 	u := newUpgradingOf(t, fromReleased(t))
@@ -167,8 +169,9 @@ func TestUpgradeFromReleased(t *testing.T) {
 	}
 }
 
-// Of two hosts of the released version one is upgraded and told at once to have the archive
-// vote: it names the other one, which goes on. Once that is upgraded the archive votes.
+// TestArchiveVotesAfterReleased upgrades one of two nodes from the released version and enables
+// --archive-votes on it. That node must log that the other needs an upgrade, and the other must keep
+// running. Once both are upgraded, the archive must vote.
 func TestArchiveVotesAfterReleased(t *testing.T) {
 	t.Parallel()
 	programs := fromReleased(t)

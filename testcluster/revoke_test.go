@@ -13,8 +13,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// A rotation ends the stream and the transaction of the old token, while a client that reads the token from the data
-// dir commits the transaction that it has open. All of them go through a follower.
+// TestRotationRevokesOpenRequests checks that a token rotation ends a change stream and a transaction
+// opened with the old token, while a client that rereads the token from the data directory can commit its
+// open transaction. All clients connect through a follower.
 func TestRotationRevokesOpenRequests(t *testing.T) {
 	t.Parallel()
 	const db = testcluster.DatabaseName

@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// rolledBack is what a node answers to a rollback.
+// rollbackResponse is the JSON response to a rollback request.
 type rolledBack struct {
 	From     string `json:"from"`
 	To       string `json:"to"`
@@ -27,7 +27,7 @@ type rolledBack struct {
 	Error    string `json:"error"`
 }
 
-// rollback puts the database back to a point, named as in a query.
+// rollback asks n over HTTP to roll the database back to the target given by the query parameters in point.
 func (a *archived) rollback(n *testcluster.Node, point url.Values) rolledBack {
 	a.t.Helper()
 	token, err := os.ReadFile(a.token)
@@ -48,10 +48,10 @@ func (a *archived) rollback(n *testcluster.Node, point url.Values) rolledBack {
 	return back
 }
 
-// A database is put back while it is written to on the primary and read on every
-// node, by commit and by time. Of the commits of the time between none is there and
-// all others are; applications and followers go on; and the state that was left can
-// be had from the archive, as it was.
+// TestRollbackUnderLoad rolls a database back, by TXID and by timestamp, while it is being written on the
+// primary and read on every node. Only the commits between the target and the rollback may disappear.
+// Applications and followers must keep working, and the state before the rollback must be restorable from
+// the archive.
 func TestRollbackUnderLoad(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 4*time.Minute, testcluster.Options{Args: calm})
@@ -71,7 +71,7 @@ func TestRollbackUnderLoad(t *testing.T) {
 	a.must(err)
 	t.Logf("after both: %v", digest.Rows)
 
-	// What was put back is archived as any commit is.
+	// The rollback is archived like any other commit.
 	a.covered(a.primary())
 	a.lose(a.Nodes...)
 	a.again(a.Nodes[2])
@@ -82,7 +82,8 @@ func TestRollbackUnderLoad(t *testing.T) {
 	}
 }
 
-// rollBackUnderLoad puts the database back under writers of their own.
+// rollBackUnderLoad starts new writers and rolls the database back while they run. by is "txid" or
+// "timestamp".
 func (a *archived) rollBackUnderLoad(by string) {
 	a.t.Helper()
 	primary := a.primary()
@@ -102,7 +103,7 @@ func (a *archived) rollBackUnderLoad(by string) {
 		a.must(err)
 		to = url.Values{"timestamp": {s.Archived(testcluster.DatabaseName).At}}
 	}
-	before := committed() // the point lies between earlier and this
+	before := committed() // the rollback target lies between earlier and before
 	a.more(bank, 50)
 	a.more(mixed, 20)
 	a.grow(primary, 1)
@@ -136,8 +137,8 @@ func (a *archived) rollBackUnderLoad(by string) {
 	a.wantLeft(back.From, undone)
 }
 
-// wantLeft restores just the state that a rollback has left, and looks for every
-// commit in it that was made before.
+// checkPreRollbackState restores txid, the state just before a rollback, and checks that it contains every
+// commit in undone.
 func (a *archived) wantLeft(txid string, undone *oracle.Record) {
 	a.t.Helper()
 	path := filepath.Join(a.t.TempDir(), "left.db")
@@ -157,8 +158,8 @@ func (a *archived) wantLeft(txid string, undone *oracle.Record) {
 	}
 }
 
-// The primary is killed at random instants while it puts its database back: then
-// it is back as a whole or not at all, on every node.
+// TestRollbackIsCutOff kills the primary at random times during a rollback. The rollback must take effect
+// either completely on every node or not at all.
 func TestRollbackIsCutOff(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 5*time.Minute, testcluster.Options{Args: calm})
@@ -175,7 +176,7 @@ func TestRollbackIsCutOff(t *testing.T) {
 		point := a.covered(primary)
 		then := a.digest(primary)
 		c := a.rowsFrom(primary)
-		a.must(c.Exec("UPDATE item SET body=hex(randomblob(100))")) // much differs
+		a.must(c.Exec("UPDATE item SET body=hex(randomblob(100))")) // gives the rollback many pages to rewrite
 		a.must(c.Close())
 		a.covered(primary)
 		now := a.digest(primary)
@@ -215,7 +216,7 @@ func TestRollbackIsCutOff(t *testing.T) {
 	t.Logf("it takes %s and was cut off %d times; %d times it was done, %d times not", whole, cut, done, undone)
 }
 
-// equal tells whether all nodes have a content.
+// equal reports whether the rows on all nodes match want.
 func (a *archived) equal(want app.Digest) bool {
 	a.t.Helper()
 	digest, err := a.Compare(a.ctx)
@@ -223,7 +224,7 @@ func (a *archived) equal(want app.Digest) bool {
 	return digest.Content == want.Content
 }
 
-// What can't be done is refused, and says why; nothing has changed then.
+// TestRollbackRefuses checks that an impossible rollback is refused with a reason and changes nothing.
 func TestRollbackRefuses(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 2*time.Minute, testcluster.Options{Nonvoters: true, Size: 2, Args: calm})
@@ -252,8 +253,7 @@ func TestRollbackRefuses(t *testing.T) {
 	if after := a.digest(first); after.Content != before.Content || after.Checksum != before.Checksum {
 		t.Error("a rollback that was refused has changed something")
 	}
-	// Another page size is another file for SQLite: this can't be done under the
-	// application.
+	// The page size cannot change under a running application, so a rollback across such a change is refused.
 	a.changePageSize(first)
 	a.covered(first)
 	if _, err := first.Run(a.ctx, "rollback", "app", "--yes", "--txid", point); err == nil || !strings.Contains(err.Error(), "page size was 4096 then and is 8192 now") {
@@ -261,7 +261,8 @@ func TestRollbackRefuses(t *testing.T) {
 	}
 }
 
-// changePageSize stops a node, gives its database pages of 8 KiB, and waits until the cluster is whole with it again.
+// changePageSize stops n, converts its database to 8 KiB pages, restarts it, and waits for the cluster to
+// settle.
 func (w *world) changePageSize(n *testcluster.Node) {
 	w.t.Helper()
 	w.must(n.Terminate(20 * time.Second))

@@ -21,15 +21,15 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// tokenOf reads what a node has in its data dir.
+// tokenOf reads the cluster token from n's data directory.
 func (w *world) tokenOf(n *testcluster.Node) secure.Token {
 	w.t.Helper()
-	t, err := secure.LoadToken(filepath.Join(n.DataDir, secure.TokenFile)) // it looks at the mode too
+	t, err := secure.LoadToken(filepath.Join(n.DataDir, secure.TokenFile)) // also checks the file's permissions
 	w.must(err)
 	return t
 }
 
-// tokenFile keeps a token in a file.
+// tokenFile writes t to a file with the given name and returns its path.
 func (w *world) tokenFile(name string, t secure.Token) string {
 	w.t.Helper()
 	path := filepath.Join(w.Dir, name)
@@ -37,7 +37,7 @@ func (w *world) tokenFile(name string, t secure.Token) string {
 	return path
 }
 
-// rotate changes the token on a node, and returns when that is done.
+// rotate runs "lsnode token rotate" on n and waits for it to finish.
 func (w *world) rotate(n *testcluster.Node, args ...string) {
 	w.t.Helper()
 	out, err := n.Exec(w.ctx, append([]string{"token", "rotate", "--data-dir", n.DataDir, "--json"}, args...)...)
@@ -47,7 +47,7 @@ func (w *world) rotate(n *testcluster.Node, args ...string) {
 	}
 }
 
-// opens tells whether a token opens a node's port for nodes, and its endpoints.
+// acceptsToken reports whether n accepts t on its node-to-node port and on its HTTP API.
 func (w *world) opens(t secure.Token, n *testcluster.Node) (port, http bool) {
 	w.t.Helper()
 	ring, err := secure.NewKeyring("stranger", t)
@@ -66,8 +66,8 @@ func (w *world) opens(t secure.Token, n *testcluster.Node) (port, http bool) {
 	return port, w.change(t, n) != 401
 }
 
-// change sends a request that changes something, to nobody, and returns the answer's
-// code.
+// postWithToken sends a request that requires authorization but has no effect, a reseed of a nonexistent
+// node, and returns the HTTP status code.
 func (w *world) change(t secure.Token, n *testcluster.Node) int {
 	w.t.Helper()
 	r, err := http.NewRequestWithContext(w.ctx, http.MethodPost, "http://"+n.HTTP+"/v1/reseed?node=nobody", nil)
@@ -79,7 +79,8 @@ func (w *world) change(t secure.Token, n *testcluster.Node) int {
 	return res.StatusCode
 }
 
-// goesBy fails the test unless every node has one token and accepts no other.
+// checkToken waits for the rotation to finish, and checks that every node stores and accepts now and
+// rejects former.
 func (w *world) goesBy(now, former secure.Token) {
 	w.t.Helper()
 	for _, n := range w.Nodes {
@@ -99,7 +100,8 @@ func (w *world) goesBy(now, former secure.Token) {
 	}
 }
 
-// told returns the events of a node that something has been lost or moved.
+// disruptions returns n's events that indicate a disruption: changes of role, primary or fence, and deaths
+// of members.
 func (w *world) told(n *testcluster.Node) (all []string) {
 	w.t.Helper()
 	f, err := os.Open(filepath.Join(n.DataDir, "events.jsonl"))
@@ -118,9 +120,9 @@ func (w *world) told(n *testcluster.Node) (all []string) {
 	return all
 }
 
-// The token is changed twice under load: no request of an application fails, no
-// member is lost, and the primary stays what it is. Afterwards the old one opens
-// nothing: no port, no endpoint, no archive.
+// TestRotateTokenWithoutOutage rotates the token twice under load. No application request may fail, no
+// member may be reported dead, and the primary must not change. Afterwards the node-to-node port, the HTTP
+// API and the archive must all reject the old token.
 func TestRotateTokenWithoutOutage(t *testing.T) {
 	t.Parallel()
 	w := plannedWebs(t, 4*time.Minute, append([]string{"--proxy-sync"}, calm...)...)
@@ -175,8 +177,8 @@ func TestRotateTokenWithoutOutage(t *testing.T) {
 	a.onlyNewTokenRestores(primary, first)
 }
 
-// latecomers are nodes that come with the present token and with the one that it was
-// at first.
+// checkLateJoiners checks that a new node is refused with the original token, first, and can join with the
+// current one.
 func (w *webs) latecomers(a *archived, first secure.Token) {
 	w.t.Helper()
 	late := w.stranger("late", w.tokenFile("first", first))
@@ -192,7 +194,7 @@ func (w *webs) latecomers(a *archived, first secure.Token) {
 	_, err = late.Run(w.ctx, "leave")
 	w.must(err)
 	late.Kill()
-	// A member that is started with the first one goes by what it has.
+	// An existing member that is started with the original token uses the one in its data directory instead.
 	member := w.Nodes[2]
 	if member == w.primary() {
 		member = w.Nodes[1]
@@ -209,14 +211,15 @@ func (w *webs) latecomers(a *archived, first secure.Token) {
 	member.TokenFile = kept
 }
 
-// withoutProxy returns a node's flags but for its proxy.
+// withoutProxy returns args without the proxy flags and their values.
 func withoutProxy(args []string) []string {
 	return slices.DeleteFunc(slices.Clone(args), func(arg string) bool {
 		return strings.HasPrefix(arg, "--proxy") || strings.HasPrefix(arg, "127.0.0.1:")
 	})
 }
 
-// onlyNewTokenRestores loses all nodes, and begins again with the archive.
+// onlyNewTokenRestores destroys all nodes and checks that bootstrapping from the archive fails with the
+// original token and succeeds with the current one.
 func (a *archived) onlyNewTokenRestores(primary *testcluster.Node, first secure.Token) {
 	a.t.Helper()
 	a.covered(primary)
@@ -239,8 +242,8 @@ func (a *archived) onlyNewTokenRestores(primary *testcluster.Node, first secure.
 	}
 }
 
-// The primary is killed in each phase of a change: all nodes go by the new token in the
-// end, and nothing that was acknowledged is lost.
+// TestRotateTokenThroughKills kills the primary in each phase of a token rotation. All nodes must end up
+// with the new token, and no commit may be lost.
 func TestRotateTokenThroughKills(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 4*time.Minute, testcluster.Options{Args: calm})
@@ -253,8 +256,9 @@ func TestRotateTokenThroughKills(t *testing.T) {
 	t.Logf("%+v", a.verify())
 }
 
-// rotateThroughKills changes the token once. Each phase waits for all nodes, and all but
-// the first for the archive: so one that is away holds the phase up until it was met.
+// rotateThroughKills rotates the token once. Each phase waits for all nodes, and each but the first also
+// waits for the archive. The test holds the rotation in a phase by making a node or the archive
+// unavailable, and then kills the primary.
 func (a *archived) rotateThroughKills(banks map[*testcluster.Node]*app.Child) {
 	a.t.Helper()
 	primary := a.ready(banks)
@@ -264,7 +268,7 @@ func (a *archived) rotateThroughKills(banks map[*testcluster.Node]*app.Child) {
 	away.Kill()
 	hidden := a.dir + ".hidden"
 	a.must(os.Rename(a.dir, hidden))
-	a.must(os.WriteFile(a.dir, nil, 0o600)) // no archive can be made here
+	a.must(os.WriteFile(a.dir, nil, 0o600)) // a file in its place prevents recreating the archive
 	asking, gone := context.WithCancel(a.ctx)
 	defer gone()
 	go primary.Exec(asking, "token", "rotate", "--data-dir", primary.DataDir) //nolint:errcheck // the node dies before it can answer
@@ -289,7 +293,7 @@ func (a *archived) rotateThroughKills(banks map[*testcluster.Node]*app.Child) {
 	a.goesBy(token, old)
 }
 
-// another returns a node that is not this one.
+// another returns a random node other than not.
 func (w *world) another(not *testcluster.Node) *testcluster.Node {
 	if i := w.rng.IntN(len(w.Nodes)); w.Nodes[i] != not {
 		return w.Nodes[i]
@@ -297,8 +301,8 @@ func (w *world) another(not *testcluster.Node) *testcluster.Node {
 	return w.another(not)
 }
 
-// killedIn kills the primary once a phase waits for nothing but a node that is away, or
-// the archive if none is, and starts both again.
+// killInPhase waits until the given rotation phase is blocked only on the node away, or only on the archive
+// if away is nil. It then kills the primary and restarts both nodes.
 func (a *archived) killedIn(phase string, primary, away *testcluster.Node) {
 	a.t.Helper()
 	_, err := primary.WaitFor(a.ctx, "phase "+phase, func(s testcluster.Status) bool {

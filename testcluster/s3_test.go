@@ -18,19 +18,19 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// onS3 is a cluster with its archive on a real S3 server, to which its nodes come
-// through a proxy that can do to their requests what networks and servers do.
+// onS3 is a cluster that archives to a real S3 server. Its nodes usually reach the server through a proxy
+// that can inject network and server faults.
 type onS3 struct {
 	*archived
 	server *s3server.Server
 	proxy  *s3server.Proxy
-	aside  string // endpoint by which the archive is looked into, which no node uses
+	aside  string // endpoint without faults, for the test's own reads of the archive
 }
 
-// prefix is where in the bucket the archive is.
+// prefix is the archive's key prefix in the bucket.
 const prefix = "backups/cluster"
 
-// newOnS3 makes a cluster with an archive on S3.
+// newOnS3 creates a cluster that archives to S3 through a proxy.
 func newOnS3(t *testing.T, limit time.Duration, o testcluster.Options) *onS3 {
 	t.Helper()
 	w := newWorld(t, limit, o)
@@ -41,8 +41,8 @@ func newOnS3(t *testing.T, limit time.Duration, o testcluster.Options) *onS3 {
 	return a
 }
 
-// welcomeOnS3 sets the environment for clients of the tests' S3 servers: of this process,
-// since tests run at the same time.
+// setS3Env sets the environment variables that clients of the test S3 servers need. It sets them for the
+// whole process, because parallel tests cannot use t.Setenv.
 func welcomeOnS3() (err error) {
 	for _, entry := range s3server.Env() {
 		name, value, _ := strings.Cut(entry, "=")
@@ -51,10 +51,11 @@ func welcomeOnS3() (err error) {
 	return err
 }
 
-// s3Program is the S3 server's program, which the Go command looks up for seconds.
+// s3Program returns the path of the S3 server binary. The result is cached, because the go command takes
+// seconds to find it.
 var s3Program = sync.OnceValues(func() (string, error) { return s3server.Build(context.Background(), "..") })
 
-// startS3 starts an S3 server that ends with the test.
+// startS3 starts an S3 server that is killed when the test ends.
 func startS3(w *world) *s3server.Server {
 	w.t.Helper()
 	program, err := s3Program()
@@ -69,7 +70,7 @@ func startS3(w *world) *s3server.Server {
 	return server
 }
 
-// front starts another proxy before the server.
+// startProxy starts a new fault-injecting proxy in front of the S3 server.
 func (a *onS3) front(w *world) *s3server.Proxy {
 	w.t.Helper()
 	p, err := s3server.StartProxy(a.server.Endpoint(), w.rng.Uint64(), nil)
@@ -82,12 +83,12 @@ func (a *onS3) front(w *world) *s3server.Proxy {
 	return p
 }
 
-// direct is the URL of the database in the archive, past the nodes' proxies.
+// direct returns the database's archive URL, bypassing the nodes' proxies.
 func (a *onS3) direct() string {
 	return s3server.URL(a.aside, prefix+"/"+testcluster.DatabaseName)
 }
 
-// restored is what "lsnode restore" says of what it has made.
+// restored holds the output of "lsnode restore --json" and the path of the restored file.
 type restored struct {
 	path     string
 	TXID     string    `json:"txid"`
@@ -96,8 +97,7 @@ type restored struct {
 	Time     time.Time `json:"time"`
 }
 
-// restore restores the database at a URL to a file of its own, with the program
-// alone: no node has a part in it.
+// restore runs "lsnode restore" on url into a new temporary file. No running node is involved.
 func (a *archived) restore(url string, args ...string) (restored, error) {
 	a.t.Helper()
 	r := restored{path: filepath.Join(a.t.TempDir(), "restored.db")}
@@ -108,10 +108,8 @@ func (a *archived) restore(url string, args ...string) (restored, error) {
 	return r, json.Unmarshal([]byte(out), &r)
 }
 
-// archiveHolds waits until the archive has all that was committed, restores that
-// from the archive alone, and fails the test unless it is what the primary has: by
-// its raw pages, by its rows, and by the record of what was committed. Nobody may
-// be writing.
+// checkArchive waits until all commits are archived and restores the database. It checks that the result
+// matches primary by raw pages, by rows, and against the commit records. No application may be writing.
 func (a *onS3) archiveHolds(primary *testcluster.Node) restored {
 	a.t.Helper()
 	txid := a.covered(primary)
@@ -132,12 +130,12 @@ func (a *onS3) archiveHolds(primary *testcluster.Node) restored {
 	if fmt.Sprint(found) != fmt.Sprint(there) {
 		a.t.Errorf("against the record the restored database is %+v, that of %s %+v", found, primary.Name, there)
 	}
-	found.Missing = nil // what a failover has lost is looked for in quarantine
+	found.Missing = nil // verify looks in quarantine for commits lost in a failover
 	a.must(found.Err())
 	return r
 }
 
-// finishAll ends an application on every node.
+// finishAll calls finish on each of the applications.
 func (w *world) finishAll(apps map[*testcluster.Node]*app.Child) {
 	w.t.Helper()
 	for _, c := range apps {

@@ -14,14 +14,13 @@ import (
 	"github.com/lsnode/lsnode/testcluster/ports"
 )
 
-// snippet is a configuration that docs/load-balancers.md has, on its way to one for
-// this machine.
+// snippet is a configuration from docs/load-balancers.md that a test adapts to the local machine.
 type snippet struct {
 	w    *world
 	text string
 }
 
-// snippet returns one of those in a language, counted from 0.
+// snippet returns the code block with the given language and number, counted from 0.
 func (w *world) snippet(language string, number int) *snippet {
 	w.t.Helper()
 	page, err := os.ReadFile(filepath.Join("..", "docs", "load-balancers.md"))
@@ -37,7 +36,7 @@ func (w *world) snippet(language string, number int) *snippet {
 	return &snippet{w: w, text: text}
 }
 
-// put replaces what has to be there so many times.
+// replace replaces old with by. It fails the test unless old occurs exactly the given number of times.
 func (s *snippet) put(old, by string, times int) {
 	s.w.t.Helper()
 	if found := strings.Count(s.text, old); found != times {
@@ -46,7 +45,8 @@ func (s *snippet) put(old, by string, times int) {
 	s.text = strings.ReplaceAll(s.text, old, by)
 }
 
-// write makes a file of it in the test's directory, and returns its path.
+// write saves the snippet in the test's directory and returns the file's path. It fails the test if an
+// example address remains.
 func (s *snippet) write(name string) string {
 	s.w.t.Helper()
 	if left := regexp.MustCompile(`10\.0\.0\.\d+`).FindString(s.text); left != "" {
@@ -57,8 +57,7 @@ func (s *snippet) write(name string) string {
 	return file
 }
 
-// installed returns the path of a program, also of one that only root has in its
-// PATH, and skips the test without it.
+// installed returns the path of a program in PATH or /usr/sbin, or skips the test if there is none.
 func installed(t *testing.T, program string) string {
 	t.Helper()
 	path, err := exec.LookPath(program)
@@ -71,7 +70,7 @@ func installed(t *testing.T, program string) string {
 	return path
 }
 
-// address returns one that a server can be given.
+// address returns a free loopback address for a server to listen on.
 func (w *world) address() string {
 	w.t.Helper()
 	free, err := ports.Free(1)
@@ -79,13 +78,13 @@ func (w *world) address() string {
 	return fmt.Sprintf("127.0.0.1:%d", free[0])
 }
 
-// httpPort returns the port at which a node tells of its health.
+// httpPort returns the port of n's HTTP API, which serves health checks.
 func httpPort(n *testcluster.Node) string {
 	_, port, _ := strings.Cut(n.HTTP, ":")
 	return port
 }
 
-// command is a program that takes the test's directory for its user's home.
+// command returns a command that uses the test's directory as its working and home directory.
 func (w *world) command(path string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(w.ctx, path, args...)
 	cmd.Dir = w.Dir
@@ -93,8 +92,8 @@ func (w *world) command(path string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// server runs a program that stays in the foreground until the test ends. What it
-// said is told if the test fails.
+// server runs a foreground server until the test ends. If the test fails, the end of the server's output is
+// logged.
 func (w *world) server(path string, args ...string) {
 	w.t.Helper()
 	cmd := w.command(path, args...)

@@ -20,13 +20,13 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// sql runs statements through a node, as a person would, and returns what is printed.
+// sql runs statements with "lsnode sql" on n and returns the CSV output.
 func (w *world) sql(n *testcluster.Node, sql string, flags ...string) (string, error) {
 	out, err := n.Run(w.ctx, "sql", append(append([]string{"--csv"}, flags...), testcluster.DatabaseName, sql)...)
 	return strings.TrimSpace(out), err
 }
 
-// says fails the test unless statements through a node print this.
+// checkSQL runs sql through n and checks that the output is want.
 func (w *world) says(n *testcluster.Node, want, sql string) {
 	w.t.Helper()
 	if got, err := w.sql(n, sql); err != nil || got != want {
@@ -34,7 +34,7 @@ func (w *world) says(n *testcluster.Node, want, sql string) {
 	}
 }
 
-// Whichever node is asked, what is written there is on all of them, also once the primary was killed.
+// TestSQLOnAnyNode checks that every node accepts SQL writes, including after the primary is killed.
 func TestSQLOnAnyNode(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: calm})
@@ -42,7 +42,7 @@ func TestSQLOnAnyNode(t *testing.T) {
 	w.says(first, "", "CREATE TABLE notes(id INTEGER PRIMARY KEY, text UNIQUE)")
 	for i, n := range w.Nodes {
 		w.says(n, fmt.Sprintf("id\n%d", i+1), fmt.Sprintf("INSERT INTO notes(text) VALUES('%s') RETURNING id", n.Name))
-		w.says(n, fmt.Sprintf("n\n%d", i+1), "SELECT count(*) AS n FROM notes") // it shows its own write
+		w.says(n, fmt.Sprintf("n\n%d", i+1), "SELECT count(*) AS n FROM notes") // the node must show its own write
 	}
 	if _, err := w.sql(w.Nodes[1], "INSERT INTO notes(text) VALUES('"+first.Name+"')"); err == nil || !strings.Contains(err.Error(), "UNIQUE constraint failed: notes.text") {
 		t.Errorf("a row that is there: %v", err)
@@ -57,7 +57,7 @@ func TestSQLOnAnyNode(t *testing.T) {
 	w.says(second, "n\n5", "SELECT count(*) AS n FROM notes")
 }
 
-// post sends a node what a client would, and returns the answer's body.
+// post sends an authenticated POST request to n and returns the response body.
 func (w *world) post(n *testcluster.Node, path, body string) io.ReadCloser {
 	w.t.Helper()
 	token, err := api.ReadToken(filepath.Join(w.Nodes[0].DataDir, api.TokenFile))
@@ -70,7 +70,8 @@ func (w *world) post(n *testcluster.Node, path, body string) io.ReadCloser {
 	return resp.Body
 }
 
-// cursor runs a statement through a node, and returns how many rows and bytes came, and the next baton.
+// cursor runs a statement through n's Hrana cursor endpoint. It returns the numbers of rows and bytes
+// received, and the next baton.
 func (w *world) cursor(n *testcluster.Node, baton, sql string) (rows, bytes int, next string) {
 	w.t.Helper()
 	text, err := json.Marshal(hrana.Cursor{Baton: baton, Batch: &hrana.Batch{Steps: []hrana.Step{{Stmt: hrana.Stmt{SQL: &sql}}}}})
@@ -102,8 +103,8 @@ func (w *world) cursor(n *testcluster.Node, baton, sql string) (rows, bytes int,
 	return rows, bytes, next
 }
 
-// A cursor's rows come from any node in any number, also where another one has the client's stream. Every
-// node answers DBeaver too.
+// TestCursors checks that every node can return a large cursor result, even if the client's stream is on
+// another node. It also checks the endpoint that DBeaver uses.
 func TestCursors(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: calm})
@@ -133,7 +134,8 @@ func TestCursors(t *testing.T) {
 	}
 }
 
-// A transaction that a client has left open keeps neither a handover nor the guard waiting.
+// TestOpenTransactionHoldsNothingUp checks that a client's open transaction blocks neither a switchover nor
+// the guard.
 func TestOpenTransactionHoldsNothingUp(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: calm})
@@ -153,7 +155,7 @@ func TestOpenTransactionHoldsNothingUp(t *testing.T) {
 		}},
 	} {
 		old := w.primary()
-		// The shell waits for more, with the write lock, for as long as a minute.
+		// The client holds the write lock in an endless query, for up to a minute.
 		program, err := build()
 		w.must(err)
 		_, in, _ := w.talking(program, "sql", "--data-dir", old.DataDir, "--time", "1m", testcluster.DatabaseName)
@@ -178,7 +180,7 @@ func TestOpenTransactionHoldsNothingUp(t *testing.T) {
 	}
 }
 
-// caches are the recipes of docs/sql.md.
+// caches lists the cache and session recipes in docs/sql.md.
 var caches = []stack{
 	{"Django's cache", "cache.py", []string{"/usr/bin/python3", "FILE"}, []string{"/usr/bin/python3", "-c", "import django"}},
 	{"Rails' cache", "cache.rb", []string{"ruby", "FILE"}, []string{"ruby", "-e", "require 'active_record'; require 'sqlite3'"}},
@@ -186,7 +188,8 @@ var caches = []stack{
 	{"Express's sessions", "cache.js", []string{"node", "FILE"}, []string{"node", "-e", "require('sqlite3')"}},
 }
 
-// Each framework's sessions and cache are written on a follower, and read there and elsewhere.
+// TestCaches checks each framework's cache and session recipe on every node. A write must be readable on
+// that node and on the primary.
 func TestCaches(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
@@ -207,9 +210,9 @@ func TestCaches(t *testing.T) {
 	}
 }
 
-// Applications on every node write by lsnode_exec, and in transactions of which each statement goes to
-// another node, while primaries are killed, stopped and handed over: what they were told is done is there
-// once, what is not isn't there.
+// TestWritesOverFailovers writes on every node, both with lsnode_exec and with transactions whose
+// statements go to different nodes, while primaries are killed, suspended and switched over. Each
+// acknowledged write must be present exactly once, and failed writes must be absent.
 func TestWritesOverFailovers(t *testing.T) {
 	t.Parallel()
 	w := started(t, 4*time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
@@ -258,7 +261,7 @@ func TestWritesOverFailovers(t *testing.T) {
 			t.Errorf("%s: %d rows were not to be seen there once they were done", n.Name, r.Unseen)
 		}
 	}
-	reader := w.app(w.primary(), "reader") // half a transaction would show in the sum
+	reader := w.app(w.primary(), "reader") // a partial transaction would make the sum of balances wrong
 	w.more(reader, 1)
 	w.finish(reader)
 	if v := w.verify(); v.Quarantined != 0 {

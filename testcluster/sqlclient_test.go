@@ -16,7 +16,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// inTurn returns the address of a proxy that hands each request to another node.
+// roundRobinProxy starts a proxy that sends each request to the next node, and returns its URL.
 func (w *world) inTurn() string {
 	var next atomic.Int64
 	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
@@ -28,7 +28,8 @@ func (w *world) inTurn() string {
 	return server.URL
 }
 
-// Go's client passes its own tests, and an ORM works on it, though each request reaches another node.
+// TestLibSQLClients runs the libSQL Go client's own tests, and an ORM on top of it, with consecutive
+// requests going to different nodes.
 func TestLibSQLClients(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 5*time.Minute, testcluster.Options{Size: 3, Args: calm})

@@ -18,7 +18,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// opener opens a database by a driver that has no name.
+// opener is a driver.Connector for a driver that is not registered with database/sql.
 type opener struct {
 	d    driver.Driver
 	path string
@@ -27,7 +27,8 @@ type opener struct {
 func (o opener) Connect(context.Context) (driver.Conn, error) { return o.d.Open(o.path) }
 func (o opener) Driver() driver.Driver                        { return o.d }
 
-// A pool in Go that loads nothing writes after a switchover as if it had been opened since.
+// TestDriverSurvivesSwitchover checks that a database/sql pool that uses package sqldriver, without the
+// extension, can write after its node becomes primary.
 func TestDriverSurvivesSwitchover(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: calm})
@@ -42,7 +43,7 @@ func TestDriverSurvivesSwitchover(t *testing.T) {
 	db.SetMaxIdleConns(4)
 	t.Cleanup(func() { _, _ = db.Close(), syncer.Close() })
 	var conns []*sql.Conn
-	for range 4 { // at once, so that there are as many
+	for range 4 { // hold four connections at the same time to fill the pool
 		c, err := db.Conn(w.ctx)
 		w.must(err)
 		w.must(c.QueryRowContext(w.ctx, "SELECT count(*) FROM item").Scan(new(int)))
@@ -61,7 +62,8 @@ func TestDriverSurvivesSwitchover(t *testing.T) {
 	}
 }
 
-// Drivers that are written in Go, with package sqldriver around them, do the same.
+// TestDriversInGo checks that the pure Go drivers modernc and ncruces, wrapped by package sqldriver,
+// survive a switchover and a failover.
 func TestDriversInGo(t *testing.T) {
 	if !long() {
 		t.Skip("SQLite is compiled as Go twice: LSNODE_LONG=1")

@@ -22,16 +22,17 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// done is what a [sqlStream] makes of an answer without an error.
+// done is the result that a [sqlStream] returns for a successful statement.
 const done = "done"
 
-// sqlStream is a client's connection. One goroutine uses it at a time.
+// sqlStream is a client's Hrana stream. It is not safe for concurrent use.
 type sqlStream struct {
 	w     *world
 	baton string
 }
 
-// run has a node run a statement, and returns done or the code of the error.
+// run executes a statement through n. It returns done, the Hrana error code, or the text of any other
+// error.
 func (s *sqlStream) run(n *testcluster.Node, sql string) string {
 	token, err := api.ReadToken(filepath.Join(s.w.Nodes[0].DataDir, api.TokenFile))
 	if err != nil {
@@ -55,14 +56,14 @@ func (s *sqlStream) run(n *testcluster.Node, sql string) string {
 	return done
 }
 
-// begin is run that doesn't wait for the answer.
+// begin calls run in the background and returns a channel for the result.
 func (s *sqlStream) begin(n *testcluster.Node, sql string) <-chan string {
 	answer := make(chan string, 1)
 	go func() { answer <- s.run(n, sql) }()
 	return answer
 }
 
-// moments is three voters, and a read replica that clients ask.
+// sqlCluster is a cluster of three voters and one nonvoting replica, to which clients send SQL.
 type moments struct {
 	*world
 	replica *testcluster.Node
@@ -78,13 +79,14 @@ func newMoments(t *testing.T) *moments {
 	return m
 }
 
-// addKey adds a row with a key, after SQLite has counted so far with the write lock held; -1: for ever.
+// addKey returns a statement that inserts a row with key after counting to count while holding the write
+// lock. If count is -1, the statement never finishes.
 func addKey(key string, count int) string {
 	return fmt.Sprintf("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT %d) "+
 		"INSERT INTO keys SELECT '%s', count(*) FROM n", count, key)
 }
 
-// open returns a stream whose transaction has added a row.
+// open returns a stream with an open transaction that has inserted a row with key.
 func (m *moments) open(n *testcluster.Node, key string) *sqlStream {
 	m.t.Helper()
 	s := &sqlStream{w: m.world}
@@ -94,8 +96,8 @@ func (m *moments) open(n *testcluster.Node, key string) *sqlStream {
 	return s
 }
 
-// answered checks an answer, and that the row is there once if it says so, and else not at all. Nodes that are dead
-// are started before.
+// checkOutcome restarts dead nodes and checks that got is one of want. The row with key must exist exactly
+// once if got is done, and must not exist otherwise.
 func (m *moments) answered(key, got string, want ...string) {
 	m.t.Helper()
 	for _, n := range m.Nodes {
@@ -112,15 +114,15 @@ func (m *moments) answered(key, got string, want ...string) {
 	m.says(m.primary(), rows, "SELECT count(*) AS n FROM keys WHERE key = '"+key+"'")
 }
 
-// ask runs a statement on a node's file, past lsnode.
+// withConn opens n's database file directly, bypassing lsnode, and returns the result of do.
 func (m *moments) ask(n *testcluster.Node, do func(*app.Conn) bool) bool {
 	c, err := app.Open(n.DB(testcluster.DatabaseName), app.Settings{})
 	m.must(err)
-	defer c.Close() // nothing was written
+	defer c.Close()
 	return do(c)
 }
 
-// writes waits until somebody has the write lock on a node, or has been answered.
+// waitWriteLock waits until the write lock on n's database is held or a result is available on answer.
 func (m *moments) writes(n *testcluster.Node, answer <-chan string) {
 	m.t.Helper()
 	m.soon("a statement that writes", func() bool {
@@ -128,12 +130,13 @@ func (m *moments) writes(n *testcluster.Node, answer <-chan string) {
 	})
 }
 
-// otherVoters returns the voters but one.
+// otherVoters returns all voters except but.
 func (m *moments) otherVoters(but *testcluster.Node) []*testcluster.Node {
 	return slices.DeleteFunc(slices.Clone(m.Nodes[:3]), func(n *testcluster.Node) bool { return n == but })
 }
 
-// The primary is killed before it has a statement, within a transaction, and while a statement writes.
+// TestSQLWhenPrimaryIsKilled kills the primary before a statement is sent, within a transaction, and while
+// a statement is writing.
 func TestSQLWhenPrimaryIsKilled(t *testing.T) {
 	t.Parallel()
 	m := newMoments(t)
@@ -159,8 +162,9 @@ func TestSQLWhenPrimaryIsKilled(t *testing.T) {
 	m.answered("nobody", (&sqlStream{w: m.world}).run(m.replica, addKey("nobody", 1)), hrana.NoPrimary)
 }
 
-// The primary is killed after a commit, and before a majority has it. The next one says whether it has it: voters that
-// were dead have not, those that stood still may find it in what was sent to them.
+// TestSQLWhenKilledBeforeMajority kills the primary after a commit but before a quorum has it. The next
+// primary must report whether the commit survived. Voters that were dead cannot have it, but suspended
+// voters may find it in their socket buffers.
 func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 	t.Parallel()
 	m := newMoments(t)
@@ -172,7 +176,8 @@ func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 		{"dead", func(n *testcluster.Node) error { n.Crash(); return nil }, m.StartNode, []string{hrana.TransactionLost}},
 		{"stopped", (*testcluster.Node).Stop, (*testcluster.Node).Cont, []string{done, hrana.TransactionLost}},
 	} {
-		// The kill may come before the primary has named the commit, and an election may last longer than a client waits.
+		// Retry if the outcome is unknown. The kill may come before the primary has reported the commit's position,
+		// or the election may outlast the client's timeout.
 		for try := 1; ; try++ {
 			key, old := fmt.Sprint(voters.are, try), m.primary()
 			s := m.open(m.replica, key)
@@ -186,7 +191,7 @@ func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 				})
 			})
 			old.Kill()
-			m.must(m.replica.Stop()) // or they would get the commit there
+			m.must(m.replica.Stop()) // otherwise the voters could pull the commit from the replica
 			for _, n := range m.otherVoters(old) {
 				m.must(voters.back(n))
 			}
@@ -203,8 +208,9 @@ func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 	}
 }
 
-// The primary lives. The connection to it breaks while a statement runs, alone or in a transaction; or the node that
-// was asked dies, and the client goes on at another one.
+// TestSQLWhenTheWayBreaks covers failures between the client and a healthy primary. The forwarding
+// connection breaks during a statement, inside and outside a transaction. Then the forwarding node dies and
+// the client continues through another node.
 func TestSQLWhenTheWayBreaks(t *testing.T) {
 	t.Parallel()
 	m := newMoments(t)
@@ -228,7 +234,7 @@ func TestSQLWhenTheWayBreaks(t *testing.T) {
 	m.answered("moved", s.run(m.otherVoters(m.primary())[0], "COMMIT"), done)
 }
 
-// counts tells whether a node's worker for SQL uses a processor.
+// workerBusy reports whether n's SQL worker process is using CPU time.
 func counts(n *testcluster.Node) bool {
 	used := func() (ticks int) {
 		lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", n.PID()))
@@ -250,7 +256,8 @@ func counts(n *testcluster.Node) bool {
 	return used() > before+1
 }
 
-// breakConnections ends the connections that one node has made to another, as a router does that forgets them.
+// breakConnections shuts down the connections that node from has opened to node to, simulating a router
+// that drops their state.
 func breakConnections(from, to *testcluster.Node) error {
 	process, err := unix.PidfdOpen(from.PID(), 0)
 	if err != nil {
@@ -264,14 +271,14 @@ func breakConnections(from, to *testcluster.Node) error {
 			continue
 		}
 		fd, err := unix.PidfdGetfd(process, number, 0)
-		if errors.Is(err, unix.EBADF) { // it was closed meanwhile
+		if errors.Is(err, unix.EBADF) { // the descriptor was closed in the meantime
 			continue
 		} else if err != nil {
 			return fmt.Errorf("take a socket of node %s: %w", from.Name, err)
 		}
 		peer, _ := unix.Getpeername(fd)
 		if at, ok := peer.(*unix.SockaddrInet4); ok && at.Port == int(netip.MustParseAddrPort(to.Listen).Port()) {
-			_ = unix.Shutdown(fd, unix.SHUT_RDWR) // it may have ended by itself
+			_ = unix.Shutdown(fd, unix.SHUT_RDWR) // the connection may already be closed
 		}
 		_ = unix.Close(fd)
 	}

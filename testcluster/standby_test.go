@@ -12,8 +12,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// A copy that knows nothing but the archive follows over a failover and a rollback, under writers and a
-// reader who never sees half a commit; when the cluster is lost it becomes the database.
+// TestCopyFollowsArchive checks that a standby ("lsnode restore --follow") that reads only the archive
+// keeps up across a failover and a rollback, and that its reader never sees a partial commit. After the
+// cluster is destroyed, the standby is promoted and must accept writes.
 func TestCopyFollowsArchive(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 2*time.Minute, testcluster.Options{})
@@ -33,7 +34,7 @@ func TestCopyFollowsArchive(t *testing.T) {
 	a.must(cmd.Start())
 	follows := func(what, txid string) {
 		t.Helper()
-		for { // until the test's time is out
+		for { // until the test times out
 			st, err := client.Status(a.ctx)
 			if err == nil && st.Databases[0].TXID >= txid && client.Ready(a.ctx) == nil {
 				return
@@ -55,7 +56,7 @@ func TestCopyFollowsArchive(t *testing.T) {
 	point := a.covered(primary)
 	follows("a failover", point)
 	a.more(reader, 20)
-	a.finish(reader) // from here on it goes back
+	a.finish(reader) // the reader would fail on the rollback below
 	a.more(banks[primary], 20)
 	for _, n := range a.Nodes {
 		if n != primary {

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// A node that ends while its cluster starts is told at once with its last words,
-// instead of being waited for until the test's end.
+// TestStartTellsWhoEnded checks that Cluster.Start fails promptly, with the node's log, if a node exits
+// during startup.
 func TestStartTellsWhoEnded(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{Args: calm})

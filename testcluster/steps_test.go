@@ -14,16 +14,15 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// steps is an application whose n-th commit follows from a seed and n alone, so
-// that what the database held after any of its commits is known without a look at
-// one. No other application writes. It is safe for concurrent use.
+// steps is a deterministic writer. Its nth commit depends only on the seed and n, so the expected rows
+// after any commit can be computed. It must be the only writer. It is safe for concurrent use.
 type steps struct {
 	seed uint64
-	base uint64 // the transaction before the first commit
+	base uint64 // TXID before the first commit
 
 	mu    sync.Mutex
-	begun []time.Time // by commit, from 1 on: just before; guarded by mu
-	done  []time.Time // just after; guarded by mu
+	begun []time.Time // start time of each commit, indexed from 1; guarded by mu
+	done  []time.Time // end time of each commit, indexed from 1; guarded by mu
 }
 
 // item is a row's content.
@@ -32,13 +31,13 @@ type item struct {
 	body string
 }
 
-// change is a row that a commit sets, or removes.
+// change sets a row, or deletes it if set is nil.
 type change struct {
 	id  int64
 	set *item
 }
 
-// newSteps begins with the database of a primary as it is.
+// newSteps returns a writer that starts from primary's current TXID.
 func newSteps(w *world, primary *testcluster.Node) *steps {
 	w.t.Helper()
 	base, err := strconv.ParseUint(w.mustSync(primary, 10*time.Second, 200).TXID, 16, 64)
@@ -46,7 +45,7 @@ func newSteps(w *world, primary *testcluster.Node) *steps {
 	return &steps{seed: w.rng.Uint64(), base: base, begun: []time.Time{{}}, done: []time.Time{{}}}
 }
 
-// changes are what a commit does. Row 0 says which one it is.
+// changes returns the changes that the given commit makes. Row 0 stores the commit number.
 func (s *steps) changes(commit int) []change {
 	rng := rand.New(rand.NewPCG(s.seed, uint64(commit)))
 	all := []change{{0, &item{n: int64(commit)}}}
@@ -86,7 +85,7 @@ func (s *steps) commit(c *app.Conn) error {
 	return nil
 }
 
-// run commits at a rate until the context ends.
+// run makes rate commits per second until ctx is done.
 func (s *steps) run(ctx context.Context, c *app.Conn, rate int) error {
 	tick := time.NewTicker(time.Second / time.Duration(rate))
 	defer tick.Stop()
@@ -102,7 +101,7 @@ func (s *steps) run(ctx context.Context, c *app.Conn, rate int) error {
 	}
 }
 
-// during commits to a primary's database while f runs.
+// during makes commits on primary while f runs.
 func (s *steps) during(w *world, primary *testcluster.Node, rate int, f func()) {
 	w.t.Helper()
 	c := w.rowsFrom(primary)
@@ -119,21 +118,21 @@ func (s *steps) during(w *world, primary *testcluster.Node, rate int, f func()) 
 	f()
 }
 
-// count is the number of commits so far.
+// count returns the number of commits so far.
 func (s *steps) count() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.begun) - 1
 }
 
-// at returns just when a commit was made.
+// at returns the start and end times of a commit.
 func (s *steps) at(commit int) (begun, done time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.begun[commit], s.done[commit]
 }
 
-// before returns the last commit that had been begun at a time.
+// before returns the last commit that had started by time t.
 func (s *steps) before(t time.Time) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -144,11 +143,11 @@ func (s *steps) before(t time.Time) int {
 	return n
 }
 
-// txid is the transaction of a commit, as the command line takes it.
+// txid returns a commit's TXID in decimal, for use on the command line.
 func (s *steps) txid(commit int) string { return strconv.FormatUint(s.base+uint64(commit), 10) }
 
-// check returns of which commit a restored database is the state, and fails the
-// test if it differs from that in any row.
+// check returns the commit number that corresponds to r's TXID, and fails the test unless r has exactly the
+// rows expected after that commit.
 func (s *steps) check(t *testing.T, r restored) int {
 	t.Helper()
 	txid, err := strconv.ParseUint(r.TXID, 16, 64)
@@ -181,7 +180,7 @@ func (s *steps) check(t *testing.T, r restored) int {
 	return commit
 }
 
-// items reads the rows that the application writes.
+// items reads the item table of the database at path.
 func items(path string) (map[int64]item, error) {
 	c, err := app.Open(path, app.Settings{Busy: time.Second})
 	if err != nil {

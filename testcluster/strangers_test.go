@@ -16,7 +16,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// stranger returns a node of the world that is not meant to get in.
+// stranger returns a new node, not yet started, that will try to join the cluster with tokenFile.
 func (w *world) stranger(name, tokenFile string) *testcluster.Node {
 	n := testcluster.NewNode(w.Nodes[1].NodeConfig)
 	n.Name, n.TokenFile = name, tokenFile
@@ -29,7 +29,7 @@ func (w *world) stranger(name, tokenFile string) *testcluster.Node {
 	return n
 }
 
-// unusedAddress returns a loopback address on which nobody listens just now.
+// unusedAddress returns a loopback address that is currently free.
 func unusedAddress(w *world) string {
 	w.t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -38,8 +38,8 @@ func unusedAddress(w *world) string {
 	return l.Addr().String()
 }
 
-// Who doesn't have the token gets nothing, whatever he sends, and the cluster
-// goes on as if he weren't there.
+// TestStrangersGetNothing checks that a client without the token gets no data from the node-to-node port
+// and does not disturb the cluster.
 func TestStrangersGetNothing(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: calm})
@@ -63,7 +63,7 @@ func TestStrangersGetNothing(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := converse(t, conn, text); len(got) > 0 && got[0] != 21 { // a TLS alert
+			if got := converse(t, conn, text); len(got) > 0 && got[0] != 21 { // 21 is the record type of a TLS alert
 				t.Errorf("%.20q was answered with %.60q", text, got)
 			}
 		}
@@ -98,7 +98,7 @@ func TestStrangersGetNothing(t *testing.T) {
 		conn.Close()
 	})
 
-	// The same with the token gets in, so it was the token.
+	// As a control, a node that differs only in having the token can join.
 	guest := w.stranger("guest", w.Nodes[1].TokenFile)
 	w.must(guest.Start())
 	if _, err := guest.WaitFor(w.ctx, "following", testcluster.IsFollowing); err != nil {
@@ -119,7 +119,7 @@ func TestStrangersGetNothing(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// offered are the names under which nodes speak to each other.
+// nodeProtocols lists the ALPN protocol names that nodes use with each other.
 var offered = []string{"lsnode-raft/1", "lsnode-rpc/1", "lsnode-gossip/1", "lsnode-stream/1", "lsnode-nats/1", "lsnode-pull/1"}
 
 func each(all []string) (one [][]string) {
@@ -136,8 +136,8 @@ func (w *world) status(n *testcluster.Node) testcluster.Status {
 	return s
 }
 
-// turnedAway starts a node that must not become a member, nor get a byte of
-// the database. It ends and says that it is for want of the token.
+// checkJoinRefused starts n and checks that it exits with an error about the token, without becoming a
+// member or receiving the database.
 func (w *world) turnedAway(t *testing.T, n *testcluster.Node) {
 	t.Helper()
 	if err := n.Start(); err != nil {
@@ -156,8 +156,8 @@ func (w *world) turnedAway(t *testing.T, n *testcluster.Node) {
 	}
 }
 
-// converse sends text and returns what comes back until the other side closes
-// or a moment has passed.
+// converse sends text and returns what it receives until the peer closes the connection or 300 ms have
+// passed.
 func converse(t *testing.T, conn net.Conn, text string) []byte {
 	t.Helper()
 	defer conn.Close()
@@ -167,6 +167,6 @@ func converse(t *testing.T, conn net.Conn, text string) []byte {
 	if _, err := io.WriteString(conn, text); err != nil {
 		return nil
 	}
-	got, _ := io.ReadAll(io.LimitReader(conn, 4<<10)) // refused, closed, or nothing in time
+	got, _ := io.ReadAll(io.LimitReader(conn, 4<<10)) // a reset or timeout is expected
 	return got
 }

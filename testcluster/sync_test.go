@@ -16,17 +16,17 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// answer is what a node answers to a sync.
+// syncResponse is the HTTP status code and JSON body of the response to a sync request.
 type answer struct {
 	Code     int
 	Bookmark string   `json:"bookmark"`
 	TXID     string   `json:"txid"`
 	Nodes    []string `json:"nodes"`
 	Error    string   `json:"error"`
-	Synced   string   `json:"synced_txid"` // that a majority has, where the answer is an error
+	Synced   string   `json:"synced_txid"` // in an error response, the last TXID that a quorum has
 }
 
-// sync asks a node to sync the bank's database.
+// sync sends n a sync request for the default database.
 func (w *world) sync(n *testcluster.Node, timeout time.Duration) (answer, error) {
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: n.Dial}, Timeout: timeout + 20*time.Second}
 	url := fmt.Sprintf("http://%s/v1/databases/%s/sync?timeout=%s", n.HTTP, testcluster.DatabaseName, timeout)
@@ -39,7 +39,7 @@ func (w *world) sync(n *testcluster.Node, timeout time.Duration) (answer, error)
 	return a, json.NewDecoder(res.Body).Decode(&a)
 }
 
-// mustSync fails the test unless the node answers with this status.
+// mustSync sends n a sync request and fails the test unless the HTTP status is code.
 func (w *world) mustSync(n *testcluster.Node, timeout time.Duration, code int) answer {
 	w.t.Helper()
 	a, err := w.sync(n, timeout)
@@ -50,7 +50,7 @@ func (w *world) mustSync(n *testcluster.Node, timeout time.Duration, code int) a
 	return a
 }
 
-// rowsFrom opens a connection to a node's file, to add rows to.
+// openDB opens a connection to n's database that is closed when the test ends.
 func (w *world) rowsFrom(n *testcluster.Node) *app.Conn {
 	w.t.Helper()
 	c, err := app.Open(n.DB(testcluster.DatabaseName), app.Settings{Busy: 10 * time.Second})
@@ -61,17 +61,17 @@ func (w *world) rowsFrom(n *testcluster.Node) *app.Conn {
 
 func add(c *app.Conn, row int64) error { return c.Exec("INSERT INTO item(n) VALUES(?)", row) }
 
-// clients commit rows of their own and ask for a sync after each.
+// syncClients is a group of clients that each insert rows and sync after every insert.
 type clients struct {
 	wg    sync.WaitGroup
 	mu    sync.Mutex
-	acked []int64       // rows of which a sync has answered; guarded by mu
-	grown chan struct{} // guarded by mu; closed and replaced with each
-	ends  []error       // how each client ended; guarded by mu
+	acked []int64       // rows whose sync succeeded; guarded by mu
+	grown chan struct{} // closed and replaced whenever acked grows; guarded by mu
+	ends  []error       // final result of each finished client; guarded by mu
 }
 
-// syncing starts clients on a node. Each ends with its first error, or after so
-// many rows if most is not 0. Row numbers are taken from next.
+// startSyncClients starts count clients on n. Each stops at its first error, or after most rows if most is
+// not 0. Row numbers come from next.
 func (w *world) syncing(n *testcluster.Node, count, most int, next *atomic.Int64) *clients {
 	w.t.Helper()
 	c := &clients{grown: make(chan struct{})}
@@ -110,7 +110,7 @@ func (c *clients) run(w *world, n *testcluster.Node, conn *app.Conn, most int, n
 	return nil
 }
 
-// until waits until so many rows are synced.
+// until waits until n rows have been synced.
 func (c *clients) until(w *world, n int) {
 	w.t.Helper()
 	for {
@@ -132,13 +132,13 @@ func (c *clients) until(w *world, n int) {
 	}
 }
 
-// wait returns, once all have ended, the rows that are synced.
+// wait waits for all clients to stop, and returns the synced rows and each client's result.
 func (c *clients) wait() ([]int64, []error) {
 	c.wg.Wait()
 	return c.acked, c.ends
 }
 
-// holds fails the test unless a node's copy shows all these rows.
+// checkRows fails the test unless n's database contains all the given rows.
 func (w *world) holds(n *testcluster.Node, rows []int64) {
 	w.t.Helper()
 	c, err := app.Open(n.DB(testcluster.DatabaseName), app.Settings{Busy: 10 * time.Second})
@@ -160,8 +160,8 @@ func (w *world) holds(n *testcluster.Node, rows []int64) {
 	}
 }
 
-// syncsMany has sixteen clients at once, which are all answered, and what they have is
-// everywhere.
+// checkConcurrentSyncs runs 16 clients concurrently, and checks that every sync succeeds and that every
+// node has the rows.
 func (w *world) syncsMany(primary *testcluster.Node) {
 	w.t.Helper()
 	var next atomic.Int64
@@ -178,9 +178,8 @@ func (w *world) syncsMany(primary *testcluster.Node) {
 	}
 }
 
-// A sync needs a majority and no more: one follower that does not answer does
-// not hold it up. Without a majority it says so when its time is out. Only the
-// primary can answer.
+// TestSyncNeedsMajority checks that a sync needs a quorum and no more: it succeeds with one follower
+// suspended, and times out with both suspended. Followers must reject sync requests and name the primary.
 func TestSyncNeedsMajority(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: calm})
@@ -233,9 +232,9 @@ func TestSyncNeedsMajority(t *testing.T) {
 	w.must(followers[1].Cont())
 }
 
-// The primary is killed, with its applications, while they commit and sync:
-// whoever comes after it has every commit of which a sync has answered. Every
-// other time one follower has been away, so that only two nodes have the newest.
+// TestSyncedSurvivesPrimary kills the primary while clients commit and sync. The next primary must have
+// every synced commit. In every other round one follower is suspended, so that only two nodes have the
+// latest commits.
 func TestSyncedSurvivesPrimary(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Duration(pick(4, 20))*time.Minute, testcluster.Options{Args: calm})
@@ -274,8 +273,8 @@ func TestSyncedSurvivesPrimary(t *testing.T) {
 	}
 }
 
-// Nodes become voters also while a sync is answered at every moment: what an
-// older majority has acknowledged alone would otherwise never be on all of them.
+// TestVotersUnderSyncs checks that joining nodes become voters under a continuous stream of syncs, even
+// though the old quorum keeps acknowledging commits that they do not have yet.
 func TestVotersUnderSyncs(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{Args: calm})
@@ -293,13 +292,13 @@ func TestVotersUnderSyncs(t *testing.T) {
 	w.must(w.WaitSettled(w.ctx))
 	t.Logf("three voters after %v", time.Since(began).Round(time.Millisecond))
 	w.mustSync(first, 10*time.Second, 200)
-	first.Kill() // the clients end
+	first.Kill() // also stops the clients
 	rows, _ := c.wait()
 	w.holds(w.primary(first), rows)
 }
 
-// A switchover to any voter succeeds while syncs are answered at every moment, though one
-// that is not needed for them lacks something nearly always.
+// TestSwitchoverUnderSyncs checks that a switchover to any voter succeeds under a continuous stream of
+// syncs, even though a voter outside the sync quorum nearly always lags.
 func TestSwitchoverUnderSyncs(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Args: calm})
@@ -308,7 +307,7 @@ func TestSwitchoverUnderSyncs(t *testing.T) {
 	for i := range w.Nodes {
 		old, heir := w.Nodes[i], w.Nodes[(i+1)%len(w.Nodes)]
 		if i == 0 {
-			_, _ = heir.Run(w.ctx, "switchover", "--to", old.Name) // it may be primary already
+			_, _ = heir.Run(w.ctx, "switchover", "--to", old.Name) // fails if old is already primary
 		}
 		_, err := old.WaitFor(w.ctx, "it is primary", testcluster.IsPrimary)
 		w.must(err)
@@ -317,7 +316,7 @@ func TestSwitchoverUnderSyncs(t *testing.T) {
 		began := time.Now()
 		_, err = heir.Run(w.ctx, "switchover", "--to", heir.Name)
 		w.must(err)
-		rows, _ := c.wait() // the clients end with the term
+		rows, _ := c.wait() // the clients stop when the term ends
 		synced = append(synced, rows...)
 		t.Logf("from %s to %s in %v after %d syncs", old.Name, heir.Name, time.Since(began).Round(time.Millisecond), len(rows))
 		w.holds(heir, synced)

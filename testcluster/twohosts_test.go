@@ -17,19 +17,21 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// twoHosts is a cluster of two hosts whose archive votes, and what was synced there.
+// twoHosts is a cluster of two hosts with the archive as the third voter. It tracks the rows that have been
+// synced.
 type twoHosts struct {
 	*onS3
 	rows []int64
 	next atomic.Int64
 }
 
-// ofTwo are its options.
+// twoHostOptions returns the options for a twoHosts cluster.
 func ofTwo() testcluster.Options {
 	return testcluster.Options{Size: 2, Args: append([]string{"--archive-votes"}, calm...)}
 }
 
-// voting waits until all follow, and the archive is not needed.
+// waitVoting waits until the cluster has settled and the archive's vote is ready but not needed. It returns
+// the primary and the other node.
 func (a *twoHosts) voting() (primary, other *testcluster.Node) {
 	a.t.Helper()
 	a.must(a.WaitSettled(a.ctx))
@@ -39,26 +41,28 @@ func (a *twoHosts) voting() (primary, other *testcluster.Node) {
 	return primary, a.Nodes[1-slices.Index(a.Nodes, primary)]
 }
 
-// synced has clients on a node sync so many rows, and returns what ends them: they go on
-// until their node is gone.
+// syncRows starts clients on n and waits until they have synced the given number of rows. The clients
+// continue until n dies or is deposed. The returned function waits for that and adds their synced rows to
+// a.rows.
 func (a *twoHosts) synced(n *testcluster.Node, rows int) (end func()) {
 	a.t.Helper()
 	c := a.syncing(n, 3, 0, &a.next)
 	c.until(a.world, rows)
 	return func() {
-		more, _ := c.wait() // they end with their node
+		more, _ := c.wait()
 		a.rows = append(a.rows, more...)
 	}
 }
 
-// Of two hosts one dies, then the other: with the archive's vote each goes on alone, also
-// the one that was away while the other wrote, and nothing is lost that a sync has answered.
+// TestTwoHostsAndArchive crashes each of two hosts in turn. With the archive's vote, either host must be
+// able to continue alone, even one that was down while the other wrote. No synced commit may be lost.
 func TestTwoHostsAndArchive(t *testing.T) {
 	t.Parallel()
 	(&twoHosts{onS3: newOnS3(t, 6*time.Minute, ofTwo())}).dieInTurn()
 }
 
-// The same with the archive in what stands in for Azure Blob Storage.
+// TestTwoHostsAndAzure is like TestTwoHostsAndArchive, with the archive on a fake Azure Blob Storage
+// server.
 func TestTwoHostsAndAzure(t *testing.T) {
 	if !long() {
 		t.Skip("package azure shows what the vote needs of it; LSNODE_LONG=1 runs it with a cluster")
@@ -71,7 +75,7 @@ func TestTwoHostsAndAzure(t *testing.T) {
 	(&twoHosts{onS3: &onS3{archived: w.archiveTo(at, "")}}).dieInTurn()
 }
 
-// dieInTurn ends one host after the other, and looks for what was synced.
+// dieInTurn crashes the hosts in turn and checks that the survivor has all synced rows.
 func (a *twoHosts) dieInTurn() {
 	a.beginAll()
 
@@ -88,7 +92,8 @@ func (a *twoHosts) dieInTurn() {
 	other.Crash()
 	before := a.next.Load()
 	a.eventually("syncs with one host and the archive", func() bool { return a.next.Load() > before+20 }, nil)
-	_, err := primary.WaitFor(a.ctx, "an archive without which none may fail", func(s testcluster.Status) bool { // it takes a moment until a host counts as gone
+	// It takes a moment to detect that the other host is down.
+	_, err := primary.WaitFor(a.ctx, "an archive without which none may fail", func(s testcluster.Status) bool {
 		return s.Archive.Vote.State == "needed" && s.Archive.Vote.MayFail == 0
 	})
 	a.must(err)
@@ -107,11 +112,11 @@ func (a *twoHosts) dieInTurn() {
 	a.t.Logf("%d rows are synced", len(a.rows))
 }
 
-// second leaves out what is found.
+// second discards the node and returns the error.
 func second(_ *testcluster.Node, err error) error { return err }
 
-// Two hosts that lose each other never both write. The primary goes on while it reaches the
-// archive; if only the other one does, that takes over.
+// TestTwoHostsApart checks that two partitioned hosts are never writable at the same time. The primary
+// continues while it can reach the archive. If only the other host can, that host takes over.
 func TestTwoHostsApart(t *testing.T) {
 	t.Parallel()
 	on, through := newOnHub(t, 6*time.Minute, ofTwo())
@@ -143,27 +148,28 @@ func TestTwoHostsApart(t *testing.T) {
 	t.Logf("%d rows are synced", len(a.rows))
 }
 
-// With one host left what a sync has answered may be in the archive's vote alone, long before
-// the archive's next segment. Both hosts are lost: a restore has it, and a node that begins
-// anew from the archive.
+// TestTwoHostsLost covers synced commits that, with one host down, are stored only by the archive voter and
+// not yet in any segment. After both hosts are destroyed, a restore, a promoted standby and a node
+// bootstrapped from the archive must all have them.
 func TestTwoHostsLost(t *testing.T) {
 	t.Parallel()
 	o := ofTwo()
 	o.Args = append(slices.Clone(o.Args), "--archive-interval", "10m", "--archive-compaction", "1h,2h")
 	a := &twoHosts{onS3: newOnS3(t, 4*time.Minute, o)}
 	a.beginAll()
-	_, err := a.primary().Run(a.ctx, "sync", testcluster.DatabaseName, "--archived") // else it votes in ten minutes
+	// otherwise the archive cannot vote for ten minutes
+	_, err := a.primary().Run(a.ctx, "sync", testcluster.DatabaseName, "--archived")
 	a.must(err)
 	first, last := a.voting()
 	promoted := filepath.Join(t.TempDir(), "promoted.db")
 	following, stop := context.WithCancel(a.ctx)
 	time.AfterFunc(2*time.Second, stop)
-	_, _ = last.Exec(following, "restore", a.direct(), "-o", promoted, "--follow") // until it is killed
+	_, _ = last.Exec(following, "restore", a.direct(), "-o", promoted, "--follow") // runs until following is canceled
 	end := a.synced(first, 5)
 	first.Crash()
 	end()
 	a.must(second(a.WaitPrimary(a.ctx, first)))
-	end = a.synced(last, 20) // in a term of which the archive has nothing
+	end = a.synced(last, 20) // the archive has no segment of this term
 	last.Crash()
 	end()
 	a.lose(a.Nodes...)
@@ -183,8 +189,9 @@ func TestTwoHostsLost(t *testing.T) {
 	t.Logf("%d rows are synced", len(a.rows))
 }
 
-// A database is made while one host is left, and the archive has nothing of it yet: a sync is answered
-// once the archive's vote has all of it. The other host takes it from there, and so does a restore.
+// TestNewDatabaseWithOneHost creates a database while one host is down and before any of it is archived. A
+// sync succeeds once the archive voter has the whole database, and the other host and a restore must both
+// be able to get it from there.
 func TestNewDatabaseWithOneHost(t *testing.T) {
 	t.Parallel()
 	o := ofTwo()
@@ -196,7 +203,8 @@ func TestNewDatabaseWithOneHost(t *testing.T) {
 		n.Args = append(slices.Clone(n.Args), "--db-dir", dirs[n])
 	}
 	a.beginAll()
-	_, err := a.primary().Run(a.ctx, "sync", testcluster.DatabaseName, "--archived") // else it votes in ten minutes
+	// otherwise the archive cannot vote for ten minutes
+	_, err := a.primary().Run(a.ctx, "sync", testcluster.DatabaseName, "--archived")
 	a.must(err)
 	first, last := a.voting()
 	first.Crash()

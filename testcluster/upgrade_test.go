@@ -18,23 +18,22 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// The versions are equally long, so that one program can be made of the other.
+// The two versions have the same length, so that one binary can be patched into the other.
 const (
 	oldVersion = "v9.1.0-rc.2"
 	newVersion = "v9.2.0-rc.1"
 )
 
-// upgrading is a cluster of which each node has a program file of its own, with a
-// bank and a reader beside each node.
+// upgradeCluster is a cluster in which each node has its own binary file, bank writer and reader.
 type upgrading struct {
 	*world
-	programs map[string]string // by version
+	programs map[string]string // paths of the binaries, by version
 	banks    map[*testcluster.Node]*app.Child
 	readers  []*app.Child
 }
 
-// versions makes the program as each version, once for all tests. The second is the
-// first with another version in it: to link takes longer than a test.
+// versions returns a binary for each version, built once for all tests. It creates the newer one by
+// patching the version string in the older, because linking takes longer than a test.
 var versions = sync.OnceValues(func() (map[string]string, error) {
 	older, err := testcluster.BuildVersion(context.Background(), "..", oldVersion)
 	if err != nil {
@@ -57,7 +56,7 @@ func newUpgrading(t *testing.T) *upgrading {
 	return newUpgradingOf(t, programs)
 }
 
-// newUpgradingOf starts all nodes with the older one of two programs.
+// newUpgradeClusterOf starts a cluster in which all nodes run programs[oldVersion].
 func newUpgradingOf(t *testing.T, programs map[string]string) *upgrading {
 	u := &upgrading{
 		world: newWorld(t, 4*time.Minute, testcluster.Options{Args: calm}), programs: programs, banks: map[*testcluster.Node]*app.Child{},
@@ -75,19 +74,19 @@ func newUpgradingOf(t *testing.T, programs map[string]string) *upgrading {
 	return u
 }
 
-// install puts a program in place of a node's, as install(1) does: what runs keeps
-// the file that it was started from.
+// install replaces n's binary with the given version by renaming, so that a running process keeps the file
+// it was started from.
 func (u *upgrading) install(n *testcluster.Node, version string) {
 	u.t.Helper()
 	tmp := n.Binary + ".new"
-	// By another process: children that this one starts meanwhile would hold the file open
-	// for writing a moment longer, and what is written to can't be run.
+	// Copy in a separate process. Otherwise a child forked concurrently by another test could briefly hold the
+	// file open for writing, and executing it would fail with ETXTBSY.
 	u.must(exec.CommandContext(u.ctx, "cp", u.programs[version], tmp).Run())
 	u.must(os.Rename(tmp, n.Binary))
 }
 
-// replace gives a node another program under load and starts it anew; a primary
-// hands over first. It returns when all is well again, and commits go on.
+// replace installs the given version on n and restarts it, after a switchover if n is primary. It returns
+// once the cluster has settled, commits have resumed, and all nodes report n's new version.
 func (u *upgrading) replace(n *testcluster.Node, version string) {
 	u.t.Helper()
 	u.install(n, version)
@@ -105,12 +104,14 @@ func (u *upgrading) replace(n *testcluster.Node, version string) {
 	}
 }
 
-// others are all nodes but one.
+// others returns all nodes except not.
 func (u *upgrading) others(not *testcluster.Node) []*testcluster.Node {
 	return slices.DeleteFunc(slices.Clone(u.Nodes), func(n *testcluster.Node) bool { return n == not })
 }
 
-// says checks what a node's status tells people.
+// checkVersionWarnings checks the output of "lsnode status" on n. It must mention differing versions
+// exactly when differ is true, and ask for an upgrade, naming the nodes in newer, exactly when there are
+// any.
 func (u *upgrading) says(n *testcluster.Node, differ bool, newer ...string) {
 	u.t.Helper()
 	out, err := n.Run(u.ctx, "status")
@@ -124,9 +125,8 @@ func (u *upgrading) says(n *testcluster.Node, differ bool, newer ...string) {
 	}
 }
 
-// TestUpgrade: the nodes' programs are replaced one after the other under load, the
-// primary's last. Nobody's reader ever fails or goes back, no commit is lost, and one
-// node can go back to the version before.
+// TestUpgrade performs a rolling upgrade under load, with the primary last, and then downgrades one node.
+// No reader may fail or see an older state, and no commit may be lost.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
 	u := newUpgrading(t)
@@ -172,8 +172,8 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
-// TestProgramReplacedWhileItRuns: the guard is the node's own program, whatever lies
-// at its path by then; also one that is no program at all.
+// TestProgramReplacedWhileItRuns checks that a restarted guard runs the same executable as its node, even
+// if the file at that path has been upgraded, replaced with garbage, or removed.
 func TestProgramReplacedWhileItRuns(t *testing.T) {
 	t.Parallel()
 	u := newUpgrading(t)
@@ -199,7 +199,7 @@ func TestProgramReplacedWhileItRuns(t *testing.T) {
 		u.more(u.banks[n], 10)
 	}
 	refused := u.banks[n].Last().Refused
-	n.Kill() // and the guard does its work
+	n.Kill() // the guard must still fence the database
 	u.refusedBy(u.banks[n], refused, app.Clock())
 	u.primary(n)
 	u.install(n, newVersion)

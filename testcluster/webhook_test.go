@@ -15,14 +15,14 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// shop is an application that learns by webhooks alone what changes, and skips what it had before.
+// webhookSink mirrors a database from webhook deliveries alone, skipping duplicates.
 type shop struct {
 	t *testing.T
 
 	mu       sync.Mutex
 	mirror   *mirror.Mirror  // guarded by mu
-	had      map[string]bool // webhook-ids; guarded by mu
-	repeated int             // guarded by mu
+	had      map[string]bool // webhook IDs already received; guarded by mu
+	repeated int             // number of duplicate deliveries; guarded by mu
 }
 
 func (s *shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -35,7 +35,7 @@ func (s *shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
-		return // the node has died
+		return // the sending node died mid-request
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -58,7 +58,8 @@ func (s *shop) at() (walstream.Position, int) {
 	return s.mirror.At(), len(s.mirror.Events)
 }
 
-// A webhook gets everything, once and in order, though the node that sends dies.
+// TestWebhookOverFailover checks that a webhook that deduplicates by ID receives every change exactly once
+// and in order, even if the sending node dies.
 func TestWebhookOverFailover(t *testing.T) {
 	t.Parallel()
 	s := &shop{t: t, mirror: mirror.New(testcluster.DatabaseName), had: map[string]bool{}}

@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// nginxFrame is what nginx needs around the documented part to run in one process,
-// with all its files in its own directory.
+// nginxFrame wraps the documented configuration so that nginx runs as a single process with all its files
+// in its prefix directory.
 const nginxFrame = `daemon off;
 master_process off;
 pid nginx.pid;
@@ -31,14 +31,14 @@ http {
 %s}
 `
 
-// caddyFrame keeps Caddy to this machine.
+// caddyFrame disables Caddy's admin endpoint and binds it to loopback.
 const caddyFrame = `{
     admin off
     default_bind 127.0.0.1
 }
 %s`
 
-// nginx runs nginx as documented, and returns its address.
+// nginx starts nginx with the documented configuration and returns its address.
 func (w *webs) nginx(path string) string {
 	w.t.Helper()
 	address := w.address()
@@ -52,9 +52,10 @@ func (w *webs) nginx(path string) string {
 	return address
 }
 
-// caddyfile writes one of Caddy's snippets, for an address and what is behind it at
-// a port. All nodes share an address here, and Caddy asks all at one port: so one
-// node's health counts for all.
+// caddyfile adapts the documented Caddy configuration with the given number and returns the file's path.
+// Caddy listens on address, and the example upstreams on port are replaced by those in behind. All nodes
+// share one IP address here and Caddy uses a single health check port, so the node health stands in for all
+// of them.
 func (w *webs) caddyfile(number int, address, port string, behind map[*testcluster.Node]string, health *testcluster.Node) string {
 	w.t.Helper()
 	config := w.snippet("caddy", number)
@@ -67,7 +68,7 @@ func (w *webs) caddyfile(number int, address, port string, behind map[*testclust
 	return config.write(fmt.Sprintf("Caddyfile-%d", number))
 }
 
-// behind returns the same applications as those see them who know one address.
+// behind returns a view of the cluster in which visitors send every request to address.
 func (w *webs) behind(address string) *webs {
 	b := &webs{world: w.world, fronts: map[*testcluster.Node]string{}}
 	for _, n := range w.Nodes {
@@ -76,8 +77,8 @@ func (w *webs) behind(address string) *webs {
 	return b
 }
 
-// carries checks that a server passes on, both ways, what a client has seen: copies
-// are too quick for a read to find an old one otherwise.
+// checkBookmarkCookie checks that server forwards the bookmark cookie in both directions. This needs an
+// explicit check, because replication is too fast for a lost cookie to show up as a stale read.
 func (w *webs) carries(server, address string, primary *testcluster.Node) {
 	w.t.Helper()
 	jar, err := cookiejar.New(nil)
@@ -96,17 +97,17 @@ func (w *webs) carries(server, address string, primary *testcluster.Node) {
 	}
 }
 
-// documented tells whether the documentation lets a server fail a request so, once a
-// primary has died: a write that may have been done gets 502, and a Caddy before
-// 2.7.5 that just then knows no healthy node refuses writes.
+// documented reports whether the documentation allows server to fail a request in this way after the
+// primary dies. A write with an unknown outcome gets 502, and Caddy before 2.7.5 rejects writes with 503
+// while it knows of no healthy node.
 func documented(server, failed string) bool {
 	return strings.HasPrefix(failed, http.MethodPost) &&
 		(strings.Contains(failed, ": 502 ") || server == "Caddy" && strings.HasSuffix(failed, ": 503 "))
 }
 
-// Behind nginx and Caddy, as documented in front of lsnode's proxies, visitors find
-// what they wrote, and the death of the primary and its application shows to nothing
-// but writes that were under way.
+// TestWebServers runs nginx and Caddy, configured as documented, in front of lsnode's proxies. Visitors
+// must read their own writes, and a crash of the primary and its application may fail only in-flight
+// writes.
 func TestWebServers(t *testing.T) {
 	t.Parallel()
 	nginx, caddy := installed(t, "nginx"), installed(t, "caddy")

@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// memory returns the lines of a node's process about its resident memory.
+// memory returns the VmRSS and RssAnon values of n's process as one line.
 func (w *world) memory(n *testcluster.Node) string {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.PID()))
 	w.must(err)
@@ -21,9 +21,9 @@ func (w *world) memory(n *testcluster.Node) string {
 	return strings.Join(strings.Fields(strings.Join(lines, " ")), " ")
 }
 
-// Of two hosts with databases and a witness either may die: the other one takes over
-// with everything that was synced, says why it syncs no more, and does again once the
-// dead one is back.
+// TestTwoHostsAndWitness crashes the primary of a cluster of two data nodes and a witness. The other data
+// node must take over with all synced commits, explain why syncs now fail, and sync again once the crashed
+// node returns.
 func TestTwoHostsAndWitness(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 2*time.Minute, testcluster.Options{})
