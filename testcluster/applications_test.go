@@ -79,13 +79,13 @@ type program struct {
 	out  *bufio.Reader
 }
 
-func (w *world) program(name string, argv ...string) *program {
+func (w *world) startProgram(name string, argv ...string) *program {
 	w.t.Helper()
-	cmd, in, out := w.talking(argv...)
+	cmd, in, out := w.startPiped(argv...)
 	return &program{w, name, cmd, in, out}
 }
 
-func (p *program) says(want string) {
+func (p *program) expectLine(want string) {
 	p.w.t.Helper()
 	if got, err := p.out.ReadString('\n'); got != want+"\n" {
 		p.w.t.Errorf("%s says %q, %v, want %s", p.name, got, err, want)
@@ -94,29 +94,29 @@ func (p *program) says(want string) {
 
 // writeAfterPromotion makes n the primary and checks that programs, which were started while n was a
 // follower, can then write.
-func (w *world) writeAfter(n *testcluster.Node, programs []*program) {
+func (w *world) writeAfterPromotion(n *testcluster.Node, programs []*program) {
 	w.t.Helper()
 	for _, p := range programs {
-		p.says("ready")
+		p.expectLine("ready")
 	}
-	w.lead(n)
+	w.makePrimary(n)
 	for _, p := range programs {
 		fmt.Fprintln(p.in)
-		p.says("written")
+		p.expectLine("written")
 	}
 }
 
 // startStacks starts the program of each installed stack on n's database. It skips stacks that are not
 // installed.
-func (w *world) stacks(n *testcluster.Node, stacks ...stack) (programs []*program) {
+func (w *world) startStacks(n *testcluster.Node, stacks ...stack) (programs []*program) {
 	w.t.Helper()
 	so, err := library()
 	w.must(err)
 	here := strings.NewReplacer("/srv/app/app.db", n.DB(testcluster.DatabaseName), "/usr/local/lib", filepath.Dir(so),
 		"127.0.0.1:7480/v1/databases/app/", n.HTTP+"/v1/databases/"+testcluster.DatabaseName+"/")
 	for _, s := range stacks {
-		if said, err := exec.Command(s.check[0], s.check[1:]...).CombinedOutput(); err != nil {
-			w.t.Logf("%s is not installed: %s", s.name, said)
+		if output, err := exec.Command(s.check[0], s.check[1:]...).CombinedOutput(); err != nil {
+			w.t.Logf("%s is not installed: %s", s.name, output)
 			continue
 		}
 		dir := filepath.Join(w.Dir, "stacks", n.Name, s.name)
@@ -129,14 +129,14 @@ func (w *world) stacks(n *testcluster.Node, stacks ...stack) (programs []*progra
 		for _, arg := range s.run {
 			argv = append(argv, here.Replace(strings.ReplaceAll(arg, "FILE", file)))
 		}
-		programs = append(programs, w.program(s.name, argv...))
+		programs = append(programs, w.startProgram(s.name, argv...))
 	}
 	w.t.Logf("%d of %d stacks are installed", len(programs), len(stacks))
 	return programs
 }
 
 // expectReplies sends line to every program and checks that each replies with want.
-func replies(programs []*program, want, line string) {
+func expectReplies(programs []*program, want, line string) {
 	for _, p := range programs {
 		p.w.t.Helper()
 		fmt.Fprintln(p.in, line)
@@ -155,18 +155,18 @@ const reopenPause = 100 * time.Millisecond
 
 // checkSurvivesFailover checks that programs with open connections to n can write exactly when n is
 // primary. It switches over from old to n and back, and then kills old.
-func (w *world) survive(old, n *testcluster.Node, programs []*program) {
+func (w *world) checkSurvivesFailover(old, n *testcluster.Node, programs []*program) {
 	w.t.Helper()
 	for _, p := range programs {
-		p.says("ready")
+		p.expectLine("ready")
 	}
-	replies(programs, "readonly", insert)
-	w.lead(n)
-	replies(programs, "ok", insert)
-	replies(programs, "ok", "transaction "+insert)
-	w.lead(old)
-	replies(programs, "ok", "SELECT count(*) FROM item")
-	replies(programs, "readonly", "transaction "+insert)
+	expectReplies(programs, "readonly", insert)
+	w.makePrimary(n)
+	expectReplies(programs, "ok", insert)
+	expectReplies(programs, "ok", "transaction "+insert)
+	w.makePrimary(old)
+	expectReplies(programs, "ok", "SELECT count(*) FROM item")
+	expectReplies(programs, "readonly", "transaction "+insert)
 	w.must(w.WaitSettled(w.ctx))
 	_, err := w.WaitEqual(w.ctx, testcluster.DatabaseName)
 	w.must(err)
@@ -175,8 +175,8 @@ func (w *world) survive(old, n *testcluster.Node, programs []*program) {
 		w.t.Fatalf("%s has taken over, not %s", got, n)
 	}
 	time.Sleep(2 * reopenPause)
-	replies(programs, "ok", "transaction "+insert)
-	replies(programs, "ok", insert)
+	expectReplies(programs, "ok", "transaction "+insert)
+	expectReplies(programs, "ok", insert)
 }
 
 // TestStacks checks that, with the documented setup for each stack, open connections can write after a
@@ -187,12 +187,12 @@ func TestStacks(t *testing.T) {
 	old, n := w.Nodes[0], w.Nodes[1]
 	n.Args = append(slices.Clone(n.Args), "--priority", "1")
 	w.must(w.Start(w.ctx))
-	w.lead(old)
-	programs := w.stacks(n, stacks...)
-	w.survive(old, n, append(w.stacks(n, withoutExtension), programs...))
-	replies(programs, "ok", "SELECT lsnode_commit_waits('archive')") // the cluster has no archive
-	replies(programs, "unconfirmed", insert)
-	replies(programs, "unconfirmed", "transaction "+insert)
+	w.makePrimary(old)
+	programs := w.startStacks(n, stacks...)
+	w.checkSurvivesFailover(old, n, append(w.startStacks(n, withoutExtension), programs...))
+	expectReplies(programs, "ok", "SELECT lsnode_commit_waits('archive')") // the cluster has no archive
+	expectReplies(programs, "unconfirmed", insert)
+	expectReplies(programs, "unconfirmed", "transaction "+insert)
 }
 
 // TestPoolWithAssertions checks that SQLite's internal assertions hold when the extension makes a
@@ -221,10 +221,10 @@ func TestPoolWithAssertions(t *testing.T) {
 		}
 		path := filepath.Join(w.Dir, fmt.Sprint("pool-", len(programs)))
 		args := append(build[1:], "-w", "-I", sqlite, "-o", path, filepath.Join("testdata", "pool.c"), filepath.Join(sqlite, "sqlite3-binding.c"), "-ldl", "-lpthread", "-lm")
-		if said, err := exec.CommandContext(w.ctx, build[0], args...).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, said)
+		if output, err := exec.CommandContext(w.ctx, build[0], args...).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, output)
 		}
-		programs = append(programs, w.program(strings.Join(build, " "), path, n.DB(testcluster.DatabaseName), so))
+		programs = append(programs, w.startProgram(strings.Join(build, " "), path, n.DB(testcluster.DatabaseName), so))
 	}
-	w.writeAfter(n, programs)
+	w.writeAfterPromotion(n, programs)
 }

@@ -71,7 +71,7 @@ func (l listing) folder(epoch walstream.Epoch) listedFolder {
 func TestDeposedPrimaryAndArchive(t *testing.T) {
 	t.Parallel()
 	a, through := newOnHub(t, time.Duration(pick(3, 9))*time.Minute, testcluster.Options{Args: calm})
-	a.beginAll()
+	a.startAll()
 	for range pick(1, 5) {
 		a.deposeOnce(through)
 	}
@@ -96,11 +96,11 @@ func TestDeposedPrimaryAndArchive(t *testing.T) {
 func TestArchiveWaitsForMajority(t *testing.T) {
 	t.Parallel()
 	a := newOnS3(t, 2*time.Minute, testcluster.Options{Args: calm})
-	a.beginAll()
+	a.startAll()
 	primary := a.primary()
 	bank := a.writer(primary, "bank", "--reopen", "--rate", "100")
-	a.more(bank, 20)
-	a.covered(primary)
+	a.waitMore(bank, 20)
+	a.waitArchived(primary)
 	var others []*testcluster.Node
 	for _, n := range a.Nodes {
 		if n != primary {
@@ -132,7 +132,7 @@ func TestArchiveWaitsForMajority(t *testing.T) {
 		a.must(a.StartNode(n))
 	}
 	a.must(a.WaitSettled(a.ctx))
-	a.archiveHolds(a.primary())
+	a.checkArchive(a.primary())
 	t.Logf("%+v", a.verify())
 }
 
@@ -160,19 +160,19 @@ func newOnHub(t *testing.T, limit time.Duration, o testcluster.Options) (*onS3, 
 		through[n] = front()
 		n.Args = slices.Concat(archivingTo(s3server.URL(through[n].Endpoint(), prefix)), n.Args)
 	}
-	a.aside = front().Endpoint()
-	a.archived = &archived{world: w, url: s3server.URL(a.aside, prefix), dir: a.server.DataDir(), token: filepath.Join(w.Dir, "token")}
+	a.directEndpoint = front().Endpoint()
+	a.archived = &archived{world: w, url: s3server.URL(a.directEndpoint, prefix), dir: a.server.DataDir(), token: filepath.Join(w.Dir, "token")}
 	return a, through
 }
 
 // deposeOnce runs one round of TestDeposedPrimaryAndArchive.
 func (a *onS3) deposeOnce(through map[*testcluster.Node]*s3server.Proxy) {
 	a.t.Helper()
-	banks := a.everywhere(50)
+	banks := a.startBanks(50)
 	old := a.ready(banks)
 	epoch := walstream.Epoch(a.status(old).Epoch)
 
-	a.covered(old) // ensures that the epoch's folder exists
+	a.waitArchived(old) // ensures that the epoch's folder exists
 
 	// Hold the primary's next segment in the proxy, so that it is in flight during the partition and arrives
 	// only after the new primary has started archiving.
@@ -183,17 +183,17 @@ func (a *onS3) deposeOnce(through map[*testcluster.Node]*s3server.Proxy) {
 	since := app.Clock()
 	a.must(a.Network.Cut(int(old.Name[1] - '0')))
 	heir, took := a.takeover(banks, old, since)
-	refuses(a.t, old)
-	a.moreElsewhere(banks, old, 50)
+	checkReadOnly(a.t, old)
+	a.waitCommitsElsewhere(banks, old, 50)
 	var l listing
-	a.listed("the heir's folder", &l, func() bool { return l.child(epoch).Branch > 0 })
+	a.waitListing("the heir's folder", &l, func() bool { return l.child(epoch).Branch > 0 })
 	close(arrive)
-	a.listed("late segment", &l, func() bool { return l.folder(epoch).Last > l.child(epoch).Branch })
+	a.waitListing("late segment", &l, func() bool { return l.folder(epoch).Last > l.child(epoch).Branch })
 	late := l.folder(epoch)
-	a.plant(epoch)
-	a.moreElsewhere(banks, old, 30)
+	a.plantObjects(epoch)
+	a.waitCommitsElsewhere(banks, old, 30)
 	a.finishAll(banks)
-	a.archiveHolds(a.primary(old))
+	a.checkArchive(a.primary(old))
 	l = a.list()
 	next, was := l.child(epoch), l.folder(epoch)
 	a.t.Logf("%s after %s after %s, from transaction %d of %d on; %d objects after it are in the old folder",
@@ -206,7 +206,7 @@ func (a *onS3) deposeOnce(through map[*testcluster.Node]*s3server.Proxy) {
 	sent := through[old].Counts()["PUT"].Requests
 	a.must(a.Network.Heal())
 	a.must(a.WaitSettled(a.ctx))
-	a.archiveHolds(a.primary())
+	a.checkArchive(a.primary())
 	if a.primary() != old && through[old].Counts()["PUT"].Requests != sent {
 		a.t.Errorf("%s has written to the archive after it was deposed", old)
 	}
@@ -215,11 +215,11 @@ func (a *onS3) deposeOnce(through map[*testcluster.Node]*s3server.Proxy) {
 
 // waitCommitsElsewhere waits for n more commits in total on the nodes other than except. On a busy machine
 // the primary may change again, so they need not all be on one node.
-func (a *onS3) moreElsewhere(banks map[*testcluster.Node]*app.Child, but *testcluster.Node, n int64) {
+func (a *onS3) waitCommitsElsewhere(banks map[*testcluster.Node]*app.Child, except *testcluster.Node, n int64) {
 	a.t.Helper()
 	count := func() (all int64) {
 		for on, bank := range banks {
-			if on != but {
+			if on != except {
 				all += bank.Last().Count
 			}
 		}
@@ -242,7 +242,7 @@ func (w *world) eventually(what string, ok func() bool, last any) {
 }
 
 // waitListing lists the archive into l repeatedly until ok returns true.
-func (a *onS3) listed(what string, l *listing, ok func() bool) {
+func (a *onS3) waitListing(what string, l *listing, ok func() bool) {
 	a.t.Helper()
 	for *l = a.list(); !ok(); *l = a.list() {
 		select {
@@ -256,7 +256,7 @@ func (a *onS3) listed(what string, l *listing, ok func() bool) {
 // plantObjects writes a segment and a snapshot into the folder of a finished epoch, extending past its
 // branch point. They are copies of intact objects, with TXID ranges that a restore would prefer if it did
 // not ignore them.
-func (a *onS3) plant(epoch walstream.Epoch) {
+func (a *onS3) plantObjects(epoch walstream.Epoch) {
 	a.t.Helper()
 	l := a.list()
 	newest := l.Epochs[len(l.Epochs)-1]
@@ -265,8 +265,8 @@ func (a *onS3) plant(epoch walstream.Epoch) {
 	old := layout.EpochFolder(testcluster.DatabaseName, epoch, false)
 	first := layout.EpochFolder(testcluster.DatabaseName, l.Epochs[0].Epoch, false)
 	for _, copied := range []struct{ from, to string }{
-		{a.newestOf(st, old.Level(layout.LevelRaw)), old.Key(layout.Segment{Level: layout.Level1h, Min: l.child(epoch).Branch + 1, Max: newest.Last + 1000})},
-		{a.newestOf(st, first.Level(layout.LevelSnapshot)), old.Key(layout.Segment{Level: layout.LevelSnapshot, Min: 1, Max: newest.Last + 1000})},
+		{a.lastKey(st, old.Level(layout.LevelRaw)), old.Key(layout.Segment{Level: layout.Level1h, Min: l.child(epoch).Branch + 1, Max: newest.Last + 1000})},
+		{a.lastKey(st, first.Level(layout.LevelSnapshot)), old.Key(layout.Segment{Level: layout.LevelSnapshot, Min: 1, Max: newest.Last + 1000})},
 	} {
 		r, object, err := st.Get(a.ctx, copied.from, 0, -1)
 		a.must(err)
@@ -277,7 +277,7 @@ func (a *onS3) plant(epoch walstream.Epoch) {
 }
 
 // lastKey returns the last key in st that starts with prefix.
-func (a *onS3) newestOf(st store.Store, prefix string) (key string) {
+func (a *onS3) lastKey(st store.Store, prefix string) (key string) {
 	a.t.Helper()
 	for o, err := range st.List(a.ctx, prefix, "", false) {
 		a.must(err)

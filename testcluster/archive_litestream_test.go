@@ -32,17 +32,17 @@ func TestLitestreamRestoresNode(t *testing.T) {
 	}
 	litestream := strings.TrimSpace(string(out))
 	a := newOnS3(t, 5*time.Minute, testcluster.Options{Size: 1, Args: []string{"--archive-compaction", "2s,10s"}})
-	n := a.begin()
+	n := a.startFirst()
 	for range 2 { // each restart begins a new epoch
 		mixed := a.writer(n, "mixed", "--rate", "50", "--blob", fmt.Sprint(1<<20))
-		a.more(mixed, 100)
+		a.waitMore(mixed, 100)
 		_, err := n.Run(a.ctx, "snapshot", testcluster.DatabaseName)
 		a.must(err)
 		bank := a.writer(n, "bank", "--rate", "100")
-		a.more(mixed, 100)
-		a.more(bank, 300)
+		a.waitMore(mixed, 100)
+		a.waitMore(bank, 300)
 		a.finish(bank, mixed)
-		ours := a.archiveHolds(n)
+		ours := a.checkArchive(n)
 		want, err := os.ReadFile(ours.path)
 		a.must(err)
 		q := url.Values{"endpoint": {a.server.Endpoint()}, "region": {s3server.Region}, "forcePathStyle": {"true"}}

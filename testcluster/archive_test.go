@@ -17,9 +17,9 @@ import (
 func TestArchiveOverFailovers(t *testing.T) {
 	t.Parallel()
 	a := newOnS3(t, time.Duration(pick(4, 12))*time.Minute, testcluster.Options{Args: calm})
-	a.beginAll()
+	a.startAll()
 	for i := range pick(2, 10) {
-		banks := a.everywhere(100)
+		banks := a.startBanks(100)
 		old := a.ready(banks)
 		a.pause(500 * time.Millisecond) // kill at a random point in the archive interval
 		since := app.Clock()
@@ -31,9 +31,9 @@ func TestArchiveOverFailovers(t *testing.T) {
 			old.Kill()
 		}
 		heir, took := a.takeover(banks, old, since)
-		a.more(banks[heir], 20)
+		a.waitMore(banks[heir], 20)
 		a.finishAll(banks)
-		r := a.archiveHolds(a.primary())
+		r := a.checkArchive(a.primary())
 		t.Logf("kill %d: %s after %s after %s; restored transaction %s of epoch %s", i+1, heir.Name, old.Name, took, r.TXID, r.Epoch)
 		a.must(a.StartNode(old))
 		t.Logf("%+v", a.verify())
@@ -50,23 +50,23 @@ func TestArchiveOverFailovers(t *testing.T) {
 func TestRestoreToAnyPoint(t *testing.T) {
 	t.Parallel()
 	a := newOnS3(t, time.Duration(pick(4, 9))*time.Minute, testcluster.Options{Args: append([]string{"--archive-interval", "200ms", "--archive-compaction", "500ms,2s"}, calm...)})
-	a.beginAll()
+	a.startAll()
 	primary := a.primary()
 	s := newSteps(a.world, primary)
 	length := pick(200, 2500)
-	a.covered(primary) // archive a starting point
-	a.steps(s, primary, length)
+	a.waitArchived(primary) // archive a starting point
+	a.runSteps(s, primary, length)
 	_, err := primary.Run(a.ctx, "snapshot", testcluster.DatabaseName)
 	a.must(err)
 	sure := []int{s.count()} // commits that stay restorable after compaction
-	a.steps(s, primary, length/2)
+	a.runSteps(s, primary, length/2)
 	_, err = primary.Run(a.ctx, "switchover")
 	a.must(err)
 	a.must(a.WaitSettled(a.ctx))
 	sure = append(sure, s.count())
-	a.steps(s, a.primary(), length)
+	a.runSteps(s, a.primary(), length)
 	all := s.count()
-	if end := s.check(t, a.archiveHolds(a.primary())); end != all {
+	if end := s.check(t, a.checkArchive(a.primary())); end != all {
 		t.Fatalf("the archive ends with commit %d of %d", end, all)
 	}
 	first, _ := s.at(1)
@@ -83,7 +83,7 @@ func TestRestoreToAnyPoint(t *testing.T) {
 }
 
 // runSteps has s make at least the given number of commits on primary.
-func (a *onS3) steps(s *steps, primary *testcluster.Node, commits int) {
+func (a *onS3) runSteps(s *steps, primary *testcluster.Node, commits int) {
 	a.t.Helper()
 	end := s.count() + commits
 	s.during(a.world, primary, 100, func() {
@@ -126,10 +126,10 @@ func TestRetentionWhileRestoring(t *testing.T) {
 				"--archive-interval", "100ms", "--archive-compaction", "500ms,2s", "--archive-snapshot-interval", "1s",
 				"--archive-retention", "2s", "--archive-detail", "200ms,500ms", "--archive-grace", tt.grace.String(),
 			}, calm...)})
-			n := a.begin()
-			a.covered(n) // ensures that there is something to restore
+			n := a.startFirst()
+			a.waitArchived(n) // ensures that there is something to restore
 			s := newSteps(a.world, n)
-			slow := a.front(a.world)
+			slow := a.startProxy(a.world)
 			slow.Set(s3server.Faults{Delay: tt.delay})
 			from := s3server.URL(slow.Endpoint(), prefix+"/"+testcluster.DatabaseName)
 			right, named := 0, 0
@@ -167,7 +167,7 @@ func TestRetentionWhileRestoring(t *testing.T) {
 				before = deleted()
 				time.Sleep(tt.grace + time.Second)
 			}
-			s.check(t, a.archiveHolds(n))
+			s.check(t, a.checkArchive(n))
 		})
 	}
 }

@@ -21,7 +21,7 @@ import (
 func TestArchiveServerInTrouble(t *testing.T) {
 	t.Parallel()
 	a := newOnS3(t, time.Duration(pick(5, 9))*time.Minute, testcluster.Options{Args: calm})
-	a.beginAll()
+	a.startAll()
 	primary := a.primary()
 	const commits = 150
 	for _, tt := range []struct {
@@ -43,19 +43,19 @@ func TestArchiveServerInTrouble(t *testing.T) {
 			continue
 		}
 		t.Run(tt.name, func(t *testing.T) {
-			a := a.in(t)
-			archived := a.covered(primary)
+			a := a.forSubtest(t)
+			archived := a.waitArchived(primary)
 			a.proxy.Set(tt.faults)
 			bank := a.writer(primary, "bank", "--rate", "100", "--count", fmt.Sprint(commits))
-			if r := a.reported(bank, "all commits", func(r app.Report) bool { return r.Done }); r.Busy > 0 {
+			if r := a.waitReport(bank, "all commits", func(r app.Report) bool { return r.Done }); r.Busy > 0 {
 				t.Errorf("the database was locked for %d commits", r.Busy)
 			}
-			a.streams(primary)
+			a.waitReplicated(primary)
 			switch {
 			case tt.says != "":
-				a.archiveState(primary, "failing", tt.says)
+				a.waitArchiveState(primary, "failing", tt.says)
 			case tt.faults.Hang:
-				a.archiveState(primary, "lagging", "")
+				a.waitArchiveState(primary, "lagging", "")
 			default: // archiving continues despite the faults
 				_, err := primary.WaitFor(a.ctx, "more in the archive than "+archived, func(s testcluster.Status) bool {
 					return s.Archived(testcluster.DatabaseName).TXID > archived
@@ -68,14 +68,14 @@ func TestArchiveServerInTrouble(t *testing.T) {
 			}
 			a.proxy.Set(s3server.Faults{})
 			a.finish(bank)
-			a.archiveHolds(primary)
-			a.archiveState(primary, "ok", "")
+			a.checkArchive(primary)
+			a.waitArchiveState(primary, "ok", "")
 		})
 	}
 }
 
 // forSubtest returns a copy of a that reports failures to t.
-func (a *onS3) in(t *testing.T) *onS3 {
+func (a *onS3) forSubtest(t *testing.T) *onS3 {
 	sub, archived, world := *a, *a.archived, *a.world
 	world.t = t
 	archived.world, sub.archived = &world, &archived
@@ -85,7 +85,7 @@ func (a *onS3) in(t *testing.T) *onS3 {
 }
 
 // waitReplicated waits until all followers have every commit made on primary before the call.
-func (w *world) streams(primary *testcluster.Node) {
+func (w *world) waitReplicated(primary *testcluster.Node) {
 	w.t.Helper()
 	synced := w.mustSync(primary, 10*time.Second, 200)
 	for _, n := range w.Nodes {
@@ -100,10 +100,10 @@ func (w *world) streams(primary *testcluster.Node) {
 }
 
 // waitArchiveState waits until n reports the given archive state with an error that contains wantErr.
-func (a *onS3) archiveState(n *testcluster.Node, state, says string) {
+func (a *onS3) waitArchiveState(n *testcluster.Node, state, wantErr string) {
 	a.t.Helper()
-	_, err := n.WaitFor(a.ctx, "an archive that is "+state+" "+says, func(s testcluster.Status) bool {
-		return s.Archive.State == state && strings.Contains(s.Archived(testcluster.DatabaseName).Error, says)
+	_, err := n.WaitFor(a.ctx, "an archive that is "+state+" "+wantErr, func(s testcluster.Status) bool {
+		return s.Archive.State == state && strings.Contains(s.Archived(testcluster.DatabaseName).Error, wantErr)
 	})
 	a.must(err)
 }
@@ -114,21 +114,21 @@ func TestFailoverWithoutArchiveServer(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 4*time.Minute, testcluster.Options{Args: calm})
 	a := &onS3{server: startS3(w)}
-	a.aside = a.server.Endpoint()
+	a.directEndpoint = a.server.Endpoint()
 	a.archived = w.archiveTo(s3server.URL(a.server.Endpoint(), prefix), a.server.DataDir())
-	a.beginAll()
-	banks := a.everywhere(50)
+	a.startAll()
+	banks := a.startBanks(50)
 	old := a.ready(banks)
 	a.must(a.server.Kill())
-	a.more(banks[old], 50)
-	a.archiveState(old, "failing", "connection refused")
+	a.waitMore(banks[old], 50)
+	a.waitArchiveState(old, "failing", "connection refused")
 	since := app.Clock()
 	old.Kill()
 	heir, _ := a.takeover(banks, old, since)
-	a.more(banks[heir], 30)
+	a.waitMore(banks[heir], 30)
 	a.finishAll(banks)
 	a.must(a.server.Restart(a.ctx))
-	a.archiveHolds(a.primary())
+	a.checkArchive(a.primary())
 	a.must(a.StartNode(old))
 	t.Logf("%+v", a.verify())
 }
@@ -141,13 +141,13 @@ func TestArchiveServerAwayLongerThanTheLog(t *testing.T) {
 	const bound = 4 << 20
 	w := newWorld(t, 3*time.Minute, testcluster.Options{Size: 1, Args: append([]string{"--log-bytes", fmt.Sprint(bound)}, calm...)})
 	a := &onS3{server: startS3(w)}
-	a.aside = a.server.Endpoint()
+	a.directEndpoint = a.server.Endpoint()
 	a.archived = w.archiveTo(s3server.URL(a.server.Endpoint(), prefix), a.server.DataDir())
-	n := a.begin()
+	n := a.startFirst()
 	bank := a.writer(n, "bank", "--count", "100")
 	_, err := bank.Wait()
 	a.must(err)
-	before := a.archiveHolds(n)
+	before := a.checkArchive(n)
 	a.must(a.server.Kill())
 	mixed := a.writer(n, "mixed", "--rate", "100", "--blob", fmt.Sprint(1<<20))
 	_, err = n.WaitFor(a.ctx, "lost commits in the log", func(s testcluster.Status) bool {
@@ -155,10 +155,10 @@ func TestArchiveServerAwayLongerThanTheLog(t *testing.T) {
 		return err == nil && lost > 0
 	})
 	a.must(err)
-	a.more(mixed, 50)
+	a.waitMore(mixed, 50)
 	a.must(a.server.Restart(a.ctx))
 	a.finish(mixed)
-	after := a.archiveHolds(n)
+	after := a.checkArchive(n)
 	first, err := strconv.ParseUint(before.TXID, 16, 64)
 	a.must(err)
 	again, err := a.restore(a.direct(), "--or-before", "--txid", fmt.Sprint(first+1)) // the first commit in the gap
@@ -175,36 +175,36 @@ func TestArchiveServerIgnoresConditions(t *testing.T) {
 	a := newOnS3(t, 90*time.Second, testcluster.Options{Size: 1, Args: calm})
 	n := a.Nodes[0]
 	a.proxy.Set(s3server.Faults{Unconditional: true})
-	if said := a.refusedStart(n); !strings.Contains(said, store.ErrUnconditional.Error()) {
-		t.Errorf("it does not say why it ends: %s", said)
+	if output := a.refusedStart(n); !strings.Contains(output, store.ErrUnconditional.Error()) {
+		t.Errorf("it does not say why it ends: %s", output)
 	}
 	a.proxy.Set(s3server.Faults{})
-	a.begin()
+	a.startFirst()
 	commit := func() {
 		bank := a.writer(n, "bank", "--count", "50")
 		_, err := bank.Wait()
 		a.must(err)
 	}
 	commit()
-	a.archiveHolds(n)
+	a.checkArchive(n)
 	a.must(n.Terminate(20 * time.Second))
 
 	a.proxy.Set(s3server.Faults{Unconditional: true})
-	objects := a.objects()
+	objects := a.hashObjects()
 	a.must(a.StartNode(n))
 	_, err := n.WaitFor(a.ctx, "a primary", testcluster.IsPrimary)
 	a.must(err)
 	commit()
-	a.archiveState(n, "failing", store.ErrUnconditional.Error())
+	a.waitArchiveState(n, "failing", store.ErrUnconditional.Error())
 	if err := n.Terminate(20 * time.Second); err == nil {
 		t.Error("it ends as if the archive had all")
 	}
-	if a.objects() != objects {
+	if a.hashObjects() != objects {
 		t.Error("it has written to the archive")
 	}
 	a.proxy.Set(s3server.Faults{})
 	a.must(a.StartNode(n))
-	a.archiveHolds(a.primary())
+	a.checkArchive(a.primary())
 }
 
 // TestTwoClustersOneArchive points two clusters at one archive, first concurrently and then one after the
@@ -215,7 +215,7 @@ func TestTwoClustersOneArchive(t *testing.T) {
 	a := newOnS3(t, 90*time.Second, testcluster.Options{Args: calm})
 	first, second := a.Nodes[0], a.Nodes[1]
 	second.Peers, second.TokenFile = nil, ""
-	own := a.front(a.world)
+	own := a.startProxy(a.world)
 	at := slices.Index(second.Args, a.url)
 	second.Args[at] = s3server.URL(own.Endpoint(), prefix)
 
@@ -235,12 +235,12 @@ func TestTwoClustersOneArchive(t *testing.T) {
 		}
 	}
 	t.Logf("%s was first", winner)
-	a.saysWhoseItIs(loser, winner)
+	a.checkNamesOwner(loser, winner)
 
 	// Start the loser again while the winner is using the archive.
 	bank := a.writer(winner, "bank", "--rate", "100")
-	a.more(bank, 100)
-	a.lose(loser) // start it without local state
+	a.waitMore(bank, 100)
+	a.destroy(loser) // start it without local state
 	a.must(os.Remove(loser.LogFile))
 	through := map[*testcluster.Node]*s3server.Proxy{first: a.proxy, second: own}[loser]
 	through.Reset()
@@ -248,7 +248,7 @@ func TestTwoClustersOneArchive(t *testing.T) {
 	if err := loser.WaitExit(a.ctx); err == nil || a.ctx.Err() != nil {
 		t.Fatalf("%s ended with %v", loser.Name, err)
 	}
-	a.saysWhoseItIs(loser, winner)
+	a.checkNamesOwner(loser, winner)
 	for kind, n := range through.Counts() {
 		if kind != "GET" && kind != "HEAD" && kind != "LIST" && n.Requests > 0 {
 			t.Errorf("%s has made %d %s requests", loser.Name, n.Requests, kind)
@@ -258,17 +258,17 @@ func TestTwoClustersOneArchive(t *testing.T) {
 		t.Error("it has not looked at all")
 	}
 	a.finish(bank)
-	a.archiveHolds(winner)
+	a.checkArchive(winner)
 }
 
 // checkNamesOwner checks that the log of n, which has exited, names the cluster that owns the archive and
 // the flags that resolve the conflict.
-func (a *onS3) saysWhoseItIs(n, owner *testcluster.Node) {
+func (a *onS3) checkNamesOwner(n, owner *testcluster.Node) {
 	a.t.Helper()
-	said := n.LogTail(4 << 10)
+	output := n.LogTail(4 << 10)
 	for _, words := range []string{a.status(owner).Cluster, "--adopt-archive", "--token-file"} {
-		if !strings.Contains(said, words) {
-			a.t.Errorf("%s does not say %q: %s", n.Name, words, said)
+		if !strings.Contains(output, words) {
+			a.t.Errorf("%s does not say %q: %s", n.Name, words, output)
 		}
 	}
 }

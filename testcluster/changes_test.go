@@ -39,11 +39,11 @@ func TestRowChanges(t *testing.T) {
 		}
 	}
 	follow()
-	w.more(banks[old], 100)
+	w.waitMore(banks[old], 100)
 	old.Kill()
 	heir := w.primary(old)
 	w.must(w.StartNode(old))
-	w.more(banks[heir], 100)
+	w.waitMore(banks[heir], 100)
 	for _, n := range w.Nodes { // force consumers on these nodes to reconnect
 		if n != heir {
 			n.Kill()
@@ -83,7 +83,7 @@ func TestRowChanges(t *testing.T) {
 func TestRowChangesOfRollback(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 3*time.Minute, testcluster.Options{Size: 2, Args: append([]string{"--changes", "*"}, calm...)})
-	a.beginAll()
+	a.startAll()
 	primary := a.primary()
 	reader := mirror.New(testcluster.DatabaseName)
 	// caughtUp runs the reader up to the primary's current position, compares their rows, and checks how often
@@ -107,7 +107,7 @@ func TestRowChangesOfRollback(t *testing.T) {
 		a.must(err)
 	}
 	written()
-	point := a.covered(primary)
+	point := a.waitArchived(primary)
 	written()
 	caughtUp(1)
 	before := len(reader.Events)
@@ -129,11 +129,11 @@ func TestRowChangesOfRollback(t *testing.T) {
 func TestTouchedTables(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Args: calm})
-	banks := w.everywhere(20)
+	banks := w.startBanks(20)
 	primary := w.ready(banks)
 	for _, n := range w.Nodes {
-		told := &follower{t: t}
-		got := told.until(w.ctx, n, "a table by its name", touches("account"))
+		stream := &eventCollector{t: t}
+		got := stream.until(w.ctx, n, "a table by its name", touches("account"))
 		names := got.Tables.Names()
 		for _, name := range names {
 			if name != "account" && name != "register" && name != "last" && name != "meta" {

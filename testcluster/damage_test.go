@@ -37,7 +37,7 @@ var damages = []struct {
 
 // checkpoint copies all of n's WAL into its database file, so that WAL frames cannot mask damage to the
 // file.
-func (w *world) copied(n *testcluster.Node) {
+func (w *world) checkpoint(n *testcluster.Node) {
 	w.t.Helper()
 	db := n.DB(testcluster.DatabaseName)
 	for {
@@ -56,14 +56,14 @@ func (w *world) copied(n *testcluster.Node) {
 
 // runVerify runs "lsnode verify" on the primary. It retries if the output suggests that the primary changed
 // during the command, which leaves the result missing or unknown.
-func (w *world) verifies(args ...string) (string, error) {
+func (w *world) runVerify(args ...string) (string, error) {
 	w.t.Helper()
 	for {
 		out, err := w.primary().Run(w.ctx, "verify", append([]string{testcluster.DatabaseName, "--timeout", "1m"}, args...)...)
 		if err == nil || w.ctx.Err() != nil {
 			return out, err
 		}
-		givesWay := func(said string) bool { return strings.Contains(err.Error()+out, said) }
+		givesWay := func(output string) bool { return strings.Contains(err.Error()+out, output) }
 		if !slices.ContainsFunc([]string{"not the primary", "the term has ended", "unknown: "}, givesWay) {
 			return out, err
 		}
@@ -72,7 +72,7 @@ func (w *world) verifies(args ...string) (string, error) {
 
 // accountReader continuously reads the account table on one node. The table is on page 2, which none of the
 // damages touch.
-type looker struct {
+type accountReader struct {
 	w    *world
 	read chan struct{} // unbuffered; signals a completed read to waitReads
 	end  func()
@@ -80,16 +80,16 @@ type looker struct {
 
 // startAccountReader reads on n continuously, reconnecting periodically. A read error or a wrong sum of
 // balances fails the test.
-func (w *world) looks(n *testcluster.Node) *looker {
+func (w *world) startAccountReader(n *testcluster.Node) *accountReader {
 	w.t.Helper()
 	ctx, stop := context.WithCancel(w.ctx)
-	l := &looker{w: w, read: make(chan struct{})}
+	l := &accountReader{w: w, read: make(chan struct{})}
 	var wg sync.WaitGroup
 	l.end = func() { stop(); wg.Wait() }
 	w.t.Cleanup(l.end)
 	wg.Go(func() {
 		for ctx.Err() == nil {
-			if err := l.some(ctx, n); err != nil {
+			if err := l.readBatch(ctx, n); err != nil {
 				w.t.Errorf("read on %s: %v", n.Name, err)
 				return
 			}
@@ -99,7 +99,7 @@ func (w *world) looks(n *testcluster.Node) *looker {
 }
 
 // readBatch opens a connection and checks the sum of balances 100 times.
-func (l *looker) some(ctx context.Context, n *testcluster.Node) (err error) {
+func (l *accountReader) readBatch(ctx context.Context, n *testcluster.Node) (err error) {
 	c, err := app.Open(n.DB(testcluster.DatabaseName), app.Settings{})
 	if err != nil {
 		return err
@@ -126,7 +126,7 @@ func (l *looker) some(ctx context.Context, n *testcluster.Node) (err error) {
 }
 
 // waitReads waits for five more reads to complete.
-func (l *looker) on() {
+func (l *accountReader) waitReads() {
 	l.w.t.Helper()
 	for range 5 {
 		select {
@@ -147,21 +147,21 @@ func TestDamageIsRepaired(t *testing.T) {
 	w.must(err)
 	_, err = w.WaitEqual(w.ctx, testcluster.DatabaseName)
 	w.must(err)
-	if out, err := w.verifies("--deep"); err != nil {
+	if out, err := w.runVerify("--deep"); err != nil {
 		t.Fatalf("before any damage: %v: %s", err, out)
 	}
 	for _, n := range []*testcluster.Node{w.Nodes[1], w.Nodes[0]} {
-		reader := w.looks(n)
+		reader := w.startAccountReader(n)
 		for i, damage := range damages {
 			if n == w.primary() && i == 3 {
 				continue // the primary's file has no fence mark
 			}
-			w.copied(n)
+			w.checkpoint(n)
 			// The node detects outside writes to its file within seconds, and may do so before verify does.
 			seen := func() (count int) {
 				log := n.LogTail(1 << 30)
-				for _, said := range []string{"damage is repaired", "it was written over", "changed by something that is not SQLite", "written to outside SQLite"} {
-					count += strings.Count(log, said)
+				for _, output := range []string{"damage is repaired", "it was written over", "changed by something that is not SQLite", "written to outside SQLite"} {
+					count += strings.Count(log, output)
 				}
 				return count
 			}
@@ -170,7 +170,7 @@ func TestDamageIsRepaired(t *testing.T) {
 			if out, err := exec.Command(argv[0], argv[1:]...).CombinedOutput(); err != nil {
 				t.Fatal(err, string(out))
 			}
-			out, err := w.verifies("--deep")
+			out, err := w.runVerify("--deep")
 			for err == nil && seen() == before {
 				if w.ctx.Err() != nil {
 					t.Fatalf("%s on %s is not found: %s", damage.name, n.Name, out)
@@ -180,17 +180,17 @@ func TestDamageIsRepaired(t *testing.T) {
 			if err != nil && !strings.Contains(out, "damaged, repaired") {
 				t.Fatalf("%s on %s: %v: %s", damage.name, n.Name, err, out)
 			}
-			if out, err := w.verifies("--deep"); err != nil {
+			if out, err := w.runVerify("--deep"); err != nil {
 				t.Errorf("after the repair on %s of %s: %v: %s", n.Name, damage.name, err, out)
 			}
 			if n != w.primary() {
-				refuses(t, n)
+				checkReadOnly(t, n)
 			}
-			reader.on()
+			reader.waitReads()
 		}
 		reader.end()
 	}
-	w.reseeds(w.follower())
+	w.checkReseed(w.follower())
 	bank = w.writer(w.primary(), "bank", "--count", "20")
 	_, err = bank.Wait()
 	w.must(err)
@@ -208,14 +208,14 @@ func (w *world) follower() *testcluster.Node {
 
 // checkReseed damages a follower's file and checks that "lsnode reseed" repairs it. It also checks that
 // reseeding the primary is refused.
-func (w *world) reseeds(follower *testcluster.Node) {
+func (w *world) checkReseed(follower *testcluster.Node) {
 	w.t.Helper()
-	w.copied(follower)
+	w.checkpoint(follower)
 	argv := damages[1].do(follower.DB(testcluster.DatabaseName))
 	w.must(exec.Command(argv[0], argv[1:]...).Run())
 	_, err := w.primary().Run(w.ctx, "reseed", follower.Name)
 	w.must(err)
-	if out, err := w.verifies("--deep"); err != nil {
+	if out, err := w.runVerify("--deep"); err != nil {
 		w.t.Errorf("after it was reseeded: %v: %s", err, out)
 	}
 	if out, err := w.primary().Run(w.ctx, "reseed", w.primary().Name); err == nil {
@@ -233,7 +233,7 @@ func TestAuditRepairs(t *testing.T) {
 	_, err = w.WaitEqual(w.ctx, testcluster.DatabaseName)
 	w.must(err)
 	for _, n := range []*testcluster.Node{w.Nodes[1], w.Nodes[0]} {
-		w.copied(n)
+		w.checkpoint(n)
 		argv := damages[0].do(n.DB(testcluster.DatabaseName))
 		if out, err := exec.Command(argv[0], argv[1:]...).CombinedOutput(); err != nil {
 			t.Fatal(err, string(out))
@@ -245,7 +245,7 @@ func TestAuditRepairs(t *testing.T) {
 			time.Sleep(50 * time.Millisecond)
 		}
 	}
-	if out, err := w.verifies("--deep"); err != nil {
+	if out, err := w.runVerify("--deep"); err != nil {
 		t.Errorf("afterwards: %v: %s", err, out)
 	}
 	t.Logf("%+v", w.verify())

@@ -54,7 +54,7 @@ func TestDatabasesThatAppearLater(t *testing.T) {
 	w.must(err)
 	_, err = second.Wait()
 	w.must(err)
-	w.more(bank, 50)
+	w.waitMore(bank, 50)
 	w.finish(bank)
 	if _, err := w.WaitEqual(w.ctx, "second"); err != nil {
 		t.Fatal(err)

@@ -53,18 +53,18 @@ func (w *world) archiveTo(url, dir string) *archived {
 }
 
 // startFirst starts the first node, waits until it is primary, and saves the token.
-func (a *archived) begin() *testcluster.Node {
+func (a *archived) startFirst() *testcluster.Node {
 	a.t.Helper()
 	first := a.Nodes[0]
 	a.must(a.StartNode(first))
 	_, err := first.WaitFor(a.ctx, "a primary", testcluster.IsPrimary)
 	a.must(err)
-	a.keepToken(first)
+	a.saveToken(first)
 	return first
 }
 
 // saveToken copies n's token to a.token, outside the data directory.
-func (a *archived) keepToken(n *testcluster.Node) {
+func (a *archived) saveToken(n *testcluster.Node) {
 	a.t.Helper()
 	text, err := os.ReadFile(filepath.Join(n.DataDir, "cluster.token"))
 	a.must(err)
@@ -72,9 +72,9 @@ func (a *archived) keepToken(n *testcluster.Node) {
 }
 
 // startAll starts all nodes and waits for the cluster to settle.
-func (a *archived) beginAll() {
+func (a *archived) startAll() {
 	a.t.Helper()
-	a.begin()
+	a.startFirst()
 	for _, n := range a.Nodes[1:] {
 		a.must(a.StartNode(n))
 	}
@@ -82,7 +82,7 @@ func (a *archived) beginAll() {
 }
 
 // destroy kills the nodes and their guards, and deletes their data directories and databases.
-func (a *archived) lose(nodes ...*testcluster.Node) {
+func (a *archived) destroy(nodes ...*testcluster.Node) {
 	a.t.Helper()
 	for _, n := range nodes {
 		n.Kill()
@@ -96,7 +96,7 @@ func (a *archived) lose(nodes ...*testcluster.Node) {
 
 // startFromArchive bootstraps first from the archive and the saved token, and then has the other nodes join
 // it.
-func (a *archived) again(first *testcluster.Node) {
+func (a *archived) startFromArchive(first *testcluster.Node) {
 	a.t.Helper()
 	first.Peers, first.TokenFile = nil, a.token
 	a.must(a.StartNode(first))
@@ -113,7 +113,7 @@ func (a *archived) again(first *testcluster.Node) {
 
 // waitArchived waits until the archive has every commit made before the call, and returns the last archived
 // TXID.
-func (a *archived) covered(n *testcluster.Node) string {
+func (a *archived) waitArchived(n *testcluster.Node) string {
 	a.t.Helper()
 	synced := a.mustSync(n, 10*time.Second, http.StatusOK)
 	s, err := n.WaitFor(a.ctx, "archive of commit "+synced.TXID, func(s testcluster.Status) bool {
@@ -125,7 +125,7 @@ func (a *archived) covered(n *testcluster.Node) string {
 
 // archivedRecords copies the writers' records as they are now, waits until the archive has all of those
 // commits, and returns the paths of the copies.
-func (a *archived) sure(n *testcluster.Node) (copies []string) {
+func (a *archived) archivedRecords(n *testcluster.Node) (copies []string) {
 	a.t.Helper()
 	copies = slices.Clone(a.base)
 	for _, path := range a.records[a.before:] {
@@ -135,13 +135,13 @@ func (a *archived) sure(n *testcluster.Node) (copies []string) {
 		a.must(os.WriteFile(kept, text, 0o644))
 		copies = append(copies, kept)
 	}
-	a.covered(n)
+	a.waitArchived(n)
 	return copies
 }
 
 // checkCommits checks that the database at path contains every commit in the records sure, and no commit
 // that no writer recorded.
-func (a *archived) holds(path string, sure []string) {
+func (a *archived) checkCommits(path string, sure []string) {
 	a.t.Helper()
 	for _, check := range []struct {
 		records []string
@@ -173,7 +173,7 @@ func (a *archived) digest(n *testcluster.Node) app.Digest {
 }
 
 // hashObjects returns a hash of the names and contents of all objects in the archive.
-func (a *archived) objects() string {
+func (a *archived) hashObjects() string {
 	a.t.Helper()
 	h := sha256.New()
 	a.must(filepath.WalkDir(a.dir, func(path string, e fs.DirEntry, err error) error {
@@ -229,25 +229,25 @@ func (a *archived) refusedStart(n *testcluster.Node) string {
 func TestDisaster(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 4*time.Minute, testcluster.Options{Args: calm})
-	a.beginAll()
+	a.startAll()
 	before, err := a.Nodes[0].Status(a.ctx)
 	a.must(err)
 	for _, heir := range []*testcluster.Node{a.Nodes[0], a.Nodes[1]} {
 		primary := a.primary()
 		bank := a.writer(primary, "bank", "--rate", "100")
 		mixed := a.writer(primary, "mixed", "--rate", "50")
-		a.more(bank, 50)
+		a.waitMore(bank, 50)
 		a.grow(primary, 1)
-		sure := a.sure(primary)
-		a.more(bank, 20)
+		sure := a.archivedRecords(primary)
+		a.waitMore(bank, 20)
 		a.pause(time.Second)
 		for _, n := range a.Nodes {
 			n.Kill()
 		}
 		bank.Kill()
 		mixed.Kill()
-		a.lose(a.Nodes...)
-		a.again(heir)
+		a.destroy(a.Nodes...)
+		a.startFromArchive(heir)
 		after, err := heir.Status(a.ctx)
 		a.must(err)
 		if after.Cluster != before.Cluster || after.Epoch <= before.Epoch {
@@ -258,7 +258,7 @@ func TestDisaster(t *testing.T) {
 		a.must(err)
 		t.Logf("restored on %s and joined by the others: %v", heir.Name, digest.Rows)
 		for _, n := range a.Nodes {
-			a.holds(n.DB(testcluster.DatabaseName), sure)
+			a.checkCommits(n.DB(testcluster.DatabaseName), sure)
 		}
 		if served, err := metric(a.ctx, heir, servedPages); err != nil || served != 0 {
 			t.Errorf("%v pages were read from the database of %s for the others (%v)", served, heir.Name, err)
@@ -272,28 +272,28 @@ func TestForeignArchive(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 2*time.Minute, testcluster.Options{Args: calm})
 	owner, other := a.Nodes[0], a.Nodes[1]
-	a.begin()
+	a.startFirst()
 	bank := a.writer(owner, "bank", "--count", "100")
 	_, err := bank.Wait()
 	a.must(err)
-	a.covered(owner)
+	a.waitArchived(owner)
 	owned, err := owner.Status(a.ctx)
 	a.must(err)
 	content := a.digest(owner)
 	a.must(owner.Terminate(20 * time.Second))
-	objects := a.objects()
+	objects := a.hashObjects()
 
 	wrong := filepath.Join(a.Dir, "wrong-token")
 	a.must(os.WriteFile(wrong, []byte("lsn1-aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa\n"), 0o600))
 	for _, token := range []string{"", wrong} {
 		other.Peers, other.TokenFile = nil, token
-		said := a.refusedStart(other)
+		output := a.refusedStart(other)
 		for _, words := range []string{owned.Cluster, "--adopt-archive", "--token-file"} {
-			if !strings.Contains(said, words) {
-				t.Errorf("with the token file %q it does not say %q: %s", token, words, said)
+			if !strings.Contains(output, words) {
+				t.Errorf("with the token file %q it does not say %q: %s", token, words, output)
 			}
 		}
-		if a.objects() != objects {
+		if a.hashObjects() != objects {
 			t.Fatal("the archive was changed")
 		}
 		a.must(os.RemoveAll(other.DataDir))
@@ -315,7 +315,7 @@ func TestForeignArchive(t *testing.T) {
 	more := a.writer(other, "bank", "--count", "50")
 	_, err = more.Wait()
 	a.must(err)
-	sure := a.sure(other)
+	sure := a.archivedRecords(other)
 
 	// The old cluster still serves its applications, but can no longer archive.
 	a.must(a.StartNode(owner))
@@ -332,13 +332,13 @@ func TestForeignArchive(t *testing.T) {
 	owner.Kill()
 
 	// The adoption is permanent: the new cluster does not need --adopt-archive again.
-	a.keepToken(other)
-	a.lose(other)
+	a.saveToken(other)
+	a.destroy(other)
 	other.TokenFile, other.Args = a.token, args
 	a.must(a.StartNode(other))
 	_, err = other.WaitFor(a.ctx, "a primary", testcluster.IsPrimary)
 	a.must(err)
-	a.holds(other.DB(testcluster.DatabaseName), sure)
+	a.checkCommits(other.DB(testcluster.DatabaseName), sure)
 }
 
 // TestRestoreIsCutOff repeatedly kills a node that is restoring from the archive, alternately as soon as
@@ -347,32 +347,32 @@ func TestForeignArchive(t *testing.T) {
 func TestRestoreIsCutOff(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 4*time.Minute, testcluster.Options{Size: 1, Args: calm})
-	n := a.begin()
+	n := a.startFirst()
 	mixed := a.writer(n, "mixed", "--count", "100")
 	_, err := mixed.Wait()
 	a.must(err)
 	a.grow(n, pick(8, 200))
-	sure := a.sure(n)
+	sure := a.archivedRecords(n)
 	want := a.digest(n)
-	a.lose(n)
+	a.destroy(n)
 	n.TokenFile = a.token
 
 	begun := time.Now()
-	a.again(n)
-	whole := time.Since(begun)
-	a.lose(n)
+	a.startFromArchive(n)
+	restoreTime := time.Since(begun)
+	a.destroy(n)
 	path := n.DB(testcluster.DatabaseName)
 	restored, cut := 0, 0
 	for i := 0; i < pick(4, 50) || cut == 0; i++ {
 		a.must(a.StartNode(n))
 		if i%2 == 0 {
-			a.eventually("a restore", func() bool { return a.fetching(n) || there(path) }, nil)
+			a.eventually("a restore", func() bool { return a.fetching(n) || fileExists(path) }, nil)
 		} else {
-			a.pause(whole * 2 / 3)
+			a.pause(restoreTime * 2 / 3)
 		}
 		n.Kill()
 		a.must(n.KillGuards())
-		if !there(path) {
+		if !fileExists(path) {
 			if a.fetching(n) {
 				cut++
 			}
@@ -383,15 +383,15 @@ func TestRestoreIsCutOff(t *testing.T) {
 			t.Fatalf("after a kill it has %v, want %v", got.Rows, want.Rows)
 		}
 		if i%2 == 1 || a.rng.IntN(2) == 0 {
-			a.lose(n) // otherwise the next start reuses the existing files
+			a.destroy(n) // otherwise the next start reuses the existing files
 		}
 	}
-	t.Logf("the database was there after %d kills, %d cut a restore off, and it takes %s", restored, cut, whole)
-	a.again(n)
+	t.Logf("the database was there after %d kills, %d cut a restore off, and it takes %s", restored, cut, restoreTime)
+	a.startFromArchive(n)
 	if got := a.digest(n); got.Content != want.Content {
 		t.Errorf("it has %v, want %v", got.Rows, want.Rows)
 	}
-	a.holds(path, sure)
+	a.checkCommits(path, sure)
 	left, err := filepath.Glob(filepath.Join(filepath.Dir(path), ".lsnode-*"))
 	if err != nil || len(left) > 0 {
 		t.Errorf("left %v, %v", left, err)
@@ -404,10 +404,10 @@ func TestRestoreIsCutOff(t *testing.T) {
 // fetching reports whether n has started downloading its database from the archive and has not yet finished
 // restoring it.
 func (a *archived) fetching(n *testcluster.Node) bool {
-	return there(filepath.Join(n.DataDir, "state", testcluster.DatabaseName, "archive"))
+	return fileExists(filepath.Join(n.DataDir, "state", testcluster.DatabaseName, "archive"))
 }
 
-func there(path string) bool {
+func fileExists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
 }
@@ -419,14 +419,14 @@ func TestJoinFromArchive(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 3*time.Minute, testcluster.Options{Nonvoters: true, Args: calm})
 	first, second, third := a.Nodes[0], a.Nodes[1], a.Nodes[2]
-	a.begin()
+	a.startFirst()
 	mixed := a.writer(first, "mixed", "--count", "100")
 	_, err := mixed.Wait()
 	a.must(err)
 	a.grow(first, 8)
-	a.covered(first)
+	a.waitArchived(first)
 	bank := a.writer(first, "bank", "--rate", "50")
-	a.more(bank, 20)
+	a.waitMore(bank, 20)
 	served := func() float64 {
 		v, err := metric(a.ctx, first, servedPages)
 		a.must(err)
@@ -434,7 +434,7 @@ func TestJoinFromArchive(t *testing.T) {
 	}
 	for range 2 { // interrupt the download twice
 		a.must(a.StartNode(second))
-		a.eventually("what is fetched", func() bool { return a.fetching(second) || there(second.DB(testcluster.DatabaseName)) }, nil)
+		a.eventually("what is fetched", func() bool { return a.fetching(second) || fileExists(second.DB(testcluster.DatabaseName)) }, nil)
 		second.Kill()
 	}
 	a.must(a.StartNode(second))

@@ -15,14 +15,14 @@ import (
 func TestEncryptedArchive(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 2*time.Minute, testcluster.Options{Args: calm})
-	first, heir := a.begin(), a.Nodes[1]
+	first, heir := a.startFirst(), a.Nodes[1]
 	write := func() {
 		t.Helper()
 		_, err := a.writer(first, "bank", "--count", "100").Wait()
 		a.must(err)
 	}
 	write()
-	a.covered(first)
+	a.waitArchived(first)
 	a.must(first.Terminate(20 * time.Second))
 
 	key := filepath.Join(a.Dir, "archive.key")
@@ -35,8 +35,8 @@ func TestEncryptedArchive(t *testing.T) {
 	_, err = first.WaitFor(a.ctx, "a primary with an encrypted archive", func(s testcluster.Status) bool { return testcluster.IsPrimary(s) && s.Archive.Encrypted })
 	a.must(err)
 	write()
-	sure := a.sure(first)
-	a.lose(first)
+	sure := a.archivedRecords(first)
+	a.destroy(first)
 
 	from, path := a.url+"/"+testcluster.DatabaseName, filepath.Join(a.Dir, "restored.db")
 	if out, err := first.Exec(a.ctx, "restore", from, "-o", path); err == nil || !strings.Contains(err.Error()+string(out), "--identity") {
@@ -44,11 +44,11 @@ func TestEncryptedArchive(t *testing.T) {
 	}
 	_, err = first.Exec(a.ctx, "restore", from, "-o", path, "--identity", key)
 	a.must(err)
-	a.holds(path, sure)
+	a.checkCommits(path, sure)
 
 	heir.Peers, heir.TokenFile = nil, a.token
 	a.must(a.StartNode(heir))
 	_, err = heir.WaitFor(a.ctx, "a primary", testcluster.IsPrimary)
 	a.must(err)
-	a.holds(heir.DB(testcluster.DatabaseName), sure)
+	a.checkCommits(heir.DB(testcluster.DatabaseName), sure)
 }

@@ -18,14 +18,14 @@ import (
 
 // eventCollector collects a node's events across restarts, like a client that resumes after the last event
 // it handled.
-type follower struct {
+type eventCollector struct {
 	t   *testing.T
 	all []events.Event
 }
 
 // until reads events, starting after the last one collected, and returns the first for which found returns
 // true.
-func (f *follower) until(ctx context.Context, n *testcluster.Node, what string, found func(events.Event) bool) events.Event {
+func (f *eventCollector) until(ctx context.Context, n *testcluster.Node, what string, found func(events.Event) bool) events.Event {
 	f.t.Helper()
 	client := &api.Client{Address: n.HTTP}
 	stop := errors.New("found")
@@ -55,7 +55,7 @@ func (f *follower) until(ctx context.Context, n *testcluster.Node, what string, 
 }
 
 // String lists the collected events other than commits, one per line.
-func (f *follower) String() string {
+func (f *eventCollector) String() string {
 	var b strings.Builder
 	for _, e := range f.all {
 		if e.Type != events.Commit {
@@ -67,7 +67,7 @@ func (f *follower) String() string {
 }
 
 // count returns the number of collected events for which ok returns true.
-func (f *follower) count(ok func(events.Event) bool) (n int) {
+func (f *eventCollector) count(ok func(events.Event) bool) (n int) {
 	for _, e := range f.all {
 		if ok(e) {
 			n++
@@ -81,55 +81,55 @@ func (f *follower) count(ok func(events.Event) bool) (n int) {
 func TestEventStream(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: calm})
-	banks := w.everywhere(50)
+	banks := w.startBanks(50)
 	old := w.ready(banks)
-	told := &follower{t: t}
-	commit := told.until(w.ctx, old, "commits", func(e events.Event) bool { return e.Type == events.Commit && e.Commits > 10 })
+	stream := &eventCollector{t: t}
+	commit := stream.until(w.ctx, old, "commits", func(e events.Event) bool { return e.Type == events.Commit && e.Commits > 10 })
 	if _, err := old.Run(w.ctx, "wait", testcluster.DatabaseName, commit.Bookmark); err != nil {
 		t.Errorf("its bookmark: %v", err)
 	}
-	if n := told.count(func(e events.Event) bool { return e.Change == events.ChangeVoter }); n < 2 {
-		t.Errorf("%d voters were told of:\n%s", n, told)
+	if n := stream.count(func(e events.Event) bool { return e.Change == events.ChangeVoter }); n < 2 {
+		t.Errorf("%d voters were told of:\n%s", n, stream)
 	}
 	_, err := old.Run(w.ctx, "switchover")
 	w.must(err)
 	heir := w.primary(old)
-	told.until(w.ctx, old, "a new primary", func(e events.Event) bool { return e.Type == events.Primary && e.Primary == heir.Name })
+	stream.until(w.ctx, old, "a new primary", func(e events.Event) bool { return e.Type == events.Primary && e.Primary == heir.Name })
 	follows := func(e events.Event) bool { return e.Type == events.Role && e.Role == "follower" }
-	if told.count(follows) == 0 { // the role and primary events may come in either order
-		told.until(w.ctx, old, "to follow it", follows)
+	if stream.count(follows) == 0 { // the role and primary events may come in either order
+		stream.until(w.ctx, old, "to follow it", follows)
 	}
-	if n := told.count(func(e events.Event) bool { return e.Type == events.Fence && e.Change == events.ChangeClosed }); n != 1 {
-		t.Errorf("the fence was put up %d times:\n%s", n, told)
+	if n := stream.count(func(e events.Event) bool { return e.Type == events.Fence && e.Change == events.ChangeClosed }); n != 1 {
+		t.Errorf("the fence was put up %d times:\n%s", n, stream)
 	}
 	w.ready(banks)
 	heir.Kill()
 	third := w.primary(heir)
-	told.until(w.ctx, old, "the death", func(e events.Event) bool { return e.Member == heir.Name && e.Change == events.ChangeDead })
-	last := told.all[len(told.all)-1].ID
+	stream.until(w.ctx, old, "the death", func(e events.Event) bool { return e.Member == heir.Name && e.Change == events.ChangeDead })
+	last := stream.all[len(stream.all)-1].ID
 	w.must(w.StartNode(heir))
-	told.until(w.ctx, old, "the return", func(e events.Event) bool { return e.Member == heir.Name && e.Change == events.ChangeAlive })
+	stream.until(w.ctx, old, "the return", func(e events.Event) bool { return e.Member == heir.Name && e.Change == events.ChangeAlive })
 	w.ready(banks)
 
 	// Kill the node whose events are being read. Its event IDs must continue after the restart.
 	old.Kill()
 	w.must(w.StartNode(old))
-	told.until(w.ctx, old, "its start", func(e events.Event) bool { return e.Type == events.Started && e.ID > last })
-	if n := told.count(func(e events.Event) bool { return e.Type == events.Gap }); n != 0 {
-		t.Errorf("%d gaps:\n%s", n, told)
+	stream.until(w.ctx, old, "its start", func(e events.Event) bool { return e.Type == events.Started && e.ID > last })
+	if n := stream.count(func(e events.Event) bool { return e.Type == events.Gap }); n != 0 {
+		t.Errorf("%d gaps:\n%s", n, stream)
 	}
-	told.until(w.ctx, old, "to follow again", func(e events.Event) bool {
+	stream.until(w.ctx, old, "to follow again", func(e events.Event) bool {
 		return e.Type == events.Database && e.State == "streaming" || e.Type == events.Fence && third == old
 	})
-	t.Logf("%d events, of them:\n%s", len(told.all), told)
+	t.Logf("%d events, of them:\n%s", len(stream.all), stream)
 	for _, n := range w.Nodes {
 		w.finish(banks[n])
 	}
-	perSecond(t, told.all)
+	checkCommitEventRate(t, stream.all)
 }
 
 // checkCommitEventRate checks that a database's consecutive commit events are at least 200 ms apart.
-func perSecond(t *testing.T, all []events.Event) {
+func checkCommitEventRate(t *testing.T, all []events.Event) {
 	t.Helper()
 	last, pairs := map[string]time.Time{}, 0
 	for _, e := range all {

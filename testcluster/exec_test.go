@@ -66,7 +66,7 @@ func (w *world) exitStatus(n *testcluster.Node) int {
 func TestExecStatusAndSignals(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 1})
-	n, told := w.Nodes[0], w.notes()
+	n, appLog := w.Nodes[0], w.notes()
 	for _, tt := range []struct {
 		name, onTerm string
 		end          func()
@@ -78,16 +78,16 @@ func TestExecStatusAndSignals(t *testing.T) {
 		{"dies of the signal", "trap - TERM; kill -TERM $$", func() { w.must(n.Signal(syscall.SIGTERM)) }, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			w.must(os.RemoveAll(told.path))
+			w.must(os.RemoveAll(appLog.path))
 			n.Args = append(calm, "--exec", fmt.Sprintf(
 				`trap 'echo usr1 >> %[1]s' USR1; trap 'exit 7' USR2; trap '%[2]s' TERM; echo ready >> %[1]s; while :; do sleep 0.1; done`,
-				told.path, tt.onTerm))
+				appLog.path, tt.onTerm))
 			w.must(n.Start())
-			told.await("ready")
+			appLog.await("ready")
 			_, err := n.WaitFor(w.ctx, "a primary", testcluster.IsPrimary)
 			w.must(err)
 			w.must(n.Signal(syscall.SIGUSR1))
-			told.await("usr1")
+			appLog.await("usr1")
 			tt.end()
 			if got := w.exitStatus(n); got != tt.want {
 				t.Errorf("exit status %d, want %d: %s", got, tt.want, n.LogTail(4<<10))
@@ -113,13 +113,13 @@ func running(pid int) bool {
 func TestExecDiesWithNode(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{Size: 1})
-	n, told := w.Nodes[0], w.notes()
-	n.Args = append(calm, "--exec", fmt.Sprintf(`trap '' TERM; sleep 1000 & echo $! >> %[1]s; echo $$ >> %[1]s; echo ready >> %[1]s; wait`, told.path))
+	n, appLog := w.Nodes[0], w.notes()
+	n.Args = append(calm, "--exec", fmt.Sprintf(`trap '' TERM; sleep 1000 & echo $! >> %[1]s; echo $$ >> %[1]s; echo ready >> %[1]s; wait`, appLog.path))
 	w.must(n.Start())
-	told.await("ready")
-	w.guarded(n)
+	appLog.await("ready")
+	w.waitGuard(n)
 	n.Kill()
-	for _, field := range strings.Fields(told.read())[:2] {
+	for _, field := range strings.Fields(appLog.read())[:2] {
 		pid, err := strconv.Atoi(field)
 		w.must(err)
 		for running(pid) {
@@ -136,36 +136,36 @@ func TestExecDiesWithNode(t *testing.T) {
 func TestExecOnPrimary(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 3*time.Minute, testcluster.Options{})
-	told := w.notes()
+	appLog := w.notes()
 	for _, n := range w.Nodes {
 		n.Args = append(calm, "--exec-on", "primary", "--exec", fmt.Sprintf(
 			`trap 'echo stop %[2]s >> %[1]s; exit 0' TERM; echo start %[2]s >> %[1]s; `+
 				`sqlite3 %[3]s ".timeout 2000" "INSERT INTO item(n) VALUES(1)" && echo wrote %[2]s >> %[1]s; while :; do sleep 0.1; done`,
-			told.path, n.Name, n.DB(testcluster.DatabaseName)))
+			appLog.path, n.Name, n.DB(testcluster.DatabaseName)))
 	}
 	w.must(w.Start(w.ctx))
 	old := w.primary()
-	told.await("wrote " + old.Name)
+	appLog.await("wrote " + old.Name)
 	_, err := old.Run(w.ctx, "switchover")
 	w.must(err)
 	second := w.primary(old)
-	told.await("wrote " + second.Name)
-	if got := told.read(); strings.Index(got, "stop "+old.Name) > strings.Index(got, "start "+second.Name) || !strings.Contains(got, "stop "+old.Name) {
+	appLog.await("wrote " + second.Name)
+	if got := appLog.read(); strings.Index(got, "stop "+old.Name) > strings.Index(got, "start "+second.Name) || !strings.Contains(got, "stop "+old.Name) {
 		t.Errorf("the old one was not stopped before the new one was started:\n%s", got)
 	}
 	w.must(w.WaitSettled(w.ctx))
-	w.must(os.Truncate(told.path, 0))
+	w.must(os.Truncate(appLog.path, 0))
 	w.must(second.Stop()) // its application may keep running for now
 	third := w.primary(second)
-	told.await("wrote " + third.Name)
-	refuses(t, second)
+	appLog.await("wrote " + third.Name)
+	checkReadOnly(t, second)
 	w.must(second.Cont())
-	told.await("stop " + second.Name)
+	appLog.await("stop " + second.Name)
 	w.must(w.WaitSettled(w.ctx))
-	w.must(os.Truncate(told.path, 0))
+	w.must(os.Truncate(appLog.path, 0))
 	w.must(third.Terminate(30 * time.Second))
 	fourth := w.primary(third)
-	told.await("wrote " + fourth.Name)
+	appLog.await("wrote " + fourth.Name)
 	t.Logf("on %s, %s, %s, %s", old.Name, second.Name, third.Name, fourth.Name)
 }
 
@@ -174,35 +174,35 @@ func TestExecOnPrimary(t *testing.T) {
 func TestExecRestart(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{})
-	told := w.notes()
+	appLog := w.notes()
 	for _, n := range w.Nodes {
 		n.Args = append(calm, "--exec-restart", "promote", "--exec", fmt.Sprintf(
 			`trap 'exit 0' TERM; echo start %[2]s >> %[1]s; sqlite3 %[3]s ".timeout 2000" "INSERT INTO item(n) VALUES(1)" && echo wrote %[2]s >> %[1]s; while :; do sleep 0.1; done`,
-			told.path, n.Name, n.DB(testcluster.DatabaseName)))
+			appLog.path, n.Name, n.DB(testcluster.DatabaseName)))
 	}
 	w.must(w.Start(w.ctx))
 	old := w.primary()
-	told.await("wrote " + old.Name)
+	appLog.await("wrote " + old.Name)
 	for _, n := range w.Nodes {
-		told.await("start " + n.Name)
+		appLog.await("start " + n.Name)
 	}
 	w.must(w.WaitSettled(w.ctx))
 	_, err := old.Run(w.ctx, "switchover")
 	w.must(err)
 	next := w.primary(old)
-	told.await("wrote " + next.Name)
+	appLog.await("wrote " + next.Name)
 	for _, n := range w.Nodes {
 		want := map[bool]int{true: 2, false: 1}[n == next]
-		if got := strings.Count(told.read(), "start "+n.Name+"\n"); got != want {
-			t.Errorf("%s was started %d times, want %d:\n%s", n, got, want, told.read())
+		if got := strings.Count(appLog.read(), "start "+n.Name+"\n"); got != want {
+			t.Errorf("%s was started %d times, want %d:\n%s", n, got, want, appLog.read())
 		}
 	}
-	w.must(os.Truncate(told.path, 0))
+	w.must(os.Truncate(appLog.path, 0))
 	next.Kill()
 	third := w.primary(next)
-	told.await("wrote " + third.Name)
-	if got := strings.Count(told.read(), "start "); got != 1 {
-		t.Errorf("after %s was killed %d applications were started, not the one of %s:\n%s", next, got, third, told.read())
+	appLog.await("wrote " + third.Name)
+	if got := strings.Count(appLog.read(), "start "); got != 1 {
+		t.Errorf("after %s was killed %d applications were started, not the one of %s:\n%s", next, got, third, appLog.read())
 	}
 }
 
@@ -212,20 +212,20 @@ func TestExecRestart(t *testing.T) {
 func TestExecMakesDatabases(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{Size: 3, Databases: []string{}})
-	told, begin := w.notes(), filepath.Join(w.Dir, "begin") // the first node's application waits for this file
+	appLog, begin := w.notes(), filepath.Join(w.Dir, "begin") // the first node's application waits for this file
 	for i, n := range w.Nodes {
 		dir := filepath.Join(w.Dir, "made-by-"+n.Name)
 		w.must(os.Mkdir(dir, 0o755))
 		n.Args = append(calm, "--db-dir", dir, "--exec", fmt.Sprintf(
 			`trap 'exit 0' TERM; echo started %[1]s >> %[2]s; until [ %[3]d != 0 -o -e %[4]s ]; do sleep 0.05; done; `+
 				`sqlite3 %[5]s/made.db ".timeout 2000" "CREATE TABLE IF NOT EXISTS t(x)"; while :; do sleep 0.1; done`,
-			n.Name, told.path, i, begin, dir))
+			n.Name, appLog.path, i, begin, dir))
 	}
 	w.must(w.Start(w.ctx))
-	told.await("started " + w.Nodes[0].Name)
+	appLog.await("started " + w.Nodes[0].Name)
 	for _, n := range w.Nodes[1:] {
 		w.eventually(n.Name+" has its application wait", func() bool {
-			if text := told.read(); strings.Contains(text, n.Name) {
+			if text := appLog.read(); strings.Contains(text, n.Name) {
 				t.Fatalf("%s has started its application, and there is nothing to copy:\n%s", n, text)
 			}
 			return strings.Contains(n.LogTail(1<<20), "the application is started once its databases' copies are there")
@@ -238,7 +238,7 @@ func TestExecMakesDatabases(t *testing.T) {
 			return state == "primary" || state == "streaming"
 		})
 		w.must(err)
-		told.await("started " + n.Name)
+		appLog.await("started " + n.Name)
 	}
 }
 
@@ -261,20 +261,20 @@ http.server.ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1].split(":")[1])), P
 // in-flight write requests before stopping it.
 func TestExecAnswersBeforeStop(t *testing.T) {
 	t.Parallel()
-	w := plannedWebs(t, 2*time.Minute)
-	told, program := w.notes(), filepath.Join(w.Dir, "app.py")
+	w := newWebCluster(t, 2*time.Minute)
+	appLog, program := w.notes(), filepath.Join(w.Dir, "app.py")
 	w.must(os.WriteFile(program, []byte(slowApplication), 0o644))
 	for _, n := range w.Nodes {
-		n.Args = append(n.Args, "--exec", fmt.Sprintf("exec python3 %s %s %s", program, w.targets[n], told.path))
+		n.Args = append(n.Args, "--exec", fmt.Sprintf("exec python3 %s %s %s", program, w.targets[n], appLog.path))
 	}
 	w.must(w.Start(w.ctx))
 	old := w.primary()
 	answer := make(chan error, 1)
 	go func() {
-		_, err := w.ask(&http.Client{Timeout: 30 * time.Second}, http.MethodPost, w.fronts[old], 1)
+		_, err := w.request(&http.Client{Timeout: 30 * time.Second}, http.MethodPost, w.fronts[old], 1)
 		answer <- err
 	}()
-	told.await("got")
+	appLog.await("got")
 	w.must(old.Signal(syscall.SIGTERM))
 	if err := <-answer; err != nil {
 		t.Error(err)

@@ -18,12 +18,12 @@ import (
 
 // shell is a sqlite3 command-line shell that reads statements from a pipe.
 type shell struct {
-	w    *world
-	name string
-	cmd  *exec.Cmd
-	in   *os.File
-	out  *bufio.Reader
-	said *os.File // receives the shell's stderr
+	w      *world
+	name   string
+	cmd    *exec.Cmd
+	in     *os.File
+	out    *bufio.Reader
+	stderr *os.File // receives the shell's stderr
 }
 
 // shell starts a sqlite3 shell on path and loads the extension so. env holds extra environment variables,
@@ -33,10 +33,10 @@ func (w *world) shell(name, path, so string, env []string, under ...string) *she
 	argv := append(under, installed(w.t, "sqlite3"), "-batch", path)
 	s := &shell{w: w, name: name, cmd: exec.CommandContext(w.ctx, argv[0], argv[1:]...)}
 	s.cmd.Env = append(os.Environ(), env...)
-	said, err := os.CreateTemp(w.Dir, "said-")
+	output, err := os.CreateTemp(w.Dir, "said-")
 	w.must(err)
-	w.t.Cleanup(func() { _ = said.Close() })
-	s.cmd.Stderr, s.said = said, said
+	w.t.Cleanup(func() { _ = output.Close() })
+	s.cmd.Stderr, s.stderr = output, output
 	s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, err := s.cmd.StdoutPipe()
 	w.must(err)
@@ -52,7 +52,7 @@ func (w *world) shell(name, path, so string, env []string, under ...string) *she
 // errors returns everything that the shell has written to stderr so far.
 func (s *shell) errors() string {
 	s.w.t.Helper()
-	text, err := os.ReadFile(s.said.Name())
+	text, err := os.ReadFile(s.stderr.Name())
 	s.w.must(err)
 	return string(text)
 }
@@ -102,7 +102,7 @@ func TestExtensionMemory(t *testing.T) {
 			t.Errorf("%s: a write to a copy: %s", s.name, s.errors())
 		}
 	}
-	w.lead(n)
+	w.makePrimary(n)
 	for _, s := range shells {
 		if got := s.run("INSERT INTO item(n) VALUES(2) RETURNING 'written'; SELECT lsnode_wait(lsnode_bookmark()) IS NOT NULL, lsnode_reopen();"); got != "written\n1|1\n" {
 			t.Errorf("%s: after the switchover: %q, %s", s.name, got, s.errors())
@@ -137,16 +137,16 @@ func TestExtensionThreads(t *testing.T) {
 		w.must(os.WriteFile(so, watched, 0o755))
 		compile := exec.CommandContext(w.ctx, "cc", "-g", "-fsanitize="+sanitizer, "-I", strings.TrimSpace(string(module)), "-o", path,
 			filepath.Join("testdata", "many.c"), "-l:libsqlite3.so.0", "-lpthread")
-		if said, err := compile.CombinedOutput(); err != nil {
-			t.Skipf("this machine has no shared SQLite, or no sanitizer: %v: %s", err, said)
+		if output, err := compile.CombinedOutput(); err != nil {
+			t.Skipf("this machine has no shared SQLite, or no sanitizer: %v: %s", err, output)
 		}
 		// The thread sanitizer needs a fixed memory layout, so disable address randomization.
-		programs = append(programs, w.program(sanitizer, "setarch", "-R", path, n.DB(testcluster.DatabaseName), so))
+		programs = append(programs, w.startProgram(sanitizer, "setarch", "-R", path, n.DB(testcluster.DatabaseName), so))
 	}
 	for _, p := range programs {
-		p.says("ready")
+		p.expectLine("ready")
 		fmt.Fprintln(p.in)
-		p.says("written")
+		p.expectLine("written")
 		w.must(p.cmd.Wait())
 	}
 }

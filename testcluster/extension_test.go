@@ -31,7 +31,7 @@ var library = sync.OnceValues(func() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	path := filepath.Join(builds, "lsnode.so")
+	path := filepath.Join(buildDir, "lsnode.so")
 	if said, err := exec.Command(program, "extension", "-o", path).CombinedOutput(); err != nil {
 		return "", fmt.Errorf("%w: %s", err, said)
 	}
@@ -78,18 +78,18 @@ func (w *world) connect(path string, count int) *connections {
 	w.t.Helper()
 	so, err := library()
 	w.must(err)
-	cmd, in, out := w.talking(python(w.t), filepath.Join("testdata", "connections.py"), path, so, fmt.Sprint(count))
+	cmd, in, out := w.startPiped(python(w.t), filepath.Join("testdata", "connections.py"), path, so, fmt.Sprint(count))
 	return &connections{w: w, in: in, out: out, cmd: cmd}
 }
 
 // startPiped starts a process with pipes for its stdin and stdout. The process is killed when the test
 // ends.
-func (w *world) talking(argv ...string) (cmd *exec.Cmd, in *os.File, out *bufio.Reader) {
+func (w *world) startPiped(argv ...string) (cmd *exec.Cmd, in *os.File, out *bufio.Reader) {
 	w.t.Helper()
 	cmd = exec.CommandContext(w.ctx, argv[0], argv[1:]...)
 	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	said, err := cmd.StdoutPipe()
+	output, err := cmd.StdoutPipe()
 	w.must(err)
 	read, write, err := os.Pipe()
 	w.must(err)
@@ -97,16 +97,16 @@ func (w *world) talking(argv ...string) (cmd *exec.Cmd, in *os.File, out *bufio.
 	w.must(cmd.Start())
 	w.must(read.Close())
 	w.t.Cleanup(func() { _, _, _ = write.Close(), cmd.Process.Kill(), cmd.Wait() })
-	return cmd, write, bufio.NewReader(said)
+	return cmd, write, bufio.NewReader(output)
 }
 
-func (c *connections) begin(number int, sql string) {
+func (c *connections) send(number int, sql string) {
 	c.w.t.Helper()
 	_, err := fmt.Fprintln(c.in, number, sql)
 	c.w.must(err)
 }
 
-func (c *connections) answer(to any) {
+func (c *connections) receive(to any) {
 	c.w.t.Helper()
 	line, err := c.out.ReadBytes('\n')
 	c.w.must(err)
@@ -116,8 +116,8 @@ func (c *connections) answer(to any) {
 // run runs a statement on one of the connections.
 func (c *connections) run(number int, sql string) (r result) {
 	c.w.t.Helper()
-	c.begin(number, sql)
-	c.answer(&r)
+	c.send(number, sql)
+	c.receive(&r)
 	return r
 }
 
@@ -177,7 +177,7 @@ func TestPoolSurvivesSwitchover(t *testing.T) {
 			pools[n].want(i, "1", "SELECT count(*) >= 4 FROM pool")
 		}
 	}
-	w.lead(a)
+	w.makePrimary(a)
 	for i := range firsts { // b is fenced again
 		pools[b].want(i, "error 8: attempt to write a readonly database", "INSERT INTO pool VALUES(2)")
 	}
@@ -185,7 +185,7 @@ func TestPoolSurvivesSwitchover(t *testing.T) {
 
 // makePrimary switches over to n. It retries, because on a busy machine the primary may change unexpectedly
 // and a switchover may be temporarily impossible.
-func (w *world) lead(n *testcluster.Node) {
+func (w *world) makePrimary(n *testcluster.Node) {
 	w.t.Helper()
 	var last error
 	w.eventually(n.Name+" is primary", func() bool {
@@ -202,7 +202,7 @@ func (w *world) lead(n *testcluster.Node) {
 func (w *world) asPrimary(n *testcluster.Node, c *connections, number int, want string, statements ...string) {
 	w.t.Helper()
 	for {
-		w.lead(n)
+		w.makePrimary(n)
 		var r result
 		for _, sql := range statements {
 			if r = c.run(number, sql); r.Code != 0 {
@@ -238,11 +238,11 @@ func TestCommitSurvivesKill(t *testing.T) {
 	for _, n := range w.Nodes {
 		w.eventually("the table is there", func() bool { return pools[n].run(0, "SELECT count(*) FROM filled").Code == 0 }, nil)
 	}
-	pools[old].begin(0, "fill filled")
+	pools[old].send(0, "fill filled")
 	committed, enough := 0, 20+w.rng.IntN(200)
 	for {
 		var r result
-		pools[old].answer(&r)
+		pools[old].receive(&r)
 		if r.Code != 0 {
 			t.Logf("%d commits, then %s", committed, r)
 			break
@@ -328,8 +328,8 @@ func TestExtensionConnections(t *testing.T) {
 	c.want(0, "primary "+n.Name, "SELECT lsnode_role(), lsnode_primary()")
 
 	var forked []result // results on the child's own connection and on the inherited one
-	c.begin(0, "fork INSERT INTO t VALUES(1)")
-	c.answer(&forked)
+	c.send(0, "fork INSERT INTO t VALUES(1)")
+	c.receive(&forked)
 	if len(forked) != 2 || forked[0].Code != 0 || forked[1].Code != 0 {
 		t.Errorf("after a fork: %v", forked)
 	}
@@ -389,8 +389,8 @@ func TestExtensionPath(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	said, err := exec.Command(installed(t, "sqlite3"), "-cmd", ".load "+strings.TrimSpace(string(path)), ":memory:", "SELECT lsnode_role() IS NULL").CombinedOutput()
-	if string(said) != "1\n" || err != nil {
-		t.Errorf("%s: %v: %s", path, err, said)
+	output, err := exec.Command(installed(t, "sqlite3"), "-cmd", ".load "+strings.TrimSpace(string(path)), ":memory:", "SELECT lsnode_role() IS NULL").CombinedOutput()
+	if string(output) != "1\n" || err != nil {
+		t.Errorf("%s: %v: %s", path, err, output)
 	}
 }

@@ -23,18 +23,18 @@ func (w *world) takeover(banks map[*testcluster.Node]*app.Child, old *testcluste
 }
 
 // startReaders starts a reader on every node.
-func (w *world) watched() map[*testcluster.Node]*app.Child {
+func (w *world) startReaders() map[*testcluster.Node]*app.Child {
 	w.t.Helper()
 	readers := map[*testcluster.Node]*app.Child{}
 	for _, n := range w.Nodes {
-		readers[n] = w.watcher(n)
+		readers[n] = w.startReader(n)
 	}
 	return readers
 }
 
 // startReader starts a reader on n. The reader tolerates commits that disappear in a failover, but fails on
 // a partial commit or an error.
-func (w *world) watcher(n *testcluster.Node) *app.Child {
+func (w *world) startReader(n *testcluster.Node) *app.Child {
 	w.t.Helper()
 	return w.app(n, "reader", "--forward=false")
 }
@@ -46,11 +46,11 @@ func (w *world) ready(banks map[*testcluster.Node]*app.Child) *testcluster.Node 
 	for {
 		w.must(w.WaitSettled(w.ctx))
 		n := w.primary()
-		if !w.goesOn(banks[n], 50) {
+		if !w.keepsWriting(banks[n], 50) {
 			continue
 		}
 		if p := w.probing[n]; p != nil {
-			if !w.goesOn(p, 3) {
+			if !w.keepsWriting(p, 3) {
 				continue
 			}
 			if len(w.primaries) == 0 || w.primaries[len(w.primaries)-1] != n {
@@ -63,10 +63,10 @@ func (w *world) ready(banks map[*testcluster.Node]*app.Child) *testcluster.Node 
 
 // keepsWriting waits until c has made n more commits or a write is refused, and reports whether it made the
 // commits. A refusal is always possible, because the primary can change at any time on a busy machine.
-func (w *world) goesOn(c *app.Child, n int64) bool {
+func (w *world) keepsWriting(c *app.Child, n int64) bool {
 	w.t.Helper()
 	from := c.Last()
-	r := w.reported(c, fmt.Sprintf("%d more, or a refusal", n), func(r app.Report) bool {
+	r := w.waitReport(c, fmt.Sprintf("%d more, or a refusal", n), func(r app.Report) bool {
 		return r.Count >= from.Count+n || r.Refused > from.Refused
 	})
 	return r.Count >= from.Count+n
@@ -82,12 +82,12 @@ var deaths = []string{"its host dies", "lsnode is killed", "lsnode is stopped, a
 func TestPrimaryLost(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Duration(pick(3, 30))*time.Minute, testcluster.Options{})
-	banks, readers := w.everywhere(100), w.watched()
+	banks, readers := w.startBanks(100), w.startReaders()
 	notes, probers := w.probers()
 	for i := range pick(len(deaths), 40) {
 		old := w.ready(banks)
-		w.guarded(old)
-		since, refused, told := app.Clock(), banks[old].Last().Refused, spoke(old)
+		w.waitGuard(old)
+		since, refused, reported := app.Clock(), banks[old].Last().Refused, guardNotices(old)
 		death := i % len(deaths)
 		switch death {
 		case 0:
@@ -103,23 +103,23 @@ func TestPrimaryLost(t *testing.T) {
 		heir, took := w.takeover(banks, old, since)
 		t.Logf("%s: %s after %s: first commit after %v", deaths[death], heir.Name, old.Name, took)
 		if death > 0 {
-			t.Logf("its application was refused by %v", w.refusedBy(banks[old], refused, since))
+			t.Logf("its application was refused by %v", w.waitRefused(banks[old], refused, since))
 		}
 		if death == 1 {
-			w.soon("word of the guard to the voters", func() bool { return spoke(old) > told })
+			w.waitUntil("word of the guard to the voters", func() bool { return guardNotices(old) > reported })
 		}
 		if death == 2 {
 			if err := old.Cont(); err != nil {
 				t.Logf("%v: its guard has killed it", err)
 			}
 		}
-		w.must(w.alive(old))
+		w.must(w.ensureRunning(old))
 		_, err := old.WaitFor(w.ctx, "following", testcluster.IsFollowing)
 		w.must(err)
-		w.deposed(old)
+		w.checkDeposed(old)
 		if death == 0 {
 			banks[old] = w.writer(old, "bank", "--reopen", "--rate", "100")
-			readers[old] = w.watcher(old)
+			readers[old] = w.startReader(old)
 			probers[old] = w.app(old, "prober", "--intervals", notes[old])
 		}
 	}
@@ -127,16 +127,16 @@ func TestPrimaryLost(t *testing.T) {
 	for _, n := range w.Nodes {
 		w.finish(banks[n], readers[n], probers[n])
 	}
-	w.apart(notes)
+	w.checkSingleWriter(notes)
 	v := w.verify()
-	told, exact := w.quarantined()
-	t.Logf("%+v; by the nodes' own count %d, exact: %v", v, told, exact)
+	reported, exact := w.quarantined()
+	t.Logf("%+v; by the nodes' own count %d, exact: %v", v, reported, exact)
 	low, high := int64(v.Quarantined), int64(v.Quarantined+v.Doubtful)
 	if !exact {
 		low = min(low, 1) // the count is only a lower bound if the WAL with those commits is gone
 	}
-	if told < low || told > high {
-		t.Errorf("the nodes report %d commits in quarantine; there are %d, and %d more that may be there", told, v.Quarantined, v.Doubtful)
+	if reported < low || reported > high {
+		t.Errorf("the nodes report %d commits in quarantine; there are %d, and %d more that may be there", reported, v.Quarantined, v.Doubtful)
 	}
 }
 
@@ -165,7 +165,7 @@ func (w *world) quarantined() (commits int64, exact bool) {
 func TestPrimaryPartitioned(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Duration(pick(3, 15))*time.Minute, testcluster.Options{Namespace: true})
-	banks := w.everywhere(100)
+	banks := w.startBanks(100)
 	notes, probers := w.probers()
 	others := func(n int) (a, b int) { return n%3 + 1, (n+1)%3 + 1 }
 	cuts := []struct {
@@ -191,15 +191,15 @@ func TestPrimaryPartitioned(t *testing.T) {
 		w.must(cut.cut(host))
 		heir, took := w.takeover(banks, old, since)
 		t.Logf("%s: %s after %s: first commit after %v", cut.name, heir.Name, old.Name, took)
-		w.deposed(old)
-		w.more(banks[heir], 20)
+		w.checkDeposed(old)
+		w.waitMore(banks[heir], 20)
 		w.must(errors.Join(w.Network.Heal(), w.Network.Plug(host)))
 	}
 	w.ready(banks)
 	for _, n := range w.Nodes {
 		w.finish(banks[n], probers[n])
 	}
-	w.apart(notes)
+	w.checkSingleWriter(notes)
 	t.Logf("%+v", w.verify())
 }
 
@@ -208,7 +208,7 @@ func TestPrimaryPartitioned(t *testing.T) {
 func TestFollowerPartitioned(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Namespace: true, Args: calm})
-	banks := w.everywhere(100)
+	banks := w.startBanks(100)
 	primary := w.ready(banks)
 	host := 2
 	if primary == w.Nodes[1] {
@@ -217,14 +217,14 @@ func TestFollowerPartitioned(t *testing.T) {
 	follower := w.Nodes[host-1]
 	reader := w.app(follower, "reader")
 	w.must(w.Network.Cut(host))
-	w.more(banks[primary], 200)
-	w.more(reader, 50)
+	w.waitMore(banks[primary], 200)
+	w.waitMore(reader, 50)
 	if now := w.primary(); now != primary {
 		t.Errorf("primary is %s, it was %s", now.Name, primary.Name)
 	}
 	w.must(w.Network.Heal())
 	w.must(w.WaitSettled(w.ctx))
-	w.more(reader, 50)
+	w.waitMore(reader, 50)
 	w.finish(reader)
 	for _, bank := range banks {
 		w.finish(bank)
@@ -239,7 +239,7 @@ func TestFollowerPartitioned(t *testing.T) {
 func TestSwitchoverUnderLoad(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: calm})
-	banks := w.everywhere(100)
+	banks := w.startBanks(100)
 	notes, probers := w.probers()
 	failed := 0
 	for i := range pick(3, 30) {
@@ -254,7 +254,7 @@ func TestSwitchoverUnderLoad(t *testing.T) {
 		}
 		heir, _ := w.takeover(banks, old, since)
 		refused := banks[old].Last().Refused
-		was := w.reported(banks[old], "a refusal", func(r app.Report) bool { return r.Refused > refused })
+		was := w.waitReport(banks[old], "a refusal", func(r app.Report) bool { return r.Refused > refused })
 		gap := time.Duration(banks[heir].Last().First - was.Last)
 		t.Logf("switchover %d: from %s to %s, gap in writes %v", i+1, old.Name, heir.Name, gap)
 	}
@@ -263,13 +263,13 @@ func TestSwitchoverUnderLoad(t *testing.T) {
 	w.must(old.Terminate(30 * time.Second))
 	heir, took := w.takeover(banks, old, since)
 	t.Logf("%s took over from %s, first commit %v after that was asked to end", heir.Name, old.Name, took)
-	refuses(t, old)
+	checkReadOnly(t, old)
 	w.must(w.StartNode(old))
 	w.ready(banks)
 	for _, n := range w.Nodes {
 		w.finish(banks[n], probers[n])
 	}
-	w.apart(notes)
+	w.checkSingleWriter(notes)
 	if failed > pick(1, 6) {
 		t.Errorf("%d switchovers failed", failed)
 	}

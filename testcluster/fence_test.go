@@ -18,15 +18,15 @@ const readonlyText = "attempt to write a readonly database"
 func TestFollowerIsReadOnly(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Args: calm})
-	w.settled(5)
+	w.commitAndWait(5)
 	primary, stopped, killed := w.Nodes[0], w.Nodes[1], w.Nodes[2]
 
-	refuses(t, stopped)
-	refuses(t, killed)
+	checkReadOnly(t, stopped)
+	checkReadOnly(t, killed)
 	w.must(stopped.Terminate(20 * time.Second))
-	refuses(t, stopped)
+	checkReadOnly(t, stopped)
 	killed.Kill()
-	refuses(t, killed)
+	checkReadOnly(t, killed)
 
 	w.must(w.StartNode(stopped))
 	w.must(w.StartNode(killed))
@@ -34,27 +34,27 @@ func TestFollowerIsReadOnly(t *testing.T) {
 	heir := w.primary() // may be any node: the old primary lost its quorum
 	followers := without(w.Nodes, heir)
 	for _, n := range followers {
-		refuses(t, n)
+		checkReadOnly(t, n)
 	}
 	_, err := w.writer(heir, "bank", "--count", "20").Wait()
 	w.must(err)
 	t.Logf("%+v, primary was %s, is %s", w.verify(), primary.Name, heir.Name)
-	w.demotes(heir, followers[0])
+	w.checkDemotion(heir, followers[0])
 }
 
 // checkReadOnly checks that n's replica rejects every kind of write.
-func refuses(t *testing.T, n *testcluster.Node) {
+func checkReadOnly(t *testing.T, n *testcluster.Node) {
 	t.Helper()
-	if wrong := written(t, n); len(wrong) > 0 {
+	if wrong := tryWrites(t, n); len(wrong) > 0 {
 		t.Errorf("node %s: %s", n.Name, strings.Join(wrong, "; "))
 	}
 }
 
 // checkDeposed is like checkReadOnly, but tolerates writes if n has become primary again. With fast
 // elections, that can happen at any time on a busy machine.
-func (w *world) deposed(n *testcluster.Node) {
+func (w *world) checkDeposed(n *testcluster.Node) {
 	w.t.Helper()
-	wrong := written(w.t, n)
+	wrong := tryWrites(w.t, n)
 	if len(wrong) == 0 {
 		return
 	}
@@ -67,7 +67,7 @@ func (w *world) deposed(n *testcluster.Node) {
 
 // tryWrites attempts several kinds of writes on n's database, followed by a read. It returns a message for
 // each write that was not rejected as read-only, and for a wrong read.
-func written(t *testing.T, n *testcluster.Node) (wrong []string) {
+func tryWrites(t *testing.T, n *testcluster.Node) (wrong []string) {
 	t.Helper()
 	db := n.DB(testcluster.DatabaseName)
 	c, err := app.Open(db, app.Settings{Busy: time.Second})
@@ -101,7 +101,7 @@ func written(t *testing.T, n *testcluster.Node) (wrong []string) {
 
 // checkDemotion switches over from first to second. Open connections on first must become read-only, and
 // all their earlier writes must be on every node.
-func (w *world) demotes(first, second *testcluster.Node) {
+func (w *world) checkDemotion(first, second *testcluster.Node) {
 	w.t.Helper()
 	c, err := app.Open(first.DB(testcluster.DatabaseName), app.Settings{Busy: 5 * time.Second})
 	w.must(err)
@@ -130,7 +130,7 @@ func (w *world) demotes(first, second *testcluster.Node) {
 	if err := idle.Exec("INSERT INTO item(n) VALUES(2)"); !app.IsReadonly(err) {
 		w.t.Errorf("idle connection: got %v, want %q", err, readonlyText)
 	}
-	refuses(w.t, first)
+	checkReadOnly(w.t, first)
 
 	w.must(w.WaitSettled(w.ctx))
 	if n := w.primary(); n != second {

@@ -17,13 +17,13 @@ import (
 const smallBytes = 96 << 20
 
 // noSpace is the error text of ENOSPC.
-const noRoom = "no space left on device"
+const noSpace = "no space left on device"
 
 // waitDiskFull waits until n reports a full disk in its status, its metrics and its log.
-func (w *world) withoutRoom(n *testcluster.Node) {
+func (w *world) waitDiskFull(n *testcluster.Node) {
 	w.t.Helper()
 	_, err := n.WaitFor(w.ctx, "word of a full disk", func(s testcluster.Status) bool {
-		return strings.Contains(s.Database(testcluster.DatabaseName).Error, noRoom)
+		return strings.Contains(s.Database(testcluster.DatabaseName).Error, noSpace)
 	})
 	w.must(err)
 	full := func(d testcluster.DiskStatus) bool { return d.FreeBytes < 8<<20 }
@@ -36,7 +36,7 @@ func (w *world) withoutRoom(n *testcluster.Node) {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	if !strings.Contains(n.LogTail(64<<20), noRoom) {
+	if !strings.Contains(n.LogTail(64<<20), noSpace) {
 		w.t.Errorf("%s has logged nothing of its full disk", n.Name)
 	}
 }
@@ -59,7 +59,7 @@ func (w *world) metric(n *testcluster.Node, name string) string {
 }
 
 // smallDiskCluster is a cluster on small disks, with writers on the primary and readers on a follower.
-type full struct {
+type smallDiskCluster struct {
 	*world
 	primary, follower *testcluster.Node
 	bank              *app.Child // records each commit and tolerates a full disk
@@ -67,52 +67,52 @@ type full struct {
 	readers           []*app.Child
 }
 
-func newFull(t *testing.T) *full {
+func newSmallDiskCluster(t *testing.T) *smallDiskCluster {
 	t.Helper()
 	// Followers vote only in long mode, because on a busy machine voters may elect another primary.
 	w := started(t, 4*time.Minute, testcluster.Options{
 		Small: smallBytes, Nonvoters: !long(), Args: append([]string{"--log-bytes", fmt.Sprint(64 << 20)}, calm...),
 	})
-	f := &full{world: w, primary: w.primary()}
+	f := &smallDiskCluster{world: w, primary: w.primary()}
 	f.follower = without(w.Nodes, f.primary)[0]
 	f.bank = w.writer(f.primary, "bank", "--full", "--rate", "200")
 	f.large = w.writer(f.primary, "mixed", "--full", "--rate", "20", "--blob", fmt.Sprint(2<<20))
 	for _, client := range []string{"go", "python", "shell"} {
 		f.readers = append(f.readers, w.app(f.follower, "reader", "--client", client, "--fresh", "7", "--rate", "100"))
 	}
-	w.more(f.bank, 50)
+	w.waitMore(f.bank, 50)
 	for _, r := range f.readers {
-		w.more(r, 3)
+		w.waitMore(r, 3)
 	}
 	return f
 }
 
 // waitReads waits until every reader has made progress.
-func (f *full) reads() {
+func (f *smallDiskCluster) waitReads() {
 	f.t.Helper()
 	for _, r := range f.readers {
-		f.more(r, 5)
+		f.waitMore(r, 5)
 	}
 }
 
 // checkRecovery frees the space on d and checks that the cluster recovers automatically.
-func (f *full) recovers(d *testcluster.SmallDisk) {
+func (f *smallDiskCluster) checkRecovery(d *testcluster.SmallDisk) {
 	f.t.Helper()
 	f.must(d.Free())
 	f.must(f.WaitSettled(f.ctx))
-	f.more(f.bank, 50)
+	f.waitMore(f.bank, 50)
 	for _, n := range f.Nodes {
 		_, err := n.WaitFor(f.ctx, "no error", func(s testcluster.Status) bool { return s.Database(testcluster.DatabaseName).Error == "" })
 		f.must(err)
 	}
-	f.reads()
+	f.waitReads()
 }
 
 // TestDiskFull fills each disk of a follower and of the primary in turn. The node must report it, readers
 // and other nodes must keep working, and the node must recover automatically once there is space.
 func TestDiskFull(t *testing.T) {
 	t.Parallel()
-	f := newFull(t)
+	f := newSmallDiskCluster(t)
 	for range pick(1, 5) {
 		f.followerLogFull()
 		f.followerDatabaseFull()
@@ -121,59 +121,59 @@ func TestDiskFull(t *testing.T) {
 	}
 	f.finish(append(f.readers, f.bank, f.large)...)
 	t.Logf("%+v, %d and %d attempts found the disk full", f.verify(), f.bank.Last().Failed, f.large.Last().Failed)
-	if out, err := f.verifies("--deep"); err != nil {
+	if out, err := f.runVerify("--deep"); err != nil {
 		t.Errorf("afterwards: %v: %s", err, out)
 	}
 }
 
 // followerLogFull fills the disk that holds a follower's log.
-func (f *full) followerLogFull() {
+func (f *smallDiskCluster) followerLogFull() {
 	f.t.Helper()
 	disk := f.DataDisk(f.follower)
 	f.must(disk.Fill(f.rng.Int64N(64 << 10)))
-	f.withoutRoom(f.follower)
-	f.more(f.bank, 100)
+	f.waitDiskFull(f.follower)
+	f.waitMore(f.bank, 100)
 	f.mustSync(f.primary, 20*time.Second, http.StatusOK)
-	f.reads()
-	f.recovers(disk)
+	f.waitReads()
+	f.checkRecovery(disk)
 }
 
 // followerDatabaseFull fills the disk that holds a follower's replica, so that neither applying to the WAL
 // nor checkpointing can grow the files.
-func (f *full) followerDatabaseFull() {
+func (f *smallDiskCluster) followerDatabaseFull() {
 	f.t.Helper()
 	disk := f.DatabaseDisk(f.follower)
 	f.must(disk.Fill(f.rng.Int64N(64 << 10)))
-	f.withoutRoom(f.follower)
-	f.more(f.bank, 100)
+	f.waitDiskFull(f.follower)
+	f.waitMore(f.bank, 100)
 	f.mustSync(f.primary, 20*time.Second, http.StatusOK) // the follower's log is on another disk
-	f.reads()
-	f.recovers(disk)
+	f.waitReads()
+	f.checkRecovery(disk)
 }
 
 // primaryLogFull fills the disk that holds the primary's log. Commits are replicated only once there is
 // space again, and no sync may succeed before then.
-func (f *full) primaryLogFull() {
+func (f *smallDiskCluster) primaryLogFull() {
 	f.t.Helper()
 	disk := f.DataDisk(f.primary)
 	f.must(disk.Fill(f.rng.Int64N(64 << 10)))
-	f.withoutRoom(f.primary)
-	f.more(f.bank, 50) // the database is on another disk
-	if a, err := f.sync(f.primary, time.Second); err != nil || a.Code == http.StatusOK || a.Bookmark != "" || !strings.Contains(a.Error, noRoom) {
+	f.waitDiskFull(f.primary)
+	f.waitMore(f.bank, 50) // the database is on another disk
+	if a, err := f.sync(f.primary, time.Second); err != nil || a.Code == http.StatusOK || a.Bookmark != "" || !strings.Contains(a.Error, noSpace) {
 		f.t.Errorf("a sync without a log: %+v, %v", a, err)
 	}
-	f.reads()
-	f.recovers(disk)
+	f.waitReads()
+	f.checkRecovery(disk)
 }
 
 // primaryDatabaseFull fills the disk that holds the primary's database, so that the application gets SQLite
 // errors during commits and checkpoints. The commits that succeed must still be replicated.
-func (f *full) primaryDatabaseFull() {
+func (f *smallDiskCluster) primaryDatabaseFull() {
 	f.t.Helper()
 	failed := f.large.Last().Failed
 	disk := f.DatabaseDisk(f.primary)
 	f.must(disk.Fill(f.rng.Int64N(64 << 10)))
-	f.reported(f.large, "a full disk", func(r app.Report) bool { return r.Failed > failed+2 })
-	f.reads()
-	f.recovers(disk)
+	f.waitReport(f.large, "a full disk", func(r app.Report) bool { return r.Failed > failed+2 })
+	f.waitReads()
+	f.checkRecovery(disk)
 }

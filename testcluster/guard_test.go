@@ -14,14 +14,14 @@ import (
 
 // waitRefused waits until c's count of refused writes exceeds before, and returns the time elapsed from
 // since.
-func (w *world) refusedBy(c *app.Child, before, since int64) time.Duration {
+func (w *world) waitRefused(c *app.Child, before, since int64) time.Duration {
 	w.t.Helper()
-	w.reported(c, "a refusal", func(r app.Report) bool { return r.Refused > before })
+	w.waitReport(c, "a refusal", func(r app.Report) bool { return r.Refused > before })
 	return time.Duration(app.Clock() - since)
 }
 
 // waitGuard waits until n has a live guard whose PID is not in not, and returns that PID.
-func (w *world) guarded(n *testcluster.Node, not ...int) int {
+func (w *world) waitGuard(n *testcluster.Node, not ...int) int {
 	w.t.Helper()
 	pid, err := n.AwaitGuard(w.ctx, not...)
 	w.must(err)
@@ -30,10 +30,12 @@ func (w *world) guarded(n *testcluster.Node, not ...int) int {
 
 // guardNoticeLine matches the line that a guard logs when at least one voter has received its notice that
 // the node's databases are fenced.
-var spoken = regexp.MustCompile(`"guard has told the voters".*"heard":[1-9]`)
+var guardNoticeLine = regexp.MustCompile(`"guard has told the voters".*"heard":[1-9]`)
 
 // guardNotices returns how many times n's guards have successfully notified the voters.
-func spoke(n *testcluster.Node) int { return len(spoken.FindAllString(n.LogTail(1<<30), -1)) }
+func guardNotices(n *testcluster.Node) int {
+	return len(guardNoticeLine.FindAllString(n.LogTail(1<<30), -1))
+}
 
 // TestGuardMakesTakeoverQuick checks that failover is faster when the guard notifies the voters. It runs
 // only in long mode, because timings are meaningful only on an idle machine.
@@ -42,12 +44,12 @@ func TestGuardMakesTakeoverQuick(t *testing.T) {
 		t.Skip("it compares times")
 	}
 	w := started(t, 15*time.Minute, testcluster.Options{})
-	banks := w.everywhere(100)
+	banks := w.startBanks(100)
 	var with, without []time.Duration
 	for i := range 20 {
 		old := w.ready(banks)
-		w.guarded(old)
-		before := spoke(old)
+		w.waitGuard(old)
+		before := guardNotices(old)
 		since := app.Clock()
 		if i%2 == 1 {
 			w.must(old.SignalGuards(syscall.SIGSTOP)) // a killed guard would be replaced
@@ -62,7 +64,7 @@ func TestGuardMakesTakeoverQuick(t *testing.T) {
 			without = append(without, took)
 		} else {
 			with = append(with, took)
-			w.soon("word of the guard to the voters", func() bool { return spoke(old) > before })
+			w.waitUntil("word of the guard to the voters", func() bool { return guardNotices(old) > before })
 		}
 		w.must(w.StartNode(old))
 		_, err := old.WaitFor(w.ctx, "following", testcluster.IsFollowing)
@@ -85,15 +87,15 @@ func TestGuardIsReplaced(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{})
 	n := w.primary()
-	first := w.guarded(n)
+	first := w.waitGuard(n)
 	w.must(syscall.Kill(first, syscall.SIGTERM)) // as a service manager sends to all of a service's processes
 	w.must(syscall.Kill(first, syscall.SIGKILL))
-	second := w.guarded(n, first)
+	second := w.waitGuard(n, first)
 	if s := w.status(n); s.Guard.Restarts != 1 {
 		t.Errorf("%d restarts", s.Guard.Restarts)
 	}
 	w.must(syscall.Kill(second, syscall.SIGSTOP)) // simulate a hung guard
-	w.guarded(n, first, second)
+	w.waitGuard(n, first, second)
 	if got := n.Guards(); len(got) != 1 {
 		t.Errorf("there are guards %v", got)
 	}
@@ -116,14 +118,14 @@ func TestGuardLeavesSoleVoterOpen(t *testing.T) {
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 1})
 	w.must(w.Start(w.ctx))
 	n := w.Nodes[0]
-	w.guarded(n)
+	w.waitGuard(n)
 	bank := w.writer(n, "bank", "--rate", "200")
-	w.more(bank, 20)
+	w.waitMore(bank, 20)
 	w.must(n.Stop())
-	w.more(bank, 300) // takes longer than a lease
+	w.waitMore(bank, 300) // takes longer than a lease
 	w.must(n.Cont())
 	n.Kill()
-	w.more(bank, 300)
+	w.waitMore(bank, 300)
 	for len(n.Guards()) > 0 {
 		if w.ctx.Err() != nil {
 			t.Fatalf("guards %v stay", n.Guards())
@@ -133,7 +135,7 @@ func TestGuardLeavesSoleVoterOpen(t *testing.T) {
 	w.must(n.Start())
 	_, err := n.WaitFor(w.ctx, "a primary", testcluster.IsPrimary)
 	w.must(err)
-	w.more(bank, 50)
+	w.waitMore(bank, 50)
 	if r := bank.Last(); r.Refused != 0 {
 		t.Errorf("%d writes were refused", r.Refused)
 	}

@@ -17,16 +17,16 @@ func (w *world) haproxy(targets map[*testcluster.Node]string) string {
 	path := installed(w.t, "haproxy")
 	address := w.address()
 	config := w.snippet("haproxy", 0)
-	config.put("bind 10.0.0.10:80", "bind "+address, 1)
+	config.replace("bind 10.0.0.10:80", "bind "+address, 1)
 	for i, n := range w.Nodes {
-		config.put(fmt.Sprintf("10.0.0.%d:3000 port 7480", i+1), targets[n]+" port "+httpPort(n), 2)
+		config.replace(fmt.Sprintf("10.0.0.%d:3000 port 7480", i+1), targets[n]+" port "+httpPort(n), 2)
 	}
 	w.server(path, "-db", "-f", config.write("haproxy.cfg")) // -db keeps it in the foreground
 	return address
 }
 
 // request sends one request to address as client 1 and returns the application's page.
-func (w *world) ask(client *http.Client, method, address string, seq int64) (app.Page, error) {
+func (w *world) request(client *http.Client, method, address string, seq int64) (app.Page, error) {
 	request, err := http.NewRequestWithContext(w.ctx, method, fmt.Sprintf("http://%s/?client=1&seq=%d", address, seq), nil)
 	if err != nil {
 		return app.Page{}, err
@@ -36,11 +36,11 @@ func (w *world) ask(client *http.Client, method, address string, seq int64) (app
 
 // requestUntil sends requests until 12 consecutive responses satisfy ok. One response is not enough: until
 // the load balancer's health checks catch up, some requests reach the right node by chance.
-func (w *world) until(client *http.Client, method, address, what string, seq *int64, ok func(app.Page) bool) app.Page {
+func (w *world) requestUntil(client *http.Client, method, address, what string, seq *int64, ok func(app.Page) bool) app.Page {
 	w.t.Helper()
 	for hits := 0; ; {
 		*seq++
-		page, err := w.ask(client, method, address, *seq)
+		page, err := w.request(client, method, address, *seq)
 		if err != nil || !ok(page) {
 			hits = -1
 		}
@@ -58,16 +58,16 @@ func (w *world) until(client *http.Client, method, address, what string, seq *in
 // followers, also after the primary's host dies and after it returns.
 func TestHAProxy(t *testing.T) {
 	t.Parallel()
-	w := newWebs(t, 3*time.Minute)
+	w := startWebCluster(t, 3*time.Minute)
 	address := w.haproxy(w.targets)
 	client := &http.Client{Timeout: 15 * time.Second}
 	var seq int64
 	writesOn := func(n *testcluster.Node) {
 		t.Helper()
-		w.until(client, http.MethodPost, address, "writes on "+n.Name, &seq, func(p app.Page) bool { return p.Node == n.Name })
+		w.requestUntil(client, http.MethodPost, address, "writes on "+n.Name, &seq, func(p app.Page) bool { return p.Node == n.Name })
 		for range 20 {
 			seq++
-			if page, err := w.ask(client, http.MethodPost, address, seq); err != nil || page.Node != n.Name {
+			if page, err := w.request(client, http.MethodPost, address, seq); err != nil || page.Node != n.Name {
 				t.Fatalf("a write went to %+v, %v, and the primary is %s", page, err, n.Name)
 			}
 		}
@@ -83,9 +83,9 @@ func TestHAProxy(t *testing.T) {
 			return p.Seq > 0
 		}
 		var none int64
-		w.until(client, http.MethodGet, address, fmt.Sprintf("reads off %v", nodes), &none, off)
+		w.requestUntil(client, http.MethodGet, address, fmt.Sprintf("reads off %v", nodes), &none, off)
 		for range 20 {
-			if page, err := w.ask(client, http.MethodGet, address, 0); err != nil || !off(page) {
+			if page, err := w.request(client, http.MethodGet, address, 0); err != nil || !off(page) {
 				t.Fatalf("a read went to %+v, %v, and should not to %v", page, err, nodes)
 			}
 		}

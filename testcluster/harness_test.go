@@ -27,16 +27,16 @@ func TestMain(m *testing.M) {
 }
 
 // buildDir is a temporary directory for build artifacts that all tests share.
-var builds string
+var buildDir string
 
 func runTests(m *testing.M) int {
 	var err error
-	if builds, err = os.MkdirTemp("", "lsnode-build-"); err != nil {
+	if buildDir, err = os.MkdirTemp("", "lsnode-build-"); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	defer os.RemoveAll(builds)
-	if err := errors.Join(welcomeOnS3(), manyAtOnce()); err != nil {
+	defer os.RemoveAll(buildDir)
+	if err := errors.Join(setS3Env(), raiseParallelism()); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
@@ -45,7 +45,7 @@ func runTests(m *testing.M) int {
 
 // raiseParallelism runs twice as many tests in parallel as there are processors, unless -parallel was
 // changed from its default. The tests mostly wait for elections and for the archive.
-func manyAtOnce() error {
+func raiseParallelism() error {
 	flag.Parse()
 	f := flag.Lookup("test.parallel")
 	if f.Value.String() != f.DefValue {
@@ -87,7 +87,7 @@ type world struct {
 
 // timeoutFactor multiplies test timeouts to allow for compilers and other tests on the same machine. The
 // timeouts are not meant to measure performance.
-const crowded = 3
+const timeoutFactor = 3
 
 // newWorld creates a cluster, without starting it, that is closed when the test ends. limit is the test's
 // timeout on an idle machine; it is multiplied by timeoutFactor.
@@ -125,7 +125,7 @@ func newWorld(t *testing.T, limit time.Duration, o testcluster.Options) *world {
 	}
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
-	ctx, cancel := context.WithTimeout(t.Context(), crowded*limit)
+	ctx, cancel := context.WithTimeout(t.Context(), timeoutFactor*limit)
 	t.Cleanup(func() {
 		cancel()
 		if t.Failed() {
@@ -155,7 +155,7 @@ func (w *world) must(err error) {
 
 // defaultRates holds the default rate flags of readers and probers. Unthrottled, they would starve the
 // nodes of CPU.
-var paces = map[string][]string{
+var defaultRates = map[string][]string{
 	"reader": {"--rate", "100", "--every", "25ms"},
 	"prober": {"--rate", "100", "--every", "25ms"},
 }
@@ -163,7 +163,7 @@ var paces = map[string][]string{
 // app starts an application on a node's database.
 func (w *world) app(n *testcluster.Node, name string, args ...string) *app.Child {
 	w.t.Helper()
-	c, err := w.Apps.Start(name, slices.Concat([]string{"--db", n.DB(testcluster.DatabaseName)}, paces[name], args)...)
+	c, err := w.Apps.Start(name, slices.Concat([]string{"--db", n.DB(testcluster.DatabaseName)}, defaultRates[name], args)...)
 	w.must(err)
 	w.t.Cleanup(c.Kill)
 	return c
@@ -180,7 +180,7 @@ func (w *world) writer(n *testcluster.Node, name string, args ...string) *app.Ch
 }
 
 // startBanks starts a bank writer on every node. Only the primary's can commit; the others keep retrying.
-func (w *world) everywhere(rate int) map[*testcluster.Node]*app.Child {
+func (w *world) startBanks(rate int) map[*testcluster.Node]*app.Child {
 	w.t.Helper()
 	banks := map[*testcluster.Node]*app.Child{}
 	for _, n := range w.Nodes {
@@ -190,7 +190,7 @@ func (w *world) everywhere(rate int) map[*testcluster.Node]*app.Child {
 }
 
 // waitReport waits until c's latest report satisfies ok, and returns that report.
-func (w *world) reported(c *app.Child, what string, ok func(app.Report) bool) app.Report {
+func (w *world) waitReport(c *app.Child, what string, ok func(app.Report) bool) app.Report {
 	w.t.Helper()
 	last, err := c.WaitFor(w.ctx, what, ok)
 	w.must(err)
@@ -198,10 +198,10 @@ func (w *world) reported(c *app.Child, what string, ok func(app.Report) bool) ap
 }
 
 // waitMore waits until c has completed n more operations.
-func (w *world) more(c *app.Child, n int64) {
+func (w *world) waitMore(c *app.Child, n int64) {
 	w.t.Helper()
 	from := c.Last().Count
-	w.reported(c, fmt.Sprintf("%d more", n), func(r app.Report) bool { return r.Count >= from+n })
+	w.waitReport(c, fmt.Sprintf("%d more", n), func(r app.Report) bool { return r.Count >= from+n })
 }
 
 // finish stops the applications and fails the test if any of their checks failed.
@@ -221,7 +221,7 @@ func (w *world) verify() testcluster.Verdict {
 	if long() {
 		limit = 10 * time.Minute
 	}
-	v, err := w.Settle(w.ctx, crowded*limit, w.records...)
+	v, err := w.Settle(w.ctx, timeoutFactor*limit, w.records...)
 	w.must(err)
 	return v
 }
@@ -241,7 +241,7 @@ func (w *world) pause(most time.Duration) {
 
 // checkSingleWriter fails the test if two nodes were writable at the same time, if no takeover happened, or
 // if the probers saw fewer writable intervals than there were primaries.
-func (w *world) apart(notes map[*testcluster.Node]string) {
+func (w *world) checkSingleWriter(notes map[*testcluster.Node]string) {
 	w.t.Helper()
 	if len(w.primaries) < 2 {
 		w.t.Errorf("nobody has taken over: %v", w.primaries)

@@ -11,7 +11,7 @@ import (
 )
 
 // waitFailover waits until the latest entry in n's failover history satisfies ok, and returns it.
-func (w *world) newest(n *testcluster.Node, what string, ok func(api.Failover) bool) (f api.Failover) {
+func (w *world) waitFailover(n *testcluster.Node, what string, ok func(api.Failover) bool) (f api.Failover) {
 	w.t.Helper()
 	client := &api.Client{Address: n.HTTP}
 	for {
@@ -31,7 +31,7 @@ func (w *world) newest(n *testcluster.Node, what string, ok func(api.Failover) b
 func wrote(f api.Failover) bool { _, ok := f.Find("wrote"); return ok }
 
 // checkStepOrder checks that f's timeline contains the given steps in order.
-func ordered(t *testing.T, f api.Failover, steps ...string) {
+func checkStepOrder(t *testing.T, f api.Failover, steps ...string) {
 	t.Helper()
 	last := time.Time{}
 	for _, step := range steps {
@@ -47,7 +47,7 @@ func ordered(t *testing.T, f api.Failover, steps ...string) {
 
 // checkOutage checks that f's reported outage matches its timeline within 10 ms. Both come from the new
 // primary's clocks, but the wall clock may have been adjusted slightly.
-func outage(t *testing.T, f api.Failover) {
+func checkOutage(t *testing.T, f api.Failover) {
 	t.Helper()
 	from, ok := f.Find("stopped")
 	if !ok {
@@ -55,8 +55,8 @@ func outage(t *testing.T, f api.Failover) {
 	}
 	opened, _ := f.Find("opened")
 	shown := opened.Sub(from)
-	if said := time.Duration(f.OutageMS * float64(time.Millisecond)); said <= 0 || (said-shown).Abs() > 10*time.Millisecond {
-		t.Errorf("outage is given as %v, and the timeline shows %v", said, shown)
+	if output := time.Duration(f.OutageMS * float64(time.Millisecond)); output <= 0 || (output-shown).Abs() > 10*time.Millisecond {
+		t.Errorf("outage is given as %v, and the timeline shows %v", output, shown)
 	}
 }
 
@@ -65,9 +65,9 @@ func outage(t *testing.T, f api.Failover) {
 func TestHistory(t *testing.T) {
 	t.Parallel()
 	w := started(t, 4*time.Minute, testcluster.Options{Args: calm})
-	banks := w.everywhere(100)
+	banks := w.startBanks(100)
 	first := w.ready(banks)
-	if f := w.newest(first, "the start", wrote); f.Cause != "start" || f.Was != "" || f.Primary != first.Name {
+	if f := w.waitFailover(first, "the start", wrote); f.Cause != "start" || f.Was != "" || f.Primary != first.Name {
 		t.Errorf("at the start: %+v", f)
 	}
 
@@ -76,12 +76,12 @@ func TestHistory(t *testing.T) {
 	_, err := first.Run(w.ctx, "switchover", "--to", second.Name)
 	w.must(err)
 	_, took := w.takeover(banks, first, since)
-	f := w.newest(first, "the switchover", wrote) // the old primary must know it too
-	ordered(t, f, "stopped", "elected", "candidacy", "answered", "advanced", "promoted", "opened", "wrote")
+	f := w.waitFailover(first, "the switchover", wrote) // the old primary must know it too
+	checkStepOrder(t, f, "stopped", "elected", "candidacy", "answered", "advanced", "promoted", "opened", "wrote")
 	if f.Cause != "switchover" || f.Was != first.Name || f.Primary != second.Name || len(f.Candidates) < 2 {
 		t.Errorf("switchover: %+v", f)
 	}
-	outage(t, f)
+	checkOutage(t, f)
 	if real := float64(took.Microseconds()) / 1000; f.OutageMS > real {
 		t.Errorf("outage is given as %v ms; from the command to the first commit it was %v", f.OutageMS, took)
 	}
@@ -92,8 +92,8 @@ func TestHistory(t *testing.T) {
 	second.Kill()
 	killed := time.Now()
 	heir, _ := w.takeover(banks, second, since)
-	f = w.newest(heir, "the failover", wrote)
-	ordered(t, f, "contact", "elected", "candidacy", "answered", "advanced", "promoted", "opened", "wrote")
+	f = w.waitFailover(heir, "the failover", wrote)
+	checkStepOrder(t, f, "contact", "elected", "candidacy", "answered", "advanced", "promoted", "opened", "wrote")
 	contact, _ := f.Find("contact")
 	if f.Cause != "guard" && f.Cause != "lost" || f.Was != second.Name || f.Primary != heir.Name {
 		t.Errorf("failover: %+v", f)
@@ -103,14 +103,14 @@ func TestHistory(t *testing.T) {
 	if contact.Before(switched) {
 		t.Errorf("the last contact was at %v; it was primary from %v on", contact, switched)
 	}
-	outage(t, f)
+	checkOutage(t, f)
 	// The old primary rejoins and quarantines any commits that it had not replicated.
 	w.must(w.StartNode(second))
 	_, err = second.WaitFor(w.ctx, "following", testcluster.IsFollowing)
 	w.must(err)
 	kept := uint64(w.status(second).Database(testcluster.DatabaseName).Quarantined)
 	for _, n := range w.Nodes {
-		got := w.newest(n, "the commits in quarantine", func(f api.Failover) bool { return f.QuarantinedCommits == kept })
+		got := w.waitFailover(n, "the commits in quarantine", func(f api.Failover) bool { return f.QuarantinedCommits == kept })
 		if len(got.Timeline) != len(f.Timeline) || got.Epoch != f.Epoch {
 			t.Errorf("%s knows %+v", n.Name, got)
 		}
@@ -146,7 +146,7 @@ func (w *world) drill(banks map[*testcluster.Node]*app.Child) {
 	if err := old.WaitExit(w.ctx); err == nil {
 		t.Errorf("the primary has ended in order")
 	}
-	ordered(t, f, "contact", "elected", "promoted", "opened", "wrote")
+	checkStepOrder(t, f, "contact", "elected", "promoted", "opened", "wrote")
 	if f.Was != old.Name || f.Primary == old.Name {
 		t.Errorf("%+v", f)
 	}
@@ -160,5 +160,5 @@ func (w *world) drill(banks map[*testcluster.Node]*app.Child) {
 	if f.Cause != "switchover" || f.Primary != old.Name || f.Was != now.Name {
 		t.Errorf("%+v", f)
 	}
-	outage(t, f)
+	checkOutage(t, f)
 }

@@ -12,12 +12,12 @@ import (
 )
 
 // addHooks configures every node with hooks that append their LSNODE_* variables to out.
-func (w *world) hooked(told notes) {
+func (w *world) addHooks(out notes) {
 	for _, n := range w.Nodes {
 		// The promote and demote hooks also try a write, which must succeed on promotion and fail on demotion.
 		write := fmt.Sprintf(`sqlite3 %s ".timeout 2000" "INSERT INTO item(n) VALUES(1)" 2>/dev/null && echo wrote || echo refused`, n.DB(testcluster.DatabaseName))
 		note := func(fields string) string {
-			return fmt.Sprintf(`echo "$LSNODE_EVENT $LSNODE_NODE $LSNODE_ROLE %s" >> %s`, fields, told.path)
+			return fmt.Sprintf(`echo "$LSNODE_EVENT $LSNODE_NODE $LSNODE_ROLE %s" >> %s`, fields, out.path)
 		}
 		n.Args = append(n.Args, "--on-promote", note(`$LSNODE_EPOCH $(`+write+`)`), "--on-demote", note(`$LSNODE_EPOCH $(`+write+`)`),
 			"--on-primary-change", note(`$LSNODE_EPOCH $LSNODE_PRIMARY $LSNODE_PRIMARY_ADDRESS $LSNODE_PRIMARY_HTTP`))
@@ -35,19 +35,19 @@ func (w *world) epoch(n *testcluster.Node) uint64 {
 func TestHooks(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 3*time.Minute, testcluster.Options{Args: calm})
-	told := w.notes()
-	w.hooked(told)
+	hookLog := w.notes()
+	w.addHooks(hookLog)
 	w.must(w.Start(w.ctx))
 	wasPrimary := func(n *testcluster.Node) (e uint64) {
 		e = w.epoch(n)
-		told.await(fmt.Sprintf("promote %s primary %d wrote", n.Name, e))
+		hookLog.await(fmt.Sprintf("promote %s primary %d wrote", n.Name, e))
 		for _, other := range w.Nodes {
 			if other.Running() {
 				role := "follower"
 				if other == n {
 					role = "primary"
 				}
-				told.await(fmt.Sprintf("primary-change %s %s %d %s %s %s", other.Name, role, e, n.Name, n.Listen, n.HTTP))
+				hookLog.await(fmt.Sprintf("primary-change %s %s %d %s %s %s", other.Name, role, e, n.Name, n.Listen, n.HTTP))
 			}
 		}
 		return e
@@ -56,7 +56,7 @@ func TestHooks(t *testing.T) {
 	e := wasPrimary(first)
 	_, err := first.Run(w.ctx, "switchover")
 	w.must(err)
-	told.await(fmt.Sprintf("demote %s follower %d refused", first.Name, e))
+	hookLog.await(fmt.Sprintf("demote %s follower %d refused", first.Name, e))
 	second := w.primary(first)
 	wasPrimary(second)
 	w.must(w.WaitSettled(w.ctx))
@@ -65,18 +65,18 @@ func TestHooks(t *testing.T) {
 	third := w.primary(second)
 	wasPrimary(third)
 	demoted := fmt.Sprintf("demote %s follower", second.Name)
-	if strings.Contains(told.read(), demoted) {
-		t.Errorf("who is dead has run a command:\n%s", told.read())
+	if strings.Contains(hookLog.read(), demoted) {
+		t.Errorf("who is dead has run a command:\n%s", hookLog.read())
 	}
 	w.must(w.StartNode(second))
-	told.await(demoted + " 0 refused")
+	hookLog.await(demoted + " 0 refused")
 	w.must(w.WaitSettled(w.ctx))
 	e = w.epoch(third)
 	w.must(third.Terminate(30 * time.Second)) // a graceful shutdown runs the demote hook before exiting
-	if line := fmt.Sprintf("demote %s follower %d refused\n", third.Name, e); !strings.Contains(told.read(), line) {
-		t.Errorf("no %q in\n%s", line, told.read())
+	if line := fmt.Sprintf("demote %s follower %d refused\n", third.Name, e); !strings.Contains(hookLog.read(), line) {
+		t.Errorf("no %q in\n%s", line, hookLog.read())
 	}
-	t.Logf("told of:\n%s", told.read())
+	t.Logf("told of:\n%s", hookLog.read())
 }
 
 // TestHooksThatFail checks that a hook that hangs or fails delays neither fencing nor promotion, and that
@@ -84,7 +84,7 @@ func TestHooks(t *testing.T) {
 func TestHooksThatFail(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 3*time.Minute, testcluster.Options{})
-	told := w.notes()
+	hookLog := w.notes()
 	for _, n := range w.Nodes {
 		n.Args = append([]string{"--on-demote", "exec sleep 1000", "--hook-timeout", "1000s", "--on-promote", "sleep 0.1"}, calm...)
 	}
@@ -92,14 +92,14 @@ func TestHooksThatFail(t *testing.T) {
 	// marker file.
 	bad, looked := w.Nodes[1], filepath.Join(w.Dir, "looked")
 	bad.Args = append([]string{"--hook-failure", "stepdown", "--hook-timeout", "1000s", "--on-promote",
-		fmt.Sprintf("until [ -e %s ]; do sleep 0.1; done; echo tried >> %s; echo no address left; exit 4", looked, told.path)}, calm...)
+		fmt.Sprintf("until [ -e %s ]; do sleep 0.1; done; echo tried >> %s; echo no address left; exit 4", looked, hookLog.path)}, calm...)
 	w.must(w.Start(w.ctx))
 	first := w.primary()
 	_, err := first.Run(w.ctx, "switchover", "--to", bad.Name)
 	w.must(err) // the switchover did not wait for the hooks
-	refuses(t, first)
+	checkReadOnly(t, first)
 	w.must(os.WriteFile(looked, nil, 0o600))
-	told.await("tried")
+	hookLog.await("tried")
 	heir := w.primary(bad)
 	for _, want := range []string{"no address left", "exit status 4", "handed over because the command for the promotion has failed"} {
 		notes{w, bad.LogFile}.awaitPart(want)

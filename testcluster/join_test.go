@@ -23,7 +23,7 @@ func TestJoinUnderLoad(t *testing.T) {
 	w.must(err)
 	bank := w.writer(first, "bank", "--rate", "200")
 	mixed := w.writer(first, "mixed", "--rate", "100", "--blob", fmt.Sprint(3<<20))
-	w.more(bank, 100)
+	w.waitMore(bank, 100)
 	for _, n := range w.Nodes[1:] {
 		w.must(w.StartNode(n))
 	}
@@ -33,9 +33,9 @@ func TestJoinUnderLoad(t *testing.T) {
 	}
 	w.must(w.WaitSettled(w.ctx))
 	for _, r := range readers {
-		w.more(r, 50)
+		w.waitMore(r, 50)
 	}
-	w.more(mixed, 50)
+	w.waitMore(mixed, 50)
 	w.finish(append(readers, bank, mixed)...)
 	t.Logf("%+v", w.verify())
 }
@@ -57,7 +57,7 @@ func TestAwayLongerThanTheLog(t *testing.T) {
 	}
 	size := int64(pick(1, 64)) << 20
 	w := started(t, time.Duration(pick(1, 10))*time.Minute, testcluster.Options{Nonvoters: true, Args: []string{"--log-bytes", fmt.Sprint(size)}})
-	w.settled(10)
+	w.commitAndWait(10)
 	away := w.Nodes[2]
 	away.Kill()
 	primary := w.primary()
@@ -65,7 +65,7 @@ func TestAwayLongerThanTheLog(t *testing.T) {
 	_, err = mixed.Wait()
 	w.must(err)
 	reader := w.app(away, "reader")
-	w.more(reader, 10)
+	w.waitMore(reader, 10)
 	w.must(w.StartNode(away))
 	w.must(w.WaitSettled(w.ctx))
 	w.finish(reader)
@@ -84,7 +84,7 @@ func TestEmptiedNodeJoinsAnew(t *testing.T) {
 		n.Kill()
 		w.must(os.RemoveAll(n.DataDir))
 		w.must(os.RemoveAll(filepath.Dir(n.DB(testcluster.DatabaseName))))
-		w.more(bank, 50)
+		w.waitMore(bank, 50)
 		w.must(w.StartNode(n))
 		w.must(w.WaitSettled(w.ctx))
 		after, err := n.Status(w.ctx)
@@ -125,7 +125,7 @@ func TestJoinOverEmptyFile(t *testing.T) {
 		t.Fatalf("the application has made %v, %v", st, err)
 	}
 	w.must(w.Start(w.ctx))
-	w.settled(5)
+	w.commitAndWait(5)
 	t.Logf("%+v", w.verify())
 }
 
@@ -134,26 +134,26 @@ func TestJoinOverEmptyFile(t *testing.T) {
 func TestFencedCopyStartsNoCluster(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Args: calm})
-	w.settled(3)
+	w.commitAndWait(3)
 	n := w.Nodes[1]
 	peers, token := n.Peers, n.TokenFile
 	n.Kill()
 	w.must(os.RemoveAll(n.DataDir))
 	n.Peers, n.TokenFile = nil, "" // start with "run" instead of "join"
 	w.must(n.Start())
-	for said := ""; !strings.Contains(said, "join") || !strings.Contains(said, "release"); time.Sleep(10 * time.Millisecond) {
-		said = n.LogTail(4 << 10)
+	for output := ""; !strings.Contains(output, "join") || !strings.Contains(output, "release"); time.Sleep(10 * time.Millisecond) {
+		output = n.LogTail(4 << 10)
 		if s, err := n.Status(w.ctx); err == nil {
 			if testcluster.IsPrimary(s) {
 				t.Fatalf("it is primary of a copy: %+v", s)
 			}
-			said += s.Database(testcluster.DatabaseName).Error
+			output += s.Database(testcluster.DatabaseName).Error
 		}
 		if w.ctx.Err() != nil {
-			t.Fatalf("run on a fenced copy does not name join and release: %s", said)
+			t.Fatalf("run on a fenced copy does not name join and release: %s", output)
 		}
 	}
-	refuses(t, n)
+	checkReadOnly(t, n)
 
 	// The failed attempt did not bootstrap a cluster, so the node can still join. It needs --replace to
 	// overwrite the old replica.
@@ -170,18 +170,18 @@ func TestFencedCopyStartsNoCluster(t *testing.T) {
 func TestFollowerKilledWhileApplying(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Duration(pick(3, 20))*time.Minute, testcluster.Options{Nonvoters: true})
-	w.settled(3)
+	w.commitAndWait(3)
 	first, follower := w.Nodes[0], w.Nodes[2]
 	readers := []*app.Child{w.app(follower, "reader", "--fresh", "3"), w.app(follower, "reader", "--client", "python", "--fresh", "0")}
 	bank := w.writer(first, "bank", "--rate", "200")
 	mixed := w.writer(first, "mixed", "--blob", fmt.Sprint(5<<20), "--rate", "50")
 	for range pick(4, 50) {
-		w.more(bank, 50)
+		w.waitMore(bank, 50)
 		w.pause(150 * time.Millisecond)
 		follower.Kill()
 		w.pause(100 * time.Millisecond)
 		for _, r := range readers {
-			w.more(r, 3)
+			w.waitMore(r, 3)
 		}
 		w.must(w.StartNode(follower))
 		if w.rng.IntN(3) > 0 { // otherwise the next kill may hit it during startup
@@ -194,7 +194,7 @@ func TestFollowerKilledWhileApplying(t *testing.T) {
 	_, err := w.WaitEqual(w.ctx, testcluster.DatabaseName)
 	w.must(err)
 	for _, r := range readers {
-		w.reported(r, "the last commit", func(r app.Report) bool {
+		w.waitReport(r, "the last commit", func(r app.Report) bool {
 			return r.Seq >= bank.Last().Seq+mixed.Last().Seq
 		})
 	}

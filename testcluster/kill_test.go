@@ -14,10 +14,10 @@ import (
 
 // activity describes an operation during which TestKilledAnywhere repeatedly kills a node.
 type activity struct {
-	follow   bool // make all nodes except the first nonvoters
-	unbegun  bool // do not start the cluster before calling begin
-	rounds   int
-	database int // minimum size of the database in bytes
+	follow    bool // make all nodes except the first nonvoters
+	unstarted bool // do not start the cluster before calling begin
+	rounds    int
+	database  int // minimum size of the database in bytes
 	// begin starts the activity and returns the node to kill.
 	begin func(w *world, banks map[*testcluster.Node]*app.Child) *testcluster.Node
 	// within is the maximum delay before each kill.
@@ -27,9 +27,9 @@ type activity struct {
 }
 
 var activities = map[string]activity{
-	"the first start, with making the token": {unbegun: true, rounds: 1, again: 12, within: 200 * time.Millisecond,
+	"the first start, with making the token": {unstarted: true, rounds: 1, again: 12, within: 200 * time.Millisecond,
 		begin: func(w *world, _ map[*testcluster.Node]*app.Child) *testcluster.Node {
-			w.must(w.alive(w.Nodes[0]))
+			w.must(w.ensureRunning(w.Nodes[0]))
 			return w.Nodes[0]
 		}},
 	"seeding": {follow: true, rounds: 1, again: 4, within: 400 * time.Millisecond, database: 12 << 20,
@@ -54,7 +54,7 @@ var activities = map[string]activity{
 		begin: func(w *world, banks map[*testcluster.Node]*app.Child) *testcluster.Node {
 			old := w.ready(banks)
 			w.must(old.Stop())
-			w.uncaptured(banks[old])
+			w.waitUncaptured(banks[old])
 			old.Kill()
 			w.primary(old)
 			w.must(w.StartNode(old))
@@ -64,7 +64,7 @@ var activities = map[string]activity{
 		begin: func(w *world, _ map[*testcluster.Node]*app.Child) *testcluster.Node {
 			n := w.Nodes[1]
 			w.must(w.WaitSettled(w.ctx))
-			w.copied(n)
+			w.checkpoint(n)
 			argv := damages[0].do(n.DB(testcluster.DatabaseName))
 			out, err := exec.Command(argv[0], argv[1:]...).CombinedOutput()
 			if err != nil {
@@ -80,17 +80,17 @@ var activities = map[string]activity{
 			n := w.ready(banks)
 			ck := w.app(n, "checkpoint", "--mode", "full,restart,truncate", "--rate", "50")
 			w.t.Cleanup(ck.Kill)
-			w.more(ck, 3)
+			w.waitMore(ck, 3)
 			return n
 		}},
 }
 
 // waitUncaptured waits until bank has made five commits that its suspended node cannot capture, or until
 // the node's guard fences the database.
-func (w *world) uncaptured(bank *app.Child) {
+func (w *world) waitUncaptured(bank *app.Child) {
 	w.t.Helper()
 	from := bank.Last()
-	w.reported(bank, "commits that nobody captures", func(r app.Report) bool {
+	w.waitReport(bank, "commits that nobody captures", func(r app.Report) bool {
 		return r.Count >= from.Count+5 || r.Refused > from.Refused
 	})
 }
@@ -108,14 +108,14 @@ func without(nodes []*testcluster.Node, n *testcluster.Node) (rest []*testcluste
 func (w *world) load(onlyFirst bool) map[*testcluster.Node]*app.Child {
 	w.t.Helper()
 	if !onlyFirst {
-		return w.everywhere(100)
+		return w.startBanks(100)
 	}
 	first := w.Nodes[0]
 	return map[*testcluster.Node]*app.Child{first: w.writer(first, "bank", "--rate", "100")}
 }
 
 // ensureRunning starts n if it is not running.
-func (w *world) alive(n *testcluster.Node) error {
+func (w *world) ensureRunning(n *testcluster.Node) error {
 	if n.Running() {
 		return nil
 	}
@@ -130,7 +130,7 @@ func TestKilledAnywhere(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, time.Duration(pick(4, 20))*time.Minute, testcluster.Options{Nonvoters: a.follow})
 			banks := map[*testcluster.Node]*app.Child{}
-			if !a.unbegun {
+			if !a.unstarted {
 				if a.database > 0 {
 					_, err := w.writer(w.Nodes[0], "mixed", "--grow-to", fmt.Sprint(a.database), "--count", "40").Wait()
 					w.must(err)
@@ -141,7 +141,7 @@ func TestKilledAnywhere(t *testing.T) {
 			for range a.rounds * pick(1, 20) {
 				n := a.begin(w, banks)
 				for range 1 + a.again {
-					w.must(w.alive(n))
+					w.must(w.ensureRunning(n))
 					w.pause(a.within)
 					if w.rng.IntN(2) == 0 {
 						n.Crash() // kills its guard too
@@ -149,9 +149,9 @@ func TestKilledAnywhere(t *testing.T) {
 						n.Kill()
 					}
 				}
-				w.must(w.alive(n))
+				w.must(w.ensureRunning(n))
 			}
-			if a.unbegun {
+			if a.unstarted {
 				n := w.Nodes[0]
 				_, err := n.WaitFor(w.ctx, "a primary", testcluster.IsPrimary)
 				w.must(err)
@@ -167,7 +167,7 @@ func TestKilledAnywhere(t *testing.T) {
 			}
 			t.Logf("%+v", w.verify())
 			for try := 0; ; try++ {
-				out, err := w.verifies("--deep")
+				out, err := w.runVerify("--deep")
 				if err == nil {
 					break
 				}

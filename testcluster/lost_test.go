@@ -33,7 +33,7 @@ func TestOnlyCopyIsAway(t *testing.T) {
 	w.must(c.Close())
 	_, err = w.WaitEqual(w.ctx, lost)
 	w.must(err)
-	w.soon("a log that has forgotten its beginning", func() bool {
+	w.waitUntil("a log that has forgotten its beginning", func() bool {
 		return !slices.ContainsFunc(w.Nodes, func(n *testcluster.Node) bool { return !strings.Contains(n.LogTail(1<<20), "dropped old transactions") })
 	})
 	for _, n := range w.Nodes {
@@ -45,7 +45,7 @@ func TestOnlyCopyIsAway(t *testing.T) {
 		}
 		w.must(w.StartNode(n))
 	}
-	w.soon("a primary of the other one", func() bool {
+	w.waitUntil("a primary of the other one", func() bool {
 		for _, n := range w.Nodes[:2] {
 			if s, err := n.Status(w.ctx); err == nil && testcluster.IsPrimary(s) && s.Database(lost).State == "refused" {
 				t.Log(s.Database(lost).Error)

@@ -27,13 +27,13 @@ func (w *world) items(path string) (n int64) {
 // commit inserts an item into the database at path and syncs the database extra on n.
 func (w *world) commit(n *testcluster.Node, path string) {
 	w.t.Helper()
-	w.must(w.put(path))
+	w.must(w.insertItem(path))
 	_, err := n.Run(w.ctx, "sync", extra)
 	w.must(err)
 }
 
 // insertItem inserts one item into the database at path.
-func (w *world) put(path string) error {
+func (w *world) insertItem(path string) error {
 	c, err := app.Open(path, app.Settings{Busy: 5 * time.Second})
 	w.must(err)
 	defer c.Close()
@@ -102,7 +102,7 @@ func TestRegisterAndUnregister(t *testing.T) {
 		for _, n := range w.Nodes {
 			_, err := n.WaitFor(w.ctx, "the database to be gone", func(s testcluster.Status) bool { return s.Database(extra).State == "" })
 			w.must(err)
-			if err := w.put(paths[n]); !app.IsReadonly(err) {
+			if err := w.insertItem(paths[n]); !app.IsReadonly(err) {
 				t.Errorf("%s: a write to what is replicated no more: %v", n.Name, err)
 			}
 		}
@@ -141,16 +141,16 @@ func TestPausedFailover(t *testing.T) {
 	}
 	_, err := other.Run(w.ctx, "pause")
 	w.must(err)
-	w.soon("all nodes tell that failover is paused", func() bool {
+	w.waitUntil("all nodes tell that failover is paused", func() bool {
 		return !slices.ContainsFunc(w.Nodes, func(n *testcluster.Node) bool {
 			s, err := n.Status(w.ctx)
 			return err != nil || s.Paused == nil
 		})
 	})
 	for _, stop := range []func(){func() { w.must(old.Terminate(30 * time.Second)) }, old.Crash} {
-		epoch := w.epochs(old)
+		epoch := w.highestEpoch(old)
 		stop()
-		w.soon("an election that makes no primary", func() bool { return w.epochs(old) > epoch })
+		w.waitUntil("an election that makes no primary", func() bool { return w.highestEpoch(old) > epoch })
 		if n, _ := w.PrimaryNow(w.ctx, old); n != nil {
 			t.Fatalf("%s is primary although failover is paused", n.Name)
 		}
@@ -172,7 +172,7 @@ func TestPausedFailover(t *testing.T) {
 // highestEpoch returns the highest epoch reported by the nodes other than except, and checks that they
 // report failover as paused. A node that wins a Raft election raises the epoch even if it then declines to
 // become primary.
-func (w *world) epochs(except *testcluster.Node) (highest uint64) {
+func (w *world) highestEpoch(except *testcluster.Node) (highest uint64) {
 	w.t.Helper()
 	for _, n := range w.Nodes {
 		if n == except {
@@ -189,7 +189,7 @@ func (w *world) epochs(except *testcluster.Node) (highest uint64) {
 }
 
 // waitUntil polls cond until it returns true, and fails the test on timeout.
-func (w *world) soon(what string, cond func() bool) {
+func (w *world) waitUntil(what string, cond func() bool) {
 	w.t.Helper()
 	for !cond() {
 		if w.ctx.Err() != nil {

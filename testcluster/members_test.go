@@ -31,8 +31,8 @@ func TestLeaveRemoveRelease(t *testing.T) {
 		t.Errorf("members are %+v", s.Nodes)
 	}
 	leaving.Kill()
-	refuses(t, leaving)
-	refuses(t, dead)
+	checkReadOnly(t, leaving)
+	checkReadOnly(t, dead)
 	db := dead.DB(testcluster.DatabaseName)
 	_, err = dead.Exec(w.ctx, "release", db)
 	w.must(err)
@@ -41,7 +41,7 @@ func TestLeaveRemoveRelease(t *testing.T) {
 	defer c.Close()
 	w.must(c.Exec("INSERT INTO item(n) VALUES(1)"))
 
-	w.more(bank, 50)
+	w.waitMore(bank, 50)
 	w.finish(bank)
 	t.Logf("%+v", w.verify())
 }
@@ -74,7 +74,7 @@ func TestDataDirIsLocked(t *testing.T) {
 	if err := second.WaitExit(ctx); err == nil || ctx.Err() != nil {
 		t.Errorf("got %v, want an exit status; it said %s", err, second.LogTail(2<<10))
 	}
-	w.settled(5)
+	w.commitAndWait(5)
 	t.Logf("%+v", w.verify())
 }
 
@@ -96,7 +96,7 @@ func TestAddressChanges(t *testing.T) {
 		})
 		w.must(err)
 	}
-	w.more(bank, 50)
+	w.waitMore(bank, 50)
 	w.finish(bank)
 	t.Logf("%+v", w.verify())
 }
@@ -106,7 +106,7 @@ func TestAddressChanges(t *testing.T) {
 func TestWaitForBookmark(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Nonvoters: true})
-	w.settled(5)
+	w.commitAndWait(5)
 	for range 5 {
 		_, err := w.writer(w.Nodes[0], "bank", "--count", "1").Wait()
 		w.must(err)

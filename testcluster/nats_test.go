@@ -39,17 +39,17 @@ func TestExternalNATS(t *testing.T) {
 	bank := w.writer(w.Nodes[0], "bank", "--rate", "100")
 	mixed := w.writer(w.Nodes[0], "mixed", "--rate", "50")
 	reader := w.app(w.Nodes[1], "reader")
-	w.more(bank, 50)
+	w.waitMore(bank, 50)
 	if got := nats.NumClients(); got < 3 {
 		t.Errorf("%d clients of the NATS server, want one of each node", got)
 	}
 	nats.Shutdown()
-	w.more(bank, 20)
-	w.streams(w.Nodes[0])
+	w.waitMore(bank, 20)
+	w.waitReplicated(w.Nodes[0])
 	nats = start()
-	w.more(bank, 50)
+	w.waitMore(bank, 50)
 	w.grow(w.Nodes[0], 2)
-	w.more(mixed, 20)
+	w.waitMore(mixed, 20)
 	w.finish(mixed)
 	w.rotateOnNATS(nats.ClientURL(), bank)
 	w.finish(bank, reader)
@@ -62,14 +62,14 @@ func (w *world) rotateOnNATS(url string, bank *app.Child) {
 	w.t.Helper()
 	old := w.tokenOf(w.Nodes[0])
 	w.rotate(w.Nodes[1])
-	w.goesBy(w.tokenOf(w.Nodes[0]), old)
+	w.checkToken(w.tokenOf(w.Nodes[0]), old)
 	ear, err := natsclient.Connect(url)
 	w.must(err)
 	defer ear.Close()
 	heard, err := ear.SubscribeSync("lsnode.>")
 	w.must(err)
 	w.must(ear.Flush())
-	w.more(bank, 20)
+	w.waitMore(bank, 20)
 	msg, err := heard.NextMsg(10 * time.Second)
 	w.must(err)
 	// bytes 2 to 5 of a sealed message are the key ID
@@ -77,8 +77,8 @@ func (w *world) rotateOnNATS(url string, bank *app.Child) {
 		w.t.Errorf("a message begins with %x, want one sealed with key %s", msg.Data[:min(6, len(msg.Data))], want)
 	}
 	for _, n := range w.Nodes {
-		if said := n.LogTail(64 << 10); strings.Contains(said, "refused a live message") {
-			w.t.Errorf("%s refused messages: %s", n.Name, said)
+		if output := n.LogTail(64 << 10); strings.Contains(output, "refused a live message") {
+			w.t.Errorf("%s refused messages: %s", n.Name, output)
 		}
 	}
 }
@@ -87,7 +87,7 @@ func (w *world) rotateOnNATS(url string, bank *app.Child) {
 // message.
 func (w *world) grow(n *testcluster.Node, megabytes int) {
 	w.t.Helper()
-	c := w.rowsFrom(n)
+	c := w.openDB(n)
 	w.must(c.Exec(`WITH RECURSIVE i(n) AS (SELECT 1 UNION ALL SELECT n+1 FROM i WHERE n<?)
 		INSERT INTO item(n, body) SELECT -n, hex(randomblob(1<<19)) FROM i`, megabytes))
 	w.must(c.Close())

@@ -25,13 +25,13 @@ func TestNoCommitMissedOverKills(t *testing.T) {
 		if i%4 == 1 {
 			writers = append(writers, w.writer(first, "mixed", "--blob", fmt.Sprint(2<<20)))
 		}
-		w.more(bank, 5)
+		w.waitMore(bank, 5)
 		w.pause(300 * time.Millisecond)
 		first.Kill()
 		if i%3 == 2 {
 			// Restart the WAL several times while lsnode is down.
 			for range 3 {
-				w.more(bank, 10)
+				w.waitMore(bank, 10)
 				_, err := w.app(first, "checkpoint", "--mode", "restart,truncate", "--count", "2").Wait()
 				w.must(err)
 			}
@@ -40,7 +40,7 @@ func TestNoCommitMissedOverKills(t *testing.T) {
 		w.must(w.StartNode(first))
 		_, err := first.WaitFor(w.ctx, "a primary", testcluster.IsPrimary)
 		w.must(err)
-		w.more(bank, 20)
+		w.waitMore(bank, 20)
 		w.finish(writers...)
 		if v := w.verify(); v.Quarantined != 0 {
 			t.Fatalf("after kill %d: %+v: the only voter's file must win", i+1, v)
@@ -61,7 +61,7 @@ func TestNoCommitMissedOfManyWriters(t *testing.T) {
 	}
 	checkpoints := w.app(first, "checkpoint", "--rate", "10")
 	for _, c := range writers {
-		w.more(c, int64(pick(100, 2000)))
+		w.waitMore(c, int64(pick(100, 2000)))
 	}
 	w.finish(append(writers, checkpoints)...)
 	t.Logf("%+v", w.verify())
@@ -77,7 +77,7 @@ func TestApplicationCheckpoints(t *testing.T) {
 	w := started(t, 3*time.Minute, testcluster.Options{Nonvoters: true})
 	alone := filepath.Join(w.Dir, "alone.db")
 	w.must(app.Prepare(alone, 200))
-	w.settled(1)
+	w.commitAndWait(1)
 	run := func(what string, args ...string) (p90, slowest time.Duration) {
 		bank, err := w.Apps.Start("bank", append(args, "--rate", "300", "--worker", "100")...)
 		w.must(err)
@@ -123,7 +123,7 @@ func TestRestoredOverWhileDown(t *testing.T) {
 	first := w.Nodes[0]
 	db := first.DB(testcluster.DatabaseName)
 	backup := filepath.Join(w.Dir, "backup.db")
-	w.settled(50)
+	w.commitAndWait(50)
 	w.must(exec.Command("sqlite3", db, "VACUUM INTO '"+backup+"'").Run())
 	want, err := w.Apps.Digest(w.ctx, backup)
 	w.must(err)
@@ -162,6 +162,6 @@ func TestRestoredOverWhileDown(t *testing.T) {
 			t.Fatalf("%s: all nodes hold %v, the backup %v", name, got.Rows, want.Rows)
 		}
 	}
-	w.settled(20)
+	w.commitAndWait(20)
 	t.Logf("%+v", w.verify())
 }

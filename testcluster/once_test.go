@@ -16,29 +16,29 @@ import (
 const migration = `echo "ran on $HOST" >> "$NOTES"; sqlite3 -bail "$APP" ".timeout 5000" "CREATE TABLE release(host TEXT)" "INSERT INTO release VALUES('$HOST')"`
 
 // onceResult is the exit status and stderr of "lsnode once" on one node.
-type onceEnd struct {
+type onceResult struct {
 	status int
-	said   string
+	stderr string
 }
 
 // once runs script with "lsnode once" on all the given nodes concurrently and returns each node's result.
-func (w *world) once(ctx context.Context, nodes []*testcluster.Node, script string, flags ...string) map[*testcluster.Node]onceEnd {
+func (w *world) once(ctx context.Context, nodes []*testcluster.Node, script string, flags ...string) map[*testcluster.Node]onceResult {
 	w.t.Helper()
 	var (
 		mu   sync.Mutex
 		wg   sync.WaitGroup
-		ends = map[*testcluster.Node]onceEnd{}
+		ends = map[*testcluster.Node]onceResult{}
 	)
 	for _, n := range nodes {
 		wg.Go(func() {
 			args := append(append([]string{}, flags...), "--", "sh", "-c", script)
 			_, err := n.Run(ctx, "once", args...)
-			end := onceEnd{}
+			end := onceResult{}
 			var exit *exec.ExitError
 			if errors.As(err, &exit) {
-				end = onceEnd{exit.ExitCode(), string(exit.Stderr)}
+				end = onceResult{exit.ExitCode(), string(exit.Stderr)}
 			} else if err != nil {
-				end = onceEnd{-1, err.Error()}
+				end = onceResult{-1, err.Error()}
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -50,11 +50,11 @@ func (w *world) once(ctx context.Context, nodes []*testcluster.Node, script stri
 }
 
 func (w *world) forOnce() notes {
-	told := w.notes()
+	scriptLog := w.notes()
 	for _, n := range w.Nodes {
-		n.Env = append(n.Env, "NOTES="+told.path, "HOST="+n.Name, "APP="+n.DB(testcluster.DatabaseName))
+		n.Env = append(n.Env, "NOTES="+scriptLog.path, "HOST="+n.Name, "APP="+n.DB(testcluster.DatabaseName))
 	}
-	return told
+	return scriptLog
 }
 
 // TestOnce runs "lsnode once" on all nodes concurrently. The command must run only once, and its effect
@@ -63,20 +63,20 @@ func (w *world) forOnce() notes {
 func TestOnce(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 2*time.Minute, testcluster.Options{})
-	told := w.forOnce()
+	scriptLog := w.forOnce()
 	w.must(w.Start(w.ctx))
 	first := w.primary()
 	for range 2 { // the second round simulates an application restart
 		for n, end := range w.once(w.ctx, w.Nodes, migration, "--id", "v1") {
 			if end.status != 0 {
-				t.Errorf("%s: status %d: %s", n.Name, end.status, end.said)
+				t.Errorf("%s: status %d: %s", n.Name, end.status, end.stderr)
 			}
 			if got, err := exec.Command("sqlite3", n.DB(testcluster.DatabaseName), "SELECT host FROM release").Output(); err != nil || strings.TrimSpace(string(got)) != first.Name {
 				t.Errorf("%s has %q, %v", n.Name, got, err)
 			}
 		}
 	}
-	if got := told.read(); strings.Count(got, "ran on") != 1 {
+	if got := scriptLog.read(); strings.Count(got, "ran on") != 1 {
 		t.Errorf("it ran more or less than once:\n%s", got)
 	}
 
@@ -88,11 +88,11 @@ func TestOnce(t *testing.T) {
 			others = append(others, n)
 		}
 	}
-	gone := make(chan map[*testcluster.Node]onceEnd, 1)
+	gone := make(chan map[*testcluster.Node]onceResult, 1)
 	go func() { gone <- w.once(host, []*testcluster.Node{first}, half, "--id", "v2") }()
-	ends := make(chan map[*testcluster.Node]onceEnd, 1)
+	ends := make(chan map[*testcluster.Node]onceResult, 1)
 	go func() { ends <- w.once(w.ctx, others, half, "--id", "v2") }()
-	told.await("half on " + first.Name)
+	scriptLog.await("half on " + first.Name)
 	// ensures that the next primary has the partial work
 	synced, err := first.Run(w.ctx, "sync", testcluster.DatabaseName)
 	w.must(err)
@@ -102,11 +102,11 @@ func TestOnce(t *testing.T) {
 	powerOff()
 	<-gone
 	for n, end := range <-ends {
-		if end.status != 1 || !strings.Contains(end.said, "was cut off on "+first.Name) {
-			t.Errorf("%s: status %d: %s", n.Name, end.status, end.said)
+		if end.status != 1 || !strings.Contains(end.stderr, "was cut off on "+first.Name) {
+			t.Errorf("%s: status %d: %s", n.Name, end.status, end.stderr)
 		}
 	}
-	if got := told.read(); strings.Count(got, "half on") != 1 {
+	if got := scriptLog.read(); strings.Count(got, "half on") != 1 {
 		t.Errorf("what was cut off ran again by itself:\n%s", got)
 	}
 }
@@ -116,15 +116,15 @@ func TestOnce(t *testing.T) {
 func TestOnceFails(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{Size: 1})
-	told := w.forOnce()
+	scriptLog := w.forOnce()
 	w.must(w.Start(w.ctx))
 	const fails = `echo fails >> "$NOTES"; exit 7`
 	for range 2 {
 		if end := w.once(w.ctx, w.Nodes, fails)[w.Nodes[0]]; end.status != 7 {
-			t.Errorf("status %d: %s", end.status, end.said)
+			t.Errorf("status %d: %s", end.status, end.stderr)
 		}
 	}
-	if got := told.read(); strings.Count(got, "fails") != 2 {
+	if got := scriptLog.read(); strings.Count(got, "fails") != 2 {
 		t.Errorf("it ran more or less than twice:\n%s", got)
 	}
 }

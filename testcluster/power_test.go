@@ -19,28 +19,28 @@ import (
 )
 
 // powerCluster is a cluster whose hosts can lose power. It tracks which commits must survive.
-type powered struct {
+type powerCluster struct {
 	*world
 	cut    map[int64]bool      // worker IDs of the writers whose host lost power
 	sealed map[oracle.Key]bool // commits that must survive: synced, or seen on a primary that kept serving
 }
 
-func newPowered(t *testing.T, limit time.Duration, o testcluster.Options) *powered {
+func newPowerCluster(t *testing.T, limit time.Duration, o testcluster.Options) *powerCluster {
 	t.Helper()
 	o.Disks = true
-	return &powered{world: started(t, limit, o), cut: map[int64]bool{}, sealed: map[oracle.Key]bool{}}
+	return &powerCluster{world: started(t, limit, o), cut: map[int64]bool{}, sealed: map[oracle.Key]bool{}}
 }
 
-func (p *powered) host(n *testcluster.Node) *testcluster.Host {
+func (p *powerCluster) host(n *testcluster.Node) *testcluster.Host {
 	return p.Hosts[slices.Index(p.Nodes, n)]
 }
 
 // chance returns true with probability 1/n.
-func (p *powered) chance(n int) bool { return p.rng.IntN(n) == 0 }
+func (p *powerCluster) chance(n int) bool { return p.rng.IntN(n) == 0 }
 
 // startSyncing sends sync requests to n in a loop. The returned function stops the loop and returns the
 // commits that were in record before the last successful sync. Those commits must survive.
-func (p *powered) syncs(n *testcluster.Node, record string) (sealed func() []oracle.Key) {
+func (p *powerCluster) startSyncing(n *testcluster.Node, record string) (sealed func() []oracle.Key) {
 	var (
 		wg   sync.WaitGroup
 		last []oracle.Key
@@ -62,14 +62,14 @@ func (p *powered) syncs(n *testcluster.Node, record string) (sealed func() []ora
 }
 
 // seal marks commits as ones that must survive.
-func (p *powered) seal(keys []oracle.Key) {
+func (p *powerCluster) seal(keys []oracle.Key) {
 	for _, k := range keys {
 		p.sealed[k] = true
 	}
 }
 
 // sealVisible marks all commits visible on n as ones that must survive.
-func (p *powered) sealShown(n *testcluster.Node) {
+func (p *powerCluster) sealVisible(n *testcluster.Node) {
 	p.t.Helper()
 	rows, err := oracle.Rows(p.ctx, n.DB(testcluster.DatabaseName))
 	p.must(err)
@@ -80,7 +80,7 @@ func (p *powered) sealShown(n *testcluster.Node) {
 
 // load starts a writer on primary that, like most applications, does not fsync its commits. It usually also
 // starts a sync loop, and then lets both run for a random time.
-func (p *powered) load(primary *testcluster.Node) (bank *app.Child, worker int64, sealed func() []oracle.Key) {
+func (p *powerCluster) load(primary *testcluster.Node) (bank *app.Child, worker int64, sealed func() []oracle.Key) {
 	p.t.Helper()
 	// Vary the checkpoint interval: frequent checkpoints restart the WAL, and rare ones leave all of it at
 	// risk.
@@ -88,16 +88,16 @@ func (p *powered) load(primary *testcluster.Node) (bank *app.Child, worker int64
 	bank = p.writer(primary, "bank", "--rate", []string{"0", "300"}[p.rng.IntN(2)], "--autocheckpoint", every)
 	sealed = func() []oracle.Key { return nil }
 	if !p.chance(3) { // without syncs, the log becomes durable only after a delay
-		sealed = p.syncs(primary, p.records[len(p.records)-1])
+		sealed = p.startSyncing(primary, p.records[len(p.records)-1])
 	}
-	p.more(bank, 30)
+	p.waitMore(bank, 30)
 	p.pause(time.Second)
 	return bank, int64(p.workers), sealed
 }
 
 // boot powers the hosts on and starts their nodes. On each host, with probability 1/3, it starts a writer
 // before lsnode. It returns those writers.
-func (p *powered) boot(hosts ...*testcluster.Host) (early []*app.Child) {
+func (p *powerCluster) boot(hosts ...*testcluster.Host) (early []*app.Child) {
 	p.t.Helper()
 	for _, h := range hosts {
 		p.must(h.PowerOn())
@@ -117,7 +117,7 @@ func (p *powered) boot(hosts ...*testcluster.Host) (early []*app.Child) {
 // check compares all replicas with each other, with the records, and with the sealed commits. A sealed
 // commit must be in the database. Any other commit may be missing from both the database and quarantine
 // only if its writer's host lost power and no later commit of that writer survived.
-func (p *powered) check() {
+func (p *powerCluster) check() {
 	p.t.Helper()
 	p.must(p.WaitSettled(p.ctx))
 	_, err := p.Compare(p.ctx)
@@ -142,9 +142,9 @@ func (p *powered) check() {
 		newest[k.Worker] = max(newest[k.Worker], k.Seq)
 	}
 	var copies []string
-	for _, e := range p.kept() {
+	for _, e := range p.quarantineEntries() {
 		copies = append(copies, e.path)
-		p.checkKept(e, newest)
+		p.checkQuarantineEntry(e, newest)
 	}
 	lost, err := record.FindIn(p.ctx, missing, copies)
 	p.must(err)
@@ -161,7 +161,7 @@ func (p *powered) check() {
 }
 
 // quarantineEntry holds the fields of a quarantine entry.json that the test uses.
-type keptEntry struct {
+type quarantineEntry struct {
 	path string
 	From string `json:"from"`
 	To   string `json:"to"`
@@ -169,7 +169,7 @@ type keptEntry struct {
 }
 
 // quarantineEntries returns the quarantine entries of all nodes.
-func (p *powered) kept() (all []keptEntry) {
+func (p *powerCluster) quarantineEntries() (all []quarantineEntry) {
 	p.t.Helper()
 	for _, n := range p.Nodes {
 		paths, err := filepath.Glob(filepath.Join(n.DataDir, "quarantine", "*", "entry.json"))
@@ -177,7 +177,7 @@ func (p *powered) kept() (all []keptEntry) {
 		for _, path := range paths {
 			text, err := os.ReadFile(path)
 			p.must(err)
-			var e keptEntry
+			var e quarantineEntry
 			p.must(json.Unmarshal(text, &e))
 			e.path = filepath.Join(filepath.Dir(path), e.File)
 			all = append(all, e)
@@ -192,7 +192,7 @@ func (p *powered) kept() (all []keptEntry) {
 //
 // An entry without a log range is exempt. It is the file as the power failure left it, saved before the log
 // was replayed, so it may lag behind the log without any loss.
-func (p *powered) checkKept(e keptEntry, newest map[int64]int64) {
+func (p *powerCluster) checkQuarantineEntry(e quarantineEntry, newest map[int64]int64) {
 	p.t.Helper()
 	got, err := oracle.Rows(p.ctx, e.path)
 	p.must(err)
@@ -209,18 +209,18 @@ func (p *powered) checkKept(e keptEntry, newest map[int64]int64) {
 
 // primaryFails cuts the primary's power. Another node takes over. The old primary then boots with a file
 // that may be behind or ahead of its log, and must rejoin.
-func (p *powered) primaryFails() {
+func (p *powerCluster) primaryFails() {
 	old := p.primary()
 	bank, worker, sealed := p.load(old)
 	p.must(p.host(old).PowerOff(p.rng, bank))
 	p.cut[worker] = true
 	p.seal(sealed())
 	heir := p.primary(old)
-	p.sealShown(heir)
+	p.sealVisible(heir)
 	var next *app.Child
 	if p.chance(2) {
 		next = p.writer(heir, "bank", "--rate", "200")
-		p.more(next, 20)
+		p.waitMore(next, 20)
 	}
 	early := p.boot(p.host(old))
 	p.must(p.WaitSettled(p.ctx))
@@ -231,25 +231,25 @@ func (p *powered) primaryFails() {
 }
 
 // followerFails cuts a follower's power while it applies commits.
-func (p *powered) followerFails() {
+func (p *powerCluster) followerFails() {
 	primary := p.primary()
 	follower := p.Nodes[(slices.Index(p.Nodes, primary)+1+p.rng.IntN(2))%3]
 	bank, _, sealed := p.load(primary)
 	reader := p.app(follower, "reader")
-	p.more(reader, 3)
+	p.waitMore(reader, 3)
 	p.must(p.host(follower).PowerOff(p.rng, reader))
-	p.more(bank, 50)
+	p.waitMore(bank, 50)
 	early := p.boot(p.host(follower))
 	reader = p.app(follower, "reader", "--reopen")
-	p.more(reader, 5)
+	p.waitMore(reader, 5)
 	p.must(p.WaitSettled(p.ctx))
 	p.finish(append(early, reader, bank)...)
 	p.seal(sealed())
-	p.sealShown(primary)
+	p.sealVisible(primary)
 }
 
 // allFail cuts the power of all hosts concurrently.
-func (p *powered) allFail() {
+func (p *powerCluster) allFail() {
 	primary := p.primary()
 	bank, worker, sealed := p.load(primary)
 	var wg sync.WaitGroup
@@ -278,7 +278,7 @@ func (p *powered) allFail() {
 // log back, and logged commits that the cluster lacks must be in quarantine.
 func TestPowerFails(t *testing.T) {
 	t.Parallel()
-	p := newPowered(t, time.Duration(pick(4, 40))*time.Minute, testcluster.Options{Args: calm})
+	p := newPowerCluster(t, time.Duration(pick(4, 40))*time.Minute, testcluster.Options{Args: calm})
 	for i := range pick(3, 60) {
 		fail := []func(){p.primaryFails, p.allFail, p.followerFails, p.primaryFails, p.allFail}[i%5]
 		t.Logf("round %d", i+1)
@@ -291,7 +291,7 @@ func TestPowerFails(t *testing.T) {
 // must contain every synced commit, and the follower must converge to it.
 func TestPowerFailsOnSoleVoter(t *testing.T) {
 	t.Parallel()
-	p := newPowered(t, time.Duration(pick(3, 20))*time.Minute, testcluster.Options{Nonvoters: true, Size: 2})
+	p := newPowerCluster(t, time.Duration(pick(3, 20))*time.Minute, testcluster.Options{Nonvoters: true, Size: 2})
 	first := p.Nodes[0]
 	for range pick(2, 40) {
 		bank, worker, sealed := p.load(first)
@@ -307,7 +307,7 @@ func TestPowerFailsOnSoleVoter(t *testing.T) {
 		p.finish(early...)
 		// Sync before sealing, or the next power failure could legitimately lose the new commits.
 		p.mustSync(first, 10*time.Second, http.StatusOK)
-		p.sealShown(first)
+		p.sealVisible(first)
 		p.check()
 	}
 }

@@ -20,7 +20,7 @@ import (
 )
 
 // webCluster is a cluster with a web application on every node, each behind that node's lsnode proxy.
-type webs struct {
+type webCluster struct {
 	*world
 	fronts  map[*testcluster.Node]string // address of each node's proxy
 	targets map[*testcluster.Node]string // address of each node's application
@@ -29,17 +29,17 @@ type webs struct {
 }
 
 // startWebCluster creates a webCluster and starts its nodes and applications.
-func newWebs(t *testing.T, limit time.Duration, flags ...string) *webs {
+func startWebCluster(t *testing.T, limit time.Duration, flags ...string) *webCluster {
 	t.Helper()
-	w := plannedWebs(t, limit, flags...)
+	w := newWebCluster(t, limit, flags...)
 	w.open()
 	return w
 }
 
 // newWebCluster creates a webCluster without starting it.
-func plannedWebs(t *testing.T, limit time.Duration, flags ...string) *webs {
+func newWebCluster(t *testing.T, limit time.Duration, flags ...string) *webCluster {
 	t.Helper()
-	w := &webs{
+	w := &webCluster{
 		world: newWorld(t, limit, testcluster.Options{Args: calm}), fronts: map[*testcluster.Node]string{},
 		targets: map[*testcluster.Node]string{}, apps: map[*testcluster.Node]*app.Child{},
 	}
@@ -53,7 +53,7 @@ func plannedWebs(t *testing.T, limit time.Duration, flags ...string) *webs {
 }
 
 // open starts all nodes and applications.
-func (w *webs) open() {
+func (w *webCluster) open() {
 	w.t.Helper()
 	w.must(w.Start(w.ctx))
 	for _, n := range w.Nodes {
@@ -62,7 +62,7 @@ func (w *webs) open() {
 }
 
 // web starts the application of a node.
-func (w *webs) web(n *testcluster.Node) *app.Child {
+func (w *webCluster) web(n *testcluster.Node) *app.Child {
 	w.t.Helper()
 	return w.app(n, "web", "--listen", w.targets[n], "--name", n.Name)
 }
@@ -96,7 +96,7 @@ func (e *statusError) Error() string { return fmt.Sprintf("%d %.300s", e.code, e
 // and that its reads never go back in time. It is not safe for concurrent use.
 type visitor struct {
 	deaths bool // tolerate losing other visitors' commits that no quorum had when a primary died
-	w      *webs
+	w      *webCluster
 	id     int64
 	rng    *rand.Rand
 	http   *http.Client
@@ -109,7 +109,7 @@ type visitor struct {
 	failed []string
 }
 
-func (w *webs) visitor(id int64) *visitor {
+func (w *webCluster) visitor(id int64) *visitor {
 	jar, err := cookiejar.New(nil) // cookies ignore ports, so all proxies share them
 	w.must(err)
 	return &visitor{
@@ -177,7 +177,7 @@ func (v *visitor) satisfied() bool { return v.writes > 0 && len(v.local) > 1 }
 
 // startVisitors starts size visitors. The returned function waits until each is satisfied, stops them, and
 // returns them.
-func (w *webs) comers(size int, deaths bool) (end func() []*visitor) {
+func (w *webCluster) startVisitors(size int, deaths bool) (end func() []*visitor) {
 	var (
 		wg   sync.WaitGroup
 		over atomic.Bool
@@ -205,7 +205,7 @@ func (w *webs) comers(size int, deaths bool) (end func() []*visitor) {
 }
 
 // summarize logs the visitors' request counts and returns their failed requests.
-func (w *webs) tell(what string, all []*visitor) (failed []string) {
+func (w *webCluster) summarize(what string, all []*visitor) (failed []string) {
 	reads, writes, local := 0, 0, map[string]int{}
 	for _, v := range all {
 		reads, writes = reads+v.reads, writes+v.writes
@@ -223,8 +223,8 @@ func (w *webs) tell(what string, all []*visitor) (failed []string) {
 // only delay requests, and the death of the primary may fail only writes.
 func TestProxy(t *testing.T) {
 	t.Parallel()
-	w := newWebs(t, 4*time.Minute, "--proxy-sync")
-	end := w.comers(5, false)
+	w := startWebCluster(t, 4*time.Minute, "--proxy-sync")
+	end := w.startVisitors(5, false)
 	for range pick(1, 10) {
 		w.pause(time.Second)
 		old := w.primary()
@@ -233,10 +233,10 @@ func TestProxy(t *testing.T) {
 		w.must(w.WaitSettled(w.ctx))
 	}
 	w.pause(time.Second)
-	if failed := w.tell("through switchovers", end()); len(failed) > 0 {
+	if failed := w.summarize("through switchovers", end()); len(failed) > 0 {
 		t.Errorf("not answered: %q", failed)
 	}
-	end = w.comers(5, true)
+	end = w.startVisitors(5, true)
 	for i := range pick(1, 10) {
 		old := w.primary()
 		w.pause(time.Second)
@@ -251,7 +251,7 @@ func TestProxy(t *testing.T) {
 		w.down.Delete(old)
 	}
 	w.pause(time.Second)
-	for _, failed := range w.tell("through deaths", end()) {
+	for _, failed := range w.summarize("through deaths", end()) {
 		// A write may fail, because its outcome on the dead primary is unknown. A read must not.
 		if failed[:3] == "GET" {
 			t.Error(failed)
@@ -264,7 +264,7 @@ func TestProxy(t *testing.T) {
 // its proxy must be served by the next primary's application, even if that takes seconds to start.
 func TestProxyOfStoppingPrimary(t *testing.T) {
 	t.Parallel()
-	w := newWebs(t, 2*time.Minute)
+	w := startWebCluster(t, 2*time.Minute)
 	old := w.primary()
 	for n, child := range w.apps {
 		child.Kill()
@@ -274,7 +274,7 @@ func TestProxyOfStoppingPrimary(t *testing.T) {
 	answers := make(chan error, writes)
 	for i := range writes {
 		go func() {
-			page, err := w.ask(&http.Client{Timeout: 30 * time.Second}, http.MethodPost, w.fronts[old], int64(i+1))
+			page, err := w.request(&http.Client{Timeout: 30 * time.Second}, http.MethodPost, w.fronts[old], int64(i+1))
 			if err == nil && page.Node == old.Name {
 				err = fmt.Errorf("%s has answered, whose application had ended", page.Node)
 			}
@@ -300,7 +300,7 @@ func TestProxyOfStoppingPrimary(t *testing.T) {
 }
 
 // finishWebs stops the web applications and compares the replicas.
-func (w *webs) finishWebs() {
+func (w *webCluster) finishWebs() {
 	w.t.Helper()
 	for _, c := range w.apps {
 		w.finish(c)

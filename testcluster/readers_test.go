@@ -17,14 +17,14 @@ func TestReadersSeeWholeTransactions(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Duration(pick(3, 30))*time.Minute, testcluster.Options{Nonvoters: true})
 	first, follower, other := w.Nodes[0], w.Nodes[1], w.Nodes[2]
-	w.settled(1)
+	w.commitAndWait(1)
 
 	readers := []*app.Child{
 		w.app(follower, "reader", "--client", "go"), w.app(follower, "reader", "--client", "shell"),
 		w.app(other, "reader", "--client", "python"), w.app(other, "reader", "--client", "go", "--fresh", "1"),
 	}
 	hold := w.app(follower, "hold")
-	w.more(hold, 1)
+	w.waitMore(hold, 1)
 
 	count, grow := pick(600, 5000), 0
 	if long() {
@@ -34,8 +34,8 @@ func TestReadersSeeWholeTransactions(t *testing.T) {
 	done, err := mixed.Wait()
 	w.must(err)
 	for _, r := range readers {
-		w.reported(r, "the last commit", func(r app.Report) bool { return r.Seq >= done.Seq })
-		w.more(r, 10)
+		w.waitReport(r, "the last commit", func(r app.Report) bool { return r.Seq >= done.Seq })
+		w.waitMore(r, 10)
 	}
 	w.finish(readers...)
 	long := walSize(t, follower)
@@ -66,7 +66,7 @@ func walSize(t *testing.T, n *testcluster.Node) int64 {
 }
 
 // commitAndWait makes the given number of commits on the first node and waits until all nodes have them.
-func (w *world) settled(commits int) {
+func (w *world) commitAndWait(commits int) {
 	w.t.Helper()
 	_, err := w.writer(w.Nodes[0], "bank", "--count", fmt.Sprint(commits)).Wait()
 	w.must(err)

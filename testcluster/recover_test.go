@@ -27,7 +27,7 @@ func TestRecoverLostMajority(t *testing.T) {
 	}
 	survivor, gone := others[0], others[1]
 	var next atomic.Int64
-	synced, ends := w.syncing(primary, 2, 10, &next).wait()
+	synced, ends := w.startSyncClients(primary, 2, 10, &next).wait()
 	for _, err := range ends {
 		w.must(err)
 	}
@@ -45,7 +45,7 @@ func TestRecoverLostMajority(t *testing.T) {
 
 	// These commits reach only the primary and the node that is about to lose its disk.
 	bank := w.writer(primary, "bank", "--rate", "200")
-	w.more(bank, 50)
+	w.waitMore(bank, 50)
 	primary.Kill()
 	bank.Kill()
 	gone.Kill()
@@ -67,8 +67,8 @@ func TestRecoverLostMajority(t *testing.T) {
 	if len(status.Nodes) != 1 || status.Epoch < 1_000_000 {
 		t.Errorf("after the recovery: epoch %d, %+v", status.Epoch, status.Nodes)
 	}
-	w.holds(survivor, synced)
-	rows := w.rowsFrom(survivor)
+	w.checkRows(survivor, synced)
+	rows := w.openDB(survivor)
 	w.must(add(rows, 1_000_000))
 	synced = append(synced, 1_000_000)
 	w.mustSync(survivor, 20*time.Second, http.StatusOK)
@@ -78,11 +78,11 @@ func TestRecoverLostMajority(t *testing.T) {
 	w.must(err)
 	_, err = w.WaitEqual(w.ctx, testcluster.DatabaseName)
 	w.must(err)
-	w.holds(primary, synced)
-	if told := w.status(primary).Database(testcluster.DatabaseName).Quarantined; told < 50 {
-		t.Errorf("%d commits are in quarantine, want at least 50", told)
+	w.checkRows(primary, synced)
+	if reported := w.status(primary).Database(testcluster.DatabaseName).Quarantined; reported < 50 {
+		t.Errorf("%d commits are in quarantine, want at least 50", reported)
 	}
-	refuses(t, primary)
+	checkReadOnly(t, primary)
 	if s := w.status(survivor); len(s.Nodes) != 2 || !testcluster.IsPrimary(s) {
 		t.Errorf("members are %+v", s.Nodes)
 	}
@@ -101,7 +101,7 @@ func TestRecoverPrimaryWhileOthersComeBack(t *testing.T) {
 	w := started(t, 4*time.Minute, testcluster.Options{Args: calm})
 	survivor := w.primary()
 	bank := w.writer(survivor, "bank", "--rate", "200")
-	w.more(bank, 50)
+	w.waitMore(bank, 50)
 	for _, n := range w.Nodes {
 		n.Kill()
 	}
@@ -121,7 +121,7 @@ func TestRecoverPrimaryWhileOthersComeBack(t *testing.T) {
 		})
 		w.must(err)
 	}
-	w.must(add(w.rowsFrom(survivor), 1))
+	w.must(add(w.openDB(survivor), 1))
 	if v := w.verify(); v.Quarantined != 0 {
 		t.Errorf("%+v: the primary had all of it", v)
 	}
@@ -136,7 +136,7 @@ func TestRecoverBesideMajority(t *testing.T) {
 	}
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Namespace: true, Args: calm})
-	banks := w.everywhere(100)
+	banks := w.startBanks(100)
 	primary := w.ready(banks)
 	alone := w.Nodes[1]
 	if alone == primary {
@@ -147,8 +147,8 @@ func TestRecoverBesideMajority(t *testing.T) {
 	_, err := alone.Run(w.ctx, "recover", "--yes")
 	w.must(err)
 	w.must(w.StartNode(alone))
-	w.more(banks[alone], 50)
-	w.more(banks[primary], 50)
+	w.waitMore(banks[alone], 50)
+	w.waitMore(banks[primary], 50)
 	w.must(w.Network.Heal())
 	_, err = alone.WaitFor(w.ctx, "following the majority", func(s testcluster.Status) bool {
 		return testcluster.IsFollowing(s) && len(s.Nodes) == len(w.Nodes)
@@ -172,8 +172,8 @@ func TestRecoverBothSides(t *testing.T) {
 	}
 	t.Parallel()
 	a := newArchived(t, 3*time.Minute, testcluster.Options{Namespace: true, Args: calm})
-	a.beginAll()
-	banks := a.everywhere(100)
+	a.startAll()
+	banks := a.startBanks(100)
 	a.ready(banks)
 	sides := a.Nodes[:2]
 	for _, n := range a.Nodes {
@@ -186,7 +186,7 @@ func TestRecoverBothSides(t *testing.T) {
 		a.must(a.StartNode(n))
 	}
 	for _, n := range sides {
-		a.more(banks[n], 300)
+		a.waitMore(banks[n], 300)
 	}
 	a.must(a.Network.Heal())
 	a.must(a.StartNode(a.Nodes[2]))
@@ -198,7 +198,7 @@ func TestRecoverBothSides(t *testing.T) {
 		t.Errorf("%+v: each of two has written alone", v)
 	}
 	primary := a.primary()
-	a.covered(primary)
+	a.waitArchived(primary)
 	r, err := a.restore(a.url + "/" + testcluster.DatabaseName)
 	a.must(err)
 	if want := a.digest(primary); r.Checksum != want.Checksum {

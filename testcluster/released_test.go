@@ -18,7 +18,7 @@ const released = "830b9ae"
 
 // releasedCluster is a cluster created by the released version and unpacked from testdata, including its
 // data directories, databases and archive. The nodes' addresses are stored in that data, so they are fixed.
-type stored struct {
+type releasedCluster struct {
 	*testcluster.Cluster
 	t   *testing.T
 	dir string
@@ -26,7 +26,7 @@ type stored struct {
 
 var storedAddresses = map[string]string{"n1": "127.0.0.1:56321", "n2": "127.0.0.1:58505", "n3": "127.0.0.1:60107"}
 
-func (s *stored) must(err error) {
+func (s *releasedCluster) must(err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatal(err)
@@ -35,7 +35,7 @@ func (s *stored) must(err error) {
 
 // newReleasedCluster unpacks a cluster from file and configures its nodes, without starting them. It uses a
 // private network namespace, where their fixed addresses are free.
-func newStored(t *testing.T, file string) *stored {
+func newReleasedCluster(t *testing.T, file string) *releasedCluster {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("real processes take their time")
@@ -43,7 +43,7 @@ func newStored(t *testing.T, file string) *stored {
 	if why := testcluster.NetworkMissing(); why != "" {
 		t.Skip(why)
 	}
-	s := &stored{t: t, dir: t.TempDir()}
+	s := &releasedCluster{t: t, dir: t.TempDir()}
 	out, err := exec.Command("tar", "-xzf", filepath.Join("testdata", "released", file), "-C", s.dir).CombinedOutput()
 	if err != nil {
 		t.Fatalf("unpack: %v: %s", err, out)
@@ -73,7 +73,7 @@ func newStored(t *testing.T, file string) *stored {
 	return s
 }
 
-func (s *stored) rows(path, sql string) string {
+func (s *releasedCluster) rows(path, sql string) string {
 	s.t.Helper()
 	out, err := exec.Command("sqlite3", "-cmd", ".timeout 10000", path, sql).CombinedOutput()
 	if err != nil {
@@ -90,7 +90,7 @@ func TestReleasedDataIsOpened(t *testing.T) {
 	for _, file := range []string{"stopped.tar.gz", "killed.tar.gz"} {
 		t.Run(file, func(t *testing.T) {
 			t.Parallel()
-			s := newStored(t, file)
+			s := newReleasedCluster(t, file)
 			for _, n := range s.Nodes {
 				s.must(s.StartNode(n))
 			}
@@ -152,7 +152,7 @@ func fromReleased(t *testing.T) map[string]string {
 // must interoperate, and no commit may be lost.
 func TestUpgradeFromReleased(t *testing.T) {
 	t.Parallel()
-	u := newUpgradingOf(t, fromReleased(t))
+	u := newUpgradeClusterOf(t, fromReleased(t))
 	first := u.ready(u.banks)
 	for _, n := range append(u.others(first), first) {
 		u.replace(n, newVersion)
@@ -176,7 +176,7 @@ func TestArchiveVotesAfterReleased(t *testing.T) {
 	t.Parallel()
 	programs := fromReleased(t)
 	w := newWorld(t, 4*time.Minute, testcluster.Options{Size: 2, Args: append([]string{"--archive", "file://" + t.TempDir()}, calm...)})
-	u := &upgrading{world: w, programs: programs}
+	u := &upgradeCluster{world: w, programs: programs}
 	for _, n := range u.Nodes {
 		n.Binary = filepath.Join(u.Dir, n.Name, "bin", "lsnode")
 		u.must(os.MkdirAll(filepath.Dir(n.Binary), 0o755))

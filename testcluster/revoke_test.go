@@ -24,7 +24,7 @@ func TestRotationRevokesOpenRequests(t *testing.T) {
 	if follower == primary {
 		follower = w.Nodes[0]
 	}
-	w.says(primary, "", "CREATE TABLE notes(text)")
+	w.checkSQL(primary, "", "CREATE TABLE notes(text)")
 	run := func(c *api.Client, baton, sql string) string {
 		t.Helper()
 		body, err := json.Marshal(hrana.Pipeline{Baton: baton, Requests: []hrana.Request{{Type: "execute", Stmt: &hrana.Stmt{SQL: &sql}}}})
@@ -43,7 +43,7 @@ func TestRotationRevokesOpenRequests(t *testing.T) {
 	}
 
 	old := &api.Client{Address: follower.HTTP, Token: w.tokenOf(follower).Reveal()}
-	w.soon("the follower has a change log", func() bool {
+	w.waitUntil("the follower has a change log", func() bool {
 		return old.Changes(w.ctx, db, "", nil, func(api.Change) error { return api.ErrInvalid }) == api.ErrInvalid
 	})
 	streaming, ended := make(chan struct{}, 1), make(chan error, 1)
@@ -65,7 +65,7 @@ func TestRotationRevokesOpenRequests(t *testing.T) {
 	w.rotate(primary)
 	<-ended
 	w.must(w.ctx.Err())
-	w.soon("the write lock is released", func() bool {
+	w.waitUntil("the write lock is released", func() bool {
 		return exec.CommandContext(w.ctx, "sqlite3", primary.DB(db), "BEGIN IMMEDIATE; ROLLBACK").Run() == nil
 	})
 
@@ -86,5 +86,5 @@ func TestRotationRevokesOpenRequests(t *testing.T) {
 		baton = run(local, baton, "INSERT INTO notes VALUES('kept')")
 	}
 	run(local, baton, "COMMIT")
-	w.says(primary, fmt.Sprintf("text,n\nkept,%d", rows), "SELECT text, count(*) AS n FROM notes GROUP BY text")
+	w.checkSQL(primary, fmt.Sprintf("text,n\nkept,%d", rows), "SELECT text, count(*) AS n FROM notes GROUP BY text")
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // rollbackResponse is the JSON response to a rollback request.
-type rolledBack struct {
+type rollbackResponse struct {
 	From     string `json:"from"`
 	To       string `json:"to"`
 	TXID     string `json:"txid"`
@@ -28,7 +28,7 @@ type rolledBack struct {
 }
 
 // rollback asks n over HTTP to roll the database back to the target given by the query parameters in point.
-func (a *archived) rollback(n *testcluster.Node, point url.Values) rolledBack {
+func (a *archived) rollback(n *testcluster.Node, point url.Values) rollbackResponse {
 	a.t.Helper()
 	token, err := os.ReadFile(a.token)
 	a.must(err)
@@ -40,7 +40,7 @@ func (a *archived) rollback(n *testcluster.Node, point url.Values) rolledBack {
 	res, err := client.Do(req)
 	a.must(err)
 	defer res.Body.Close()
-	var back rolledBack
+	var back rollbackResponse
 	a.must(json.NewDecoder(res.Body).Decode(&back))
 	if res.StatusCode != http.StatusOK {
 		a.t.Fatalf("rollback to %v on %s: %s: %s", point, n.Name, res.Status, back.Error)
@@ -55,7 +55,7 @@ func (a *archived) rollback(n *testcluster.Node, point url.Values) rolledBack {
 func TestRollbackUnderLoad(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 4*time.Minute, testcluster.Options{Args: calm})
-	a.beginAll()
+	a.startAll()
 	var readers []*app.Child
 	for _, n := range a.Nodes {
 		readers = append(readers, a.app(n, "reader", "--forward=false"))
@@ -64,7 +64,7 @@ func TestRollbackUnderLoad(t *testing.T) {
 		a.rollBackUnderLoad(by)
 	}
 	for _, r := range readers {
-		a.more(r, 50)
+		a.waitMore(r, 50)
 	}
 	a.finish(readers...)
 	digest, err := a.Compare(a.ctx)
@@ -72,9 +72,9 @@ func TestRollbackUnderLoad(t *testing.T) {
 	t.Logf("after both: %v", digest.Rows)
 
 	// The rollback is archived like any other commit.
-	a.covered(a.primary())
-	a.lose(a.Nodes...)
-	a.again(a.Nodes[2])
+	a.waitArchived(a.primary())
+	a.destroy(a.Nodes...)
+	a.startFromArchive(a.Nodes[2])
 	again, err := a.Compare(a.ctx)
 	a.must(err)
 	if again.Content != digest.Content {
@@ -95,22 +95,22 @@ func (a *archived) rollBackUnderLoad(by string) {
 		a.must(err)
 		return r
 	}
-	a.more(bank, 50)
+	a.waitMore(bank, 50)
 	earlier := committed()
-	to := url.Values{"txid": {a.covered(primary)}}
+	to := url.Values{"txid": {a.waitArchived(primary)}}
 	if by == "timestamp" {
 		s, err := primary.Status(a.ctx)
 		a.must(err)
 		to = url.Values{"timestamp": {s.Archived(testcluster.DatabaseName).At}}
 	}
 	before := committed() // the rollback target lies between earlier and before
-	a.more(bank, 50)
-	a.more(mixed, 20)
+	a.waitMore(bank, 50)
+	a.waitMore(mixed, 20)
 	a.grow(primary, 1)
 	undone := committed()
 	back := a.rollback(primary, to)
 	after := committed()
-	a.more(bank, 30)
+	a.waitMore(bank, 30)
 	for _, n := range a.Nodes {
 		if _, err := n.Run(a.ctx, "wait", testcluster.DatabaseName, back.Bookmark, "--timeout", "20s"); err != nil {
 			a.t.Error(err)
@@ -133,13 +133,13 @@ func (a *archived) rollBackUnderLoad(by string) {
 	if lost, most := len(missing(committed())), after.Committed()-earlier.Committed(); lost > most {
 		a.t.Errorf("by %s: %d commits are missing, of which %d can have been undone", by, lost, most)
 	}
-	a.holds(path, nil)
-	a.wantLeft(back.From, undone)
+	a.checkCommits(path, nil)
+	a.checkPreRollbackState(back.From, undone)
 }
 
 // checkPreRollbackState restores txid, the state just before a rollback, and checks that it contains every
 // commit in undone.
-func (a *archived) wantLeft(txid string, undone *oracle.Record) {
+func (a *archived) checkPreRollbackState(txid string, undone *oracle.Record) {
 	a.t.Helper()
 	path := filepath.Join(a.t.TempDir(), "left.db")
 	out, err := a.Nodes[0].Exec(a.ctx, "restore", a.url+"/"+testcluster.DatabaseName, "-o", path, "--txid", txid, "--json")
@@ -163,22 +163,22 @@ func (a *archived) wantLeft(txid string, undone *oracle.Record) {
 func TestRollbackIsCutOff(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 5*time.Minute, testcluster.Options{Args: calm})
-	a.beginAll()
+	a.startAll()
 	primary := a.primary()
-	c := a.rowsFrom(primary)
+	c := a.openDB(primary)
 	a.must(c.Exec(`WITH RECURSIVE i(n) AS (SELECT 1 UNION ALL SELECT n+1 FROM i WHERE n<10000) INSERT INTO item(n) SELECT n FROM i`))
 	a.must(c.Close())
-	whole := time.Duration(0)
+	rollbackTime := time.Duration(0)
 	done, undone, cut := 0, 0, 0
 	for round := 0; round < pick(4, 40) || cut == 0; round++ {
 		primary = a.primary()
 		a.must(a.WaitSettled(a.ctx))
-		point := a.covered(primary)
+		point := a.waitArchived(primary)
 		then := a.digest(primary)
-		c := a.rowsFrom(primary)
+		c := a.openDB(primary)
 		a.must(c.Exec("UPDATE item SET body=hex(randomblob(100))")) // gives the rollback many pages to rewrite
 		a.must(c.Close())
-		a.covered(primary)
+		a.waitArchived(primary)
 		now := a.digest(primary)
 		begun := time.Now()
 		ended := make(chan error, 1)
@@ -188,9 +188,9 @@ func TestRollbackIsCutOff(t *testing.T) {
 		}()
 		if round == 0 {
 			a.must(<-ended)
-			whole = time.Since(begun)
+			rollbackTime = time.Since(begun)
 		} else {
-			a.pause(whole)
+			a.pause(rollbackTime)
 			primary.Kill()
 			err := <-ended
 			if err != nil {
@@ -213,7 +213,7 @@ func TestRollbackIsCutOff(t *testing.T) {
 			t.Fatalf("round %d: it has %v, neither %v nor %v", round, digest.Rows, then.Rows, now.Rows)
 		}
 	}
-	t.Logf("it takes %s and was cut off %d times; %d times it was done, %d times not", whole, cut, done, undone)
+	t.Logf("it takes %s and was cut off %d times; %d times it was done, %d times not", rollbackTime, cut, done, undone)
 }
 
 // equal reports whether the rows on all nodes match want.
@@ -228,12 +228,12 @@ func (a *archived) equal(want app.Digest) bool {
 func TestRollbackRefuses(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 2*time.Minute, testcluster.Options{Nonvoters: true, Size: 2, Args: calm})
-	a.beginAll()
+	a.startAll()
 	first, second := a.Nodes[0], a.Nodes[1]
 	bank := a.writer(first, "bank", "--count", "50")
 	_, err := bank.Wait()
 	a.must(err)
-	point := a.covered(first)
+	point := a.waitArchived(first)
 	before := a.digest(first)
 	for _, tt := range []struct {
 		n    *testcluster.Node
@@ -255,7 +255,7 @@ func TestRollbackRefuses(t *testing.T) {
 	}
 	// The page size cannot change under a running application, so a rollback across such a change is refused.
 	a.changePageSize(first)
-	a.covered(first)
+	a.waitArchived(first)
 	if _, err := first.Run(a.ctx, "rollback", "app", "--yes", "--txid", point); err == nil || !strings.Contains(err.Error(), "page size was 4096 then and is 8192 now") {
 		t.Errorf("to another page size: %v", err)
 	}

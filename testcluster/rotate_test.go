@@ -48,7 +48,7 @@ func (w *world) rotate(n *testcluster.Node, args ...string) {
 }
 
 // acceptsToken reports whether n accepts t on its node-to-node port and on its HTTP API.
-func (w *world) opens(t secure.Token, n *testcluster.Node) (port, http bool) {
+func (w *world) acceptsToken(t secure.Token, n *testcluster.Node) (port, http bool) {
 	w.t.Helper()
 	ring, err := secure.NewKeyring("stranger", t)
 	w.must(err)
@@ -63,12 +63,12 @@ func (w *world) opens(t secure.Token, n *testcluster.Node) (port, http bool) {
 	case !errors.Is(err, secure.ErrKeyID):
 		w.t.Errorf("%s refuses %v for another reason: %v", n.Name, t, err)
 	}
-	return port, w.change(t, n) != 401
+	return port, w.postWithToken(t, n) != 401
 }
 
 // postWithToken sends a request that requires authorization but has no effect, a reseed of a nonexistent
 // node, and returns the HTTP status code.
-func (w *world) change(t secure.Token, n *testcluster.Node) int {
+func (w *world) postWithToken(t secure.Token, n *testcluster.Node) int {
 	w.t.Helper()
 	r, err := http.NewRequestWithContext(w.ctx, http.MethodPost, "http://"+n.HTTP+"/v1/reseed?node=nobody", nil)
 	w.must(err)
@@ -81,7 +81,7 @@ func (w *world) change(t secure.Token, n *testcluster.Node) int {
 
 // checkToken waits for the rotation to finish, and checks that every node stores and accepts now and
 // rejects former.
-func (w *world) goesBy(now, former secure.Token) {
+func (w *world) checkToken(now, former secure.Token) {
 	w.t.Helper()
 	for _, n := range w.Nodes {
 		_, err := n.WaitFor(w.ctx, "the end of the change", func(s testcluster.Status) bool {
@@ -91,10 +91,10 @@ func (w *world) goesBy(now, former secure.Token) {
 		if got := w.tokenOf(n); !got.Equal(now) {
 			w.t.Errorf("%s has %v, want %v", n.Name, got, now)
 		}
-		if port, http := w.opens(now, n); !port || !http {
+		if port, http := w.acceptsToken(now, n); !port || !http {
 			w.t.Errorf("%s refuses the new token: port %t, HTTP %t", n.Name, port, http)
 		}
-		if port, http := w.opens(former, n); port || http {
+		if port, http := w.acceptsToken(former, n); port || http {
 			w.t.Errorf("%s still accepts the former token: port %t, HTTP %t", n.Name, port, http)
 		}
 	}
@@ -102,7 +102,7 @@ func (w *world) goesBy(now, former secure.Token) {
 
 // disruptions returns n's events that indicate a disruption: changes of role, primary or fence, and deaths
 // of members.
-func (w *world) told(n *testcluster.Node) (all []string) {
+func (w *world) disruptions(n *testcluster.Node) (all []string) {
 	w.t.Helper()
 	f, err := os.Open(filepath.Join(n.DataDir, "events.jsonl"))
 	w.must(err)
@@ -125,7 +125,7 @@ func (w *world) told(n *testcluster.Node) (all []string) {
 // API and the archive must all reject the old token.
 func TestRotateTokenWithoutOutage(t *testing.T) {
 	t.Parallel()
-	w := plannedWebs(t, 4*time.Minute, append([]string{"--proxy-sync"}, calm...)...)
+	w := newWebCluster(t, 4*time.Minute, append([]string{"--proxy-sync"}, calm...)...)
 	dir := filepath.Join(w.Dir, "archive")
 	w.must(os.Mkdir(dir, 0o755))
 	a := w.archiveTo("file://"+dir, dir)
@@ -143,10 +143,10 @@ func TestRotateTokenWithoutOutage(t *testing.T) {
 	lost := 0
 	for _, n := range w.Nodes {
 		readers[n] = w.app(n, "reader")
-		lost += len(w.told(n))
+		lost += len(w.disruptions(n))
 	}
-	a.covered(primary)
-	end := w.comers(4, false)
+	a.waitArchived(primary)
+	end := w.startVisitors(4, false)
 	first := w.tokenOf(primary)
 	for i, asked := range []*testcluster.Node{w.Nodes[1], w.Nodes[0]} {
 		old := w.tokenOf(primary)
@@ -157,20 +157,20 @@ func TestRotateTokenWithoutOutage(t *testing.T) {
 		began := time.Now()
 		w.rotate(asked, args...)
 		t.Logf("changed within %v", time.Since(began).Round(time.Millisecond))
-		w.goesBy(w.tokenOf(asked), old)
-		w.more(bank, 20)
+		w.checkToken(w.tokenOf(asked), old)
+		w.waitMore(bank, 20)
 	}
-	if failed := w.tell("through two changes of the token", end()); len(failed) > 0 {
+	if failed := w.summarize("through two changes of the token", end()); len(failed) > 0 {
 		t.Errorf("not answered: %q", failed)
 	}
 	var all []string
 	for _, n := range w.Nodes {
-		all = append(all, w.told(n)...)
+		all = append(all, w.disruptions(n)...)
 	}
 	if after := w.status(primary); after.Epoch != before.Epoch || !testcluster.IsPrimary(after) || len(all) != lost {
 		t.Errorf("epoch %d became %d, %d events of what is lost or moved %d: %q", before.Epoch, after.Epoch, lost, len(all), all)
 	}
-	w.latecomers(a, first)
+	w.checkLateJoiners(a, first)
 	w.finish(bank)
 	w.finishAll(readers)
 	w.finishWebs()
@@ -179,12 +179,12 @@ func TestRotateTokenWithoutOutage(t *testing.T) {
 
 // checkLateJoiners checks that a new node is refused with the original token, first, and can join with the
 // current one.
-func (w *webs) latecomers(a *archived, first secure.Token) {
+func (w *webCluster) checkLateJoiners(a *archived, first secure.Token) {
 	w.t.Helper()
 	late := w.stranger("late", w.tokenFile("first", first))
 	late.Args = withoutProxy(late.Args)
-	if said := a.refusedStart(late); !strings.Contains(said, "refuses this node's token") || !strings.Contains(said, "changed since") {
-		w.t.Errorf("a node with the first token says %s", said)
+	if output := a.refusedStart(late); !strings.Contains(output, "refuses this node's token") || !strings.Contains(output, "changed since") {
+		w.t.Errorf("a node with the first token says %s", output)
 	}
 	late.TokenFile = w.tokenFile("present", w.tokenOf(w.Nodes[0]))
 	w.must(os.RemoveAll(late.DataDir))
@@ -205,7 +205,7 @@ func (w *webs) latecomers(a *archived, first secure.Token) {
 	w.must(member.Terminate(30 * time.Second))
 	w.must(w.StartNode(member))
 	w.must(w.WaitSettled(w.ctx))
-	if said := member.LogTail(64 << 10); !strings.Contains(said, "FORMER ONE") {
+	if output := member.LogTail(64 << 10); !strings.Contains(output, "FORMER ONE") {
 		w.t.Errorf("%s does not say that its token is a former one", member.Name)
 	}
 	member.TokenFile = kept
@@ -222,21 +222,21 @@ func withoutProxy(args []string) []string {
 // original token and succeeds with the current one.
 func (a *archived) onlyNewTokenRestores(primary *testcluster.Node, first secure.Token) {
 	a.t.Helper()
-	a.covered(primary)
+	a.waitArchived(primary)
 	want := a.digest(primary)
 	present := a.tokenFile("present", a.tokenOf(primary))
-	a.lose(a.Nodes...)
+	a.destroy(a.Nodes...)
 	for _, n := range a.Nodes {
 		n.Args = withoutProxy(n.Args)
 	}
 	heir := a.Nodes[1]
 	heir.Peers, heir.TokenFile = nil, a.tokenFile("first", first)
-	if said := a.refusedStart(heir); !strings.Contains(said, "belongs to another cluster") {
-		a.t.Errorf("with the first token: %s", said)
+	if output := a.refusedStart(heir); !strings.Contains(output, "belongs to another cluster") {
+		a.t.Errorf("with the first token: %s", output)
 	}
 	a.must(os.RemoveAll(heir.DataDir))
 	a.token = present
-	a.again(heir)
+	a.startFromArchive(heir)
 	if got := a.digest(heir); got.Content != want.Content {
 		a.t.Errorf("restored %+v, want %+v", got, want)
 	}
@@ -247,8 +247,8 @@ func (a *archived) onlyNewTokenRestores(primary *testcluster.Node, first secure.
 func TestRotateTokenThroughKills(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 4*time.Minute, testcluster.Options{Args: calm})
-	a.beginAll()
-	banks := a.everywhere(50)
+	a.startAll()
+	banks := a.startBanks(50)
 	for range pick(1, 6) {
 		a.rotateThroughKills(banks)
 	}
@@ -262,7 +262,7 @@ func TestRotateTokenThroughKills(t *testing.T) {
 func (a *archived) rotateThroughKills(banks map[*testcluster.Node]*app.Child) {
 	a.t.Helper()
 	primary := a.ready(banks)
-	a.covered(primary)
+	a.waitArchived(primary)
 	old := a.tokenOf(primary)
 	away := a.another(primary)
 	away.Kill()
@@ -272,17 +272,17 @@ func (a *archived) rotateThroughKills(banks map[*testcluster.Node]*app.Child) {
 	asking, gone := context.WithCancel(a.ctx)
 	defer gone()
 	go primary.Exec(asking, "token", "rotate", "--data-dir", primary.DataDir) //nolint:errcheck // the node dies before it can answer
-	a.killedIn("accept", primary, away)
+	a.killInPhase("accept", primary, away)
 
 	primary = a.ready(banks)
-	a.killedIn("use", primary, nil)
+	a.killInPhase("use", primary, nil)
 
 	primary = a.ready(banks)
 	away = a.another(primary)
 	away.Kill()
 	a.must(os.Remove(a.dir))
 	a.must(os.Rename(hidden, a.dir))
-	a.killedIn("retire", primary, away)
+	a.killInPhase("retire", primary, away)
 
 	now, err := a.ready(banks).WaitFor(a.ctx, "the end of the change", func(s testcluster.Status) bool { return s.Token.Rotation == nil })
 	a.must(err)
@@ -290,7 +290,7 @@ func (a *archived) rotateThroughKills(banks map[*testcluster.Node]*app.Child) {
 	if token.Equal(old) || token.KeyID() != now.Token.KeyID {
 		a.t.Errorf("changed from %v to %v, and the status has %s", old, token, now.Token.KeyID)
 	}
-	a.goesBy(token, old)
+	a.checkToken(token, old)
 }
 
 // another returns a random node other than not.
@@ -303,7 +303,7 @@ func (w *world) another(not *testcluster.Node) *testcluster.Node {
 
 // killInPhase waits until the given rotation phase is blocked only on the node away, or only on the archive
 // if away is nil. It then kills the primary and restarts both nodes.
-func (a *archived) killedIn(phase string, primary, away *testcluster.Node) {
+func (a *archived) killInPhase(phase string, primary, away *testcluster.Node) {
 	a.t.Helper()
 	_, err := primary.WaitFor(a.ctx, "phase "+phase, func(s testcluster.Status) bool {
 		r := s.Token.Rotation

@@ -22,9 +22,9 @@ import (
 // that can inject network and server faults.
 type onS3 struct {
 	*archived
-	server *s3server.Server
-	proxy  *s3server.Proxy
-	aside  string // endpoint without faults, for the test's own reads of the archive
+	server         *s3server.Server
+	proxy          *s3server.Proxy
+	directEndpoint string // endpoint without faults, for the test's own reads of the archive
 }
 
 // prefix is the archive's key prefix in the bucket.
@@ -35,15 +35,15 @@ func newOnS3(t *testing.T, limit time.Duration, o testcluster.Options) *onS3 {
 	t.Helper()
 	w := newWorld(t, limit, o)
 	a := &onS3{server: startS3(w)}
-	a.aside = a.server.Endpoint()
-	a.proxy = a.front(w)
+	a.directEndpoint = a.server.Endpoint()
+	a.proxy = a.startProxy(w)
 	a.archived = w.archiveTo(s3server.URL(a.proxy.Endpoint(), prefix), a.server.DataDir())
 	return a
 }
 
 // setS3Env sets the environment variables that clients of the test S3 servers need. It sets them for the
 // whole process, because parallel tests cannot use t.Setenv.
-func welcomeOnS3() (err error) {
+func setS3Env() (err error) {
 	for _, entry := range s3server.Env() {
 		name, value, _ := strings.Cut(entry, "=")
 		err = errors.Join(err, os.Setenv(name, value))
@@ -71,7 +71,7 @@ func startS3(w *world) *s3server.Server {
 }
 
 // startProxy starts a new fault-injecting proxy in front of the S3 server.
-func (a *onS3) front(w *world) *s3server.Proxy {
+func (a *onS3) startProxy(w *world) *s3server.Proxy {
 	w.t.Helper()
 	p, err := s3server.StartProxy(a.server.Endpoint(), w.rng.Uint64(), nil)
 	w.must(err)
@@ -85,7 +85,7 @@ func (a *onS3) front(w *world) *s3server.Proxy {
 
 // direct returns the database's archive URL, bypassing the nodes' proxies.
 func (a *onS3) direct() string {
-	return s3server.URL(a.aside, prefix+"/"+testcluster.DatabaseName)
+	return s3server.URL(a.directEndpoint, prefix+"/"+testcluster.DatabaseName)
 }
 
 // restored holds the output of "lsnode restore --json" and the path of the restored file.
@@ -110,9 +110,9 @@ func (a *archived) restore(url string, args ...string) (restored, error) {
 
 // checkArchive waits until all commits are archived and restores the database. It checks that the result
 // matches primary by raw pages, by rows, and against the commit records. No application may be writing.
-func (a *onS3) archiveHolds(primary *testcluster.Node) restored {
+func (a *onS3) checkArchive(primary *testcluster.Node) restored {
 	a.t.Helper()
-	txid := a.covered(primary)
+	txid := a.waitArchived(primary)
 	r, err := a.restore(a.direct())
 	a.must(err)
 	want := a.digest(primary)

@@ -37,7 +37,7 @@ func (w *world) snippet(language string, number int) *snippet {
 }
 
 // replace replaces old with by. It fails the test unless old occurs exactly the given number of times.
-func (s *snippet) put(old, by string, times int) {
+func (s *snippet) replace(old, by string, times int) {
 	s.w.t.Helper()
 	if found := strings.Count(s.text, old); found != times {
 		s.w.t.Fatalf("the documentation names %q %d times, not %d", old, found, times)
@@ -106,8 +106,8 @@ func (w *world) server(path string, args ...string) {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 		_ = log.Close()
-		if said, err := os.ReadFile(log.Name()); w.t.Failed() && err == nil {
-			w.t.Logf("---- log of %s\n%s", filepath.Base(path), said[max(0, len(said)-4<<10):])
+		if output, err := os.ReadFile(log.Name()); w.t.Failed() && err == nil {
+			w.t.Logf("---- log of %s\n%s", filepath.Base(path), output[max(0, len(output)-4<<10):])
 		}
 	})
 }

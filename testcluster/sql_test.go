@@ -27,7 +27,7 @@ func (w *world) sql(n *testcluster.Node, sql string, flags ...string) (string, e
 }
 
 // checkSQL runs sql through n and checks that the output is want.
-func (w *world) says(n *testcluster.Node, want, sql string) {
+func (w *world) checkSQL(n *testcluster.Node, want, sql string) {
 	w.t.Helper()
 	if got, err := w.sql(n, sql); err != nil || got != want {
 		w.t.Errorf("%s: %s: %q, %v, want %q", n.Name, sql, got, err, want)
@@ -39,10 +39,10 @@ func TestSQLOnAnyNode(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: calm})
 	first := w.primary()
-	w.says(first, "", "CREATE TABLE notes(id INTEGER PRIMARY KEY, text UNIQUE)")
+	w.checkSQL(first, "", "CREATE TABLE notes(id INTEGER PRIMARY KEY, text UNIQUE)")
 	for i, n := range w.Nodes {
-		w.says(n, fmt.Sprintf("id\n%d", i+1), fmt.Sprintf("INSERT INTO notes(text) VALUES('%s') RETURNING id", n.Name))
-		w.says(n, fmt.Sprintf("n\n%d", i+1), "SELECT count(*) AS n FROM notes") // the node must show its own write
+		w.checkSQL(n, fmt.Sprintf("id\n%d", i+1), fmt.Sprintf("INSERT INTO notes(text) VALUES('%s') RETURNING id", n.Name))
+		w.checkSQL(n, fmt.Sprintf("n\n%d", i+1), "SELECT count(*) AS n FROM notes") // the node must show its own write
 	}
 	if _, err := w.sql(w.Nodes[1], "INSERT INTO notes(text) VALUES('"+first.Name+"')"); err == nil || !strings.Contains(err.Error(), "UNIQUE constraint failed: notes.text") {
 		t.Errorf("a row that is there: %v", err)
@@ -51,10 +51,10 @@ func TestSQLOnAnyNode(t *testing.T) {
 	second := w.primary(first)
 	for _, n := range w.Nodes {
 		if n != first {
-			w.says(n, "", "INSERT INTO notes(text) VALUES('"+n.Name+" again')")
+			w.checkSQL(n, "", "INSERT INTO notes(text) VALUES('"+n.Name+" again')")
 		}
 	}
-	w.says(second, "n\n5", "SELECT count(*) AS n FROM notes")
+	w.checkSQL(second, "n\n5", "SELECT count(*) AS n FROM notes")
 }
 
 // post sends an authenticated POST request to n and returns the response body.
@@ -140,8 +140,8 @@ func TestOpenTransactionHoldsNothingUp(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: calm})
 	old := w.primary()
-	w.guarded(old)
-	w.says(old, "", "CREATE TABLE notes(text)")
+	w.waitGuard(old)
+	w.checkSQL(old, "", "CREATE TABLE notes(text)")
 	for _, end := range []struct {
 		name string
 		do   func(*testcluster.Node)
@@ -158,11 +158,11 @@ func TestOpenTransactionHoldsNothingUp(t *testing.T) {
 		// The client holds the write lock in an endless query, for up to a minute.
 		program, err := build()
 		w.must(err)
-		_, in, _ := w.talking(program, "sql", "--data-dir", old.DataDir, "--time", "1m", testcluster.DatabaseName)
+		_, in, _ := w.startPiped(program, "sql", "--data-dir", old.DataDir, "--time", "1m", testcluster.DatabaseName)
 		_, err = fmt.Fprintln(in, "BEGIN IMMEDIATE; INSERT INTO notes VALUES('open'); WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n) SELECT count(*) FROM n;")
 		w.must(err)
 		w.must(in.Close())
-		w.soon("the lock is held", func() bool {
+		w.waitUntil("the lock is held", func() bool {
 			out, err := exec.CommandContext(w.ctx, "sqlite3", old.DB(testcluster.DatabaseName), "BEGIN IMMEDIATE; ROLLBACK").CombinedOutput()
 			return err != nil && strings.Contains(string(out), "locked")
 		})
@@ -170,7 +170,7 @@ func TestOpenTransactionHoldsNothingUp(t *testing.T) {
 		end.do(old)
 		next := w.primary(old)
 		t.Logf("%s: %s is primary after %v", end.name, next.Name, time.Since(began))
-		w.says(next, "n\n0", "SELECT count(*) AS n FROM notes")
+		w.checkSQL(next, "n\n0", "SELECT count(*) AS n FROM notes")
 		w.must(old.Cont())
 	}
 	for _, n := range w.Nodes {
@@ -194,18 +194,18 @@ func TestCaches(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
 	primary := w.primary()
-	w.says(primary, "", "CREATE TABLE cache(key TEXT PRIMARY KEY, value TEXT, until REAL)")
+	w.checkSQL(primary, "", "CREATE TABLE cache(key TEXT PRIMARY KEY, value TEXT, until REAL)")
 	for _, n := range w.Nodes {
-		for _, p := range w.stacks(n, caches...) {
+		for _, p := range w.startStacks(n, caches...) {
 			key := n.Name + strings.ReplaceAll(p.name, " ", "-")
-			p.says("ready")
+			p.expectLine("ready")
 			one := []*program{p}
-			replies(one, "ok", "put "+key+" one")
-			replies(one, "ok", "put "+key+" it's")
-			replies(one, "it's", "get "+key)
-			w.says(primary, "n\n1", "SELECT count(*) AS n FROM cache WHERE key LIKE '%"+strings.ReplaceAll(key, "'", "''")+"%'")
-			replies(one, "ok", "drop "+key)
-			replies(one, key+"-ada", "session "+key+"-ada")
+			expectReplies(one, "ok", "put "+key+" one")
+			expectReplies(one, "ok", "put "+key+" it's")
+			expectReplies(one, "it's", "get "+key)
+			w.checkSQL(primary, "n\n1", "SELECT count(*) AS n FROM cache WHERE key LIKE '%"+strings.ReplaceAll(key, "'", "''")+"%'")
+			expectReplies(one, "ok", "drop "+key)
+			expectReplies(one, key+"-ada", "session "+key+"-ada")
 		}
 	}
 }
@@ -231,8 +231,8 @@ func TestWritesOverFailovers(t *testing.T) {
 		t.Helper()
 		for _, n := range w.Nodes {
 			if !slices.Contains(except, n) {
-				w.more(executing[n], 10)
-				w.more(sending[n], 3)
+				w.waitMore(executing[n], 10)
+				w.waitMore(sending[n], 3)
 			}
 		}
 	}
@@ -262,7 +262,7 @@ func TestWritesOverFailovers(t *testing.T) {
 		}
 	}
 	reader := w.app(w.primary(), "reader") // a partial transaction would make the sum of balances wrong
-	w.more(reader, 1)
+	w.waitMore(reader, 1)
 	w.finish(reader)
 	if v := w.verify(); v.Quarantined != 0 {
 		t.Errorf("%+v: what was said to be done is nowhere but in quarantine", v)

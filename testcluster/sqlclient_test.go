@@ -17,7 +17,7 @@ import (
 )
 
 // roundRobinProxy starts a proxy that sends each request to the next node, and returns its URL.
-func (w *world) inTurn() string {
+func (w *world) roundRobinProxy() string {
 	var next atomic.Int64
 	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		n := w.Nodes[int(next.Add(1))%len(w.Nodes)]
@@ -43,7 +43,7 @@ func TestLibSQLClients(t *testing.T) {
 	w.must(err)
 	token = strings.TrimSpace(token)
 	w.must(w.Start(w.ctx))
-	address := w.inTurn()
+	address := w.roundRobinProxy()
 	for _, tool := range []struct {
 		name string
 		argv []string

@@ -55,7 +55,7 @@ func TestDriverSurvivesSwitchover(t *testing.T) {
 	if _, err := db.Exec("INSERT INTO item(n) VALUES(1)"); err == nil || !strings.Contains(err.Error(), "readonly database") {
 		t.Errorf("a write to a copy: %v", err)
 	}
-	w.lead(n)
+	w.makePrimary(n)
 	for range 8 {
 		_, err := db.Exec("INSERT INTO item(n) VALUES(2)")
 		w.must(err)
@@ -75,14 +75,14 @@ func TestDriversInGo(t *testing.T) {
 	path := filepath.Join(w.Dir, "drivers")
 	compile := exec.CommandContext(w.ctx, "go", "build", "-o", path, ".")
 	compile.Dir = filepath.Join("..", "tools", "drivers")
-	if said, err := compile.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, said)
+	if output, err := compile.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
 	}
 	w.must(w.Start(w.ctx))
-	w.lead(old)
+	w.makePrimary(old)
 	var programs []*program
 	for _, name := range []string{"modernc", "ncruces"} {
-		programs = append(programs, w.program(name, path, name, n.DB(testcluster.DatabaseName), n.DataDir))
+		programs = append(programs, w.startProgram(name, path, name, n.DB(testcluster.DatabaseName), n.DataDir))
 	}
-	w.survive(old, n, programs)
+	w.checkSurvivesFailover(old, n, programs)
 }

@@ -64,18 +64,18 @@ func (s *sqlStream) begin(n *testcluster.Node, sql string) <-chan string {
 }
 
 // sqlCluster is a cluster of three voters and one nonvoting replica, to which clients send SQL.
-type moments struct {
+type sqlCluster struct {
 	*world
 	replica *testcluster.Node
 }
 
-func newMoments(t *testing.T) *moments {
+func newSQLCluster(t *testing.T) *sqlCluster {
 	w := newWorld(t, 4*time.Minute, testcluster.Options{Size: 4,
 		Args: append([]string{"--sql-idle", "1m", "--sql-time", "2m"}, calm...)})
-	m := &moments{w, w.Nodes[3]}
+	m := &sqlCluster{w, w.Nodes[3]}
 	m.replica.Nonvoter = true
 	w.must(w.Start(w.ctx))
-	w.says(m.replica, "", "CREATE TABLE keys(key, n)")
+	w.checkSQL(m.replica, "", "CREATE TABLE keys(key, n)")
 	return m
 }
 
@@ -87,7 +87,7 @@ func addKey(key string, count int) string {
 }
 
 // open returns a stream with an open transaction that has inserted a row with key.
-func (m *moments) open(n *testcluster.Node, key string) *sqlStream {
+func (m *sqlCluster) open(n *testcluster.Node, key string) *sqlStream {
 	m.t.Helper()
 	s := &sqlStream{w: m.world}
 	if got := s.run(n, "BEGIN IMMEDIATE") + s.run(n, addKey(key, 1)); got != done+done {
@@ -98,7 +98,7 @@ func (m *moments) open(n *testcluster.Node, key string) *sqlStream {
 
 // checkOutcome restarts dead nodes and checks that got is one of want. The row with key must exist exactly
 // once if got is done, and must not exist otherwise.
-func (m *moments) answered(key, got string, want ...string) {
+func (m *sqlCluster) checkOutcome(key, got string, want ...string) {
 	m.t.Helper()
 	for _, n := range m.Nodes {
 		if !n.Running() {
@@ -111,11 +111,11 @@ func (m *moments) answered(key, got string, want ...string) {
 		m.t.Errorf("%s: the answer is %s, want %q", key, got, want)
 	}
 	rows := map[bool]string{true: "n\n1", false: "n\n0"}[got == done]
-	m.says(m.primary(), rows, "SELECT count(*) AS n FROM keys WHERE key = '"+key+"'")
+	m.checkSQL(m.primary(), rows, "SELECT count(*) AS n FROM keys WHERE key = '"+key+"'")
 }
 
 // withConn opens n's database file directly, bypassing lsnode, and returns the result of do.
-func (m *moments) ask(n *testcluster.Node, do func(*app.Conn) bool) bool {
+func (m *sqlCluster) withConn(n *testcluster.Node, do func(*app.Conn) bool) bool {
 	c, err := app.Open(n.DB(testcluster.DatabaseName), app.Settings{})
 	m.must(err)
 	defer c.Close()
@@ -123,15 +123,15 @@ func (m *moments) ask(n *testcluster.Node, do func(*app.Conn) bool) bool {
 }
 
 // waitWriteLock waits until the write lock on n's database is held or a result is available on answer.
-func (m *moments) writes(n *testcluster.Node, answer <-chan string) {
+func (m *sqlCluster) waitWriteLock(n *testcluster.Node, answer <-chan string) {
 	m.t.Helper()
-	m.soon("a statement that writes", func() bool {
-		return len(answer) > 0 || m.ask(n, func(c *app.Conn) bool { return app.IsBusy(c.Exec("BEGIN IMMEDIATE; ROLLBACK")) })
+	m.waitUntil("a statement that writes", func() bool {
+		return len(answer) > 0 || m.withConn(n, func(c *app.Conn) bool { return app.IsBusy(c.Exec("BEGIN IMMEDIATE; ROLLBACK")) })
 	})
 }
 
 // otherVoters returns all voters except but.
-func (m *moments) otherVoters(but *testcluster.Node) []*testcluster.Node {
+func (m *sqlCluster) otherVoters(but *testcluster.Node) []*testcluster.Node {
 	return slices.DeleteFunc(slices.Clone(m.Nodes[:3]), func(n *testcluster.Node) bool { return n == but })
 }
 
@@ -139,9 +139,9 @@ func (m *moments) otherVoters(but *testcluster.Node) []*testcluster.Node {
 // a statement is writing.
 func TestSQLWhenPrimaryIsKilled(t *testing.T) {
 	t.Parallel()
-	m := newMoments(t)
+	m := newSQLCluster(t)
 	m.primary().Kill()
-	m.answered("before", (&sqlStream{w: m.world}).run(m.replica, addKey("before", 1)), done)
+	m.checkOutcome("before", (&sqlStream{w: m.world}).run(m.replica, addKey("before", 1)), done)
 
 	s, old := m.open(m.replica, "within"), m.primary()
 	old.Kill()
@@ -149,17 +149,17 @@ func TestSQLWhenPrimaryIsKilled(t *testing.T) {
 	if got := s.run(m.replica, addKey("within", 1)); got != hrana.TransactionLost {
 		t.Errorf("the next statement of the transaction: %s", got)
 	}
-	m.answered("within", s.run(m.replica, "COMMIT"), hrana.TransactionLost)
+	m.checkOutcome("within", s.run(m.replica, "COMMIT"), hrana.TransactionLost)
 
 	answer := (&sqlStream{w: m.world}).begin(m.replica, addKey("while", -1))
-	m.writes(m.primary(), answer)
+	m.waitWriteLock(m.primary(), answer)
 	m.primary().Kill()
-	m.answered("while", <-answer, hrana.OutcomeUnknown)
+	m.checkOutcome("while", <-answer, hrana.OutcomeUnknown)
 
 	old = m.primary()
 	old.Crash()
 	m.otherVoters(old)[0].Crash()
-	m.answered("nobody", (&sqlStream{w: m.world}).run(m.replica, addKey("nobody", 1)), hrana.NoPrimary)
+	m.checkOutcome("nobody", (&sqlStream{w: m.world}).run(m.replica, addKey("nobody", 1)), hrana.NoPrimary)
 }
 
 // TestSQLWhenKilledBeforeMajority kills the primary after a commit but before a quorum has it. The next
@@ -167,7 +167,7 @@ func TestSQLWhenPrimaryIsKilled(t *testing.T) {
 // voters may find it in their socket buffers.
 func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 	t.Parallel()
-	m := newMoments(t)
+	m := newSQLCluster(t)
 	for _, voters := range []struct {
 		are        string
 		away, back func(*testcluster.Node) error
@@ -185,8 +185,8 @@ func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 				m.must(voters.away(n))
 			}
 			answer := s.begin(m.replica, "COMMIT")
-			m.soon("the commit on the replica", func() bool {
-				return len(answer) > 0 || m.ask(m.replica, func(c *app.Conn) bool {
+			m.waitUntil("the commit on the replica", func() bool {
+				return len(answer) > 0 || m.withConn(m.replica, func(c *app.Conn) bool {
 					return c.Row("SELECT 1 FROM keys WHERE key = '"+key+"'", new(int)) == nil
 				})
 			})
@@ -199,7 +199,7 @@ func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 			m.must(m.replica.Cont())
 			got := <-answer
 			if got != hrana.OutcomeUnknown || try == 4 {
-				m.answered(key, got, voters.want...)
+				m.checkOutcome(key, got, voters.want...)
 				break
 			}
 			m.must(m.StartNode(old))
@@ -213,29 +213,29 @@ func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 // the client continues through another node.
 func TestSQLWhenTheWayBreaks(t *testing.T) {
 	t.Parallel()
-	m := newMoments(t)
+	m := newSQLCluster(t)
 	broken := func(s *sqlStream, key string) string {
 		answer := s.begin(m.replica, addKey(key, 3_000_000))
 		worker := m.primary()
-		m.soon("a worker that counts", func() bool { return len(answer) > 0 || counts(worker) })
+		m.waitUntil("a worker that counts", func() bool { return len(answer) > 0 || workerBusy(worker) })
 		m.must(breakConnections(m.replica, worker))
 		return <-answer
 	}
-	m.answered("alone", broken(&sqlStream{w: m.world}, "alone"), done)
+	m.checkOutcome("alone", broken(&sqlStream{w: m.world}, "alone"), done)
 
 	s := m.open(m.replica, "first")
 	if got := broken(s, "second"); got != done {
 		t.Errorf("a statement within a transaction: %s", got)
 	}
-	m.answered("second", s.run(m.replica, "COMMIT"), done)
+	m.checkOutcome("second", s.run(m.replica, "COMMIT"), done)
 
 	s = m.open(m.replica, "moved")
 	m.replica.Kill()
-	m.answered("moved", s.run(m.otherVoters(m.primary())[0], "COMMIT"), done)
+	m.checkOutcome("moved", s.run(m.otherVoters(m.primary())[0], "COMMIT"), done)
 }
 
 // workerBusy reports whether n's SQL worker process is using CPU time.
-func counts(n *testcluster.Node) bool {
+func workerBusy(n *testcluster.Node) bool {
 	used := func() (ticks int) {
 		lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", n.PID()))
 		for _, list := range lists {

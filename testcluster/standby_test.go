@@ -18,11 +18,11 @@ import (
 func TestCopyFollowsArchive(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 2*time.Minute, testcluster.Options{})
-	a.beginAll()
+	a.startAll()
 	primary := a.primary()
-	banks := a.everywhere(50)
-	a.more(banks[primary], 20)
-	a.covered(primary)
+	banks := a.startBanks(50)
+	a.waitMore(banks[primary], 20)
+	a.waitArchived(primary)
 
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	a.must(err)
@@ -45,19 +45,19 @@ func TestCopyFollowsArchive(t *testing.T) {
 			time.Sleep(20 * time.Millisecond)
 		}
 	}
-	follows("its start", a.covered(primary))
+	follows("its start", a.waitArchived(primary))
 	reader, err := a.Apps.Start("reader", "--db", path, "--rate", "100", "--every", "25ms")
 	a.must(err)
 	t.Cleanup(reader.Kill)
 
 	primary.Kill()
 	primary = a.primary(primary)
-	a.more(banks[primary], 20)
-	point := a.covered(primary)
+	a.waitMore(banks[primary], 20)
+	point := a.waitArchived(primary)
 	follows("a failover", point)
-	a.more(reader, 20)
+	a.waitMore(reader, 20)
 	a.finish(reader) // the reader would fail on the rollback below
-	a.more(banks[primary], 20)
+	a.waitMore(banks[primary], 20)
 	for _, n := range a.Nodes {
 		if n != primary {
 			banks[n].Kill()
@@ -66,7 +66,7 @@ func TestCopyFollowsArchive(t *testing.T) {
 	a.finish(banks[primary])
 	_, err = primary.Run(a.ctx, "rollback", testcluster.DatabaseName, "--yes", "--txid", point)
 	a.must(err)
-	follows("a rollback", a.covered(primary))
+	follows("a rollback", a.waitArchived(primary))
 	want := a.digest(primary)
 	got, err := a.Apps.Digest(a.ctx, path)
 	a.must(err)
@@ -76,13 +76,13 @@ func TestCopyFollowsArchive(t *testing.T) {
 
 	a.must(cmd.Process.Signal(syscall.SIGTERM))
 	a.must(cmd.Wait())
-	a.lose(a.Nodes...)
+	a.destroy(a.Nodes...)
 	out, err := a.Nodes[0].Exec(a.ctx, "restore", url, "-o", path, "--follow", "--promote")
 	a.must(err)
 	t.Log(out)
 	bank, err := a.Apps.Start("bank", "--db", path, "--worker", "99", "--oracle", filepath.Join(a.Dir, "promoted"), "--every", "25ms", "--rate", "100")
 	a.must(err)
 	t.Cleanup(bank.Kill)
-	a.more(bank, 10)
+	a.waitMore(bank, 10)
 	a.finish(bank)
 }

@@ -104,7 +104,7 @@ func (s *steps) run(ctx context.Context, c *app.Conn, rate int) error {
 // during makes commits on primary while f runs.
 func (s *steps) during(w *world, primary *testcluster.Node, rate int, f func()) {
 	w.t.Helper()
-	c := w.rowsFrom(primary)
+	c := w.openDB(primary)
 	ctx, stop := context.WithCancel(w.ctx)
 	ended := make(chan error, 1)
 	go func() { ended <- s.run(ctx, c, rate) }()

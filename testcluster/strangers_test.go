@@ -48,14 +48,14 @@ func TestStrangersGetNothing(t *testing.T) {
 	reader := w.app(w.Nodes[1], "reader")
 	before := w.status(first)
 
-	t.Run("no token", func(t *testing.T) { w.turnedAway(t, w.stranger("none", "")) })
+	t.Run("no token", func(t *testing.T) { w.checkJoinRefused(t, w.stranger("none", "")) })
 	t.Run("wrong token", func(t *testing.T) {
 		file := filepath.Join(w.Dir, "other.token")
 		secret := base32.StdEncoding.WithPadding(base32.NoPadding).EncodeToString(noise(w, 32))
 		if err := os.WriteFile(file, []byte("lsn1-"+strings.ToLower(secret)+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		w.turnedAway(t, w.stranger("wrong", file))
+		w.checkJoinRefused(t, w.stranger("wrong", file))
 	})
 	t.Run("plain TCP", func(t *testing.T) {
 		for _, text := range []string{"", "GET / HTTP/1.0\r\n\r\n", "CONNECT {}\r\nPING\r\n", string(make([]byte, 64<<10)), "\x16\x03\x01\xff\xff"} {
@@ -69,7 +69,7 @@ func TestStrangersGetNothing(t *testing.T) {
 		}
 	})
 	t.Run("TLS without certificate", func(t *testing.T) {
-		for _, alpn := range [][]string{nil, {"h2", "http/1.1"}, offered} {
+		for _, alpn := range [][]string{nil, {"h2", "http/1.1"}, nodeProtocols} {
 			for _, one := range append([][]string{alpn}, each(alpn)...) {
 				conn, err := net.Dial("tcp", first.Listen)
 				if err != nil {
@@ -113,14 +113,14 @@ func TestStrangersGetNothing(t *testing.T) {
 	if after.Epoch != before.Epoch || len(after.Nodes) != len(before.Nodes) || !testcluster.IsPrimary(after) {
 		t.Errorf("the cluster was disturbed: before %+v, after %+v", before, after)
 	}
-	w.more(bank, 50)
-	w.reported(reader, "the bank's commits", func(r app.Report) bool { return r.Seq >= bank.Last().Seq-100 })
+	w.waitMore(bank, 50)
+	w.waitReport(reader, "the bank's commits", func(r app.Report) bool { return r.Seq >= bank.Last().Seq-100 })
 	w.finish(bank, reader)
 	t.Logf("%+v", w.verify())
 }
 
 // nodeProtocols lists the ALPN protocol names that nodes use with each other.
-var offered = []string{"lsnode-raft/1", "lsnode-rpc/1", "lsnode-gossip/1", "lsnode-stream/1", "lsnode-nats/1", "lsnode-pull/1"}
+var nodeProtocols = []string{"lsnode-raft/1", "lsnode-rpc/1", "lsnode-gossip/1", "lsnode-stream/1", "lsnode-nats/1", "lsnode-pull/1"}
 
 func each(all []string) (one [][]string) {
 	for _, s := range all {
@@ -138,15 +138,15 @@ func (w *world) status(n *testcluster.Node) testcluster.Status {
 
 // checkJoinRefused starts n and checks that it exits with an error about the token, without becoming a
 // member or receiving the database.
-func (w *world) turnedAway(t *testing.T, n *testcluster.Node) {
+func (w *world) checkJoinRefused(t *testing.T, n *testcluster.Node) {
 	t.Helper()
 	if err := n.Start(); err != nil {
 		t.Fatal(err)
 	}
 	err := n.WaitExit(w.ctx)
-	said := n.LogTail(600)
-	if err == nil || w.ctx.Err() != nil || !strings.Contains(said, "join cluster") || !strings.Contains(said, "token") {
-		t.Errorf("it ended: %v; it said: %s", err, said)
+	output := n.LogTail(600)
+	if err == nil || w.ctx.Err() != nil || !strings.Contains(output, "join cluster") || !strings.Contains(output, "token") {
+		t.Errorf("it ended: %v; it said: %s", err, output)
 	}
 	if s := w.status(w.Nodes[0]); s.Peer(n.Name).Name != "" {
 		t.Errorf("it is a member: %+v", s.Nodes)

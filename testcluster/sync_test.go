@@ -17,7 +17,7 @@ import (
 )
 
 // syncResponse is the HTTP status code and JSON body of the response to a sync request.
-type answer struct {
+type syncResponse struct {
 	Code     int
 	Bookmark string   `json:"bookmark"`
 	TXID     string   `json:"txid"`
@@ -27,20 +27,20 @@ type answer struct {
 }
 
 // sync sends n a sync request for the default database.
-func (w *world) sync(n *testcluster.Node, timeout time.Duration) (answer, error) {
+func (w *world) sync(n *testcluster.Node, timeout time.Duration) (syncResponse, error) {
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: n.Dial}, Timeout: timeout + 20*time.Second}
 	url := fmt.Sprintf("http://%s/v1/databases/%s/sync?timeout=%s", n.HTTP, testcluster.DatabaseName, timeout)
 	res, err := client.Post(url, "", nil)
 	if err != nil {
-		return answer{}, err
+		return syncResponse{}, err
 	}
 	defer res.Body.Close()
-	a := answer{Code: res.StatusCode}
+	a := syncResponse{Code: res.StatusCode}
 	return a, json.NewDecoder(res.Body).Decode(&a)
 }
 
 // mustSync sends n a sync request and fails the test unless the HTTP status is code.
-func (w *world) mustSync(n *testcluster.Node, timeout time.Duration, code int) answer {
+func (w *world) mustSync(n *testcluster.Node, timeout time.Duration, code int) syncResponse {
 	w.t.Helper()
 	a, err := w.sync(n, timeout)
 	w.must(err)
@@ -51,7 +51,7 @@ func (w *world) mustSync(n *testcluster.Node, timeout time.Duration, code int) a
 }
 
 // openDB opens a connection to n's database that is closed when the test ends.
-func (w *world) rowsFrom(n *testcluster.Node) *app.Conn {
+func (w *world) openDB(n *testcluster.Node) *app.Conn {
 	w.t.Helper()
 	c, err := app.Open(n.DB(testcluster.DatabaseName), app.Settings{Busy: 10 * time.Second})
 	w.must(err)
@@ -62,7 +62,7 @@ func (w *world) rowsFrom(n *testcluster.Node) *app.Conn {
 func add(c *app.Conn, row int64) error { return c.Exec("INSERT INTO item(n) VALUES(?)", row) }
 
 // syncClients is a group of clients that each insert rows and sync after every insert.
-type clients struct {
+type syncClients struct {
 	wg    sync.WaitGroup
 	mu    sync.Mutex
 	acked []int64       // rows whose sync succeeded; guarded by mu
@@ -72,11 +72,11 @@ type clients struct {
 
 // startSyncClients starts count clients on n. Each stops at its first error, or after most rows if most is
 // not 0. Row numbers come from next.
-func (w *world) syncing(n *testcluster.Node, count, most int, next *atomic.Int64) *clients {
+func (w *world) startSyncClients(n *testcluster.Node, count, most int, next *atomic.Int64) *syncClients {
 	w.t.Helper()
-	c := &clients{grown: make(chan struct{})}
+	c := &syncClients{grown: make(chan struct{})}
 	for range count {
-		conn := w.rowsFrom(n)
+		conn := w.openDB(n)
 		c.wg.Go(func() {
 			defer conn.Close()
 			err := c.run(w, n, conn, most, next)
@@ -88,7 +88,7 @@ func (w *world) syncing(n *testcluster.Node, count, most int, next *atomic.Int64
 	return c
 }
 
-func (c *clients) run(w *world, n *testcluster.Node, conn *app.Conn, most int, next *atomic.Int64) error {
+func (c *syncClients) run(w *world, n *testcluster.Node, conn *app.Conn, most int, next *atomic.Int64) error {
 	for i := 0; most == 0 || i < most; i++ {
 		row := next.Add(1)
 		if err := add(conn, row); err != nil {
@@ -111,7 +111,7 @@ func (c *clients) run(w *world, n *testcluster.Node, conn *app.Conn, most int, n
 }
 
 // until waits until n rows have been synced.
-func (c *clients) until(w *world, n int) {
+func (c *syncClients) until(w *world, n int) {
 	w.t.Helper()
 	for {
 		c.mu.Lock()
@@ -133,13 +133,13 @@ func (c *clients) until(w *world, n int) {
 }
 
 // wait waits for all clients to stop, and returns the synced rows and each client's result.
-func (c *clients) wait() ([]int64, []error) {
+func (c *syncClients) wait() ([]int64, []error) {
 	c.wg.Wait()
 	return c.acked, c.ends
 }
 
 // checkRows fails the test unless n's database contains all the given rows.
-func (w *world) holds(n *testcluster.Node, rows []int64) {
+func (w *world) checkRows(n *testcluster.Node, rows []int64) {
 	w.t.Helper()
 	c, err := app.Open(n.DB(testcluster.DatabaseName), app.Settings{Busy: 10 * time.Second})
 	w.must(err)
@@ -162,11 +162,11 @@ func (w *world) holds(n *testcluster.Node, rows []int64) {
 
 // checkConcurrentSyncs runs 16 clients concurrently, and checks that every sync succeeds and that every
 // node has the rows.
-func (w *world) syncsMany(primary *testcluster.Node) {
+func (w *world) checkConcurrentSyncs(primary *testcluster.Node) {
 	w.t.Helper()
 	var next atomic.Int64
 	most := pick(10, 200)
-	rows, ends := w.syncing(primary, 16, most, &next).wait()
+	rows, ends := w.startSyncClients(primary, 16, most, &next).wait()
 	w.must(errors.Join(ends...))
 	if len(rows) != 16*most {
 		w.t.Errorf("%d rows are synced, want %d", len(rows), 16*most)
@@ -174,7 +174,7 @@ func (w *world) syncsMany(primary *testcluster.Node) {
 	_, err := w.Compare(w.ctx)
 	w.must(err)
 	for _, n := range w.Nodes {
-		w.holds(n, rows)
+		w.checkRows(n, rows)
 	}
 }
 
@@ -190,8 +190,8 @@ func TestSyncNeedsMajority(t *testing.T) {
 			followers = append(followers, n)
 		}
 	}
-	w.syncsMany(primary)
-	rows := w.rowsFrom(primary)
+	w.checkConcurrentSyncs(primary)
+	rows := w.openDB(primary)
 	w.must(add(rows, 1_000_001))
 	out, err := primary.Run(w.ctx, "sync", testcluster.DatabaseName)
 	w.must(err)
@@ -202,7 +202,7 @@ func TestSyncNeedsMajority(t *testing.T) {
 	for _, n := range followers {
 		_, err := n.Run(w.ctx, "wait", testcluster.DatabaseName, bookmark, "--timeout", "30s")
 		w.must(err)
-		w.holds(n, []int64{1_000_001})
+		w.checkRows(n, []int64{1_000_001})
 		if a := w.mustSync(n, time.Second, http.StatusMisdirectedRequest); !strings.Contains(a.Error, primary.Name) {
 			t.Errorf("%s does not name the primary: %s", n.Name, a.Error)
 		}
@@ -246,12 +246,12 @@ func TestSyncedSurvivesPrimary(t *testing.T) {
 		w.must(w.WaitSettled(w.ctx))
 		old := w.primary()
 		bank := w.writer(old, "bank", "--rate", "100")
-		w.more(bank, 20)
+		w.waitMore(bank, 20)
 		away := w.Nodes[(slices.Index(w.Nodes, old)+1+i/2%2)%len(w.Nodes)]
 		if i%2 == 0 {
 			w.must(away.Stop())
 		}
-		c := w.syncing(old, 4, 0, &next)
+		c := w.startSyncClients(old, 4, 0, &next)
 		c.until(w, 20)
 		w.pause(100 * time.Millisecond)
 		old.Kill()
@@ -263,13 +263,13 @@ func TestSyncedSurvivesPrimary(t *testing.T) {
 			w.must(away.Cont())
 		}
 		heir := w.primary(old)
-		w.holds(heir, synced)
+		w.checkRows(heir, synced)
 		w.must(w.StartNode(old))
 	}
 	w.must(w.WaitSettled(w.ctx))
 	t.Logf("%+v", w.verify())
 	for _, n := range w.Nodes {
-		w.holds(n, synced)
+		w.checkRows(n, synced)
 	}
 }
 
@@ -283,7 +283,7 @@ func TestVotersUnderSyncs(t *testing.T) {
 	_, err := first.WaitFor(w.ctx, "a primary", testcluster.IsPrimary)
 	w.must(err)
 	var next atomic.Int64
-	c := w.syncing(first, 4, 0, &next)
+	c := w.startSyncClients(first, 4, 0, &next)
 	c.until(w, 50)
 	for _, n := range w.Nodes[1:] {
 		w.must(w.StartNode(n))
@@ -294,7 +294,7 @@ func TestVotersUnderSyncs(t *testing.T) {
 	w.mustSync(first, 10*time.Second, 200)
 	first.Kill() // also stops the clients
 	rows, _ := c.wait()
-	w.holds(w.primary(first), rows)
+	w.checkRows(w.primary(first), rows)
 }
 
 // TestSwitchoverUnderSyncs checks that a switchover to any voter succeeds under a continuous stream of
@@ -311,7 +311,7 @@ func TestSwitchoverUnderSyncs(t *testing.T) {
 		}
 		_, err := old.WaitFor(w.ctx, "it is primary", testcluster.IsPrimary)
 		w.must(err)
-		c := w.syncing(old, 4, 0, &next)
+		c := w.startSyncClients(old, 4, 0, &next)
 		c.until(w, 100)
 		began := time.Now()
 		_, err = heir.Run(w.ctx, "switchover", "--to", heir.Name)
@@ -319,6 +319,6 @@ func TestSwitchoverUnderSyncs(t *testing.T) {
 		rows, _ := c.wait() // the clients stop when the term ends
 		synced = append(synced, rows...)
 		t.Logf("from %s to %s in %v after %d syncs", old.Name, heir.Name, time.Since(began).Round(time.Millisecond), len(rows))
-		w.holds(heir, synced)
+		w.checkRows(heir, synced)
 	}
 }

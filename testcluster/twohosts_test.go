@@ -26,13 +26,13 @@ type twoHosts struct {
 }
 
 // twoHostOptions returns the options for a twoHosts cluster.
-func ofTwo() testcluster.Options {
+func twoHostOptions() testcluster.Options {
 	return testcluster.Options{Size: 2, Args: append([]string{"--archive-votes"}, calm...)}
 }
 
 // waitVoting waits until the cluster has settled and the archive's vote is ready but not needed. It returns
 // the primary and the other node.
-func (a *twoHosts) voting() (primary, other *testcluster.Node) {
+func (a *twoHosts) waitVoting() (primary, other *testcluster.Node) {
 	a.t.Helper()
 	a.must(a.WaitSettled(a.ctx))
 	primary = a.primary()
@@ -44,9 +44,9 @@ func (a *twoHosts) voting() (primary, other *testcluster.Node) {
 // syncRows starts clients on n and waits until they have synced the given number of rows. The clients
 // continue until n dies or is deposed. The returned function waits for that and adds their synced rows to
 // a.rows.
-func (a *twoHosts) synced(n *testcluster.Node, rows int) (end func()) {
+func (a *twoHosts) syncRows(n *testcluster.Node, rows int) (end func()) {
 	a.t.Helper()
-	c := a.syncing(n, 3, 0, &a.next)
+	c := a.startSyncClients(n, 3, 0, &a.next)
 	c.until(a.world, rows)
 	return func() {
 		more, _ := c.wait()
@@ -58,7 +58,7 @@ func (a *twoHosts) synced(n *testcluster.Node, rows int) (end func()) {
 // able to continue alone, even one that was down while the other wrote. No synced commit may be lost.
 func TestTwoHostsAndArchive(t *testing.T) {
 	t.Parallel()
-	(&twoHosts{onS3: newOnS3(t, 6*time.Minute, ofTwo())}).dieInTurn()
+	(&twoHosts{onS3: newOnS3(t, 6*time.Minute, twoHostOptions())}).dieInTurn()
 }
 
 // TestTwoHostsAndAzure is like TestTwoHostsAndArchive, with the archive on a fake Azure Blob Storage
@@ -70,25 +70,25 @@ func TestTwoHostsAndAzure(t *testing.T) {
 	server := httptest.NewServer(azuretest.New())
 	defer server.Close()
 	t.Setenv("AZURE_STORAGE_KEY", azuretest.Key)
-	w := newWorld(t, 6*time.Minute, ofTwo())
+	w := newWorld(t, 6*time.Minute, twoHostOptions())
 	at := "az://" + azuretest.Container + "/" + prefix + "?account=" + azuretest.Account + "&endpoint=" + server.URL + "/" + azuretest.Account
 	(&twoHosts{onS3: &onS3{archived: w.archiveTo(at, "")}}).dieInTurn()
 }
 
 // dieInTurn crashes the hosts in turn and checks that the survivor has all synced rows.
 func (a *twoHosts) dieInTurn() {
-	a.beginAll()
+	a.startAll()
 
-	old, heir := a.voting()
-	end := a.synced(old, 20)
+	old, heir := a.waitVoting()
+	end := a.syncRows(old, 20)
 	old.Crash()
 	end()
 	a.must(second(a.WaitPrimary(a.ctx, old)))
-	a.world.holds(heir, a.rows)
+	a.world.checkRows(heir, a.rows)
 	a.must(a.StartNode(old))
 
-	primary, other := a.voting()
-	end = a.synced(primary, 10)
+	primary, other := a.waitVoting()
+	end = a.syncRows(primary, 10)
 	other.Crash()
 	before := a.next.Load()
 	a.eventually("syncs with one host and the archive", func() bool { return a.next.Load() > before+20 }, nil)
@@ -104,9 +104,9 @@ func (a *twoHosts) dieInTurn() {
 	end()
 	a.must(a.StartNode(other))
 	a.must(second(a.WaitPrimary(a.ctx, primary)))
-	a.world.holds(other, a.rows)
+	a.world.checkRows(other, a.rows)
 	a.must(a.StartNode(primary))
-	a.voting()
+	a.waitVoting()
 	_, err = a.Compare(a.ctx)
 	a.must(err)
 	a.t.Logf("%d rows are synced", len(a.rows))
@@ -119,14 +119,14 @@ func second(_ *testcluster.Node, err error) error { return err }
 // continues while it can reach the archive. If only the other host can, that host takes over.
 func TestTwoHostsApart(t *testing.T) {
 	t.Parallel()
-	on, through := newOnHub(t, 6*time.Minute, ofTwo())
+	on, through := newOnHub(t, 6*time.Minute, twoHostOptions())
 	a := &twoHosts{onS3: on}
-	a.beginAll()
+	a.startAll()
 	notes, probers := a.probers()
-	old, heir := a.voting()
+	old, heir := a.waitVoting()
 	a.primaries = append(a.primaries, old)
-	a.more(probers[old], 3)
-	end := a.synced(old, 10)
+	a.waitMore(probers[old], 3)
+	end := a.syncRows(old, 10)
 	a.must(a.Network.Drop(1, 2))
 	a.must(a.Network.Drop(2, 1))
 	before := a.next.Load()
@@ -136,15 +136,15 @@ func TestTwoHostsApart(t *testing.T) {
 	through[old].Set(s3server.Faults{Until: cut})
 	a.must(second(a.WaitPrimary(a.ctx, old)))
 	a.primaries = append(a.primaries, heir)
-	a.more(probers[heir], 3)
+	a.waitMore(probers[heir], 3)
 	end()
-	a.world.holds(heir, a.rows)
+	a.world.checkRows(heir, a.rows)
 	close(cut)
 	through[old].Set(s3server.Faults{})
 	a.must(a.Network.Heal())
-	a.voting()
+	a.waitVoting()
 	a.finishAll(probers)
-	a.apart(notes)
+	a.checkSingleWriter(notes)
 	t.Logf("%d rows are synced", len(a.rows))
 }
 
@@ -153,32 +153,32 @@ func TestTwoHostsApart(t *testing.T) {
 // bootstrapped from the archive must all have them.
 func TestTwoHostsLost(t *testing.T) {
 	t.Parallel()
-	o := ofTwo()
+	o := twoHostOptions()
 	o.Args = append(slices.Clone(o.Args), "--archive-interval", "10m", "--archive-compaction", "1h,2h")
 	a := &twoHosts{onS3: newOnS3(t, 4*time.Minute, o)}
-	a.beginAll()
+	a.startAll()
 	// otherwise the archive cannot vote for ten minutes
 	_, err := a.primary().Run(a.ctx, "sync", testcluster.DatabaseName, "--archived")
 	a.must(err)
-	first, last := a.voting()
+	first, last := a.waitVoting()
 	promoted := filepath.Join(t.TempDir(), "promoted.db")
 	following, stop := context.WithCancel(a.ctx)
 	time.AfterFunc(2*time.Second, stop)
 	_, _ = last.Exec(following, "restore", a.direct(), "-o", promoted, "--follow") // runs until following is canceled
-	end := a.synced(first, 5)
+	end := a.syncRows(first, 5)
 	first.Crash()
 	end()
 	a.must(second(a.WaitPrimary(a.ctx, first)))
-	end = a.synced(last, 20) // the archive has no segment of this term
+	end = a.syncRows(last, 20) // the archive has no segment of this term
 	last.Crash()
 	end()
-	a.lose(a.Nodes...)
+	a.destroy(a.Nodes...)
 	r, err := a.restore(a.direct())
 	a.must(err)
 	_, err = last.Exec(a.ctx, "restore", a.direct(), "-o", promoted, "--follow", "--promote")
 	a.must(err)
-	a.again(last)
-	a.world.holds(last, a.rows)
+	a.startFromArchive(last)
+	a.world.checkRows(last, a.rows)
 	for _, path := range []string{r.path, promoted} {
 		got, err := a.Apps.Digest(a.ctx, path)
 		a.must(err)
@@ -194,7 +194,7 @@ func TestTwoHostsLost(t *testing.T) {
 // be able to get it from there.
 func TestNewDatabaseWithOneHost(t *testing.T) {
 	t.Parallel()
-	o := ofTwo()
+	o := twoHostOptions()
 	o.Args = append(slices.Clone(o.Args), "--archive-interval", "10m", "--archive-compaction", "1h,2h")
 	a := &twoHosts{onS3: newOnS3(t, 4*time.Minute, o)}
 	dirs := map[*testcluster.Node]string{}
@@ -202,11 +202,11 @@ func TestNewDatabaseWithOneHost(t *testing.T) {
 		dirs[n] = t.TempDir()
 		n.Args = append(slices.Clone(n.Args), "--db-dir", dirs[n])
 	}
-	a.beginAll()
+	a.startAll()
 	// otherwise the archive cannot vote for ten minutes
 	_, err := a.primary().Run(a.ctx, "sync", testcluster.DatabaseName, "--archived")
 	a.must(err)
-	first, last := a.voting()
+	first, last := a.waitVoting()
 	first.Crash()
 	a.must(second(a.WaitPrimary(a.ctx, first)))
 
@@ -224,7 +224,7 @@ func TestNewDatabaseWithOneHost(t *testing.T) {
 	s, err := first.WaitFor(a.ctx, "the new database on the other host", open)
 	a.must(err)
 	restored := filepath.Join(t.TempDir(), "restored.db")
-	_, err = last.Exec(a.ctx, "restore", s3server.URL(a.aside, prefix+"/later"), "-o", restored)
+	_, err = last.Exec(a.ctx, "restore", s3server.URL(a.directEndpoint, prefix+"/later"), "-o", restored)
 	a.must(err)
 	for _, path := range []string{s.Database("later").Path, restored} {
 		if got, err := a.Apps.Digest(a.ctx, path); err != nil || got.Content != want.Content {
@@ -233,10 +233,10 @@ func TestNewDatabaseWithOneHost(t *testing.T) {
 	}
 
 	first.Crash()
-	a.lose(a.Nodes...)
+	a.destroy(a.Nodes...)
 	a.must(os.RemoveAll(dirs[last]))
 	a.must(os.Mkdir(dirs[last], 0o700))
-	a.again(last)
+	a.startFromArchive(last)
 	s, err = last.WaitFor(a.ctx, "the new database in a cluster that begins anew", open)
 	a.must(err)
 	if got, err := a.Apps.Digest(a.ctx, s.Database("later").Path); err != nil || got.Content != want.Content {

@@ -25,7 +25,7 @@ const (
 )
 
 // upgradeCluster is a cluster in which each node has its own binary file, bank writer and reader.
-type upgrading struct {
+type upgradeCluster struct {
 	*world
 	programs map[string]string // paths of the binaries, by version
 	banks    map[*testcluster.Node]*app.Child
@@ -43,22 +43,22 @@ var versions = sync.OnceValues(func() (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	newer := filepath.Join(builds, "newer")
+	newer := filepath.Join(buildDir, "newer")
 	program = bytes.ReplaceAll(program, []byte(oldVersion), []byte(newVersion))
 	return map[string]string{oldVersion: older, newVersion: newer}, os.WriteFile(newer, program, 0o755)
 })
 
-func newUpgrading(t *testing.T) *upgrading {
+func newUpgradeCluster(t *testing.T) *upgradeCluster {
 	programs, err := versions()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return newUpgradingOf(t, programs)
+	return newUpgradeClusterOf(t, programs)
 }
 
 // newUpgradeClusterOf starts a cluster in which all nodes run programs[oldVersion].
-func newUpgradingOf(t *testing.T, programs map[string]string) *upgrading {
-	u := &upgrading{
+func newUpgradeClusterOf(t *testing.T, programs map[string]string) *upgradeCluster {
+	u := &upgradeCluster{
 		world: newWorld(t, 4*time.Minute, testcluster.Options{Args: calm}), programs: programs, banks: map[*testcluster.Node]*app.Child{},
 	}
 	for _, n := range u.Nodes {
@@ -76,7 +76,7 @@ func newUpgradingOf(t *testing.T, programs map[string]string) *upgrading {
 
 // install replaces n's binary with the given version by renaming, so that a running process keeps the file
 // it was started from.
-func (u *upgrading) install(n *testcluster.Node, version string) {
+func (u *upgradeCluster) install(n *testcluster.Node, version string) {
 	u.t.Helper()
 	tmp := n.Binary + ".new"
 	// Copy in a separate process. Otherwise a child forked concurrently by another test could briefly hold the
@@ -87,7 +87,7 @@ func (u *upgrading) install(n *testcluster.Node, version string) {
 
 // replace installs the given version on n and restarts it, after a switchover if n is primary. It returns
 // once the cluster has settled, commits have resumed, and all nodes report n's new version.
-func (u *upgrading) replace(n *testcluster.Node, version string) {
+func (u *upgradeCluster) replace(n *testcluster.Node, version string) {
 	u.t.Helper()
 	u.install(n, version)
 	if u.primary() == n {
@@ -97,7 +97,7 @@ func (u *upgrading) replace(n *testcluster.Node, version string) {
 	u.must(n.Terminate(30 * time.Second))
 	u.must(u.StartNode(n))
 	u.must(u.WaitSettled(u.ctx))
-	u.more(u.banks[u.primary()], 20)
+	u.waitMore(u.banks[u.primary()], 20)
 	for _, other := range u.Nodes {
 		_, err := other.WaitFor(u.ctx, n.Name+" at "+version, func(s testcluster.Status) bool { return s.Peer(n.Name).Version == version })
 		u.must(err)
@@ -105,14 +105,14 @@ func (u *upgrading) replace(n *testcluster.Node, version string) {
 }
 
 // others returns all nodes except not.
-func (u *upgrading) others(not *testcluster.Node) []*testcluster.Node {
+func (u *upgradeCluster) others(not *testcluster.Node) []*testcluster.Node {
 	return slices.DeleteFunc(slices.Clone(u.Nodes), func(n *testcluster.Node) bool { return n == not })
 }
 
 // checkVersionWarnings checks the output of "lsnode status" on n. It must mention differing versions
 // exactly when differ is true, and ask for an upgrade, naming the nodes in newer, exactly when there are
 // any.
-func (u *upgrading) says(n *testcluster.Node, differ bool, newer ...string) {
+func (u *upgradeCluster) checkVersionWarnings(n *testcluster.Node, differ bool, newer ...string) {
 	u.t.Helper()
 	out, err := n.Run(u.ctx, "status")
 	u.must(err)
@@ -129,22 +129,22 @@ func (u *upgrading) says(n *testcluster.Node, differ bool, newer ...string) {
 // No reader may fail or see an older state, and no commit may be lost.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
-	u := newUpgrading(t)
+	u := newUpgradeCluster(t)
 	first := u.ready(u.banks)
-	u.says(first, false)
+	u.checkVersionWarnings(first, false)
 	var done []string
 	for _, n := range u.others(first) {
 		u.replace(n, newVersion)
 		done = append(done, n.Name)
-		u.says(n, true)
-		u.says(first, true, done...)
+		u.checkVersionWarnings(n, true)
+		u.checkVersionWarnings(first, true, done...)
 	}
 	if p := u.primary(); p != first {
 		t.Errorf("%s is primary: replacing a follower must leave the primary alone", p)
 	}
 	u.replace(first, newVersion)
 	for _, n := range u.Nodes {
-		u.says(n, false)
+		u.checkVersionWarnings(n, false)
 	}
 	back := u.others(u.primary())[0]
 	u.replace(back, oldVersion)
@@ -152,8 +152,8 @@ func TestUpgrade(t *testing.T) {
 	for _, n := range u.others(back) {
 		newer = append(newer, n.Name)
 	}
-	u.says(back, true, newer...)
-	u.says(u.primary(), true)
+	u.checkVersionWarnings(back, true, newer...)
+	u.checkVersionWarnings(u.primary(), true)
 	synced := func() (all int64) {
 		for _, bank := range u.banks {
 			all += bank.Last().Synced
@@ -176,7 +176,7 @@ func TestUpgrade(t *testing.T) {
 // if the file at that path has been upgraded, replaced with garbage, or removed.
 func TestProgramReplacedWhileItRuns(t *testing.T) {
 	t.Parallel()
-	u := newUpgrading(t)
+	u := newUpgradeCluster(t)
 	n := u.ready(u.banks)
 	for _, what := range []string{"another version", "rubbish", "nothing"} {
 		switch what {
@@ -188,19 +188,19 @@ func TestProgramReplacedWhileItRuns(t *testing.T) {
 		default:
 			u.must(os.Remove(n.Binary))
 		}
-		old := u.guarded(n)
+		old := u.waitGuard(n)
 		u.must(syscall.Kill(old, syscall.SIGKILL))
-		pid := u.guarded(n, old, 0)
+		pid := u.waitGuard(n, old, 0)
 		exe, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
 		u.must(err)
 		if own, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", n.PID())); err != nil || exe != own || !strings.HasSuffix(exe, "(deleted)") {
 			t.Errorf("%s at its path: the guard runs %s, the node %s, %v", what, exe, own, err)
 		}
-		u.more(u.banks[n], 10)
+		u.waitMore(u.banks[n], 10)
 	}
 	refused := u.banks[n].Last().Refused
 	n.Kill() // the guard must still fence the database
-	u.refusedBy(u.banks[n], refused, app.Clock())
+	u.waitRefused(u.banks[n], refused, app.Clock())
 	u.primary(n)
 	u.install(n, newVersion)
 	u.must(u.StartNode(n))

@@ -16,16 +16,16 @@ import (
 )
 
 // webhookSink mirrors a database from webhook deliveries alone, skipping duplicates.
-type shop struct {
+type webhookSink struct {
 	t *testing.T
 
 	mu       sync.Mutex
 	mirror   *mirror.Mirror  // guarded by mu
-	had      map[string]bool // webhook IDs already received; guarded by mu
+	received map[string]bool // webhook IDs already received; guarded by mu
 	repeated int             // number of duplicate deliveries; guarded by mu
 }
 
-func (s *shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *webhookSink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var body struct {
 		Data struct {
 			Events []struct {
@@ -40,11 +40,11 @@ func (s *shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	id := r.Header.Get("webhook-id")
-	if s.had[id] {
+	if s.received[id] {
 		s.repeated++
 		return
 	}
-	s.had[id] = true
+	s.received[id] = true
 	for _, e := range body.Data.Events {
 		if err := s.mirror.Apply(api.Change{ID: e.ID, Type: e.Event, Data: e.Data}); err != nil {
 			s.t.Errorf("%s: %v", e.ID, err)
@@ -52,7 +52,7 @@ func (s *shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (s *shop) at() (walstream.Position, int) {
+func (s *webhookSink) at() (walstream.Position, int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mirror.At(), len(s.mirror.Events)
@@ -62,17 +62,17 @@ func (s *shop) at() (walstream.Position, int) {
 // and in order, even if the sending node dies.
 func TestWebhookOverFailover(t *testing.T) {
 	t.Parallel()
-	s := &shop{t: t, mirror: mirror.New(testcluster.DatabaseName), had: map[string]bool{}}
+	s := &webhookSink{t: t, mirror: mirror.New(testcluster.DatabaseName), received: map[string]bool{}}
 	server := httptest.NewServer(s)
 	t.Cleanup(server.Close)
 	w := started(t, 2*time.Minute, testcluster.Options{Args: []string{
 		"--changes", "*", "--changes-to", fmt.Sprintf("shop=%s#db=%s&from=start&secret=whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", server.URL, testcluster.DatabaseName)}})
-	banks := w.everywhere(100)
+	banks := w.startBanks(100)
 	old := w.ready(banks)
-	w.soon("changes", func() bool { _, n := s.at(); return n > 100 })
+	w.waitUntil("changes", func() bool { _, n := s.at(); return n > 100 })
 	old.Kill()
 	heir := w.primary(old)
-	w.more(banks[heir], 100)
+	w.waitMore(banks[heir], 100)
 	w.must(w.StartNode(old))
 	for _, n := range w.Nodes {
 		w.finish(banks[n])
@@ -82,11 +82,11 @@ func TestWebhookOverFailover(t *testing.T) {
 	w.must(err)
 	end, err := walstream.ParseBookmark(status.Database(testcluster.DatabaseName).Bookmark)
 	w.must(err)
-	w.soon("all changes", func() bool { at, _ := s.at(); return at.Compare(end) >= 0 })
+	w.waitUntil("all changes", func() bool { at, _ := s.at(); return at.Compare(end) >= 0 })
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	w.must(s.mirror.Check(w.ctx, heir.DB(testcluster.DatabaseName)))
-	t.Logf("%d changes in %d requests, %d of them came twice; all rows %d times: %q", len(s.mirror.Events), len(s.had), s.repeated, s.mirror.Begins, s.mirror.BeginReasons)
+	t.Logf("%d changes in %d requests, %d of them came twice; all rows %d times: %q", len(s.mirror.Events), len(s.received), s.repeated, s.mirror.Begins, s.mirror.BeginReasons)
 	if s.mirror.Begins != 1 {
 		t.Errorf("it had to begin %d times", s.mirror.Begins)
 	}

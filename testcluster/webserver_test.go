@@ -39,13 +39,13 @@ const caddyFrame = `{
 %s`
 
 // nginx starts nginx with the documented configuration and returns its address.
-func (w *webs) nginx(path string) string {
+func (w *webCluster) nginx(path string) string {
 	w.t.Helper()
 	address := w.address()
 	config := w.snippet("nginx", 0)
-	config.put("listen 80;", "listen "+address+";", 1)
+	config.replace("listen 80;", "listen "+address+";", 1)
 	for i, n := range w.Nodes {
-		config.put(fmt.Sprintf("10.0.0.%d:8080", i+1), w.fronts[n], 1)
+		config.replace(fmt.Sprintf("10.0.0.%d:8080", i+1), w.fronts[n], 1)
 	}
 	config.text = fmt.Sprintf(nginxFrame, config.text)
 	w.server(path, "-e", "stderr", "-p", w.Dir, "-c", config.write("nginx.conf"))
@@ -56,21 +56,21 @@ func (w *webs) nginx(path string) string {
 // Caddy listens on address, and the example upstreams on port are replaced by those in behind. All nodes
 // share one IP address here and Caddy uses a single health check port, so the node health stands in for all
 // of them.
-func (w *webs) caddyfile(number int, address, port string, behind map[*testcluster.Node]string, health *testcluster.Node) string {
+func (w *webCluster) caddyfile(number int, address, port string, behind map[*testcluster.Node]string, health *testcluster.Node) string {
 	w.t.Helper()
 	config := w.snippet("caddy", number)
-	config.put("app.example.com {", "http://"+address+" {", 1)
-	config.put("health_port 7480", "health_port "+httpPort(health), 1)
+	config.replace("app.example.com {", "http://"+address+" {", 1)
+	config.replace("health_port 7480", "health_port "+httpPort(health), 1)
 	for i, n := range w.Nodes {
-		config.put(fmt.Sprintf("10.0.0.%d:%s", i+1, port), behind[n], 1)
+		config.replace(fmt.Sprintf("10.0.0.%d:%s", i+1, port), behind[n], 1)
 	}
 	config.text = fmt.Sprintf(caddyFrame, config.text)
 	return config.write(fmt.Sprintf("Caddyfile-%d", number))
 }
 
 // behind returns a view of the cluster in which visitors send every request to address.
-func (w *webs) behind(address string) *webs {
-	b := &webs{world: w.world, fronts: map[*testcluster.Node]string{}}
+func (w *webCluster) behind(address string) *webCluster {
+	b := &webCluster{world: w.world, fronts: map[*testcluster.Node]string{}}
 	for _, n := range w.Nodes {
 		b.fronts[n] = address
 	}
@@ -79,19 +79,19 @@ func (w *webs) behind(address string) *webs {
 
 // checkBookmarkCookie checks that server forwards the bookmark cookie in both directions. This needs an
 // explicit check, because replication is too fast for a lost cookie to show up as a stale read.
-func (w *webs) carries(server, address string, primary *testcluster.Node) {
+func (w *webCluster) checkBookmarkCookie(server, address string, primary *testcluster.Node) {
 	w.t.Helper()
 	jar, err := cookiejar.New(nil)
 	w.must(err)
 	client, site := &http.Client{Jar: jar, Timeout: 15 * time.Second}, &url.URL{Scheme: "http", Host: address, Path: "/"}
-	_, err = w.ask(client, http.MethodPost, address, 0)
+	_, err = w.request(client, http.MethodPost, address, 0)
 	w.must(err)
 	if !slices.ContainsFunc(jar.Cookies(site), func(c *http.Cookie) bool { return c.Name == proxy.CookieBookmark }) {
 		w.t.Errorf("%s: a write came back without its bookmark", server)
 	}
 	for range 12 {
 		jar.SetCookies(site, []*http.Cookie{{Name: proxy.CookieBookmark, Value: proxy.Marks{Unknown: true}.String(), Path: "/"}})
-		if page, err := w.ask(client, http.MethodGet, address, 0); err != nil || page.Node != primary.Name {
+		if page, err := w.request(client, http.MethodGet, address, 0); err != nil || page.Node != primary.Name {
 			w.t.Fatalf("%s: a read that only %s can answer went to %+v, %v", server, primary.Name, page, err)
 		}
 	}
@@ -111,28 +111,28 @@ func documented(server, failed string) bool {
 func TestWebServers(t *testing.T) {
 	t.Parallel()
 	nginx, caddy := installed(t, "nginx"), installed(t, "caddy")
-	w := newWebs(t, 2*time.Minute, "--proxy-sync")
+	w := startWebCluster(t, 2*time.Minute, "--proxy-sync")
 	old := w.primary()
 	stays := w.Nodes[slices.IndexFunc(w.Nodes, func(n *testcluster.Node) bool { return n != old })]
 	address := w.address()
 	w.server(caddy, "run", "--adapter", "caddyfile", "--config", w.caddyfile(0, address, "8080", w.fronts, stays))
 	servers := map[string]string{"nginx": w.nginx(nginx), "Caddy": address}
 	other := w.caddyfile(1, address, "3000", w.targets, stays)
-	if said, err := w.command(caddy, "validate", "--adapter", "caddyfile", "--config", other).CombinedOutput(); err != nil {
-		t.Errorf("Caddy's snippet without lsnode's proxies: %v\n%s", err, said)
+	if output, err := w.command(caddy, "validate", "--adapter", "caddyfile", "--config", other).CombinedOutput(); err != nil {
+		t.Errorf("Caddy's snippet without lsnode's proxies: %v\n%s", err, output)
 	}
 
 	client := &http.Client{Timeout: 15 * time.Second}
 	var seq int64
 	writes := func(server string, on *testcluster.Node) {
 		t.Helper()
-		w.until(client, http.MethodPost, servers[server], server+" to write on "+on.Name, &seq, func(p app.Page) bool { return p.Node == on.Name })
+		w.requestUntil(client, http.MethodPost, servers[server], server+" to write on "+on.Name, &seq, func(p app.Page) bool { return p.Node == on.Name })
 	}
 	ends := map[string]func() []*visitor{}
 	for server, address := range servers {
 		writes(server, old)
-		w.carries(server, address, old)
-		ends[server] = w.behind(address).comers(3, true)
+		w.checkBookmarkCookie(server, address, old)
+		ends[server] = w.behind(address).startVisitors(3, true)
 	}
 	w.pause(time.Second)
 	old.Crash()

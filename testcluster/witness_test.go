@@ -51,7 +51,7 @@ func TestTwoHostsAndWitness(t *testing.T) {
 
 	old := w.primary()
 	for range 20 {
-		w.must(w.put(w.pathOf(old, testcluster.DatabaseName)))
+		w.must(w.insertItem(w.pathOf(old, testcluster.DatabaseName)))
 	}
 	answer, err := old.Run(w.ctx, "sync", "--json", testcluster.DatabaseName)
 	w.must(err)
@@ -68,14 +68,14 @@ func TestTwoHostsAndWitness(t *testing.T) {
 	if has := w.items(path); has != synced {
 		t.Errorf("%d items were synced, and %s has %d", synced, heir.Name, has)
 	}
-	w.must(w.put(path))
+	w.must(w.insertItem(path))
 	_, err = heir.Run(w.ctx, "sync", "--timeout", "1m", testcluster.DatabaseName)
 	if err == nil || !strings.Contains(err.Error(), old.Name+" does not answer") || !strings.Contains(err.Error(), "lsnode remove "+old.Name) {
 		t.Errorf("sync with one copy: %v", err)
 	}
 
 	w.must(w.StartNode(old))
-	w.soon("syncs again", func() bool {
+	w.waitUntil("syncs again", func() bool {
 		_, err := heir.Run(w.ctx, "sync", testcluster.DatabaseName)
 		return err == nil
 	})

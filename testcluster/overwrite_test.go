@@ -30,9 +30,9 @@ func TestFileWrittenOverWhileAllAreStopped(t *testing.T) {
 		return strings.TrimSpace(string(out))
 	}
 	bank := w.writer(n, "bank", "--rate", "200")
-	w.more(bank, 50)
+	w.waitMore(bank, 50)
 	sql(db, ".backup "+other)
-	w.more(bank, 50)
+	w.waitMore(bank, 50)
 	w.finish(bank)
 	w.must(w.WaitSettled(w.ctx))
 	sql(other, strings.Repeat("CREATE TABLE stranger(a); DROP TABLE stranger; VACUUM;", 200)+"CREATE TABLE stranger(a)")
