@@ -1,10 +1,15 @@
-"""Keeps connections to a database open, as a pool does, and runs what it is told on them.
+"""Holds a pool of open SQLite connections and runs statements from stdin on them.
 
-connections.py DATABASE EXTENSION COUNT. Each line of stdin is "NUMBER STATEMENT"; it is
-answered by one line of JSON: {"rows": …}, or {"code": …, "error": …} with SQLite's code.
-Instead of a statement there may be "fork STATEMENT", which a child runs on a connection
-of its own and then on the one that it has inherited, or "fill TABLE", which inserts rows
-until one fails, and tells of each that was committed in a line of its own.
+Usage: connections.py DATABASE EXTENSION COUNT
+
+Each input line is "NUMBER STATEMENT", where NUMBER selects a connection. The reply is one
+line of JSON: {"rows": …}, or {"code": …, "error": …} with SQLite's result code.
+Two commands can take the place of the statement:
+
+    fork STATEMENT  runs the statement in a child process, first on a new connection and
+                    then on the inherited one, and prints a list of both results.
+    fill TABLE      inserts rows until an insert fails. It prints one line for each
+                    committed row, and then the error.
 """
 import json
 import os

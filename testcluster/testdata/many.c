@@ -1,5 +1,8 @@
-/* many DATABASE EXTENSION: connections and threads of one process, and what an application may do
-** with a connection. It says "ready" and, after a line, what is not as it should be, then "written". */
+/* Usage: many DATABASE EXTENSION
+**
+** Exercises the extension with several threads and connections, an unfinished statement and a
+** replaced WAL hook. It prints "ready", waits for a line on stdin, prints any failed checks, and
+** then prints "written". */
 #include "sqlite3-binding.h"
 #include <pthread.h>
 #include <stdio.h>
@@ -35,7 +38,7 @@ static sqlite3 *connect(void) {
 	return db;
 }
 
-/* commits writes on a connection that is shared with other threads, or on its own. */
+/* commits writes on the shared connection, or on a new one if shared is NULL. */
 static void *commits(void *shared) {
 	sqlite3 *db = shared ? shared : connect();
 	for (int i = 0; i < COMMITS; i++) {
@@ -52,8 +55,8 @@ static void in_threads(sqlite3 *db) {
 	for (int i = 0; i < THREADS; i++) pthread_join(threads[i], NULL);
 }
 
-/* unfinished leaves INSERT … RETURNING before its end: it has committed, and the next statement
-** waits. */
+/* unfinished finalizes an INSERT … RETURNING before reading all its rows. The insert commits, and
+** the next statement waits for the confirmation and reports its failure. */
 static void unfinished(sqlite3 *db) {
 	sqlite3_stmt *s;
 	sqlite3_prepare_v2(db, "INSERT INTO item(n) VALUES(6), (6) RETURNING n", -1, &s, NULL);
@@ -74,7 +77,7 @@ int main(int count, char **args) {
 	fflush(stdout);
 	if (!fgets(line, sizeof line, stdin)) return 1;
 	in_threads(db);
-	want(db, SQLITE_OK, "SELECT lsnode_commit_waits('archive')"); /* there is none: no commit is confirmed */
+	want(db, SQLITE_OK, "SELECT lsnode_commit_waits('archive')"); /* there is no archive, so no commit is confirmed */
 	unfinished(db);
 	int called = 0;
 	sqlite3_wal_hook(db, own_hook, &called);

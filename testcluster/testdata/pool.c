@@ -1,4 +1,7 @@
-/* pool DATABASE EXTENSION: connections that have read a copy, and write once a line comes. */
+/* Usage: pool DATABASE EXTENSION
+**
+** Opens connections that read a replica, prints "ready", and waits for a line on stdin. It then
+** writes on each connection, prints any errors, and prints "written". */
 #include "sqlite3-binding.h"
 #include <stdio.h>
 #include <unistd.h>
@@ -24,14 +27,14 @@ static int run(sqlite3 *db, const char *sql) {
 	return rc;
 }
 
-/* no_pragmas is an application's authorizer. */
+/* no_pragmas is an application authorizer that denies every PRAGMA. */
 static int no_pragmas(void *arg, int action, const char *a, const char *b, const char *schema, const char *from) {
 	(void)arg, (void)a, (void)b, (void)schema, (void)from;
 	return action == SQLITE_PRAGMA ? SQLITE_DENY : SQLITE_OK;
 }
 
-/* make has the extension put a new database into WAL mode, which is nobody's: its first commit
-** can't be confirmed. */
+/* make creates a database, which the extension switches to WAL mode. lsnode does not manage it,
+** so its first commit must be reported as unconfirmed. */
 static void make(const char *beside, const char *extension) {
 	sqlite3 *db;
 	char *path = sqlite3_mprintf("%s-made-%d", beside, (int)getpid());

@@ -31,7 +31,7 @@ public class Plain {
 			try {
 				db.setAutoCommit(true);
 			} catch (SQLException e) {
-				db.setAutoCommit(true); // after a commit that was not confirmed the first call fails
+				db.setAutoCommit(true); // the first call fails after an unconfirmed commit
 			}
 		}
 	}

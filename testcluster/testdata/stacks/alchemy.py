@@ -5,7 +5,7 @@ from sqlalchemy.pool import QueuePool
 
 from talk import talk
 
-# Version 1.4 keeps no connections to a file, 2.0 does.
+# SQLAlchemy 1.4 does not pool connections to a file by default. Pool them, as 2.0 does.
 sqlalchemy.create_engine = functools.partial(sqlalchemy.create_engine, poolclass=QueuePool, pool_size=1, max_overflow=0)
 # SNIPPET python 0
 # SNIPPET python 1

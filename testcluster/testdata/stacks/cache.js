@@ -2,7 +2,7 @@ const lines = require('readline').createInterface({ input: process.stdin })
 // SNIPPET applications.md js 0
 // SNIPPET sql.md js 0
 let session = { Store: require('events') }
-try { session = require('express-session') } catch (e) {} // the store needs no more of it
+try { session = require('express-session') } catch (e) {} // optional: the stub above is enough for the store
 const store = new (lsnodeStore(session))(db)
 const call = (name, ...args) => new Promise((resolve, reject) => store[name](...args, (err, got) => err ? reject(err) : resolve(got)))
 

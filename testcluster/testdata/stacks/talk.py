@@ -1,9 +1,13 @@
-"""Runs each line of stdin as SQL, and answers with what became of it."""
+"""Runs each line of stdin as SQL and prints the outcome."""
 import sys
 
 
 def talk(run, transaction, code):
-    """transaction runs one statement in a transaction of the library's, code is SQLite's of an exception."""
+    """Reads statements from stdin until EOF.
+
+    run executes one statement, and transaction executes one inside the library's own
+    transaction. code returns the SQLite result code of an exception.
+    """
     print("ready", flush=True)
     for line in sys.stdin:
         word, _, sql = line.strip().partition(" ")
