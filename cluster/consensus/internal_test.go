@@ -44,7 +44,7 @@ func (c *Consensus) Compact() error {
 	return c.raft.Snapshot().Error()
 }
 
-// A restart restores the snapshot and replays the entries after it.
+// TestRestartFromSnapshot checks that a restart restores the snapshot and replays the entries after it.
 func TestRestartFromSnapshot(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
