@@ -49,8 +49,7 @@ const jars = "/usr/share/java/sqlite-jdbc.jar:/usr/share/java/HikariCP.jar:/usr/
 // snippetLine matches a SNIPPET comment in a stack's program.
 var snippetLine = regexp.MustCompile(`(?m)^\s*(?:#|//) SNIPPET (?:(\w+\.md) )?(\w+) (\d+)$`)
 
-// insertSnippets returns program with each SNIPPET comment replaced by the code block from the
-// documentation.
+// substitute returns program with each SNIPPET comment replaced by the code block from the documentation.
 func withBootID(t *testing.T, program string) string {
 	t.Helper()
 	return snippetLine.ReplaceAllStringFunc(program, func(line string) string {

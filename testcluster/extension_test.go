@@ -284,7 +284,7 @@ func TestCommitWithoutMajority(t *testing.T) {
 	r := c.run(1, "INSERT INTO lone VALUES(1)")
 	if r.Code == unconfirmed {
 		c.want(1, "1", "SELECT count(*) FROM lone")
-	} else if r.Code != readonly { // On a very busy machine the lease may already have expired, so a read-only error is acceptable.
+	} else if r.Code != readonly { // the lease may already have expired on a busy machine
 		t.Errorf("a commit that is on one of three nodes: %s", r)
 	}
 }
