@@ -80,7 +80,7 @@ func (h *Host) PowerOn() error { return errors.Join(h.newBoot(), h.disk.PowerOn(
 
 // substitute returns a command line that runs argv in a mount namespace where the file boot replaces the
 // kernel's boot ID.
-func withBootID(boot string, argv []string) []string {
+func substitute(boot string, argv []string) []string {
 	const script = `mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"`
 	return append([]string{"unshare", "--mount", "sh", "-c", script, boot}, argv...)
 }
