@@ -12,35 +12,35 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// archived is an archive and the lives of the cluster whose it is: one from nothing, and one more
-// for each time that it was begun anew from the archive. Its cluster.json is a real one; of what
-// else it holds only folders are modelled, as lists of positions.
+// archiveWorld simulates an archive and the lives of the cluster that owns it: the original cluster, plus
+// one life for each bootstrap from the archive. cluster.json is real. The rest of the archive is modelled
+// as one list of positions per epoch.
 type archived struct {
 	ctx      context.Context
 	rules    lifeRules
 	rand     *rand.Rand
 	store    *store.Memory
-	key      []byte             // of the youngest life's token, which the operator has
+	key      []byte             // key of the youngest life's token, which the operator holds
 	folders  map[uint64]*folder // by epoch
-	lives    []*life            // that have begun
-	youngest *life              // who has taken the archive last; it may be about to begin
-	restores []*rebirth         // under way
+	lives    []*life            // lives that have started
+	youngest *life              // the last life to claim the archive; it may not have started yet
+	restores []*rebirth         // bootstraps in progress
 
 	terms  map[uint64]*life                  // by epoch
-	before map[state.Position]state.Position // what each commit was made on
-	places map[uint64]bool                   // see name
+	before map[state.Position]state.Position // maps each commit to its predecessor
+	places map[uint64]bool                   // epoch ranges already assigned; see newNodeID
 
 	counts    lifeCounts
 	violation string
 	story     []string
 }
 
-// folder is what the primary of an epoch has archived.
+// epochDir is the data that the primary of one epoch has archived.
 type folder struct {
 	of     *life
-	parent uint64           // the folder that it goes on from; 0: none
-	branch int              // so many positions before it count
-	log    []state.Position // what follows them
+	parent uint64           // epoch of the directory that this one continues, or 0
+	branch int              // number of positions inherited from the parent
+	log    []state.Position // positions after the inherited ones
 }
 
 func newArchived(ctx context.Context, seed uint64, r lifeRules) *archived {
@@ -92,8 +92,8 @@ func (a *archived) tell(format string, args ...any) {
 	a.story = append(a.story, fmt.Sprintf(format, args...))
 }
 
-// keep has the archive say whether it is the life's, as its primary does before it writes there, and
-// then believes it for a while.
+// checkOwnership verifies that l owns the archive, as its primary does before writing there. A successful
+// result is cached for a few calls.
 func (a *archived) keep(l *life) error {
 	var members []owner.Member
 	for _, id := range l.members() {
@@ -125,7 +125,7 @@ func (a *archived) keep(l *life) error {
 	return err
 }
 
-// archive archives what a life has acknowledged.
+// archive uploads the positions that a life has acknowledged.
 func (a *archived) archive(l *life) {
 	n, epoch := len(l.acked), l.state.Primary.Epoch
 	if n == 0 || uint64(l.acked[n-1].Epoch) != epoch || a.keep(l) != nil {
@@ -138,7 +138,8 @@ func (a *archived) archive(l *life) {
 	f.log, l.kept = slices.Clone(l.acked[f.branch:]), l.acked
 }
 
-// branch begins a folder, which goes on from the newest one that has something of the life's line.
+// branch creates the directory for an epoch. Its parent is the newest older directory that shares history
+// with the life.
 func (a *archived) branch(l *life, epoch uint64) *folder {
 	for _, parent := range a.epochs() {
 		log := a.content(parent)
@@ -152,7 +153,7 @@ func (a *archived) branch(l *life, epoch uint64) *folder {
 	return &folder{of: l}
 }
 
-// epochs returns those of the folders, the newest first.
+// epochs returns the archived epochs, newest first.
 func (a *archived) epochs() (all []uint64) {
 	for epoch := range a.folders {
 		all = append(all, epoch)
@@ -162,7 +163,7 @@ func (a *archived) epochs() (all []uint64) {
 	return all
 }
 
-// content is what the archive has up to the end of a folder.
+// content returns the archived history up to the end of an epoch's directory.
 func (a *archived) content(epoch uint64) []state.Position {
 	f := a.folders[epoch]
 	if f == nil {
@@ -171,7 +172,7 @@ func (a *archived) content(epoch uint64) []state.Position {
 	return append(slices.Clone(a.content(f.parent)[:f.branch]), f.log...)
 }
 
-// newest is what a restore takes.
+// newest returns the history that a restore would use.
 func (a *archived) newest() []state.Position {
 	if epochs := a.epochs(); len(epochs) > 0 {
 		return a.content(epochs[0])
@@ -179,7 +180,7 @@ func (a *archived) newest() []state.Position {
 	return nil
 }
 
-// rebirth is somebody who begins the cluster anew from the archive, step by step.
+// bootstrap is an attempt, in several steps, to start a new life from the archive.
 type rebirth struct {
 	node  string
 	own   owner.Owner
@@ -189,7 +190,7 @@ type rebirth struct {
 	life  *life
 }
 
-// restore is the next step of somebody who begins the cluster anew, or the first.
+// restore starts a new bootstrap or advances an existing one by one step.
 func (a *archived) restore() {
 	if len(a.restores) == 0 || len(a.restores) < 3 && a.rand.IntN(4) == 0 {
 		if r := a.look(); r != nil {
@@ -208,7 +209,8 @@ func (a *archived) restore() {
 	a.restores = slices.Delete(a.restores, i, i+1)
 }
 
-// look finds out what the archive has, unless a member answers that it names.
+// startBootstrap reads the archive for a new bootstrap. It returns nil if the archive is empty or a member
+// listed in it is reachable.
 func (a *archived) look() *rebirth {
 	own, err := owner.Read(a.ctx, a.store)
 	if err != nil {
@@ -235,7 +237,8 @@ func (a *archived) look() *rebirth {
 	return r
 }
 
-// take takes the archive for a life that is to begin, unless somebody else was faster.
+// claim claims the archive for a new life. It returns false if the owner record has changed since it was
+// read.
 func (a *archived) take(r *rebirth) bool {
 	err := r.own.Renew(a.ctx, a.store, r.floor)
 	if errors.Is(err, store.ErrChanged) {
@@ -250,7 +253,7 @@ func (a *archived) take(r *rebirth) bool {
 	return err == nil
 }
 
-// oneLine checks what a restore takes: each commit was made on the one before, and all is there that
+// checkRestore checks that a restored history is an unbroken chain of commits and includes everything that
 // the youngest life has archived.
 func (a *archived) oneLine(log []state.Position) {
 	for i := 1; i < len(log); i++ {

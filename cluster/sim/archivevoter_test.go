@@ -8,12 +8,12 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// archiveVoter tells whether this node is the archive voter, where two hosts
-// are. It never stands, keeps what it was sent, and is another voter each time it becomes one.
+// archiveVoter reports whether this node plays the archive voter. The archive voter never becomes primary,
+// stores the data sent to it, and has a new identity each time it becomes a voter.
 func (n *node) archiveVoter() bool { return n.w.absent.has(n.i) }
 
-// next returns which node's vote may change next, if a random one was picked; this node: none.
-// The archive votes beside two hosts, and goes when there are more or fewer.
+// nextVoterChange returns the node whose vote changes next, given a random pick, or n.i for no change. The
+// archive is added only alongside exactly two hosts, and is removed when there are more or fewer.
 func (n *node) next(voters set, picked int) int {
 	two := (voters &^ n.w.absent).size() == 2
 	switch {
@@ -34,20 +34,20 @@ func (s set) only() (i int) {
 	return i
 }
 
-// asks tells whether a primary ships to a node: to the archive only now and then, as another
-// host is away or slow.
+// shipsTo reports whether the primary ships to a node this time. It ships to the archive only half of the
+// time, which models the other host being down or slow.
 func (n *node) asks(to int) bool { return !n.w.absent.has(to) || n.w.chance(0.5) }
 
-// enrol has the archive begin anew, with a record of a new voter, before it becomes one.
+// enrol resets the archive to an empty record with a new identity before it becomes a voter.
 func (w *world) enrol(voters set, node int, epoch uint64) {
 	if n := w.nodes[node]; n.archiveVoter() && !voters.has(node) {
 		n.blank()
 		n.promised = epoch
-		n.voter = lease.NewVoter(timing, epoch, n.clock()-timing.Lease) // it has promised nobody anything
+		n.voter = lease.NewVoter(timing, epoch, n.clock()-timing.Lease) // a new voter has no promises to wait out
 	}
 }
 
-// replace puts another host in the place of one that was removed, now and then.
+// replace sometimes replaces a host that was just removed with a new, empty one.
 func (w *world) replace(before set, node int) {
 	if n := w.nodes[node]; w.absent != 0 && !n.archiveVoter() && before.has(node) && !n.open && w.chance(0.5) {
 		w.counts.replaced++
@@ -55,7 +55,7 @@ func (w *world) replace(before set, node int) {
 	}
 }
 
-// blank takes a node's data away, with all that was known of it: who comes has another ID.
+// wipe erases a node's data and what other nodes know about it, as if a node with a new ID had replaced it.
 func (n *node) blank() {
 	n.w.tell(n, "is another one")
 	n.log, n.durable = nil, 0
@@ -68,8 +68,8 @@ func (n *node) blank() {
 	}
 }
 
-// TestNoViolationWithArchive: hosts come, go and are replaced where the archive votes beside
-// two of them, and nothing is lost that a sync has answered.
+// TestNoViolationWithArchive checks that no acknowledged commit is lost while hosts are added, removed and
+// replaced alongside the archive voter.
 func TestNoViolationWithArchive(t *testing.T) {
 	for _, nodes := range []int{3, 4, 5} {
 		t.Run(fmt.Sprint(nodes-1, " hosts at most"), func(t *testing.T) {
@@ -92,8 +92,8 @@ func TestNoViolationWithArchive(t *testing.T) {
 	}
 }
 
-// TestEachRuleWithArchive: without any one of the rules for changes of the voters beside the archive
-// the simulation finds a violation, as [TestEachRuleIsNeeded] does.
+// TestEachRuleWithArchive is like [TestEachRuleIsNeeded] for the rules on voter changes that involve the
+// archive.
 func TestEachRuleWithArchive(t *testing.T) {
 	for name, c := range map[string]struct {
 		nodes int
@@ -120,7 +120,7 @@ func TestEachRuleWithArchive(t *testing.T) {
 	}
 }
 
-// withArchive makes the last node the archive, which does not vote at first.
+// withArchive makes the last node the archive, initially without a vote.
 func (w *world) withArchive() {
 	last := len(w.nodes) - 1
 	w.absent = set(0).toggle(last)

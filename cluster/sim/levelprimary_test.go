@@ -9,7 +9,7 @@ import (
 
 // levelPrimary is the state of a [levelNode] as candidate and primary.
 type levelPrimary struct {
-	epoch    uint64 // of the candidacy or term; 0: none
+	epoch    uint64 // epoch of the current candidacy or term, or 0
 	answered set
 	holder   *lease.Holder // nil before the promotion
 	open     bool
@@ -18,7 +18,7 @@ type levelPrimary struct {
 // levelArchive is the archive voter's object in the store.
 type levelArchive struct {
 	claim    archivevoter.Claim
-	version  int // grows with each renewal
+	version  int // incremented by each renewal
 	promised uint64
 }
 

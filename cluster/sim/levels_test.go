@@ -21,7 +21,7 @@ type levelRules struct {
 	grantLowering  bool // a voter grants the longer lease while the lower record is being written
 	settingUnsaved bool // the lease of an explicit setting is not recorded
 	shortStartWait bool // a restarted voter waits for its configured lease, not for the recorded one
-	shortDeposed   bool // a deposed primary does the same
+	shortDeposed   bool // a deposed primary waits for its configured lease, not for the recorded one
 	askUnrecorded  bool // a primary requests a longer lease than its own record covers
 	lowerPromised  bool // a voter lowers its record before its longer promises have expired
 	lowerStarting  bool // a voter lowers its record before its startup wait has expired
@@ -44,9 +44,9 @@ type levelWorld struct {
 	hosts   []*levelNode
 	voters  set
 	archive *levelArchive // the third voter of two hosts; nil: there is none
-	level   lease.Level   // as replicated
-	epoch   uint64        // of the newest candidacy
-	term    uint64        // of the newest promotion
+	level   lease.Level   // the level in the replicated state
+	epoch   uint64        // epoch of the newest candidacy
+	term    uint64        // epoch of the newest promotion
 	totals  *levelCounts
 }
 
@@ -161,7 +161,7 @@ func (w *levelWorld) fault() {
 	}
 }
 
-// isolatePrimaries cuts every open node off from the other hosts.
+// isolatePrimaries disconnects every unfenced node from the other hosts.
 func (w *levelWorld) isolatePrimaries() {
 	for _, p := range w.hosts {
 		for i := range w.hosts {

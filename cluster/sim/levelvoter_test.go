@@ -15,11 +15,11 @@ type levelNode struct {
 	rate      float64
 	diskFails bool // writes of the record report an error, whether or not they reach the disk
 
-	// On disk.
+	// Persistent state.
 	promised uint64
 	record   levelRecord
 
-	// The process.
+	// Volatile state.
 	up       bool
 	life     int
 	setting  levelSetting
@@ -52,7 +52,7 @@ func (n *levelNode) clock() time.Duration { return n.offset + time.Duration(floa
 
 func (n *levelNode) mayWrite() bool { return n.clock() < n.writable }
 
-// in schedules do, unless the process ends first.
+// after schedules do to run after d, unless the process exits first.
 func (n *levelNode) in(d time.Duration, do func()) { n.w.after(d, n.whileAlive(do)) }
 
 func (n *levelNode) whileAlive(do func()) func() {

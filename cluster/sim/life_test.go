@@ -11,25 +11,25 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// life is a cluster from one beginning on. Elections, leases and Raft are tried elsewhere: here a
-// change of primary is one event.
+// life is one incarnation of a cluster, starting at a bootstrap. A failover is a single event here, because
+// other tests cover elections, leases and Raft.
 type life struct {
 	number int
 	state  *state.State
-	logs   map[string][]state.Position // of the members, by ID, who all vote
-	acked  []state.Position            // up to the last sync that was answered
-	key    []byte                      // of its token
-	hidden bool                        // who begins the cluster anew reaches no member
+	logs   map[string][]state.Position // each member's log, by ID; all members vote
+	acked  []state.Position            // history up to the last acknowledged sync
+	key    []byte                      // key of this life's token
+	hidden bool                        // a bootstrapping node cannot reach any member
 
-	believes int            // so many more times that the archive is its own
-	named    []owner.Member // in the archive
-	told     uint64         // the epoch that the archive knows of
+	believes int            // countdown of calls until archive ownership is checked again
+	named    []owner.Member // members last recorded in the archive
+	told     uint64         // epoch last recorded in the archive
 	kept     []state.Position
 }
 
 const clusterID = "c"
 
-// begin begins a life with epochs above a floor, from a log.
+// startLife starts a life with the given log and with epochs above floor.
 func (a *archived) begin(l *life, node string, floor uint64, log []state.Position) {
 	l.number, l.state, l.logs, l.hidden = len(a.lives), state.New(), map[string][]state.Position{}, a.rand.IntN(2) == 0
 	if l.key == nil {
@@ -43,7 +43,7 @@ func (a *archived) begin(l *life, node string, floor uint64, log []state.Positio
 	a.promote(l, node)
 }
 
-// apply changes the state, which is one that a majority has.
+// apply applies a command to the replicated state, as if a quorum had committed it.
 func (l *life) apply(c state.Command) {
 	text, err := c.Encode()
 	if err != nil {
@@ -56,8 +56,8 @@ func (l *life) apply(c state.Command) {
 
 func (l *life) members() []string { return slices.Sorted(maps.Keys(l.logs)) }
 
-// name returns the ID of a new node. Of one in some thousands that go on from the same epoch the
-// epochs would be another one's; such pairs are left out.
+// newNodeID returns a random node ID. About one pair of IDs in several thousand maps to the same epoch
+// range in state.Beyond; the simulation avoids such collisions.
 func (a *archived) name() string {
 	for {
 		id := fmt.Sprintf("n%08x", a.rand.Uint32())
@@ -73,7 +73,7 @@ func (l *life) add(node string, log []state.Position) {
 	l.apply(state.Command{PutNode: &state.Node{ID: node, Name: node, Address: "sim:1"}})
 }
 
-// promote makes a member primary with the answers of a majority.
+// promote makes a member primary, using the positions of a random quorum.
 func (a *archived) promote(l *life, self string) {
 	l.apply(state.Command{Candidacy: &state.Candidacy{Node: self}})
 	in := promote.Input{Self: self, Voters: l.members(), Databases: []string{db}, Line: l.state.Line()}
@@ -116,7 +116,8 @@ func (a *archived) failover(l *life) {
 	}
 }
 
-// write commits. What a majority has then is acknowledged.
+// write commits a few transactions, replicates them to random members, and acknowledges them if a quorum
+// has them.
 func (a *archived) write(l *life) {
 	self := l.state.Primary.Node
 	log := l.logs[self]
@@ -140,11 +141,11 @@ func (a *archived) write(l *life) {
 	}
 }
 
-// recover lets one member go on alone, as after a majority was lost.
+// recover makes one member the sole voter, as "lsnode recover" does after the quorum is lost.
 func (a *archived) recover(l *life) {
 	members := l.members()
 	if len(members) == 1 {
-		return // which has its majority
+		return // a single member is already a quorum
 	}
 	self := members[a.rand.IntN(len(members))]
 	next, err := l.state.Recover(self, l.state.Epoch)
@@ -161,8 +162,8 @@ func (a *archived) recover(l *life) {
 	a.promote(l, self)
 }
 
-// join takes in a voter. It has its first copy from the archive, if that is the life's and has all
-// that was acknowledged, or else from the primary.
+// join adds a voter. It is seeded from the archive if this life owns the archive and every acknowledged
+// commit is in it, and otherwise from the primary.
 func (a *archived) join(l *life) {
 	if len(l.logs) == 5 {
 		return
@@ -179,7 +180,7 @@ func (a *archived) join(l *life) {
 	l.add(a.name(), log)
 }
 
-// rotate changes a life's token, and the archive's proof before.
+// rotate changes a life's token, after updating the ownership proof in the archive.
 func (a *archived) rotate(l *life) {
 	next := fmt.Appendf(nil, "key %d", a.rand.Uint32())
 	began := l.state.Began()

@@ -5,11 +5,11 @@ import (
 	"testing"
 )
 
-// lifeRules are what keeps the lives of a cluster apart; each true field takes one out.
+// lifeRules lists the rules that keep the lives of a cluster apart. Each true field disables one.
 type lifeRules struct {
-	noFloor    bool // an archive is asked whose it is, and not for which life
-	newest     bool // a life is known by its newest term, not by its oldest
-	sameEpochs bool // all who go on from an epoch at once have the same ones
+	noFloor    bool // the ownership check ignores which life is asking
+	newest     bool // a life is identified by its newest term instead of its oldest
+	sameEpochs bool // nodes that continue from the same epoch get the same epoch range
 	anyProof   bool // a former life may renew the archive's proof
 }
 
@@ -27,10 +27,10 @@ func (c *lifeCounts) add(d lifeCounts) {
 	c.rotated += d.rotated
 }
 
-// TestOneArchiveOneLife: a cluster is begun anew from its archive, again and again, while former
-// lives of it go on unheard, fail over, are recovered, take in new members from the archive and
-// change their token. The archive belongs to the youngest life alone, a restore takes one line, and
-// what a life has acknowledged stays on its line.
+// TestOneArchiveOneLife repeatedly bootstraps a cluster from its archive while earlier lives keep running
+// unnoticed: they fail over, are recovered, seed new members from the archive and rotate their tokens. Only
+// the youngest life may own the archive, a restore must yield a single timeline, and no life may lose an
+// acknowledged commit in a failover.
 func TestOneArchiveOneLife(t *testing.T) {
 	t.Parallel()
 	var total lifeCounts
@@ -48,7 +48,7 @@ func TestOneArchiveOneLife(t *testing.T) {
 	}
 }
 
-// TestEachLifeRuleIsNeeded: without any one of the rules a violation is found.
+// TestEachLifeRuleIsNeeded checks that disabling any one rule leads to a violation.
 func TestEachLifeRuleIsNeeded(t *testing.T) {
 	for name, r := range map[string]lifeRules{
 		"the archive has a floor":              {noFloor: true},

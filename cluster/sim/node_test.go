@@ -13,40 +13,39 @@ import (
 
 const db = "app"
 
-// node is the thin part around the pure logic: as small as package cluster and a
-// node's data path allow. Here is what every node does; what a candidate and a
-// primary does is in primary_test.go.
+// node is a minimal model of package cluster and a node's data path around the real lease and promotion
+// logic. This file covers all roles; primary_test.go covers candidates and primaries.
 type node struct {
 	w     *world
 	i     int
-	place int // in the network: i, but for a second body
+	place int // index in the network; equals i except for a clone
 	raft  raft
 
-	// On disk.
+	// Persistent state.
 	promised uint64
 	log      []state.Position
-	durable  int // so many of log
-	record   int // which disk, where the node is replaced by another one
+	durable  int // number of log entries that are on disk
+	record   int // incremented when another node replaces this one
 
-	// The process.
+	// Volatile state.
 	up       bool
-	partakes bool // it votes and promises
-	gone     bool // it was refused for good
-	life     int  // which start
+	partakes bool // the node may vote and promise
+	gone     bool // permanently rejected as a duplicate instance
+	life     int  // incremented at each start
 	offset   time.Duration
 	rate     float64
 	voter    *lease.Voter
-	floor    uint64 // an epoch that somebody has answered
-	// confirmed is a state that there was after this start; by an older one no
-	// log is cut.
+	floor    uint64 // highest promised epoch that a rejecting voter has reported
+	// confirmed means that the node has learned of a replicated state that was current after its last start. It
+	// must not truncate its log based on an older state.
 	confirmed bool
-	least     [2]uint64 // of that state: the epoch counter and the newest term
-	settling  uint64    // the newest term that this node has begun to follow
-	settled   uint64    // the term to whose line the log was cut
+	least     [2]uint64 // epoch counter and newest term of the confirmed state
+	settling  uint64    // the newest term that this node has started to follow
+	settled   uint64    // the term to whose timeline the log was truncated
 
 	primary
-	// left is until when the application can write a database that its process
-	// has left open, on the node's clock: the guard fences then.
+	// writableUntil is the time, on the node's clock, until which the application can write to a database that
+	// the node left unfenced. The guard fences it then.
 	left time.Duration
 }
 
@@ -59,15 +58,15 @@ func newNode(w *world, i int, first []entry) *node {
 
 func (n *node) String() string { return fmt.Sprintf("n%d (epoch %d)", n.i, n.epoch) }
 
-// clock is the node's own.
+// clock returns the node's local time, which has its own offset and drift.
 func (n *node) clock() time.Duration {
 	return n.offset + time.Duration(float64(n.w.now)*n.rate)
 }
 
-// call sends something to whoever is found as a node.
+// call sends a message to whichever instance of node to is reachable.
 func (n *node) call(to int, deliver func(n *node)) { n.w.send(n, n.find(to), deliver) }
 
-// find returns a node as this one reaches it.
+// find returns the instance of node to that this node reaches.
 func (n *node) find(to int) *node {
 	if to == n.i {
 		return n
@@ -75,7 +74,7 @@ func (n *node) find(to int) *node {
 	return n.body(to)
 }
 
-// in plans something for this life.
+// after schedules do to run after d, unless the process crashes first.
 func (n *node) in(d time.Duration, do func()) {
 	life := n.life
 	n.w.after(d, func() {
@@ -101,13 +100,13 @@ func (n *node) start() {
 	n.greet()
 	n.restartRaft()
 	if !n.soleVoter() {
-		n.left = 0 // a start fences
+		n.left = 0 // a node fences its database at startup
 	}
 	n.announce()
 }
 
-// crash loses what is not on disk. The application goes on, until the guard
-// fences at the end of the lease, or earlier and says so.
+// crash stops the node and discards its unsynced data. The application can keep writing until the guard
+// fences, either when the lease expires or earlier with a notification to the voters.
 func (n *node) crash() {
 	n.up = false
 	n.log = n.log[:n.durable]
@@ -123,7 +122,7 @@ func (n *node) crash() {
 	n.left = n.holder.Until()
 	n.becomeFollower()
 	if n.soleVoter() || n.w.chance(0.5) {
-		return // the host died as well, say
+		return // no early fence, for example because the host died too
 	}
 	n.w.after(n.w.between(0, 100*ms), func() {
 		if n.life == life {
@@ -133,8 +132,8 @@ func (n *node) crash() {
 	})
 }
 
-// mayWrite is the claim that is checked: open, and in its own eyes within the
-// lease; at the lease's end it is fenced, whatever else happens.
+// mayWrite reports whether the node's application can write now. The model assumes that the database is
+// always fenced when the lease expires on the node's own clock.
 func (n *node) mayWrite() bool {
 	if n.open {
 		return n.holder.Valid(n.clock())
@@ -165,7 +164,7 @@ func lookup(log []state.Position) state.Lookup {
 	}
 }
 
-// onLine returns the part of a log that is on the line.
+// onLine returns the prefix of log that is on the timeline.
 func onLine(line state.Line, log []state.Position) []state.Position {
 	if len(log) == 0 {
 		return nil
@@ -174,8 +173,8 @@ func onLine(line state.Line, log []state.Position) []state.Position {
 	return log[:slices.Index(log, cut)+1]
 }
 
-// announce asks a leader until one has said what the state is, as of now: it
-// commits something before it answers.
+// announce retries until a leader has returned the current replicated state. The leader commits an entry
+// before it responds, which proves that its state is current.
 func (n *node) announce() {
 	if n.confirmed {
 		return
@@ -210,16 +209,16 @@ func (n *node) announce() {
 	n.in(300*ms, n.announce)
 }
 
-// following returns the term that this node follows: one at a time, of another
-// node, and known from a state that is new enough.
+// following returns the current primary and whether this node may follow it. That requires a sufficiently
+// recent state, a primary other than this node, and no candidacy or term of its own.
 func (n *node) following() (state.Primary, bool) {
 	s := n.state()
 	current := n.confirmed && s.Epoch >= n.least[0] && s.Primary.Epoch >= n.least[1]
 	return s.Primary, current && n.leading == 0 && s.Primary.Epoch != 0 && s.Primary.Node != id(n.i)
 }
 
-// stateChanged begins to follow: after a while what is off the line, as it was
-// at first, is cut.
+// stateChanged starts following a new primary. After a random delay it truncates the log to the timeline as
+// it was at the time of the call.
 func (n *node) stateChanged() {
 	p, ok := n.following()
 	if !ok || n.settling == p.Epoch {
@@ -238,20 +237,20 @@ func (n *node) stateChanged() {
 	})
 }
 
-// cutTo cuts the log, durably.
+// truncateLog durably replaces the log with a prefix of it.
 func (n *node) cutTo(log []state.Position) {
 	n.w.tell(n, "cuts its log from %v to %d", n.last(), len(log))
 	n.log, n.durable = log, min(n.durable, len(log))
 }
 
-// answer is the voter's side of a position request, which it holds for as long as
-// it has to wait.
+// handlePositionRequest is the voter's side of a position request. It defers the response for as long as
+// the voter has to wait.
 func (n *node) answer(to *node, epoch uint64, line state.Line) {
 	if !n.partakes {
 		return
 	}
 	if to == n && n.soleVoter() {
-		n.voter.Fenced(line.Newest()) // nobody else can have been promised anything
+		n.voter.Fenced(line.Newest()) // a sole voter cannot have made promises to another node
 	}
 	d := n.voter.Ask(n.clock(), epoch, line.Newest())
 	if d.Wait > 0 {
@@ -264,7 +263,7 @@ func (n *node) answer(to *node, epoch uint64, line state.Line) {
 		return
 	}
 	n.binds("promise")
-	// The log is made durable after the promise, and both before the answer.
+	// Sync the log after making the promise, and persist both before responding.
 	n.in(n.w.between(0, 5*ms), func() {
 		n.promised, n.durable = max(n.promised, epoch), len(n.log)
 		if n.voter.Promised() != epoch {
@@ -281,7 +280,7 @@ func (n *node) answer(to *node, epoch uint64, line state.Line) {
 		}
 		n.w.tell(n, "answers epoch %d of %s: %v", epoch, id(to.i), a.Positions[db])
 		n.w.send(n, to, func(c *node) { c.answered(epoch, a, log) })
-		if n.w.chance(0.03) { // the moment at which what was promised must not be forgotten
+		if n.w.chance(0.03) { // crash just after responding, to test that the promise survives
 			n.in(n.w.between(0, 20*ms), func() {
 				n.crash()
 				n.w.after(n.w.between(0, 50*ms), n.start)
@@ -290,14 +289,13 @@ func (n *node) answer(to *node, epoch uint64, line state.Line) {
 	})
 }
 
-// mayAccept tells whether something in the name of an epoch may be logged or
-// acknowledged.
+// mayAccept reports whether the node may log or acknowledge data from the primary of epoch.
 func (n *node) mayAccept(epoch uint64) bool {
 	return epoch >= n.voter.Promised() || n.w.rules.acceptLower
 }
 
-// accept takes what the primary of an epoch ships: its log, or the beginning of it.
-// A node that has not settled yet says no more than where it stands.
+// accept handles a log, or a prefix of it, that the primary of epoch has shipped. A node that has not yet
+// truncated its log for this term only reports its position.
 func (n *node) accept(from *node, epoch uint64, log []state.Position) {
 	p, ok := n.following()
 	if !ok || p.Epoch != epoch || p.Node != id(from.i) || !n.mayAccept(epoch) || n.witness() {
@@ -308,7 +306,7 @@ func (n *node) accept(from *node, epoch uint64, log []state.Position) {
 	case n.settled != epoch:
 	case at >= 0 || last.IsZero():
 		n.log = append(n.log[:len(n.log):len(n.log)], log[at+1:]...)
-	case last.Compare(log[len(log)-1]) < 0: // repaired
+	case last.Compare(log[len(log)-1]) < 0: // the log has diverged: repair it
 		same := 0
 		for same < len(n.log) && n.log[same] == log[same] {
 			same++
@@ -320,7 +318,7 @@ func (n *node) accept(from *node, epoch uint64, log []state.Position) {
 	n.sync(from, epoch)
 }
 
-// sync makes the log durable after a while, then acknowledges what it has.
+// sync makes the log durable after a random delay, and then acknowledges the durable position.
 func (n *node) sync(to *node, epoch uint64) {
 	ack := func() {
 		p := n.last()

@@ -10,24 +10,24 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// primary is what a node keeps as candidate and primary.
+// primary is a node's state as candidate and primary.
 type primary struct {
-	leading int    // the term; 0: not
-	epoch   uint64 // of the candidacy or term
+	leading int    // the Raft term in which this node leads, or 0
+	epoch   uint64 // epoch of the current candidacy or term
 	line    state.Line
-	asking  set // the voters of the candidacy
+	asking  set // voters at the time of the candidacy
 	answers []promote.Answer
-	logs    map[string][]state.Position // that came with the answers
+	logs    map[string][]state.Position // logs received with the position responses, by node
 	planned bool
 	holder  *lease.Holder
-	begun   set  // the voters that the term began with
+	begun   set  // voters at the start of the term
 	open    bool // unfenced
 
 	// The sync barrier.
-	base    state.Position         // where the term began
-	known   map[int]state.Position // what a node has on disk, of any epoch
-	acked   state.Position         // the last one that a sync could answer
-	changes bool                   // somebody changes the voters
+	base    state.Position         // position at which the term started
+	known   map[int]state.Position // each node's durable position, in any epoch
+	acked   state.Position         // the last position that a sync could acknowledge
+	changes bool                   // a voter change is in progress
 }
 
 func (n *node) becomeFollower() {
@@ -38,14 +38,14 @@ func (n *node) becomeFollower() {
 	}
 }
 
-// leadershipLost ends what a leader has begun as candidate or primary.
+// leadershipLost ends the candidacy or primary role that the node started in the given Raft term.
 func (n *node) leadershipLost(term int) {
 	if n.leading == term {
 		n.stepDown()
 	}
 }
 
-// stepDown fences, then says so. A sole voter's database stays open.
+// stepDown fences and then notifies the voters. A sole voter's database stays writable.
 func (n *node) stepDown() {
 	epoch, wasPlanned := n.epoch, n.planned
 	n.w.tell(n, "steps down in epoch %d", epoch)
@@ -69,7 +69,7 @@ func (n *node) tellFenced(epoch uint64) {
 	}
 }
 
-// resign hands over to a node, as a switchover does after it has fenced.
+// resign steps down and hands leadership to another node, as a switchover does.
 func (n *node) resign(to int) {
 	if n.soleVoter() {
 		return
@@ -83,7 +83,7 @@ func (n *node) handOver(to int) {
 	n.call(to, func(t *node) { t.campaign() })
 }
 
-// lead stands for primary, as long as Raft lets this node lead.
+// lead campaigns for primary, and retries while this node is the Raft leader of term.
 func (n *node) lead(term int) {
 	if !n.raft.leader || n.raft.term != term {
 		return
@@ -114,7 +114,7 @@ func (n *node) lead(term int) {
 	n.in(4*timing.Lease, again)
 }
 
-// giveUp ends a candidacy that came to nothing; lead tries again.
+// giveUp abandons a candidacy that has timed out. lead then retries.
 func (n *node) giveUp(epoch uint64, term int) {
 	if n.epoch == epoch && n.leading == term && !n.open {
 		n.stepDown()
@@ -128,7 +128,8 @@ func (n *node) refused(epoch, promised uint64) {
 	}
 }
 
-// ask asks all voters, again and again, until it is planned or over.
+// requestPositions asks all voters for their positions, and retries until a promotion is planned or the
+// candidacy ends.
 func (n *node) ask(epoch uint64) {
 	if n.epoch != epoch || n.planned {
 		return
@@ -141,7 +142,8 @@ func (n *node) ask(epoch uint64) {
 	n.in(250*ms, func() { n.ask(epoch) })
 }
 
-// answered plans as soon as that is possible.
+// handlePositionResponse records a voter's position, and plans the promotion once there are enough
+// responses.
 func (n *node) answered(epoch uint64, a promote.Answer, log []state.Position) {
 	if n.epoch != epoch || n.planned {
 		return
@@ -170,8 +172,8 @@ func (n *node) answered(epoch uint64, a promote.Answer, log []state.Position) {
 	n.advance(plan.Targets[db])
 }
 
-// advance makes the log stand at the target, then commits the term and begins
-// to renew. All of it takes time, in which anything may happen.
+// advance starts renewing the lease, brings the log to the target position, and then commits the promotion.
+// These steps take simulated time, so other events can interleave.
 func (n *node) advance(target promote.Target) {
 	epoch, term := n.epoch, n.leading
 	var log []state.Position
@@ -205,7 +207,7 @@ func (n *node) advance(target promote.Target) {
 	})
 }
 
-// held tells whether the lease is, after it was told who the voters are now.
+// leaseHeld updates the lease's voter set and reports whether the lease is valid.
 func (n *node) held() bool {
 	if !n.w.rules.leaseStart && !n.w.rules.leaseLate {
 		n.refresh()
@@ -213,8 +215,8 @@ func (n *node) held() bool {
 	return n.holder.Valid(n.clock())
 }
 
-// past tells whether the newest configuration may be one of a later leader: then
-// its voters say nothing about this term.
+// superseded reports whether a later Raft term has started. The newest configuration may then come from
+// another leader, and its voters must not count for this term.
 func (n *node) past() bool { return n.raft.term != n.leading && !n.w.rules.laterVoters }
 
 func (n *node) refresh() {
@@ -226,7 +228,7 @@ func (n *node) refresh() {
 	n.holder.SetVoters(voters.ids())
 }
 
-// renew renews with everyone as long as this is the epoch.
+// renew sends a lease renewal to every node, and repeats until the epoch ends.
 func (n *node) renew(epoch uint64) {
 	if n.epoch != epoch || n.holder == nil {
 		return
@@ -256,8 +258,8 @@ func (n *node) renew(epoch uint64) {
 	n.in(timing.Renewal, func() { n.renew(epoch) })
 }
 
-// close steps down, since the lease is lost, once the databases are closed. Nothing
-// is written meanwhile, but what others have is still counted for syncs.
+// fenceAndStepDown steps down after the lease is lost, once fencing has finished. No writes happen in the
+// meantime, but acknowledgements still count toward syncs.
 func (n *node) close() {
 	d, term := n.w.closes(), n.leading
 	if d == 0 {
@@ -278,8 +280,9 @@ func (n *node) promises(epoch uint64) bool {
 	return true
 }
 
-// serve opens for writing once the lease is held, and the database has begun: if
-// nobody who answered had anything of it, its positions are not on the line before.
+// serve unfences once the lease is held and the database is initialized. If no responding voter had any of
+// its data, the database must be initialized in this term first, or its positions would not be on the
+// timeline.
 func (n *node) serve(epoch uint64) {
 	if n.epoch != epoch || n.open {
 		return
@@ -302,8 +305,8 @@ func (n *node) serve(epoch uint64) {
 	n.members(epoch)
 }
 
-// begin begins the database in the term, through whichever node leads by then,
-// again and again until the answer has come.
+// initDatabase proposes AddDatabase for this epoch through the current Raft leader, and retries until the
+// node is serving or the epoch ends.
 func (n *node) begin(epoch uint64) {
 	if n.epoch != epoch || n.open {
 		return
@@ -320,8 +323,7 @@ func (n *node) begin(epoch uint64) {
 	n.in(300*ms, func() { n.begin(epoch) })
 }
 
-// inBegun goes on with the term once this node knows itself that it has begun the
-// database.
+// awaitDatabaseInit calls serve once this node has applied the database's initialization.
 func (n *node) inBegun(epoch uint64) {
 	if n.epoch != epoch || n.open {
 		return
@@ -333,7 +335,7 @@ func (n *node) inBegun(epoch uint64) {
 	n.in(10*ms, func() { n.inBegun(epoch) })
 }
 
-// work is the application.
+// runApplication commits at random intervals while the node may write.
 func (n *node) work(epoch uint64) {
 	n.in(n.w.between(30*ms, 300*ms), func() {
 		if n.epoch == epoch && n.open && n.held() {
@@ -359,8 +361,8 @@ func (n *node) write(p state.Position) {
 	n.ship()
 }
 
-// ship sends the log to the others: all of it, since who has a gap pulls what it
-// lacks; and sometimes a pull ends early.
+// ship sends the whole log to the other nodes, which models followers pulling whatever they lack. Sometimes
+// it sends only a prefix, which models an interrupted pull.
 func (n *node) ship() {
 	epoch := n.epoch
 	for to := range n.w.nodes {
@@ -374,7 +376,7 @@ func (n *node) ship() {
 	}
 }
 
-// tip ships again what may have been lost.
+// reship ships the log periodically, in case messages were lost.
 func (n *node) tip(epoch uint64) {
 	n.in(200*ms, func() {
 		if n.epoch == epoch && n.open {
@@ -384,9 +386,9 @@ func (n *node) tip(epoch uint64) {
 	})
 }
 
-// has notes what a node has on disk, and answers the syncs of what a majority of
-// the voters has then, this node among them. It does so also when the lease is
-// over: that a majority has it is what matters.
+// handleAck records a node's durable position, and acknowledges the newest position that is durable on a
+// quorum that includes this node. It does so even after the lease has expired, because only the quorum
+// matters for durability.
 func (n *node) has(node int, epoch uint64, p state.Position) {
 	if n.epoch != epoch || !n.open || n.past() || p.Compare(n.known[node]) <= 0 {
 		return
@@ -408,8 +410,8 @@ func (n *node) has(node int, epoch uint64, p state.Position) {
 	}
 }
 
-// holders are the nodes that have a position on disk: of another epoch than the
-// term's own that can't be known.
+// holders returns the nodes known to have q on disk. A position from another epoch proves nothing and does
+// not count.
 func (n *node) holders(q state.Position) set {
 	var have set
 	for i, p := range n.known {
@@ -420,7 +422,7 @@ func (n *node) holders(q state.Position) set {
 	return have
 }
 
-// acknowledge answers the syncs up to a position.
+// acknowledge completes the syncs up to position q.
 func (n *node) acknowledge(q state.Position) {
 	for _, p := range slices.Backward(n.log) {
 		if p.Compare(n.acked) <= 0 || uint64(p.Epoch) != n.epoch && !n.w.rules.olderEpochs {
@@ -434,7 +436,7 @@ func (n *node) acknowledge(q state.Position) {
 	n.acked = q
 }
 
-// members changes the voters now and then, one at a time.
+// changeVoters changes the voters at random intervals, one at a time.
 func (n *node) members(epoch uint64) {
 	if !n.w.changes {
 		return
@@ -450,8 +452,8 @@ func (n *node) members(epoch uint64) {
 	})
 }
 
-// toggle makes a node a voter, or takes its vote. Who has asked for it may go
-// away before it is done.
+// toggle requests that a node gain or lose its vote. The requester may stop waiting before the change is
+// committed.
 func (n *node) toggle(epoch uint64, node int) {
 	voters, index := n.voters()
 	if !n.mayChange(voters, node) {
@@ -477,8 +479,8 @@ func (n *node) toggle(epoch uint64, node int) {
 	n.in(n.w.between(10*ms, []time.Duration{100 * ms, 4000 * ms}[n.w.rand.IntN(2)]), over)
 }
 
-// mayChange tells whether a node has caught up, so that it can become a voter,
-// or whether a majority of the others has.
+// mayChange reports whether toggling a node's vote is safe: a new voter must have caught up, and for a
+// removal or a voter without data, enough of the others must have.
 func (n *node) mayChange(voters set, node int) bool {
 	if n.w.rules.anyVoter {
 		return true

@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// set is a set of nodes.
+// set is a bit set of node indexes.
 type set uint16
 
 func all(n int) set { return 1<<n - 1 }
@@ -29,14 +29,14 @@ func (s set) ids() []string {
 	return out
 }
 
-// entry is one of Raft's log: a command, a configuration, or nothing.
+// entry is a Raft log entry: a command, a configuration or a no-op.
 type entry struct {
 	term    int
 	command *state.Command
-	voters  set // a configuration if it is not empty
+	voters  set // non-empty for a configuration entry
 }
 
-// result is what applying a committed entry has answered.
+// result is the result of applying a committed entry.
 type result struct {
 	epoch uint64
 	err   error
@@ -47,29 +47,29 @@ const (
 	raftTimeout = 400 * ms
 )
 
-// raft is a small Raft with changes of single voters: without snapshots, with
-// whole logs in its messages, and with elections at any time.
+// raft is a minimal Raft with single-voter configuration changes. It has no snapshots, sends the whole log
+// in each message, and allows elections at any time.
 type raft struct {
-	// On disk.
+	// Persistent state.
 	term    int
-	vote    int // for whom in this term, -1: nobody
+	vote    int // the candidate voted for in this term, or -1
 	entries []entry
 
-	// The process.
+	// Volatile state.
 	leader  bool
 	votes   set
 	match   []int
-	known   int // committed, as far as it knows
-	applied int // so many of known
+	known   int // number of entries known to be committed
+	applied int // number of entries applied
 	heard   time.Duration
-	waiting map[int]func(result) // by index: who has proposed in this term
-	asked   *change              // one that waits until the last one is committed
+	waiting map[int]func(result) // callbacks for this term's proposals, by index
+	asked   *change              // a voter change waiting for the previous one to commit
 }
 
-// change is asked for by a primary and done by Raft as soon as it can.
+// change is a voter change that a primary has requested from Raft.
 type change struct {
 	toggle int
-	term   int // in which the primary leads that asks for it
+	term   int // Raft term of the requesting primary
 	based  int // the index of the configuration that it was checked against
 	done   func()
 }
@@ -85,17 +85,17 @@ func (n *node) voters() (set, int) {
 	panic("there is always a configuration")
 }
 
-// state is what the node has applied.
+// state returns the replicated state that the node has applied.
 func (n *node) state() *state.State { return n.w.states[n.raft.applied-1] }
 
-// restartRaft keeps what is on disk. The first configuration is always known.
+// restartRaft discards Raft's volatile state. The initial configuration always counts as committed.
 func (n *node) restartRaft() {
 	r := &n.raft
 	*r = raft{term: r.term, vote: r.vote, entries: r.entries, applied: 1, known: 1, heard: n.w.now}
 	n.in(n.w.between(raftTimeout, 2*raftTimeout), n.timeout)
 }
 
-// timeout stands for leader if none was heard of.
+// timeout is the election timer. It starts a campaign if no leader has been heard from.
 func (n *node) timeout() {
 	if !n.raft.leader && n.w.now-n.raft.heard > raftTimeout {
 		n.campaign()
@@ -103,7 +103,7 @@ func (n *node) timeout() {
 	n.in(n.w.between(raftTimeout/2, raftTimeout), n.timeout)
 }
 
-// campaign stands for leader.
+// campaign starts a Raft election.
 func (n *node) campaign() {
 	r := &n.raft
 	voters, _ := n.voters()
@@ -122,7 +122,8 @@ func (n *node) campaign() {
 	n.counted(term)
 }
 
-// newTerm follows nobody yet in a term. A leader's roles hear of it late.
+// newTerm moves to a new Raft term with no known leader. If the node was the leader, its primary role
+// learns of that only after a random delay.
 func (n *node) newTerm(term int) {
 	r := &n.raft
 	if r.leader {
@@ -165,7 +166,7 @@ func (n *node) counted(term int) {
 	n.in(n.w.between(0, 20*ms), func() { n.lead(term) })
 }
 
-// append appends to a leader's log, on disk, and sends it to all others.
+// append adds an entry to the leader's durable log, replicates it and returns its index.
 func (n *node) append(e entry) int {
 	r := &n.raft
 	e.term = r.term
@@ -192,7 +193,7 @@ func (n *node) replicate() {
 	}
 }
 
-// follow takes a leader's log.
+// follow handles a leader's log, like Raft's AppendEntries.
 func (n *node) follow(leader *node, term int, entries []entry, known int) {
 	r := &n.raft
 	if term < r.term {
@@ -230,7 +231,7 @@ func (n *node) follow(leader *node, term int, entries []entry, known int) {
 	n.apply()
 }
 
-// advanceCommit commits what a majority has, if it is of the leader's own term.
+// advanceCommit commits up to the newest entry of the leader's own term that a quorum has.
 func (n *node) advanceCommit() {
 	r := &n.raft
 	voters, _ := n.voters()
@@ -250,8 +251,7 @@ func (n *node) advanceCommit() {
 	n.change()
 }
 
-// apply applies what is known to be committed, a follower sometimes only a part
-// of it now.
+// apply applies committed entries. A follower sometimes defers part of them.
 func (n *node) apply() {
 	r := &n.raft
 	for r.applied < r.known {
@@ -275,7 +275,7 @@ func (n *node) apply() {
 	}
 }
 
-// commit applies an entry once for all nodes.
+// commit applies a newly committed entry and caches the resulting state for all nodes.
 func (w *world) commit(e entry) {
 	current, res := state.New(), result{}
 	if len(w.states) > 0 {
@@ -297,7 +297,7 @@ func (w *world) commit(e entry) {
 	w.committed, w.states, w.results = append(w.committed, e), append(w.states, current), append(w.results, res)
 }
 
-// applied is a state after a command.
+// applyCommand returns the state and result of applying c to s.
 func (w *world) applied(s *state.State, c state.Command) (*state.State, result) {
 	data, err := c.Encode()
 	if err != nil {
@@ -317,7 +317,7 @@ func (w *world) applied(s *state.State, c state.Command) (*state.State, result) 
 	return next, result{epoch, err}
 }
 
-// forced promotes without asking whether the candidacy is the newest.
+// forcePromote applies a promotion without checking that its candidacy is the newest.
 func forced(s *state.State, p state.Promote) *state.State {
 	next := *s
 	next.History = append(slices.Clone(s.History), state.Term{Epoch: p.Epoch, Node: p.Node, Start: p.Start})
@@ -325,8 +325,8 @@ func forced(s *state.State, p state.Promote) *state.State {
 	return &next
 }
 
-// propose proposes if the node leads. done is called once it is committed, on
-// this node and in this term; otherwise nobody knows whether it will be.
+// propose appends a command if the node is the leader. done is called only if this node applies the entry
+// in the same term; otherwise the outcome is unknown.
 func (n *node) propose(c *state.Command, done func(result)) {
 	if n.raft.leader {
 		n.raft.waiting[len(n.raft.entries)+1] = done
@@ -334,8 +334,8 @@ func (n *node) propose(c *state.Command, done func(result)) {
 	}
 }
 
-// change does what was asked for, once the newest configuration and an entry of
-// the leader's term are committed.
+// applyPendingChange appends the requested voter change once the newest configuration and an entry of the
+// leader's term are committed.
 func (n *node) change() {
 	r := &n.raft
 	voters, index := n.voters()

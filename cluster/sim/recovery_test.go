@@ -42,7 +42,7 @@ func TestDroppedHostsReturn(t *testing.T) {
 // TestEachRecoveryRuleIsNeeded shows that the model finds a violation without any one of the rules.
 func TestEachRecoveryRuleIsNeeded(t *testing.T) {
 	for name, c := range map[string]struct {
-		found uint64 // the first seed that shows it
+		found uint64 // the first seed that shows the violation
 		rules recoveryRules
 	}{
 		"the recovered node reports the recovery":       {2, recoveryRules{noPeerCheck: true}},

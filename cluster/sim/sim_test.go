@@ -9,11 +9,10 @@ import (
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
 )
 
-// long tells whether the long selection is wanted, with LSNODE_LONG=1.
+// long reports whether LSNODE_LONG=1 enables the long tests.
 func long() bool { return os.Getenv("LSNODE_LONG") == "1" }
 
-// schedules is how many are tried: 250 times as many in the long selection, four
-// hundred thousand in all of TestNoViolation.
+// schedules returns the number of schedules to run: short, or 250 times as many with LSNODE_LONG=1.
 func schedules(short int) int {
 	if long() {
 		return 250 * short
@@ -21,13 +20,13 @@ func schedules(short int) int {
 	return short
 }
 
-// search is how many schedules are tried to find a violation.
+// search is the maximum number of schedules to run in search of a violation.
 const search = 390_000
 
 const length = 10 * time.Second
 
-// TestNoViolation: whatever the schedule, nothing forbidden happens, and a good
-// deal of what is wanted does.
+// TestNoViolation checks that no schedule violates an invariant, and that the schedules make enough
+// progress to be meaningful.
 func TestNoViolation(t *testing.T) {
 	for _, c := range []struct {
 		nodes   int
@@ -52,15 +51,14 @@ func TestNoViolation(t *testing.T) {
 	}
 }
 
-// TestEachRuleIsNeeded: without any one of the rules the simulation finds a
-// violation. The short selection begins with a schedule that is known to show it.
-// When that one no longer does, since the model has changed, it searches as the
-// long selection does, and says which one does now.
+// TestEachRuleIsNeeded checks that disabling any one rule leads to a violation. It starts with a seed known
+// to show the violation. If that seed stops working because the model has changed, it searches for a new
+// one and logs it.
 func TestEachRuleIsNeeded(t *testing.T) {
 	for name, c := range map[string]struct {
 		nodes   int
 		changes bool
-		found   uint64 // the first seed that shows it, by the long selection
+		found   uint64 // the first seed that shows the violation
 		rules   rules
 	}{
 		"a renewal's answer is a promise":                {3, false, 3, rules{noHold: true}},
@@ -87,7 +85,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		"a witness is no copy":                           {3, false, 0, rules{witnessCounts: true}},
 		"a witness comes once the others have caught up": {5, true, 352, rules{witnessAtOnce: true}},
 		"a sync waits for a majority of copies":          {4, true, 77, rules{fewCopies: true}},
-		// Raft's figure 8. Each of the two keeps it away by itself.
+		// Figure 8 of the Raft paper. Either rule alone prevents it, so both are disabled.
 		"only the epoch's own positions are counted, or only what is on the line competes": {3, false, 746, rules{olderEpochs: true, noLine: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -103,10 +101,10 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
-// TestEitherSuffices: a sync could count positions of earlier epochs, since what
-// any later candidate considers is on the line that those are on; and the line
-// would not be needed for what was acknowledged if only positions of the epoch
-// are counted, as in Raft.
+// TestEitherSuffices checks that two rules are each enough to protect acknowledged commits. With the
+// timeline check, a sync could safely count positions of earlier epochs, because later candidates only
+// consider positions on the same timeline. Conversely, if syncs count only the current epoch, as in Raft,
+// the timeline check is not needed for this.
 func TestEitherSuffices(t *testing.T) {
 	for name, r := range map[string]rules{"line": {olderEpochs: true}, "epoch": {noLine: true}} {
 		t.Run(name, func(t *testing.T) {

@@ -27,7 +27,7 @@ type split struct {
 	mistake        bool  // the old hosts had a primary during the recovery and ever since
 	linked         bool  // the two sides can reach each other
 	archiveUp      bool
-	newest         *side // which side wrote the archive's highest epoch, the one that a restore uses
+	newest         *side // the side that wrote the archive's highest epoch, which a restore uses
 	newestEpoch    uint64
 
 	violation string
@@ -37,15 +37,16 @@ type split struct {
 // side is one of the two clusters.
 type side struct {
 	name    string
-	host    string // the one that becomes primary
+	host    string // the host that becomes primary
 	state   *state.State
 	up      bool
 	primary bool
 	heard   time.Time      // last contact with its primary; zero after a restart
-	missed  state.Recovery // known from the archive only
-	// released means that it runs a version that never looks for a recovery, and adopts any promised epoch.
+	missed  state.Recovery // a recovery known only from the archive
+	// released means that the side runs an older release, which never checks for a recovery and adopts any
+	// promised epoch.
 	released bool
-	// epochOnly means that it also takes the archive on the strength of its epoch, as those versions do.
+	// epochOnly means that the side also claims the archive based on its epoch alone, as those releases do.
 	epochOnly bool
 }
 
@@ -136,7 +137,7 @@ func (s *split) elect(x *side) {
 			if reachable {
 				floor = r.state.Epoch
 			}
-		case x.released && reachable && !s.mistake: // delayed until the recovered primary drops it
+		case x.released && reachable && !s.mistake: // the election stalls until the recovered primary drops the old hosts
 			return
 		case !x.released && reachable && s.droppedBy(x, r.state.LastRecovery()):
 			s.counts.dropped++
@@ -273,7 +274,7 @@ func (s *split) recoveryOf(x *side) owner.Recovery {
 		Epoch: x.state.Recovered, At: x.state.RecoveredAt,
 		Lived: func(at time.Time) bool { return x.state.LivedThrough(at, x.heard) },
 		Joined: func(names []string, since time.Time) bool {
-			if since.IsZero() { // the question is whether a refusal has ended
+			if since.IsZero() { // the caller is checking whether a refusal has ended
 				return !s.rules.refusalStays && x.state.HasJoined(names, since)
 			}
 			return s.rules.epochDecides || x.epochOnly || x.state.HasJoined(names, since)
@@ -304,7 +305,7 @@ func (s *split) crash(x *side) {
 	s.mistake = s.mistake && x != s.old
 }
 
-// pass advances the time by more than the clocks may differ.
+// advanceTime advances the time by more than the tolerated clock skew.
 func (s *split) pass() {
 	s.now = s.now.Add(2*state.ClocksDiffer + time.Duration(s.rand.IntN(30))*time.Second)
 	for _, x := range []*side{s.old, s.recovered} {

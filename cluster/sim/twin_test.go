@@ -9,15 +9,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// twins is what there is to know in a world where one node's disk was copied while it ran, with its
-// promises and its ballot, and the copy runs as well: one identity has two bodies.
+// twins describes a node whose disk, including its promises and Raft vote, was cloned while it ran. The
+// clone runs too, so one identity has two instances.
 type twins struct {
 	copy *node
-	home *node // the body that is found at the member's address as the others know it
-	life int   // of the first body when it was copied; 0: some time nobody may see both
+	home *node // the instance at the member's address as the other nodes know it
+	life int   // generation of the original when it was cloned; 0 if there may be times when no node reaches both
 }
 
-// clone copies a node's disk as it is at the moment, and starts the copy at a place of its own.
+// clone copies a node's disk and starts the copy at a separate network address.
 func (w *world) clone(i int, watched bool) {
 	o := w.nodes[i]
 	c := newNode(w, i, o.raft.entries)
@@ -33,13 +33,13 @@ func (w *world) clone(i int, watched bool) {
 	c.seek()
 }
 
-// reaches tells whether a node answers another one.
+// reaches reports whether m is up and connected to n in both directions.
 func (n *node) reaches(m *node) bool {
 	return m.up && !n.w.cut[n.place][m.place] && !n.w.cut[m.place][n.place]
 }
 
-// body returns the body of a node that this one finds: at the member's address or, if none answers
-// there, wherever else one has called from.
+// instance returns the instance of node i that n reaches. It prefers the member's known address, and falls
+// back to the other instance.
 func (n *node) body(i int) *node {
 	t := n.w.twins
 	if t == nil || t.copy.i != i {
@@ -53,13 +53,13 @@ func (n *node) body(i int) *node {
 	return t.home
 }
 
-// sees tells whether this node finds another body of one that asks: the member's address is asked.
+// seesDuplicate reports whether n reaches another instance of requester at the member's known address.
 func (n *node) sees(asks *node) bool {
 	t := n.w.twins
 	return t != nil && !n.w.rules.anyBody && t.home.i == asks.i && t.home != asks && n.reaches(t.home)
 }
 
-// refuse ends a body for good.
+// refuse permanently stops a duplicate instance.
 func (n *node) refuse() {
 	if n.up {
 		n.w.tell(n, "is refused: it has another body")
@@ -69,8 +69,8 @@ func (n *node) refuse() {
 	}
 }
 
-// greet asks all others, before a node takes part, whether they see another body of it. Who is
-// reached answers in time.
+// checkDuplicates asks all other nodes whether they see another instance of n before n participates. The
+// model assumes that reachable nodes respond in time.
 func (n *node) greet() {
 	n.partakes = n.w.twins == nil || n.w.rules.atOnce
 	if n.partakes {
@@ -100,7 +100,7 @@ func (n *node) greet() {
 	}
 }
 
-// seek announces a node again that has heard of no leader for long.
+// watchLeader makes the node announce itself again whenever it has not heard from a leader for a long time.
 func (n *node) seek() {
 	n.in(300*ms, func() {
 		if n.confirmed && !n.raft.leader && n.w.now-n.raft.heard > 5*raftTimeout {
@@ -111,8 +111,8 @@ func (n *node) seek() {
 	})
 }
 
-// binds notes that a node gives a vote or a promise. The second body must not while another node
-// sees both, and the first one has lived on.
+// checkCloneVote is called when a node votes or promises. The clone must not do so while another node
+// reaches both instances and the original has not restarted.
 func (n *node) binds(what string) {
 	t := n.w.twins
 	if t == nil || n != t.copy || n.w.nodes[n.i].life != t.life {
@@ -125,7 +125,7 @@ func (n *node) binds(what string) {
 	}
 }
 
-// bodies returns all nodes, and the second body of one.
+// instances returns all nodes, including the clone.
 func (w *world) bodies() []*node {
 	if w.twins == nil {
 		return w.nodes
@@ -133,7 +133,7 @@ func (w *world) bodies() []*node {
 	return append(w.nodes[:len(w.nodes):len(w.nodes)], w.twins.copy)
 }
 
-// newTwinWorld returns a world of three nodes of which one is copied after a while.
+// newTwinWorld returns a three-node world in which node 0 is cloned after a random delay.
 func newTwinWorld(seed uint64, watched bool, r rules) *world {
 	w := newWorld(seed, 3, false, r)
 	w.deaf, w.closing, w.loss = nil, nil, 0
@@ -145,8 +145,8 @@ func newTwinWorld(seed uint64, watched bool, r rules) *world {
 	return w
 }
 
-// witnessed cuts links at random when there is a second body, but none to one node, which stays up
-// as the first body does. The third node crashes, and elections are forced.
+// observedFaults cuts random links once the clone exists, except those of an observer node. The observer
+// and the original stay up. The third node crashes at random, and elections are forced.
 func (w *world) witnessed() {
 	witness, other := w.nodes[1], w.nodes[2]
 	if w.twins != nil && w.cut == [len(ids)][len(ids)]bool{} {
@@ -168,8 +168,7 @@ func (w *world) witnessed() {
 	w.after(w.between(20*ms, w.calm), w.witnessed)
 }
 
-// split cuts the place of the first body off from that of the second one, now and then, each with
-// none, one or both of the other nodes.
+// split repeatedly partitions the original from the clone, and assigns the other nodes to random sides.
 func (w *world) split() {
 	clear(w.cut[:])
 	if w.chance(0.8) {
@@ -183,8 +182,8 @@ func (w *world) split() {
 	w.after(w.between(1000*ms, 4000*ms), w.split)
 }
 
-// TestSecondBodyIsRefused: as long as a node that both reach sees the first body of another one, the
-// second one neither votes nor promises.
+// TestSecondBodyIsRefused checks that a clone neither votes nor promises while some node can reach both it
+// and the original.
 func TestSecondBodyIsRefused(t *testing.T) {
 	t.Parallel()
 	try := func(r rules, n int) (violation string, total counts) {
@@ -214,8 +213,8 @@ func TestSecondBodyIsRefused(t *testing.T) {
 	}
 }
 
-// TestTwoBodiesAcrossAPartition shows what is not promised: where nobody sees both bodies the member
-// votes and promises twice, and each half of the cluster has a majority.
+// TestTwoBodiesAcrossAPartition demonstrates a documented limitation. If no node reaches both instances,
+// the member votes and promises twice, and each side of the partition has a quorum.
 func TestTwoBodiesAcrossAPartition(t *testing.T) {
 	t.Parallel()
 	missing := []string{"may write at", "without the acknowledged", "Raft has committed two entries"}
@@ -235,7 +234,8 @@ func TestTwoBodiesAcrossAPartition(t *testing.T) {
 	t.Errorf("it does not happen any more that %q: docs/guarantees.md says it may", missing)
 }
 
-// TestTwoBodiesOneEpoch: the halves of such a cluster even give their primaries the same epoch.
+// TestTwoBodiesOneEpoch shows that the two sides of such a partition can even give their primaries the same
+// epoch.
 func TestTwoBodiesOneEpoch(t *testing.T) {
 	w := newWorld(0, 3, false, rules{})
 	before := w.nodes[0].raft.entries

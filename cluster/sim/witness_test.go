@@ -7,10 +7,10 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// witness tells whether this node votes and has no databases.
+// witness reports whether this node is a witness, which votes but stores no databases.
 func (n *node) witness() bool { return n.w.witnesses.has(n.i) }
 
-// copied tells whether a sync may be answered for what some nodes have on disk.
+// enoughReplicas reports whether a position that is durable on the nodes in have may be acknowledged.
 func (w *world) copied(have, voters set) bool {
 	if w.rules.fewCopies {
 		return w.mayVote(have, voters)
@@ -21,14 +21,14 @@ func (w *world) copied(have, voters set) bool {
 	return have.majority(voters)
 }
 
-// mayVote tells whether nodes may be the voters when some have caught up.
+// mayVote reports whether voters is a safe configuration, given the nodes that have caught up.
 func (w *world) mayVote(caughtUp, voters set) bool {
-	voters &^= w.absent // any majority with the archive has one of the others as well
+	voters &^= w.absent // any quorum with the archive also includes a host
 	return (caughtUp & voters).size() >= state.Caught(voters.size(), (w.witnesses&voters).size())
 }
 
-// TestNoViolationWithWitness: no schedule loses what a sync has answered where a voter
-// has no databases, however many others vote beside it, and much is answered still.
+// TestNoViolationWithWitness checks that clusters of various sizes with a witness make progress and lose no
+// acknowledged commit.
 func TestNoViolationWithWitness(t *testing.T) {
 	for _, c := range []struct {
 		nodes   int

@@ -10,56 +10,58 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// rules are what the logic rests on; each true field takes one out.
+// rules lists the protocol's safety rules. Each true field disables one, with the effect described next to
+// it.
 type rules struct {
-	noHold         bool // a renewal's answer is no promise
-	noStartWait    bool // a restarted voter answers at once
-	noMargin       bool // the primary writes to the lease's very end
-	countFromReply bool // the lease counts from the answer, not from the sending
-	fencedTooEarly bool // "fenced" is said before it is true
-	forgetPromise  bool // the answered epoch is not durable
-	acceptLower    bool // what comes in the name of a lower epoch than answered is accepted
-	anyAnswer      bool // this node's own answer is enough to be promoted
-	ownPosition    bool // the candidate goes on from its own position
-	unsyncedAck    bool // a follower acknowledges before it is durable
-	unsyncedOwn    bool // the primary counts itself before it is durable
+	noHold         bool // a voter acknowledges a renewal without making a promise
+	noStartWait    bool // a restarted voter responds to candidates without waiting
+	noMargin       bool // the primary writes until the very end of the lease
+	countFromReply bool // the lease counts from the response instead of the request
+	fencedTooEarly bool // the voters are notified before the database is fenced
+	forgetPromise  bool // the promised epoch is lost in a crash
+	acceptLower    bool // data from an epoch below the promised one is accepted
+	anyAnswer      bool // the candidate's own response is enough for promotion
+	ownPosition    bool // the candidate continues from its own position
+	unsyncedAck    bool // a follower acknowledges before its fsync
+	unsyncedOwn    bool // the primary counts itself before its fsync
 	olderEpochs    bool // a sync counts positions of earlier epochs as well
-	noCut          bool // tails off the line are offered
-	noLine         bool // positions compete by epoch and TXID alone, as in Raft; no line is asked
+	noCut          bool // voters report log tails that are off the timeline
+	noLine         bool // positions compete by epoch and TXID alone, as in Raft, ignoring the timeline
 	anyCandidacy   bool // an old candidacy can be promoted
-	unconfirmed    bool // a node cuts its log by a history that is still being replayed
-	syncStart      bool // a sync counts the voters that the term began with
-	leaseStart     bool // the lease counts the voters that the term began with
-	leaseLate      bool // the lease counts new voters only when who asked for them has an answer
-	anyVoter       bool // nodes become voters, or cease to be, whatever the others have
-	unguarded      bool // a change of voters is not tied to the configuration that it was checked against
-	laterVoters    bool // a term counts the voters that a later leader has made
-	anyTerm        bool // a change of voters is made in whatever term the node leads by then
-	anyBody        bool // nobody looks whether a node has another body
-	atOnce         bool // a node takes part before it has asked for another body of it
-	witnessCounts  bool // a witness counts as a copy, since it votes
-	witnessAtOnce  bool // a witness becomes a voter whatever the others have
-	archiveAtOnce  bool // the archive becomes a voter whatever the hosts have
-	recordFirst    bool // its record goes before its vote does
-	sameHost       bool // who comes in another's place is taken for that one
-	fewCopies      bool // beside a witness a sync counts no more copies than meet each majority of the newest voters
+	unconfirmed    bool // a node truncates its log based on a history that is still being replayed
+	syncStart      bool // a sync counts the voters from the start of the term
+	leaseStart     bool // the lease counts the voters from the start of the term
+	leaseLate      bool // the lease counts new voters only after the change request returns
+	anyVoter       bool // voters are added and removed regardless of who has caught up
+	unguarded      bool // a voter change is not tied to the configuration that it was checked against
+	laterVoters    bool // a term counts voters that a later leader has configured
+	anyTerm        bool // a voter change may be applied in a later Raft term
+	anyBody        bool // no node checks for a duplicate instance
+	atOnce         bool // a node participates before checking for a duplicate of itself
+	witnessCounts  bool // a witness counts as a replica
+	witnessAtOnce  bool // a witness becomes a voter before the others have caught up
+	archiveAtOnce  bool // the archive becomes a voter before the hosts have caught up
+	recordFirst    bool // the archive voter's record is deleted before its vote is removed
+	sameHost       bool // a replacement host is mistaken for its predecessor
+	// with a witness, a sync waits only for enough replicas to intersect every quorum of the newest voters
+	fewCopies bool
 }
 
 const ms = time.Millisecond
 
 var timing = lease.Timing{Renewal: 100 * ms, Lease: 600 * ms, Margin: 100 * ms}
 
-// event is something that happens at a time.
+// event is an action scheduled at a simulated time.
 type event struct {
 	at  time.Duration
-	seq int // of those at one time, the order in which they were planned
+	seq int // orders events with the same time by when they were scheduled
 	do  func()
 }
 
 func (e *event) before(f *event) bool { return e.at < f.at || e.at == f.at && e.seq < f.seq }
 
-// queue is a heap of events. Half of a schedule's time would go into one that
-// moves them through interfaces.
+// queue is a min-heap of events. It is hand-written because the interface calls of container/heap would
+// take half of the simulation's time.
 type queue []event
 
 func (q *queue) push(e event) {
@@ -98,52 +100,52 @@ func (q *queue) pop() event {
 	return first
 }
 
-// world is one schedule.
+// world is the state of one simulation run.
 type world struct {
 	rules   rules
-	changes bool // voters change
+	changes bool // whether the voters change during the run
 	rand    *rand.Rand
 	now     time.Duration // true time
 	events  queue
 	seq     int
 	nodes   []*node
-	cut     [len(ids)][len(ids)]bool // links that are down, by from and to
+	cut     [len(ids)][len(ids)]bool // links that are down, indexed by sender and receiver
 	loss    float64
-	pace    time.Duration // at most so long between changes of voters
-	calm    time.Duration // at most so long between troubles
-	partial float64       // so many pulls end early
-	deaf    *deafness     // of Raft alone; nil: none
-	closing *rand.Rand    // how long databases take to close; nil: no time
-	twins   *twins        // nil: no node was copied
-	// witnesses vote, and have no databases.
+	pace    time.Duration // maximum time between voter changes
+	calm    time.Duration // maximum time between faults
+	partial float64       // probability that a pull is interrupted
+	deaf    *deafness     // drops Raft messages only; may be nil
+	closing *rand.Rand    // source of fencing delays; nil means that fencing is instant
+	twins   *twins        // nil unless a node was cloned
+	// witnesses vote but store no databases.
 	witnesses set
-	absent    set    // the archive, if it may vote
-	disturb   func() // makes trouble, and plans the next; nil: trouble
+	absent    set    // the node that plays the archive voter, if any
+	disturb   func() // injects a fault and schedules the next; defaults to injectFault
 
-	// What Raft has committed, and the state after each entry. Every node has
-	// applied a part of it.
+	// The committed Raft log, with the state and result after each entry. Every node has applied a prefix of
+	// it.
 	committed []entry
 	states    []*state.State
 	results   []result
-	// surprised tells that the database has begun anew since the newest candidacy,
-	// which may then be refused for positions that its voters took to be on the line.
+	// reinitialized means that the database was initialized again after the newest candidacy. Its promotion may
+	// then be rejected legitimately, for positions that its voters considered to be on the timeline.
 	surprised bool
 
 	acked     map[state.Position]bool
-	primaries map[uint64]string // by epoch: the node and its life
+	primaries map[uint64]string // by epoch: the node and its generation
 	counts    counts
 	violation string
-	story     func(line string) // gets what happens, if it is set
+	story     func(line string) // receives trace lines, if set
 }
 
-// tell tells what happens.
+// tracef adds a line about n to the trace.
 func (w *world) tell(n *node, format string, args ...any) {
 	if w.story != nil {
 		w.story(fmt.Sprintf("%12v %s ", w.now, id(n.i)) + fmt.Sprintf(format, args...))
 	}
 }
 
-// counts are what has happened, to see that a good deal does.
+// counts holds statistics that show whether the schedules make enough progress.
 type counts struct{ terms, acked, changed, repaired, handed, surprised, refused, replaced int }
 
 func (c *counts) add(d counts) {
@@ -192,7 +194,7 @@ var ids = [...]string{"n0", "n1", "n2", "n3", "n4", "n5", "n6", "n7"}
 
 func id(i int) string { return ids[i] }
 
-// run runs the schedule for a while, or until a violation.
+// run simulates the given duration and returns the first violation, or "".
 func (w *world) run(length time.Duration) string {
 	for _, n := range w.nodes {
 		n.start()
@@ -220,15 +222,15 @@ func (w *world) after(d time.Duration, do func()) {
 	w.events.push(event{at: w.now + d, seq: w.seq, do: do})
 }
 
-// between returns a random time.
+// between returns a random duration from low to high, inclusive.
 func (w *world) between(low, high time.Duration) time.Duration {
 	return low + time.Duration(w.rand.Int64N(int64(high-low)+1))
 }
 
 func (w *world) chance(p float64) bool { return w.rand.Float64() < p }
 
-// send delivers a message, late, twice, or never. It is delivered to the life
-// that the receiver has then.
+// send delivers a message, which may be delayed, duplicated or lost. It is delivered even if the receiver
+// has restarted in the meantime.
 func (w *world) send(from, to *node, deliver func(n *node)) {
 	if from != to && (w.cut[from.place][to.place] || w.chance(w.loss)) {
 		return
@@ -253,14 +255,14 @@ func (w *world) send(from, to *node, deliver func(n *node)) {
 	}
 }
 
-// deafness is that one node after the other hears nothing of Raft for a while.
+// deafness makes one random node at a time miss all Raft messages for a while.
 type deafness struct {
 	rand  *rand.Rand
 	node  int
 	until time.Duration
 }
 
-// at returns the node that is deaf at a time.
+// at returns the node that misses Raft messages at the given time.
 func (d *deafness) at(now time.Duration, nodes int) int {
 	if now >= d.until {
 		d.node, d.until = d.rand.IntN(nodes), now+500*ms+time.Duration(d.rand.Int64N(int64(3000*ms)))
@@ -268,8 +270,8 @@ func (d *deafness) at(now time.Duration, nodes int) int {
 	return d.node
 }
 
-// sendRaft is send for what Raft says, which has connections of its own: a leader
-// may not hear for long that it is deposed, while all else gets through.
+// sendRaft is send for Raft messages. Raft has its own connections, so a leader may learn late that it was
+// deposed while other traffic still arrives.
 func (w *world) sendRaft(from, to *node, deliver func(n *node)) {
 	if from.partakes && (w.deaf == nil || w.deaf.at(w.now, len(w.nodes)) != to.i) {
 		w.send(from, to, func(n *node) {
@@ -280,8 +282,8 @@ func (w *world) sendRaft(from, to *node, deliver func(n *node)) {
 	}
 }
 
-// closes returns how long a primary without a lease takes to close its databases:
-// an application may be in the middle of a write.
+// fenceDelay returns how long a primary that has lost its lease takes to fence, because an application may
+// be in the middle of a write.
 func (w *world) closes() time.Duration {
 	if w.closing == nil {
 		return 0
@@ -289,7 +291,8 @@ func (w *world) closes() time.Duration {
 	return time.Duration(w.closing.Int64N(int64(2000 * ms)))
 }
 
-// trouble crashes nodes, cuts links, and makes primaries resign.
+// injectFault crashes a node, cuts or heals links, or makes primaries resign, and then schedules the next
+// fault.
 func (w *world) trouble() {
 	n := w.nodes[w.rand.IntN(len(w.nodes))]
 	switch w.rand.IntN(8) {
@@ -298,19 +301,19 @@ func (w *world) trouble() {
 			n.crash()
 			w.after(w.between(0, 500*ms), n.start)
 		}
-	case 2: // one node from all others, or one way only
+	case 2: // isolate one node, in one or both directions
 		both := w.chance(0.5)
 		for i := range w.nodes {
 			w.cut[n.i][i] = true
 			w.cut[i][n.i] = w.cut[i][n.i] || both
 		}
-	case 3: // some links
+	case 3: // cut random links
 		for i := range w.nodes {
 			for j := range w.nodes {
 				w.cut[i][j] = w.chance(0.3)
 			}
 		}
-	case 4: // two sides
+	case 4: // partition the nodes into two sides
 		side := set(w.rand.IntN(1 << len(w.nodes)))
 		for i := range w.nodes {
 			for j := range w.nodes {
@@ -329,13 +332,13 @@ func (w *world) trouble() {
 	w.after(w.between(20*ms, w.calm), w.trouble)
 }
 
-// elect forces elections, whatever the nodes' own timers say.
+// elect forces elections at random times, independently of the election timers.
 func (w *world) elect() {
 	w.nodes[w.rand.IntN(len(w.nodes))].campaign()
 	w.after(w.between(100*ms, 4000*ms), w.elect)
 }
 
-// check is what must hold after every event.
+// check verifies that at most one node may write. It runs after every event.
 func (w *world) check() {
 	var writing *node
 	for _, n := range w.bodies() {
@@ -355,7 +358,8 @@ func (w *world) violate(format string, args ...any) {
 	}
 }
 
-// opened checks a new primary.
+// checkNewPrimary verifies that a new primary's epoch is unique, that epochs increase, and that the primary
+// has every acknowledged position.
 func (w *world) opened(n *node) {
 	w.counts.terms++
 	w.tell(n, "opens in epoch %d at %v", n.epoch, n.last())

@@ -1,4 +1,4 @@
-// Package simtest shows of a simulation's rules what each of them is for.
+// Package simtest helps simulation tests show that each safety rule is necessary.
 package simtest
 
 import (
@@ -6,10 +6,11 @@ import (
 	"testing"
 )
 
-// Needed fails a test unless a schedule violates something while a rule is taken out. run runs the one of a seed and
-// returns what it has violated, or "". found is the first seed that shows it, and search is how many are tried: the
-// short selection begins with that one, and searches as the long one does if it shows nothing any more. Then it says
-// which one does.
+// Needed fails the test unless some schedule causes a violation. run simulates one seed with a rule
+// disabled, and returns the violation or "".
+//
+// Needed first tries the seed found, which is known to show the violation. If that no longer works, or with
+// LSNODE_LONG=1, it tries the seeds below search in order and logs the first that does.
 func Needed(t *testing.T, found, search uint64, run func(seed uint64) (violation string)) {
 	t.Helper()
 	shown := func(seed uint64) bool {

@@ -9,7 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// held puts transactions into a record: what they are stands beside it, by their end.
+// held encodes transactions for the voter's record. The record stores only their end position; the
+// transactions themselves are kept in w.contents.
 func (w *world) held(data []txn) archivevoter.Held {
 	if len(data) == 0 {
 		return archivevoter.Held{}
@@ -23,7 +24,7 @@ func (w *world) of(r archivevoter.Record) []txn {
 	return w.contents[uint64(r.Held["app"].End().Checksum)]
 }
 
-// askArchive has the voter answer what the phase asks, by one write of the record.
+// askArchive sends the current phase's request to the archive voter, as one update of its record.
 func (h *host) askArchive(now time.Duration) {
 	if h.busy || now < h.vNext {
 		return
@@ -70,7 +71,8 @@ func (h *host) askArchive(now time.Duration) {
 		if !h.selfYes && h.ask(epoch, h.newest()) {
 			h.selfYes = true
 		}
-		if !h.selfYes && !rules.askEarly { // its own claim is void by this: the databases have to be closed
+		// the request voids this host's own claim, so its databases must be fenced first
+		if !h.selfYes && !rules.askEarly {
 			return
 		}
 		h.change(func(r *archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict) {
@@ -90,7 +92,7 @@ func (h *host) askArchive(now time.Duration) {
 	}
 }
 
-// termless is a record as the rules have it.
+// applyTermRule returns r, or a copy without term and vote if rules.noTerm is set.
 func (h *host) termless(r *archivevoter.Record) *archivevoter.Record {
 	if !h.w.rules.noTerm {
 		return r
@@ -100,7 +102,8 @@ func (h *host) termless(r *archivevoter.Record) *archivevoter.Record {
 	return &free
 }
 
-// write is the leader's, and from the promotion on the holder's.
+// write replicates the leader's Raft log to the record. From the promotion on it also renews the claim, and
+// as primary it includes the synced transactions.
 func (h *host) write(now time.Duration, seen func(archivevoter.Verdict, bool, archivevoter.Record) bool) {
 	rules := &h.w.rules
 	term, epoch, log, was, attempt := h.term, h.epoch, h.log, h.phase, h.attempt
@@ -148,7 +151,7 @@ func (h *host) write(now time.Duration, seen func(archivevoter.Verdict, bool, ar
 	})
 }
 
-// bare sends data by itself, and nobody looks who has taken the record.
+// writeUnconditionally stores data without checking who holds the record. Only rules.bareData uses it.
 func (h *host) bare(data []txn, attempt int) {
 	h.request(func() outcome {
 		if ahead(data, h.w.of(h.w.store.record)) {
@@ -163,8 +166,8 @@ func (h *host) bare(data []txn, attempt int) {
 	})
 }
 
-// lift has the voter win an election, since it has entries that this host lacks and nobody
-// else can send them. The host votes for it and takes its log; then it stands itself.
+// lift lets the archive voter win an election, because it has Raft entries that this host lacks and no
+// other node can send them. The host votes for it, copies its log, and then campaigns itself.
 func (h *host) lift() {
 	rules := &h.w.rules
 	own, index, last := h.term, uint64(0), uint64(0)
@@ -177,7 +180,8 @@ func (h *host) lift() {
 	},
 		func(v archivevoter.Verdict, ok bool, r archivevoter.Record, _ time.Duration) {
 			term := max(own, r.Raft.Term) + 1
-			if !ok || v != archivevoter.Write || h.term >= term || newer(h.log, r.Raft.Entries) && !h.w.rules.blindCopy { // this host's own vote: it looks again
+			// the host rechecks the conditions for its own vote
+			if !ok || v != archivevoter.Write || h.term >= term || newer(h.log, r.Raft.Entries) && !h.w.rules.blindCopy {
 				return
 			}
 			h.w.counts.lifted++

@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// What an entry of Raft's log says, in its first byte; then come the host and the epoch.
+// Kinds of Raft entries. An entry's data is the kind, the host and the epoch.
 const (
 	candidacy = 1
 	promotion = 2
@@ -21,8 +21,8 @@ func entry(term uint64, kind byte, host int, epoch uint64) archivevoter.Entry {
 
 func epochOf(e archivevoter.Entry) uint64 { return uint64(e.Data[2])<<8 | uint64(e.Data[3]) }
 
-// txn is one transaction, or the record that begins an epoch. Number i stands at place i-1
-// of a log; no two that were made apart have the same id.
+// txn is a transaction or an epoch record. Transaction i is at index i-1 of a log. Independently created
+// transactions have different IDs.
 type txn struct{ epoch, id uint64 }
 
 type phase int
@@ -31,9 +31,9 @@ const (
 	follower  phase = iota
 	asking          // pre-vote
 	voting          //
-	standing        // leads Raft, its candidacy is not committed
-	answering       // collects positions
-	promoting       // its promotion is not committed, or its lease not held
+	standing        // Raft leader whose candidacy is not yet committed
+	answering       // collecting positions
+	promoting       // waiting for the promotion to commit and the lease to be granted
 	leading         //
 )
 
@@ -41,17 +41,17 @@ const voterID = "voter-v"
 
 func name(id int) string { return [...]string{"a", "b"}[id] }
 
-// host is as small as package cluster allows.
+// host is a minimal model of package cluster on one host.
 type host struct {
 	w         *world
 	id        int
 	rate      float64
-	off, skew time.Duration // of the clock of leases; of the wall clock
+	off, skew time.Duration // offsets of the lease clock and of the wall clock
 	up        bool
 	life      int
 	frozen    time.Duration
 
-	// On disk.
+	// Persistent state.
 	term, voteTerm uint64
 	vote           string
 	log            []archivevoter.Entry
@@ -59,42 +59,42 @@ type host struct {
 	data           []txn
 	synced         int
 
-	// What the guard knows; it outlives the process.
+	// The guard's state, which outlives the process.
 	open bool
-	pub  time.Duration // the lease's end
+	pub  time.Duration // the lease deadline published to the guard
 
-	// In memory.
+	// Volatile state.
 	voter    *lease.Voter
 	holder   *lease.Holder
 	phase    phase
 	commit   int
-	lastBeat time.Duration // of a primary or leader
-	heard    time.Duration // any answer of the other host
+	lastBeat time.Duration // last heartbeat from a primary or leader
+	heard    time.Duration // send time of the latest request that the other host responded to
 	nextTry  time.Duration
 	phaseAt  time.Duration
-	ready    time.Duration // when a candidate's databases are closed
+	ready    time.Duration // when a candidate has finished fencing its databases
 	attempt  int
-	epoch    uint64 // of the own candidacy
+	epoch    uint64 // epoch of this host's candidacy
 	peerYes  bool
 	vYes     bool
 	selfYes  bool
-	matchP   int // of the own term
+	matchP   int // Raft entries replicated to the other host in this term
 	matchV   int
 	best     []txn
-	owes     bool          // a claim of this host may stand
-	vSent    time.Duration // last write for it
-	vNext    time.Duration // not before
-	peerDur  int           // place up to which the other has this epoch's transactions on disk
+	owes     bool          // the record may still hold a claim of this host
+	vSent    time.Duration // when the last leader write to the record was sent
+	vNext    time.Duration // earliest time for the next request to the archive
+	peerDur  int           // number of transactions durable on the other host in this epoch
 	vDur     int
 	ackedTo  int
 	viaV     bool
 
-	// The voter's part that this host runs.
+	// State of the archive voter logic that runs on this host.
 	busy, known bool
 	reg         register
 	claimed     time.Duration
 	rival       archivevoter.Rival
-	sent        string // mark of its last write
+	sent        string // ID of this host's last write
 }
 
 func (h *host) clock() time.Duration { return time.Duration(float64(h.w.now)*h.rate) + h.off }
@@ -102,7 +102,8 @@ func (h *host) wall() time.Duration  { return h.w.now + h.skew }
 func (h *host) other() *host         { return h.w.hosts[1-h.id] }
 func (h *host) writable() bool       { return h.open && h.clock() < h.pub }
 
-// run does something in a life of the process, later if it hangs.
+// run calls do if the given generation of the process is still running. If the process is frozen, the call
+// is deferred.
 func (h *host) run(life int, do func()) {
 	switch {
 	case h.life != life || !h.up:
@@ -113,7 +114,7 @@ func (h *host) run(life int, do func()) {
 	}
 }
 
-// in does something when so much has passed on the host's clock.
+// after schedules do to run when d has passed on the host's clock.
 func (h *host) in(d time.Duration, do func()) {
 	life := h.life
 	h.w.after(time.Duration(float64(d)/h.rate), func() { h.run(life, do) })
@@ -130,8 +131,8 @@ func (h *host) start() {
 	h.in(h.w.between(1*ms, 50*ms), h.tick)
 }
 
-// crash ends the process, and the host if so. Then what was not synced is lost; otherwise
-// the guard closes the databases, and says so.
+// crash kills the process. If wholeHost is set, unsynced data is lost too. Otherwise the guard fences the
+// databases and notifies the other host.
 func (h *host) crash(whole bool) {
 	h.w.tell("host %d crashes, whole=%v", h.id, whole)
 	epoch, wasPrimary := h.epoch, h.phase == leading
@@ -154,7 +155,7 @@ func (h *host) crash(whole bool) {
 	})
 }
 
-// send delivers a message to the other host, or not, or twice.
+// send delivers a message to the other host. It may be delayed, duplicated or lost.
 func (h *host) send(do func(p *host)) {
 	w, p := h.w, h.other()
 	if w.cut[0] || w.chance(w.loss) {
@@ -177,12 +178,12 @@ func (h *host) hearFenced(epoch uint64) {
 	if epoch > h.voter.FencedUpTo() {
 		h.voter.Fenced(epoch)
 		if h.phase == follower {
-			h.lastBeat = h.clock() - hosts.Lease // so stand at once
+			h.lastBeat = h.clock() - hosts.Lease // campaign without further delay
 		}
 	}
 }
 
-// newer tells whether a log of Raft is at least as new as another one.
+// atLeastAsNew reports whether Raft log a is at least as up to date as b.
 func newer(a, b []archivevoter.Entry) bool {
 	ra, rb := archivevoter.Raft{Entries: a}, archivevoter.Raft{Entries: b}
 	_, ta := ra.Last()
@@ -190,7 +191,7 @@ func newer(a, b []archivevoter.Entry) bool {
 	return ta > tb || ta == tb && len(a) >= len(b)
 }
 
-// ahead tells whether a position is more advanced.
+// ahead reports whether a ends at a more advanced position than b.
 func ahead(a, b []txn) bool {
 	if len(a) == 0 || len(b) == 0 {
 		return len(a) > len(b)
@@ -199,7 +200,7 @@ func ahead(a, b []txn) bool {
 	return x > y || x == y && len(a) > len(b)
 }
 
-// newest returns the newest epoch that is committed, as known here.
+// newest returns the epoch of the newest promotion that this host knows to be committed.
 func (h *host) newest() uint64 {
 	for _, e := range slices.Backward(h.log[:min(h.commit, len(h.log))]) {
 		if e.Data[0] == promotion {
@@ -209,13 +210,14 @@ func (h *host) newest() uint64 {
 	return 0
 }
 
-// ask decides on a position request.
+// handlePositionRequest reports whether the host may respond to a position request, and records the promise
+// if so.
 func (h *host) ask(epoch, term uint64) bool {
 	if h.phase == answering && h.clock() < h.ready || !h.voter.Ask(h.clock(), epoch, term).Answer {
 		return false
 	}
 	h.promised = max(h.promised, epoch)
-	if h.clock() >= h.pub { // the guard has closed what was open
+	if h.clock() >= h.pub { // the guard has fenced by now
 		h.open = false
 	}
 	return true
@@ -230,7 +232,7 @@ func (h *host) setTerm(t uint64) {
 	}
 }
 
-// until is the lease's end.
+// until returns the lease deadline, or 0 if there is no lease.
 func (h *host) until() time.Duration {
 	if h.holder == nil {
 		return 0
@@ -244,7 +246,7 @@ func (h *host) publish() {
 	}
 }
 
-// stepDown ends whatever this host is. Databases take a moment to close.
+// stepDown returns the host to the follower phase. A primary's databases are fenced after a delay.
 func (h *host) stepDown(why string) {
 	w := h.w
 	w.tell("host %d steps down from phase %d, epoch %d: %s", h.id, h.phase, h.epoch, why)
@@ -261,10 +263,10 @@ func (h *host) stepDown(why string) {
 	}
 	closing := w.between(0, 40*ms)
 	if w.chance(0.1) {
-		closing = w.between(40*ms, 1500*ms) // behind an application's transaction
+		closing = w.between(40*ms, 1500*ms) // blocked by an application's transaction
 	}
 	h.in(closing, func() {
-		if w.chance(0.1) { // some can't be closed: that is left to the guard, at the lease's end
+		if w.chance(0.1) { // fencing fails, which leaves it to the guard at the lease deadline
 			if w.rules.shortWait {
 				h.voter = lease.NewVoter(hosts, h.promised, h.clock()-time.Hour)
 			} else {
@@ -280,7 +282,7 @@ func (h *host) stepDown(why string) {
 	})
 }
 
-// release gives up a claim of this host.
+// release withdraws this host's claim from the record.
 func (h *host) release(epoch uint64) {
 	if !h.owes || h.busy {
 		return
@@ -303,7 +305,7 @@ func (h *host) release(epoch uint64) {
 	})
 }
 
-// tick is what a host does ten times a second or so.
+// tick runs the host's periodic work, about ten times per second.
 func (h *host) tick() {
 	h.in(h.w.between(renewal*8/10, renewal*11/10), h.tick)
 	now := h.clock()
@@ -311,7 +313,7 @@ func (h *host) tick() {
 	silent := now-h.heard > silence
 	switch h.phase {
 	case follower:
-		if h.open && now >= h.pub { // the guard has closed what was open
+		if h.open && now >= h.pub { // the guard has fenced by now
 			h.open = false
 		}
 		if now-h.lastBeat >= hosts.Lease-hosts.Margin && now >= h.nextTry && !h.open {
@@ -344,7 +346,7 @@ func (h *host) tick() {
 	} else if h.owes && h.phase == leading && h.holder.Fresh(name(1-h.id), now) {
 		h.release(h.epoch)
 	}
-	patience := 700 * ms // an election waits for the archive's answer, however long that takes
+	patience := 700 * ms // extended below while an election waits for the archive
 	if h.phase >= standing {
 		patience = 6000 * ms
 	}
@@ -356,7 +358,7 @@ func (h *host) tick() {
 	}
 }
 
-// renewSelf asks this host for its own promise, as any other.
+// renewSelf obtains this host's own promise under the same rules as any voter's.
 func (h *host) renewSelf() {
 	if h.voter.Renew(h.clock(), h.epoch, hosts.Lease) {
 		h.holder.Answered(name(h.id), h.clock())

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// apartFor cuts the hosts off from each other when their primary has just resigned, and returns
-// for how long nobody answers a sync. Both reach the store, which answers at once; closing is how
-// long a candidate's databases take, on a machine that has too much to do.
+// longestOutage partitions the hosts just as their primary resigns, and returns the longest time without an
+// acknowledged sync. Both hosts can reach a fast store. closing is the time that a candidate on an
+// overloaded machine takes to fence its databases.
 func apartFor(seed uint64, closing time.Duration, r rules) (longest time.Duration) {
 	w := newWorld(seed, r)
 	w.loss, w.slow, w.closing, w.calmAt = 0, false, closing, 1
@@ -34,8 +34,8 @@ func apartFor(seed uint64, closing time.Duration, r rules) (longest time.Duratio
 	return max(longest, end-w.lastAck)
 }
 
-// Hosts that can't hear each other don't undo each other's elections for long, however slow
-// these are: each leaves the other one's alone for a while.
+// Partitioned hosts do not keep disrupting each other's elections, even slow ones, because each backs off
+// while the other is campaigning.
 func TestElectionsAreLeftAlone(t *testing.T) {
 	const limit, seeds = 10 * time.Second, 60
 	for _, closing := range []time.Duration{0, 700 * ms, 1500 * ms} {

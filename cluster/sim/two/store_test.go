@@ -7,14 +7,14 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// register is the store's one object, and when its holder says that it has written it.
+// register is the store's only object, with the writer's wall-clock time of the last write.
 type register struct {
 	version int
 	record  archivevoter.Record
 	wrote   time.Duration
 }
 
-// put is carried out when it arrives.
+// put executes a conditional write, which succeeds if base is the current version.
 func (w *world) put(base int, next register) (done bool, version int) {
 	w.counts.requests++
 	if !w.rules.noCAS && base != w.store.version {
@@ -25,22 +25,22 @@ func (w *world) put(base int, next register) (done bool, version int) {
 	return true, next.version
 }
 
-// outcome is what a request to the store came to.
+// outcome is the result of a request to the store.
 type outcome int
 
 const (
 	done outcome = iota
 	changed
-	unknown // no answer in time: done, not done, or still to be done
+	unknown // timed out: the request may have been executed, or may still be
 )
 
-// delay is one way to the store.
+// delay returns a random one-way latency to the store.
 func (w *world) delay() time.Duration {
 	switch {
 	case w.slow && w.calmAt == 0:
 		return w.between(300*ms, 1200*ms)
 	case w.chance(0.02) && w.calmAt == 0:
-		return w.between(200*ms, 6000*ms) // carried out long after it was given up
+		return w.between(200*ms, 6000*ms) // may arrive long after the request timed out
 	case w.chance(0.1):
 		return w.between(20*ms, 150*ms)
 	}
@@ -54,7 +54,8 @@ func (w *world) patience() time.Duration {
 	return 400 * ms
 }
 
-// request has something done at the store; then gets what came of it, once.
+// request runs exec at the store and calls then exactly once with the outcome, unless the process crashes
+// first.
 func (h *host) request(exec func() outcome, then func(outcome)) {
 	w, life, over := h.w, h.life, false
 	finish := func(o outcome) {
@@ -70,7 +71,7 @@ func (h *host) request(exec func() outcome, then func(outcome)) {
 	w.after(w.delay(), func() {
 		o := exec()
 		if w.chance(0.02) && w.calmAt == 0 {
-			o = exec() // a client library has repeated the request: the answer is the second one's
+			o = exec() // the client library retried, so the caller sees the second result
 		}
 		if w.cut[1+h.id] || w.chance(w.loss) {
 			return
@@ -79,9 +80,9 @@ func (h *host) request(exec func() outcome, then func(outcome)) {
 	})
 }
 
-// change is what package archivevoter does for a voter: read the record unless it is known,
-// decide, write if nobody else has, and read again after any answer but yes. One is under
-// way at a time. then gets the record that was replaced, and when the write was sent.
+// updateRecord models how package archivevoter updates the record: read it unless it is cached, call
+// decide, write conditionally, and reread if the write is not confirmed. Only one update runs at a time.
+// then receives the previous record and the time at which the write was sent.
 func (h *host) change(decide func(*archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict), then func(v archivevoter.Verdict, ok bool, old archivevoter.Record, sent time.Duration)) {
 	if h.busy {
 		return
@@ -109,7 +110,7 @@ func (h *host) change(decide func(*archivevoter.Record) (*archivevoter.Record, a
 					return
 				}
 				h.see(got, got.record.Write == h.sent)
-				if mark != "" && got.record.Write == mark { // the lost answer was yes
+				if mark != "" && got.record.Write == mark { // the write succeeded although it was not confirmed
 					end(archivevoter.Write, true, old, first)
 					return
 				}
@@ -152,7 +153,7 @@ func (h *host) change(decide func(*archivevoter.Record) (*archivevoter.Record, a
 	step(8, "", 0, archivevoter.Record{})
 }
 
-// see notes what is there, and since when a claim is as it is.
+// observe caches the record, and tracks how long its claim has been unchanged.
 func (h *host) see(r register, own bool) {
 	h.rival.See(&r.record, own, h.clock(), timing)
 	if h.reg.version == 0 || h.reg.record.Lease != r.record.Lease {
@@ -161,7 +162,7 @@ func (h *host) see(r register, own bool) {
 	h.reg, h.known = r, true
 }
 
-// stands tells whether the other host's claim binds this one.
+// claimBlocks reports whether the other host's claim is still in force for this host.
 func (h *host) stands(r *archivevoter.Record) bool {
 	seen := h.clock() - h.claimed
 	switch {

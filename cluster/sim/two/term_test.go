@@ -8,7 +8,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// campaign begins an election; forced: without asking first whether it would be won.
+// campaign starts an election. If forced is set, it skips the pre-vote.
 func (h *host) campaign(forced bool) {
 	h.nextTry = h.clock()
 	h.attempt++
@@ -29,7 +29,7 @@ func (h *host) elect() {
 	h.w.tell("host %d stands in term %d", h.id, h.term)
 }
 
-// lead begins Raft's leadership with a candidacy.
+// lead makes the host Raft leader and appends its candidacy.
 func (h *host) lead() {
 	h.phase, h.phaseAt = standing, h.clock()
 	h.attempt++
@@ -45,7 +45,7 @@ func (h *host) append(kind byte, epoch uint64) {
 	h.log = append(slices.Clip(h.log), e)
 }
 
-// advance takes the next step if two of three have answered.
+// advance takes the current phase's next step once two of the three voters have responded.
 func (h *host) advance() {
 	if h.phase >= standing {
 		n := max(h.matchP, h.matchV)
@@ -87,7 +87,7 @@ func (h *host) advance() {
 	}
 }
 
-// count gives the candidacy its epoch, and asks for positions.
+// startCollecting assigns the candidacy its epoch and requests the voters' positions.
 func (h *host) count() {
 	h.epoch = 0
 	for _, e := range h.log {
@@ -102,7 +102,7 @@ func (h *host) count() {
 	h.askPeer()
 }
 
-// plan promotes this host once two have answered, itself among them.
+// plan proposes this host's promotion once it and one other voter have reported their positions.
 func (h *host) plan() {
 	if !h.selfYes && h.ask(h.epoch, h.newest()) {
 		h.selfYes = true
@@ -132,12 +132,12 @@ func (h *host) begin() {
 	h.data = append(slices.Clip(h.data), txn{h.epoch, always - h.epoch})
 }
 
-// askPeer sends the other host what the phase has to say.
+// askPeer sends the current phase's request to the other host.
 func (h *host) askPeer() {
 	term, attempt, epoch, sent, log := h.term, h.attempt, h.epoch, h.clock(), h.log
 	answer := func(p *host, do func()) {
 		p.send(func(*host) {
-			h.heard = max(h.heard, sent) // when it was asked, so that a late answer is no sign of life
+			h.heard = max(h.heard, sent) // use the send time, so that a late response does not count as recent contact
 			do()
 			h.advance()
 		})
@@ -183,7 +183,7 @@ func (h *host) askPeer() {
 	}
 }
 
-// beat is Raft's log, the lease's renewal and the data in one.
+// beat sends one message that combines the Raft log, the lease renewal and the transactions.
 func (h *host) beat(term, epoch uint64, sent time.Duration, log []archivevoter.Entry, answer func(*host, func())) {
 	renews, ships := h.phase >= promoting, h.phase == leading
 	commit, data := h.commit, slices.Clip(h.data)
@@ -227,7 +227,7 @@ func (h *host) beat(term, epoch uint64, sent time.Duration, log []archivevoter.E
 	})
 }
 
-// take logs what a primary ships, and returns up to where it has that epoch's on disk.
+// accept logs the transactions that a primary ships, and returns how many are durable in that epoch.
 func (h *host) take(epoch uint64, data []txn) (durable int) {
 	if epoch < h.voter.Promised() {
 		return 0
@@ -243,14 +243,14 @@ func (h *host) take(epoch uint64, data []txn) (durable int) {
 		same++
 	}
 	h.data, h.synced = data, min(h.synced, same)
-	if h.w.chance(0.3) { // else it is synced by the next time
+	if h.w.chance(0.3) { // otherwise the next tick syncs it
 		h.synced = len(data)
 		return len(data)
 	}
 	return min(durable, same)
 }
 
-// commitTo checks that Raft commits one entry at one place.
+// commitTo records that n entries are committed, and checks that no index gets two different entries.
 func (w *world) commitTo(h *host, n int) {
 	for i, e := range w.committed[:min(n, len(w.committed))] {
 		if e.Term != h.log[i].Term || string(e.Data) != string(h.log[i].Data) {
@@ -263,7 +263,8 @@ func (w *world) commitTo(h *host, n int) {
 	}
 }
 
-// opened checks a new term.
+// checkNewPrimary verifies that a new primary has a higher epoch than its predecessors and every
+// acknowledged transaction.
 func (w *world) opened(h *host) {
 	w.tell("host %d is primary in epoch %d from %d transactions, by the archive: %v", h.id, h.epoch, len(h.data), h.viaV)
 	if _, there := w.terms[h.epoch]; there || h.epoch <= w.newest {
@@ -283,7 +284,8 @@ func (w *world) opened(h *host) {
 	}
 }
 
-// ack is the answer to everybody who syncs.
+// ack acknowledges the transactions up to index to, and checks them against earlier acknowledgements and
+// newer epochs.
 func (w *world) ack(h *host, to int) {
 	w.lastAck = w.now
 	w.counts.acked++

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// schedules is how many are tried: 100 times as many in the long selection.
+// schedules returns the number of schedules to run: short, or 100 times as many with LSNODE_LONG=1.
 func schedules(short int) uint64 {
 	if os.Getenv("LSNODE_LONG") == "1" {
 		return uint64(100 * short)
@@ -13,11 +13,10 @@ func schedules(short int) uint64 {
 	return uint64(short)
 }
 
-// search is how many schedules are tried to find a violation.
+// search is the maximum number of schedules to run in search of a violation.
 const search = 40_000
 
-// Whatever the schedule, nothing forbidden happens, and as soon as two of three can talk
-// somebody writes.
+// No schedule violates an invariant, and writes resume once two of the three voters can communicate.
 func TestNoViolation(t *testing.T) {
 	var total counts
 	n := schedules(1500)
@@ -38,10 +37,10 @@ func TestNoViolation(t *testing.T) {
 	}
 }
 
-// Without any one of the rules the simulation finds a violation.
+// Disabling any one of these rules leads to a violation.
 func TestEachRuleIsNeeded(t *testing.T) {
 	for name, c := range map[string]struct {
-		found uint64 // the first seed that shows it
+		found uint64 // the first seed that shows the violation
 		rules rules
 	}{
 		"writes are conditional":                                 {10, rules{noCAS: true}},
@@ -70,8 +69,9 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
-// Three rules are a second line here. The lease counts the holder's own promise too, which is as
-// short as between hosts: so it is over before the other host can have been promoted by mistake.
+// These three rules are a second line of defense, so disabling one causes no violation. The lease also
+// counts the holder's own promise, which has the short host-to-host duration and expires before the other
+// host can be promoted by mistake.
 func TestSecondLine(t *testing.T) {
 	for name, r := range map[string]rules{
 		"nobody's written time counts":                   {storeClock: true},

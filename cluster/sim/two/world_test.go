@@ -10,26 +10,26 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// rules are what the protocol rests on; each true field takes one out.
+// rules lists the protocol's rules. Each true field disables one, with the effect described next to it.
 type rules struct {
 	noCAS      bool // writes are unconditional
-	countLost  bool // what the store has not confirmed counts
-	localYes   bool // the voter is answered for without a write
-	noTerm     bool // the record keeps no term and vote
-	noLogCheck bool // it votes for any log
-	blindCopy  bool // a host takes the record's log although its own may be newer
-	noWait     bool // the other host's claim is not waited for
-	storeClock bool // its age is told by the time that its holder has written
-	replyTime  bool // the holder counts from the answer
-	countFreed bool // the lease counts a claim that was given up
-	openFreed  bool // a claim is given up while the databases are open
-	askEarly   bool // ... or made void by a new candidacy
-	shortWait  bool // who could not close its databases answers at once
-	bareData   bool // a sync counts data that stands beside the record
-	forgetData bool // who is promoted goes on from its own position
-	dropEarly  bool // the record is emptied when the claim is given up
-	anyOne     bool // the candidate's own answer is enough
-	rude       bool // an election of the other host is not left alone
+	countLost  bool // a write that timed out counts as successful
+	localYes   bool // a host assumes the archive's consent without writing the record
+	noTerm     bool // the record's term and vote are ignored
+	noLogCheck bool // the archive votes for a candidate with any log
+	blindCopy  bool // a host copies the record's log although its own may be newer
+	noWait     bool // a host does not wait for the other host's claim to expire
+	storeClock bool // a claim's age is computed from its writer's wall clock
+	replyTime  bool // the lease counts from the response instead of the request
+	countFreed bool // the lease counts a claim that was released
+	openFreed  bool // a claim is released before the databases are fenced
+	askEarly   bool // a new candidacy voids a claim before the databases are fenced
+	shortWait  bool // a host that failed to fence responds to candidates without waiting
+	bareData   bool // a sync counts data that was written without checking the record
+	forgetData bool // a promoted host continues from its own position
+	dropEarly  bool // releasing a claim also deletes the record's data
+	anyOne     bool // the candidate's own response is enough for promotion
+	rude       bool // a host does not back off during the other host's election
 	wildClocks bool // clocks differ by more than the margin allows
 }
 
@@ -40,8 +40,9 @@ const (
 )
 
 var (
-	hosts  = lease.Timing{Renewal: renewal, Lease: 600 * ms, Margin: 100 * ms}
-	timing = archivevoter.Timing{Renewal: 800 * ms, Lease: 3000 * ms, Margin: 500 * ms} // shorter than the real one, so that schedules are
+	hosts = lease.Timing{Renewal: renewal, Lease: 600 * ms, Margin: 100 * ms}
+	// shorter than in production, to keep schedules short
+	timing = archivevoter.Timing{Renewal: 800 * ms, Lease: 3000 * ms, Margin: 500 * ms}
 )
 
 type event struct {
@@ -64,7 +65,7 @@ func (q *queue) Pop() any {
 	return last
 }
 
-// world is one schedule.
+// world is the state of one simulation run.
 type world struct {
 	rules    rules
 	rand     *rand.Rand
@@ -73,20 +74,20 @@ type world struct {
 	seq      int
 	hosts    [2]*host
 	store    register
-	contents map[uint64][]txn // by the checksum of their end
-	cut      [3]bool          // between the hosts; host 0 and the store; host 1 and the store
+	contents map[uint64][]txn // transaction logs, by the checksum of their last position
+	cut      [3]bool          // links that are down: host to host, host 0 to store, host 1 to store
 	loss     float64
-	slow     bool          // the store
-	closing  time.Duration // how long a candidate takes to close its databases and say where they stand
-	calmAt   time.Duration // since when nothing goes wrong any more; 0: it does
+	slow     bool          // the store has high latency
+	closing  time.Duration // how long a candidate takes to fence and report its position
+	calmAt   time.Duration // when faults stopped, or 0 while they continue
 	mark     uint64
 	txns     uint64
 
 	committed []archivevoter.Entry
-	acked     []txn // what a sync has answered for
+	acked     []txn // transactions acknowledged by a sync
 	terms     map[uint64]int
 	newest    uint64 // epoch of the newest term
-	began     []txn  // what it began with
+	began     []txn  // the log that the newest term started with
 	lastAck   time.Duration
 	counts    counts
 	violation string
@@ -120,17 +121,17 @@ func (w *world) tell(format string, args ...any) {
 	}
 }
 
-// ending is what the last part of a schedule is like: nothing else goes wrong, and two of
-// three can talk.
+// ending is the state of the final, fault-free part of a schedule. In each ending, at least two of the
+// three voters can communicate.
 type ending int
 
 const (
 	allWell    ending = iota
-	noStore           // both hosts, the store can't be reached
-	onlyFirst         // the other host is dead for good
+	noStore           // both hosts are up, but the store is unreachable
+	onlyFirst         // the other host is permanently down
 	onlySecond        //
-	apart             // the hosts are cut off from each other, both reach the store
-	oneLink           // ... and only the first one does
+	apart             // the hosts are partitioned, and both reach the store
+	oneLink           // the hosts are partitioned, and only the first reaches the store
 	endings
 )
 
@@ -186,7 +187,7 @@ func (w *world) run() string {
 	return w.violation
 }
 
-// trouble is one thing that goes wrong, or right again.
+// injectFault injects or repairs one random fault.
 func (w *world) trouble() {
 	h := w.hosts[w.rand.IntN(2)]
 	switch w.rand.IntN(12) {
@@ -209,7 +210,7 @@ func (w *world) trouble() {
 			w.tell("host %d hangs until %v", h.id, h.frozen)
 		}
 	case 9:
-		if h.up && h.phase == follower { // whatever the rules say of when to stand
+		if h.up && h.phase == follower { // force an election regardless of the timers
 			h.run(h.life, func() {
 				if h.phase == follower {
 					h.campaign(true)

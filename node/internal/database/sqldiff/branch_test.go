@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// three makes the databases of a branch point and of its two sides, and returns the
-// report and the SQL.
+// threeWayDiff creates a branch point and two diverged databases, and compares them. It returns the current
+// database's path, the SQL and the report.
 func three(t *testing.T, before, lost, later string) (now, sql string, report Report) {
 	t.Helper()
 	kept, now := pair(t, before, lost, later)
@@ -44,8 +44,8 @@ func compareFrom(t *testing.T, branch, kept, now string, report *Report) *string
 	return &sql
 }
 
-// What was lost comes back by the sqlite3 shell, whatever tables, names and values are
-// like, and what came later stays.
+// Running the SQL restores the lost changes and preserves later commits, for a range of schemas, names and
+// values.
 func TestLostComesBack(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ name, before, lost, later, query, want string }{
@@ -117,7 +117,7 @@ func TestLostComesBack(t *testing.T) {
 	}
 }
 
-// Both sides of a row are told where each has its own.
+// A row that both sides changed is reported as a comment with both versions.
 func TestConflictIsTold(t *testing.T) {
 	t.Parallel()
 	_, sql, report := three(t, "CREATE TABLE t(id INTEGER PRIMARY KEY, v); INSERT INTO t VALUES(1,'a')", "UPDATE t SET v='lost'", "UPDATE t SET v='later'")
@@ -129,7 +129,7 @@ func TestConflictIsTold(t *testing.T) {
 	}
 }
 
-// Where the branch point is not known, rows are added and no other is touched.
+// If the branch point is unknown, the SQL only inserts rows.
 func TestUnknownBranchPointOnlyAdds(t *testing.T) {
 	t.Parallel()
 	kept, now := pair(t, "CREATE TABLE t(id PRIMARY KEY, v); INSERT INTO t VALUES(1,'a'),(2,'b')",
@@ -146,7 +146,7 @@ func TestUnknownBranchPointOnlyAdds(t *testing.T) {
 	}
 }
 
-// A row that changes after the SQL was made is left alone.
+// The SQL does not touch a row that changed after the SQL was generated.
 func TestChangedMeanwhile(t *testing.T) {
 	t.Parallel()
 	now, sql, _ := three(t, "CREATE TABLE t(id PRIMARY KEY, v); INSERT INTO t VALUES(1,'a'),(2,'b')", "UPDATE t SET v='lost' WHERE id=1; DELETE FROM t WHERE id=2", "")
@@ -157,7 +157,7 @@ func TestChangedMeanwhile(t *testing.T) {
 	}
 }
 
-// edits makes random changes of tables, with values that start with who.
+// edits returns a transaction of n random changes whose values start with who.
 func edits(r *rand.Rand, who string, n int) string {
 	b := strings.Builder{}
 	b.WriteString("BEGIN;\n")
@@ -189,7 +189,8 @@ func rowsOf(t *testing.T, path string) map[string]string {
 	return all
 }
 
-// Whatever both sides did: no later commit is undone, and what was lost is back or told.
+// After random edits on both sides, the SQL undoes no later commit, and every lost change is either
+// restored or counted as a conflict.
 func TestRandomEdits(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())

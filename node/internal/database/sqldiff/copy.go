@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// copyDatabase makes a copy of a database as it is now, page by page, which can be
-// written even if the database is marked read-only.
+// copyDatabase copies a snapshot of a database page by page. The copy is writable even if the source is
+// fenced.
 func copyDatabase(ctx context.Context, from, to string, still bool) (err error) {
 	defer func() {
 		if err != nil {
@@ -42,8 +42,7 @@ func copyDatabase(ctx context.Context, from, to string, still bool) (err error) 
 	return asPlainFile(to)
 }
 
-// backup copies all pages. The source has a read transaction, so that they are of one
-// moment.
+// backup copies all pages. The source must be in a read transaction, so that the copy is consistent.
 func backup(ctx context.Context, into, of *sqlite3.SQLiteConn) error {
 	b, err := into.Backup("main", of, "main")
 	if err != nil {
@@ -57,7 +56,8 @@ func backup(ctx context.Context, into, of *sqlite3.SQLiteConn) error {
 	return errors.Join(err, b.Finish())
 }
 
-// asPlainFile takes the mark of a replicated copy from a file that nobody has open.
+// asPlainFile sets the header's write and read versions to 1 (rollback journal), which removes the fence
+// mark. The file must not be open elsewhere.
 func asPlainFile(path string) (err error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {

@@ -1,30 +1,27 @@
-// Package sqldiff tells what the commits in quarantine did, as SQL that does it
-// again in the cluster's database: what a person needs to decide about them.
+// Package sqldiff expresses the commits in a quarantined database as SQL that reapplies them to the
+// cluster's database, so that an operator can review and recover them. It is a three-way comparison:
 //
-//	branch point ──┬──▶ kept copy       what was lost: rows added, changed, deleted
-//	               └──▶ database now    has a row as it was: a statement
-//	                                    has it otherwise:    a comment with both
+//	branch point ──┬──▶ quarantined copy    lost inserts, updates and deletes
+//	               └──▶ current database    row unchanged since: emit a statement
+//	                                        row changed too: emit both versions as a comment
 //
-// So the SQL never undoes a commit that the cluster made later. Without the
-// branch point nobody can tell who changed a row: then rows that are not there
-// now are added, and all else is a comment. A caller may also say that the
-// database now is the branch point: the statements then make it what the copy is.
+// The SQL therefore never undoes a later commit of the cluster. If the branch point is unknown, a change
+// cannot be attributed to either side, so only rows missing from the current database are inserted and all
+// other differences become comments. A caller may also treat the current database as the branch point; the
+// statements then bring its rows in line with the quarantined copy. In the code, a row's three versions are
+// called was, kept and now.
 //
-// The SQL is one transaction for the sqlite3 shell or any other program, and has
-// been tried on a copy of the database: what breaks a constraint there is a
-// comment too, and so is a row that refers to a lost one whose key another row
-// has now. Deletions come first, so that unique values are free again.
-// Triggers rest meanwhile, since what they did is among the rows, except those
-// that keep a virtual table, such as a full-text index. Each statement names the
-// old values, so that it does nothing if the row has changed since.
+// The SQL is one transaction for the sqlite3 shell or any other client, and has been tested on a copy of
+// the database. A statement that violates a constraint there becomes a comment, as does a row that
+// references a lost row whose key now belongs to another row. Deletes come first, to free unique values.
+// Triggers are dropped for the duration, because their effects are already among the rows; the exception is
+// triggers that maintain a virtual table such as a full-text index. Updates and deletes match on the old
+// values, so they do nothing if the row has changed in the meantime.
 //
-// Rows of a table are matched by its declared primary key, or by rowid where
-// there is none or where it can't tell rows apart. Values are compared by
-// storage class and content. Generated columns are left out, since they follow
-// from the others, and so are virtual tables with the tables that hold their
-// content, and sqlite_sequence, which SQLite keeps itself.
+// Rows are matched by the declared primary key, or by rowid if there is no key or it does not identify
+// rows. Values are compared by storage class and content. The comparison skips generated columns, virtual
+// tables and their shadow tables, and sqlite_sequence, which SQLite maintains itself.
 //
-// The copies are opened read-only. Of the database now a copy is made first,
-// in one read transaction. Memory is bounded by what is written, and that by a
-// limit; what is left out is counted.
+// The inputs are opened read-only, and the current database is first copied in one read transaction. Memory
+// use is proportional to the output, which is limited per table. Omitted rows are counted.
 package sqldiff

@@ -11,10 +11,10 @@ import (
 	"unicode/utf8"
 )
 
-// identifier quotes a name.
+// identifier quotes name as an SQL identifier.
 func identifier(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
 
-// quoted quotes names.
+// quoted quotes each name as an SQL identifier.
 func quoted(names []string) []string {
 	all := make([]string, len(names))
 	for i, name := range names {
@@ -23,11 +23,11 @@ func quoted(names []string) []string {
 	return all
 }
 
-// identifiers quotes names and puts commas between them.
+// identifiers returns the quoted names, separated by commas.
 func identifiers(names []string) string { return strings.Join(quoted(names), ", ") }
 
-// literal writes a value as an SQL expression that has the same storage class
-// and content. Nothing in it moves a terminal's cursor.
+// literal returns an SQL expression with the same storage class and content as value. The result contains
+// no terminal control characters.
 func literal(value any) string {
 	switch v := value.(type) {
 	case nil:
@@ -58,8 +58,8 @@ func real(v float64) string {
 	return s
 }
 
-// text quotes a string. Characters that can't be printed become char(N), so that
-// the expression means the same in a database of any encoding.
+// text returns an SQL expression for s. Unprintable characters become char(N), which means the same in
+// every database encoding.
 func text(s string) string {
 	if !utf8.ValidString(s) {
 		return fmt.Sprintf("CAST(X'%X' AS TEXT)", s)
@@ -90,8 +90,8 @@ func text(s string) string {
 	return "(" + joined(parts, " || ") + ")"
 }
 
-// joined puts an operator between expressions. Many are put in brackets by
-// halves: SQLite takes no expression that is more than 1000 operators deep.
+// joinExprs joins expressions with an operator. It splits long lists into parenthesized halves, because
+// SQLite limits expression depth to 1000.
 func joined(parts []string, operator string) string {
 	if len(parts) <= 100 {
 		return strings.Join(parts, operator)
@@ -100,16 +100,15 @@ func joined(parts []string, operator string) string {
 	return "(" + joined(parts[:half], operator) + ")" + operator + "(" + joined(parts[half:], operator) + ")"
 }
 
-// exact tells whether every version of SQLite reads a value's literal as that
-// value: of numbers with many digits some miss the last bit.
+// roundTrips reports whether every SQLite version parses the literal of value back to the same value. Some
+// versions get the last bit of a float with many digits wrong.
 func exact(value any) bool {
 	v, ok := value.(float64)
 	mantissa, _, _ := strings.Cut(strconv.FormatFloat(v, 'e', -1, 64), "e")
 	return !ok || len(mantissa) <= len("-1.23456789012345")
 }
 
-// folded returns a name as SQLite compares names: letters of ASCII are the same
-// in both cases.
+// folded converts ASCII letters to lower case, matching how SQLite compares names.
 func folded(name string) string {
 	return strings.Map(func(r rune) rune {
 		if 'A' <= r && r <= 'Z' {
@@ -119,8 +118,8 @@ func folded(name string) string {
 	}, name)
 }
 
-// ended closes a comment in which a statement ends, so that the next one is not
-// a part of it.
+// closeTrailingComment terminates a comment or quote that is still open at the end of sql, so that it does
+// not swallow the next statement.
 func ended(sql string) string {
 	for i := 0; i < len(sql); i++ {
 		end := ""
@@ -145,7 +144,7 @@ func ended(sql string) string {
 	return sql
 }
 
-// same tells whether two values are of one storage class and content.
+// same reports whether two values have the same storage class and content.
 func same(a, b any) bool {
 	switch v := a.(type) {
 	case []byte:
@@ -155,8 +154,8 @@ func same(a, b any) bool {
 		w, ok := b.(float64)
 		return ok && math.Float64bits(v) == math.Float64bits(w)
 	}
-	return a == b // values of different types differ, also where b is a blob
+	return a == b // cannot panic if b is a blob, because the types then differ
 }
 
-// sameRow tells whether two rows are the same, or both not there.
+// sameRow reports whether two rows are equal or both nil.
 func sameRow(a, b []any) bool { return (a == nil) == (b == nil) && slices.EqualFunc(a, b, same) }

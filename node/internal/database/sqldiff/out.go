@@ -9,13 +9,13 @@ import (
 	"unicode/utf8"
 )
 
-// Out is where SQL is written. The first error stays: see [Out.Flush].
+// Out is a buffered writer for SQL. Write errors are sticky and are returned by [Out.Flush].
 type Out struct{ w *bufio.Writer }
 
 // NewOut returns an Out that writes to w.
 func NewOut(w io.Writer) Out { return Out{bufio.NewWriter(w)} }
 
-// Flush writes what is buffered, and returns the first error of all writing.
+// Flush writes any buffered data and returns the first write error.
 func (o Out) Flush() error {
 	if err := o.w.Flush(); err != nil {
 		return fmt.Errorf("write differences: %w", err)
@@ -29,18 +29,18 @@ func (o Out) err() error {
 	return err
 }
 
-// Comment writes text so that no part of it is taken for a statement.
+// Comment writes formatted text as SQL comments, with "-- " before every line.
 func (o Out) Comment(format string, args ...any) {
 	for line := range strings.Lines(fmt.Sprintf(format, args...)) {
-		_, _ = o.w.WriteString("-- " + printable(line) + "\n") // see err
+		_, _ = o.w.WriteString("-- " + printable(line) + "\n") // reported later by err or Flush
 	}
 }
 
-// statement writes a statement as it is: see writable.
+// statement writes a statement without escaping it. The caller must have checked it with safeToPrint.
 func (o Out) statement(sql string) { _, _ = o.w.WriteString(ended(sql) + ";\n") }
 
-// writable tells whether a statement can be written as it is. Values never have
-// anything that would move a terminal's cursor, but names and definitions may.
+// safeToPrint reports whether a statement is valid UTF-8 without terminal control characters. Literals are
+// always safe, but names and schema definitions may not be.
 func writable(sql string) bool {
 	return utf8.ValidString(sql) && !strings.ContainsFunc(strings.ReplaceAll(sql, "\r\n", "\n"), movesCursor)
 }
@@ -50,7 +50,7 @@ func movesCursor(r rune) bool {
 		r == '\u2029'
 }
 
-// printable puts blanks for what would move a terminal's cursor.
+// printable strips the line ending and replaces terminal control characters with spaces.
 func printable(line string) string {
 	return strings.Map(func(r rune) rune {
 		if movesCursor(r) {

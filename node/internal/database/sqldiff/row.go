@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// decide says what is done about a row that the kept copy has otherwise than the branch
-// point. Nil is no row.
+// decide emits a statement or a comment for a row that differs between the quarantined copy (kept) and the
+// branch point (was). now is the current row. A nil row does not exist on that side.
 func (t *tableDiff) decide(key, kept, was, now []any) {
 	if sameRow(kept, now) {
-		return // both sides did the same
+		return // both sides made the same change
 	}
 	f := t.found
 	switch {
@@ -21,7 +21,8 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 	default:
 		f.Changed++
 	}
-	// Two sides that add rows to a table without a key give them the same rowid.
+	// If both sides insert into a table without a key, unrelated rows get the same rowid. The lost row is then
+	// inserted with a new one.
 	beside := t.hidden && was == nil && now != nil && !t.blind
 	adds := kept != nil && was == nil && now == nil || beside
 	if t.gone || !adds && (t.blind || !sameRow(was, now)) {
@@ -54,7 +55,7 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 	t.steps = append(t.steps, s)
 }
 
-// tell writes both sides of a row, of which it is not known here which is right.
+// reportConflict emits a comment that shows the versions of a row that cannot be restored safely.
 func (t *tableDiff) tell(key, kept, was, now []any) {
 	if !t.blind {
 		t.found.Conflicts++
@@ -89,10 +90,11 @@ func (t *tableDiff) tell(key, kept, was, now []any) {
 	}
 }
 
-// reference is a row as others refer to it: by its table and key.
+// reference identifies a row by table and key, as a foreign key does.
 type reference struct{ table, key string }
 
-// row returns how others refer to the row of a key, if they can.
+// row returns the reference to the row with the given key, or the zero value if the key is composite or an
+// implicit rowid.
 func (t *tableDiff) row(key []any) reference {
 	if len(key) != 1 || t.hidden {
 		return reference{}
@@ -100,7 +102,7 @@ func (t *tableDiff) row(key []any) reference {
 	return reference{folded(t.found.Name), literal(key[0])}
 }
 
-// parents returns the rows to which one refers.
+// parents returns the rows that row references through foreign keys.
 func (t *tableDiff) parents(row []any) (all []reference) {
 	for i, c := range t.columns {
 		if parent := t.links[folded(c)]; parent != "" && row != nil && row[i] != nil {
@@ -110,7 +112,8 @@ func (t *tableDiff) parents(row []any) (all []reference) {
 	return all
 }
 
-// assignments returns the columns in which two rows differ, as each has them.
+// assignments returns "column = value" for each column in which a and b differ, once with each row's
+// values.
 func (t *tableDiff) assignments(a, b []any) (ofA, ofB []string) {
 	for i, c := range t.columns {
 		if !same(a[i], b[i]) {
@@ -132,8 +135,8 @@ func (t *tableDiff) delete(key, was []any) string {
 		t.where(key, t.still(was, func(int) bool { return true })...))
 }
 
-// insert writes the statement that makes a row. A rowid that is no column goes
-// with it, so that the same row is meant.
+// insert returns an INSERT statement for row. If the key is an implicit rowid and not nil, the statement
+// sets it too, to preserve the row's identity.
 func (t *tableDiff) insert(key, row []any) string {
 	columns, values := quoted(t.columns), slices.Clone(row)
 	if t.hidden && key != nil {
@@ -147,7 +150,7 @@ func (t *tableDiff) insert(key, row []any) string {
 		strings.Join(texts, ", "))
 }
 
-// where picks the row of a key, if more is true of it.
+// where returns a condition that matches the row with the given key, combined with any further conditions.
 func (t *tableDiff) where(key []any, more ...string) string {
 	tests := make([]string, len(key), len(key)+len(more))
 	for i, v := range key {
@@ -156,8 +159,8 @@ func (t *tableDiff) where(key []any, more ...string) string {
 	return joined(append(tests, more...), " AND ")
 }
 
-// still returns what is true of a row as long as nobody changes it. Where columns are
-// collated, that may be less than every letter.
+// unchangedConditions returns conditions that hold while the non-key columns selected by matters keep their
+// old values. They use each column's collation, so they can miss a change such as one of letter case.
 func (t *tableDiff) still(was []any, matters func(i int) bool) (tests []string) {
 	for i, c := range t.columns {
 		inKey := slices.ContainsFunc(t.key, func(k string) bool { return folded(k) == folded(identifier(c)) })

@@ -9,46 +9,46 @@ import (
 	"path/filepath"
 )
 
-// Options say how much is written, and what the two databases are.
+// Options configures [Compare].
 type Options struct {
-	Limit int  // rows written of each table; default 100
-	Still bool // the database is written by nobody, as the kept copy is; default false
-	// Branch makes the database of the point at which the two parted, as a new file
-	// at path. now is a plain copy of the database, to take pages from. It returns
-	// false if that point is not known: then rows are only added. Default: the
-	// database now is that point.
+	Limit int  // maximum statements, and maximum row comments, per table; default 100
+	Still bool // no process writes to the current database, so it is read without locks
+	// Branch creates the database as of the branch point in a new file at path. now is an unfenced copy of the
+	// current database, from which it may take pages. If Branch returns false, the branch point is unknown and
+	// rows are only inserted. If Branch is nil, the current database is the branch point.
 	Branch func(now, path string) (known bool, err error)
-	// Dir is where copies are while Compare runs: as much as the database, twice if
-	// there is Branch. Default: TMPDIR, or else /var/tmp, since /tmp may be in memory.
+	// Dir is the directory for temporary copies. It needs room for one copy of the database, or two if Branch
+	// is set. The default is TMPDIR, or else /var/tmp, because /tmp may be in memory.
 	Dir string
 }
 
-// Report is what a comparison has found, in numbers.
+// Report summarizes the result of a comparison.
 type Report struct {
-	Schema   int     // definitions that differ
-	Tables   []Table // those with rows that differ, or that could not be compared
-	Compared int     // tables that were compared
+	Schema   int     // number of schema objects that differ
+	Tables   []Table // tables that have differing rows or could not be compared
+	Compared int     // number of tables compared
 }
 
-// Table counts the rows of one table that differ. Where the branch point is
-// known, that is what the kept copy's commits did and the database has not.
+// Table counts the differing rows of one table. If the branch point is known, it counts only changes by the
+// quarantined commits that the current database lacks.
 type Table struct {
 	Name      string
-	Kept      int64 // rows that only the kept copy has
-	Now       int64 // rows that only the database has
+	Kept      int64 // rows only in the quarantined copy
+	Now       int64 // rows only in the current database
 	Changed   int64
-	LeftOut   int64 // of all these, how many were not written
-	Conflicts int64 // of all these, how many are only told, since the database has something of its own there
-	Err       error // why it could not be compared to its end
+	LeftOut   int64 // differing rows omitted because of Options.Limit
+	Conflicts int64 // differing rows that get no statement because they conflict with the current database
+	Err       error // why the comparison of this table is incomplete
 }
 
-// Equal tells whether nothing differs and everything could be compared.
+// Equal reports whether the comparison was complete and found no differences.
 func (r Report) Equal() bool { return r.Schema == 0 && len(r.Tables) == 0 }
 
-// Compare writes to out what the copy at kept, which nobody writes, has otherwise
-// than the database at now: see the package. What can't be compared is said in
-// the report, and keeps nothing else from being compared. Errors: a database
-// can't be read or copied, or out can't be written, or ctx ends.
+// Compare writes to out the differences between the quarantined copy at path kept, which must not change,
+// and the current database at path now. The package comment describes the output.
+//
+// A table that cannot be compared is listed in the report and does not affect the others. Compare returns
+// an error if a database cannot be read or copied, out cannot be written, or ctx is done.
 func Compare(ctx context.Context, kept, now string, out Out, o Options) (report Report, err error) {
 	o.Limit = cmp.Or(o.Limit, 100)
 	if o.Dir == "" && os.Getenv("TMPDIR") == "" {
@@ -88,7 +88,7 @@ func Compare(ctx context.Context, kept, now string, out Out, o Options) (report 
 
 // comparison is one run of [Compare].
 type comparison struct {
-	kept, branch, now *side // branch is now where they are the same
+	kept, branch, now *side // branch == now if there is no separate branch point
 	out               Out
 	limit             int
 	blind             bool // the branch point is not known
@@ -96,13 +96,13 @@ type comparison struct {
 	schema   int
 	compared int
 	tables   []*Table
-	notes    []string // comments on what no statement does
+	notes    []string // comments about differences that no statement resolves
 	steps    []*step
-	taken    map[reference]bool // lost rows whose key another row has now
-	resting  []object           // triggers that don't fire meanwhile
+	taken    map[reference]bool // lost rows whose key now belongs to another row
+	resting  []object           // triggers that the SQL drops and recreates
 }
 
-// read finds out what differs.
+// read opens the three databases and compares their schemas and rows.
 func (c *comparison) read(ctx context.Context, kept, branch, now string) (err error) {
 	if c.kept, err = openSide(ctx, kept, true); err != nil {
 		return err
@@ -132,7 +132,8 @@ func (c *comparison) read(ctx context.Context, kept, branch, now string) (err er
 	return nil
 }
 
-// one compares one table.
+// compareTable compares one table. It records any error in the table's result, and fails only if ctx is
+// done.
 func (c *comparison) one(ctx context.Context, name string) error {
 	t := &tableDiff{comparison: c, found: &Table{Name: name}}
 	t.found.Err = t.run(ctx)
@@ -146,7 +147,7 @@ func (c *comparison) one(ctx context.Context, name string) error {
 	return nil
 }
 
-// note adds a comment on something that no statement does.
+// note adds a comment to the output.
 func (c *comparison) note(format string, args ...any) {
 	c.notes = append(c.notes, fmt.Sprintf(format, args...))
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// sqlite runs the sqlite3 shell, a process of its own.
+// sqlite runs sql in the sqlite3 shell and returns its output.
 func sqlite(t *testing.T, path, sql string) string {
 	t.Helper()
 	cmd := exec.Command("sqlite3", "-bail", "-cmd", "PRAGMA synchronous=OFF", path)
@@ -21,7 +21,7 @@ func sqlite(t *testing.T, path, sql string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// pair makes two databases of the same beginning.
+// pair creates two databases that share the statements in both and then diverge.
 func pair(t *testing.T, both, kept, now string) (keptPath, nowPath string) {
 	t.Helper()
 	if _, err := exec.LookPath("sqlite3"); err != nil {
@@ -66,8 +66,8 @@ INSERT INTO taken VALUES('r','s',x'00ff');
 INSERT INTO types VALUES(1),('1'),(1.0),(x'31'),(NULL),(''),(x''),('it''s'),(char(0,27,10)||'é');
 INSERT INTO counted(at,yes) VALUES('2026-01-01 00:00:00',1);`
 
-// The statements make the database what the kept copy is, for every kind of
-// table, and comments never do anything.
+// For every kind of table, the statements make the database equal to the quarantined copy, and SQL inside
+// values or comments is never executed.
 func TestStatementsMakeTheKeptCopy(t *testing.T) {
 	kept, now := pair(t, kinds, `
 UPDATE rows SET b='kept' WHERE a=1; INSERT INTO rows VALUES(4,'only kept');
@@ -110,7 +110,7 @@ func TestEqualDatabases(t *testing.T) {
 	}
 }
 
-// Encodings are no difference, and what is beyond the limit is counted.
+// A different text encoding does not count as a difference, and rows beyond the limit are counted.
 func TestLimitCountsTheRest(t *testing.T) {
 	dir := t.TempDir()
 	kept, now := filepath.Join(dir, "a.db"), filepath.Join(dir, "b.db")
@@ -127,7 +127,7 @@ func TestLimitCountsTheRest(t *testing.T) {
 	}
 }
 
-// Columns that one side has gained are told, the others compared.
+// If one side has added a column, the schema difference is reported and the common columns are compared.
 func TestColumnsDiffer(t *testing.T) {
 	kept, now := pair(t, "CREATE TABLE t(id INTEGER PRIMARY KEY, a); INSERT INTO t VALUES(1,'x'),(2,'y')",
 		"UPDATE t SET a='kept' WHERE id=2", "ALTER TABLE t ADD COLUMN b DEFAULT 5")
@@ -137,7 +137,7 @@ func TestColumnsDiffer(t *testing.T) {
 	}
 }
 
-// A damaged table is told and keeps no other from being compared.
+// A corrupt table is reported and does not prevent the comparison of other tables.
 func TestDamagedTable(t *testing.T) {
 	kept, now := pair(t, "CREATE TABLE a(v); INSERT INTO a VALUES(1); CREATE TABLE b(v); INSERT INTO b VALUES(1)", "", "INSERT INTO b VALUES(2)")
 	if out, err := exec.Command("dd", "if=/dev/zero", "of="+now, "bs=4096", "seek=1", "count=1", "conv=notrunc").CombinedOutput(); err != nil {

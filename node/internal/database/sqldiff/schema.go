@@ -8,10 +8,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// object is an entry of the schema that has a definition.
+// object is a row of sqlite_schema that has an SQL definition.
 type object struct{ kind, name, table, sql string }
 
-// find returns the object of a kind and name, in whatever case that is.
+// find returns the object with the given kind and name, ignoring the name's case.
 func find(all []object, kind, name string) (object, bool) {
 	i := slices.IndexFunc(all, func(o object) bool { return o.kind == kind && folded(o.name) == folded(name) })
 	if i < 0 {
@@ -20,12 +20,12 @@ func find(all []object, kind, name string) (object, bool) {
 	return all[i], true
 }
 
-// virtual tells whether a table is a virtual one.
+// virtual reports whether o is a virtual table.
 func (o object) virtual() bool {
 	return o.kind == "table" && strings.HasPrefix(strings.ToUpper(o.sql), "CREATE VIRTUAL")
 }
 
-// withoutShadows leaves out what virtual tables keep for themselves.
+// withoutShadows removes the shadow tables of virtual tables, with their indexes and triggers.
 func withoutShadows(all []object) []object {
 	virtual := slices.DeleteFunc(slices.Clone(all), func(o object) bool { return !o.virtual() })
 	return slices.DeleteFunc(slices.Clone(all), func(o object) bool {
@@ -33,13 +33,15 @@ func withoutShadows(all []object) []object {
 	})
 }
 
-// definitions compares the schemas.
+// compareSchemas adds steps for objects that exist only in the quarantined copy, and notes for other schema
+// differences.
 func (c *comparison) definitions() {
 	for _, o := range c.kept.schema {
 		now, there := find(c.now.schema, o.kind, o.name)
 		before, was := find(c.branch.schema, o.kind, o.name)
 		switch {
-		case there && o.sql == now.sql, was && o.sql == before.sql && c.branch != c.now: // the same, or changed later
+		// identical, or changed only by the cluster
+		case there && o.sql == now.sql, was && o.sql == before.sql && c.branch != c.now:
 			continue
 		case there:
 			c.note("%s %s is otherwise now:\n%s", o.kind, identifier(o.name), now.sql)
@@ -67,7 +69,8 @@ func (c *comparison) definitions() {
 	}
 }
 
-// names returns the tables whose rows are compared: those that the kept copy has.
+// tableNames returns the ordinary tables of the quarantined copy, and adds a note for each virtual table
+// that it skips.
 func (c *comparison) names() (names []string) {
 	for _, o := range c.kept.schema {
 		switch {
@@ -80,8 +83,9 @@ func (c *comparison) names() (names []string) {
 	return names
 }
 
-// rest says which triggers must not fire while the steps are done: those of tables that
-// are written, but for what keeps a virtual table, whose rows are in no step.
+// selectSuspendedTriggers selects the triggers that must not fire while the SQL runs: those on tables that
+// a step modifies. Triggers that mention a virtual table stay active, because no step covers that table's
+// rows.
 func (c *comparison) rest() {
 	var virtual []*regexp.Regexp
 	for _, o := range c.now.schema {

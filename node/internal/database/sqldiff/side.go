@@ -10,15 +10,15 @@ import (
 	"strings"
 )
 
-// side is one of the databases, in one read transaction.
+// side is one of the compared databases, held open in a read transaction.
 type side struct {
 	db     *sql.DB
 	conn   *sql.Conn
 	schema []object
 }
 
-// openSide opens a database for reading. A still one is a file that nobody
-// writes: nothing is locked or made beside it.
+// openSide opens a database read-only. If immutable is set, the file must not change, and SQLite neither
+// locks it nor creates files next to it.
 func openSide(ctx context.Context, path string, still bool) (*side, error) {
 	query := "mode=ro"
 	if still {
@@ -39,8 +39,8 @@ func openSide(ctx context.Context, path string, still bool) (*side, error) {
 	return s, nil
 }
 
-// fileName returns what SQLite's driver opens for a path, without the two slashes
-// of an authority, so that a relative one stays one.
+// fileName returns the SQLite URI for a path. It omits the "//" authority prefix so that relative paths
+// stay relative.
 func fileName(path, query string) string {
 	return "file:" + (&url.URL{Path: path}).EscapedPath() + "?" + query
 }
@@ -53,7 +53,8 @@ func (s *side) close() error {
 	return errors.Join(err, s.db.Close())
 }
 
-// scan puts each row of a query into some variables, and calls took. what names the rows in errors.
+// scan runs a query, scans each row into the variables in into, and calls onRow after each. what describes
+// the rows in errors.
 func (s *side) scan(ctx context.Context, what string, into []any, took func(), query string, args ...any) error {
 	rows, err := s.conn.QueryContext(ctx, query, args...)
 	if err != nil {
@@ -69,7 +70,7 @@ func (s *side) scan(ctx context.Context, what string, into []any, took func(), q
 	return rows.Err()
 }
 
-// objects returns the schema: tables first, then what refers to them.
+// objects returns the schema objects, tables first, without SQLite's internal objects and shadow tables.
 func (s *side) objects(ctx context.Context) (all []object, err error) {
 	const query = `SELECT type, name, tbl_name, sql FROM sqlite_schema
 		WHERE sql IS NOT NULL AND name NOT LIKE 'sqlite\_%' ESCAPE '\'
@@ -79,16 +80,16 @@ func (s *side) objects(ctx context.Context) (all []object, err error) {
 	return withoutShadows(all), err
 }
 
-// table is a table as one side has it.
+// table describes a table's columns and keys in one database.
 type table struct {
 	name    string
-	columns []string // that hold values of their own: no generated ones
-	primary []string // columns of the declared primary key, in its order
-	rowid   string   // a name by which the rowid can be had, or ""
-	alias   bool     // the primary key is another name of the rowid
+	columns []string // excluding generated columns
+	primary []string // columns of the declared primary key, in key order
+	rowid   string   // a name that selects the rowid, or "" if there is none
+	alias   bool     // the primary key is an alias for the rowid
 }
 
-// table reads what columns and keys a table has.
+// table reads the columns and keys of the named table.
 func (s *side) table(ctx context.Context, name string) (t table, err error) {
 	t.name = name
 	at := map[int]string{}
@@ -117,15 +118,15 @@ func (s *side) table(ctx context.Context, name string) (t table, err error) {
 		}
 	}
 	if len(t.primary) == 1 && t.rowid != "" {
-		// Any other key has an index.
+		// Every primary key other than a rowid alias has an index.
 		err = s.conn.QueryRowContext(ctx, "SELECT NOT EXISTS(SELECT 1 FROM pragma_index_list(?) WHERE origin = 'pk')",
 			name).Scan(&t.alias)
 	}
 	return t, err
 }
 
-// links returns which columns of a table refer to the primary key of another one. Keys of
-// several columns are left out.
+// foreignKeys maps each column that references a primary key to the referenced table. It ignores composite
+// foreign keys.
 func (s *side) links(ctx context.Context, name string) (map[string]string, error) {
 	const query = `SELECT f."from", f."table" FROM pragma_foreign_key_list(?1) AS f
 		WHERE (SELECT count(*) FROM pragma_foreign_key_list(?1) AS g WHERE g.id = f.id) = 1
@@ -137,14 +138,13 @@ func (s *side) links(ctx context.Context, name string) (map[string]string, error
 	return links, s.scan(ctx, "foreign keys", []any{&column, &parent}, took, query, name)
 }
 
-// prepares tells whether a statement means something here.
+// prepares reports whether query compiles in this database.
 func (s *side) prepares(ctx context.Context, query string) bool {
 	stmt, err := s.conn.PrepareContext(ctx, query)
 	return err == nil && stmt.Close() == nil
 }
 
-// hasNull tells whether a key's column is NULL somewhere, so that the key does
-// not tell rows apart.
+// hasNull reports whether any row has a NULL in its primary key, in which case the key may not be unique.
 func (s *side) hasNull(ctx context.Context, t table) (found bool, err error) {
 	var tests []string
 	for _, c := range t.primary {
@@ -155,8 +155,8 @@ func (s *side) hasNull(ctx context.Context, t table) (found bool, err error) {
 	return found, err
 }
 
-// selection returns the start of a query for a table's values, without anything
-// by which the driver would convert them.
+// selection returns a SELECT of the given columns. The unary plus hides each column's declared type, so
+// that the driver does not convert values.
 func selection(t table, columns []string) string {
 	values := make([]string, len(columns))
 	for i, c := range columns {

@@ -12,8 +12,8 @@ import (
 	"github.com/mattn/go-sqlite3"
 )
 
-// The order of steps: what is deleted frees unique values, and what refers to tables is
-// made when their rows are there.
+// Phases in which steps run. Deletes precede updates and inserts in order to free unique values. Objects
+// that depend on tables are created last.
 const (
 	firstly = iota // tables
 	deletes
@@ -24,18 +24,19 @@ const (
 
 // step is a statement of the transaction.
 type step struct {
-	found   *Table // whose row it is; nil for a definition
+	found   *Table // the row's table; nil for a schema statement
 	when    int
 	about   string
 	sql     string
-	instead string                  // does nearly the same, should sql break a constraint; or ""
-	apart   func() (string, string) // deletes the row and makes it anew; or nil
+	instead string                  // alternative to try if sql is rejected, or ""
+	apart   func() (string, string) // returns an equivalent DELETE and INSERT; may be nil
 	row     reference
-	parents []reference // to which the row refers
+	parents []reference // rows that this row references
 }
 
-// leaveChildren turns steps into comments whose rows refer to a lost row that could not
-// come back under its key: they would belong to another one.
+// dropMisdirectedChildren turns a step into a comment if its row references a lost row whose key now
+// belongs to another row, because it would attach to the wrong parent. It repeats until all descendants are
+// covered.
 func (c *comparison) leaveChildren() {
 	for before := -1; before != len(c.steps); {
 		before = len(c.steps)
@@ -53,14 +54,14 @@ func (c *comparison) leaveChildren() {
 	}
 }
 
-// trial does the steps in the copy of the database, in one transaction that never ends.
+// trial runs the steps on the scratch copy of the database, in a transaction that is never committed.
 type trial struct {
 	*comparison
 	conn *sql.Conn
 }
 
-// try does the steps as the SQL will, and turns those that break a constraint into
-// comments: another row has the unique value now, for one.
+// dryRun runs the steps on the scratch copy and turns those that fail into comments, for example when
+// another row now has a unique value.
 func (c *comparison) try(ctx context.Context, scratch string) (err error) {
 	c.leaveChildren()
 	if len(c.steps) == 0 {
@@ -89,7 +90,7 @@ func (t *trial) run(ctx context.Context) error {
 		return err
 	}
 	for _, o := range t.now.schema {
-		if o.kind != "trigger" { // one that keeps a virtual table may need a module that is not here
+		if o.kind != "trigger" { // drop all triggers; one that maintains a virtual table may need a missing module
 			continue
 		}
 		if _, err := t.conn.ExecContext(ctx, "DROP TRIGGER "+identifier(o.name)); err != nil {
@@ -113,21 +114,23 @@ func (t *trial) run(ctx context.Context) error {
 	return nil
 }
 
-// orphans counts the rows that refer to none, as far as that can be told.
+// orphans counts foreign key violations, or returns 0 if it cannot.
 func (t *trial) orphans(ctx context.Context) (n int64) {
 	if t.refers() {
-		_ = t.conn.QueryRowContext(ctx, "SELECT count(*) FROM pragma_foreign_key_check").Scan(&n) // it is only a hint
+		// the count is only advisory
+		_ = t.conn.QueryRowContext(ctx, "SELECT count(*) FROM pragma_foreign_key_check").Scan(&n)
 	}
 	return n
 }
 
-// refers tells whether a table may have foreign keys.
+// mayHaveForeignKeys reports whether any definition in the current schema contains "references".
 func (c *comparison) refers() bool {
 	return slices.ContainsFunc(c.now.schema, func(o object) bool { return strings.Contains(folded(o.sql), "references") })
 }
 
-// some does steps that may be done in any order: one that finds its unique value taken is
-// tried again after the others.
+// runPhase runs steps that may be reordered, and returns those that succeeded in execution order. It
+// retries failed steps after the others, which may have freed a unique value. When no more progress is made
+// it tries swap, and otherwise turns the remaining steps into comments.
 func (t *trial) some(ctx context.Context, steps []*step) (done []*step, err error) {
 	for {
 		var left []*step
@@ -164,8 +167,8 @@ func (t *trial) some(ctx context.Context, steps []*step) (done []*step, err erro
 	}
 }
 
-// do does a step. broken says that the database does not allow it: nothing has happened
-// then. What can't be tried here, for want of a function or module, is taken for possible.
+// do executes a step. If the database rejects it, do returns the reason as rejected and nothing has
+// changed. A step that needs a function, collation or module that lsnode lacks is assumed to succeed.
 func (t *trial) do(ctx context.Context, s *step) (broken, err error) {
 	if !writable(s.sql) {
 		return errors.New("for a name with characters that can't be printed"), nil
@@ -186,11 +189,11 @@ func (t *trial) do(ctx context.Context, s *step) (broken, err error) {
 	}
 }
 
-// lacking is what SQLite says of what the application has and this program has not.
+// missingExtension matches SQLite's errors for features that the application provides and lsnode does not.
 var lacking = regexp.MustCompile("no such (module|function|collation)|unknown (function|tokenizer)")
 
-// swap does updates that are in each other's way: the rows are deleted, then made anew.
-// It returns nil if that is not possible either, and nothing has happened.
+// swap resolves updates that block each other by deleting all their rows and then reinserting them. If that
+// fails too, it changes nothing and returns nil.
 func (t *trial) swap(ctx context.Context, left []*step) (done []*step, err error) {
 	var anew []*step
 	for _, s := range left {
@@ -239,7 +242,7 @@ func (c *comparison) write() (Report, error) {
 	if len(c.steps) == 0 {
 		return report, c.out.err()
 	}
-	if c.refers() { // what refers to a row that is deleted would go with it, later commits too
+	if c.refers() { // otherwise a delete could cascade to rows of later commits
 		c.out.statement("PRAGMA foreign_keys=OFF")
 	}
 	c.out.statement("BEGIN IMMEDIATE")

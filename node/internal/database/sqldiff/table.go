@@ -13,19 +13,19 @@ import (
 type tableDiff struct {
 	*comparison
 	found   *Table
-	key     []string          // by which rows are matched, quoted as needed
-	columns []string          // that are compared
-	hidden  bool              // the key is a rowid that is no column: it says nothing of a new row
-	whole   bool              // the columns are all that the table has now
-	gone    bool              // the table is not there now
-	blind   bool              // it is not known how the table was at the branch point
-	look    *sql.Stmt         // finds a row as it is now; nil if that is the branch point
-	links   map[string]string // the table to whose primary key a column refers
-	shown   int               // rows written as statements
-	told    int               // rows written as comments
+	key     []string          // columns that identify a row, quoted as needed
+	columns []string          // columns to compare
+	hidden  bool              // the key is an implicit rowid, which does not identify new rows across sides
+	whole   bool              // columns covers every column of the current table
+	gone    bool              // the table is missing from the current database
+	blind   bool              // the table's state at the branch point is unknown
+	look    *sql.Stmt         // finds a row in the current database; nil if no separate lookup is needed
+	links   map[string]string // maps a foreign key column to the referenced table
+	shown   int               // rows that need a statement, including those over the limit
+	told    int               // rows that need a comment, including those over the limit
 }
 
-// having is a table as one side has it.
+// sideTable is a table in one of the compared databases.
 type having struct {
 	*side
 	table
@@ -75,7 +75,7 @@ func (t *tableDiff) run(ctx context.Context) error {
 	return t.byKey(ctx, all[0], all[1])
 }
 
-// match sets what columns are compared, and by which rows are told apart.
+// match selects the columns that all sides have, and the key by which rows are matched.
 func (t *tableDiff) match(ctx context.Context, all []having) error {
 	last := all[len(all)-1]
 	t.columns = last.columns
@@ -94,7 +94,7 @@ func (t *tableDiff) match(ctx context.Context, all []having) error {
 	return t.chooseKey(ctx, all)
 }
 
-// common returns the columns that both have, in the order of the first.
+// common returns the columns that are in both a and b, in the order of a.
 func common(a, b []string) (both []string) {
 	for _, c := range a {
 		if slices.ContainsFunc(b, func(d string) bool { return folded(c) == folded(d) }) {
@@ -104,8 +104,7 @@ func common(a, b []string) (both []string) {
 	return both
 }
 
-// chooseKey sets the columns that tell rows apart on all sides: the declared primary key,
-// or else the rowid.
+// chooseKey selects the declared primary key if it identifies rows on all sides, and otherwise the rowid.
 func (t *tableDiff) chooseKey(ctx context.Context, all []having) error {
 	rowids, useful := true, len(all[0].primary) > 0
 	for _, of := range all {
@@ -134,7 +133,7 @@ func (t *tableDiff) chooseKey(ctx context.Context, all []having) error {
 	return nil
 }
 
-// all takes every row of a table that only the kept copy has.
+// insertAll emits an insert for every row of a table that exists only in the quarantined copy.
 func (t *tableDiff) all(ctx context.Context, of having) error {
 	t.columns, t.gone, t.blind = of.columns, false, false
 	return of.each(ctx, of.columns, func(row []any) error {
@@ -143,7 +142,7 @@ func (t *tableDiff) all(ctx context.Context, of having) error {
 	})
 }
 
-// each calls do with some columns of each row of the table.
+// each calls do with the given columns of each row of the table.
 func (h having) each(ctx context.Context, columns []string, do func(row []any) error) error {
 	rows, err := h.conn.QueryContext(ctx, selection(h.table, columns))
 	if err != nil {
@@ -162,7 +161,7 @@ func (h having) each(ctx context.Context, columns []string, do func(row []any) e
 	return rows.Err()
 }
 
-// byRowid walks over the kept copy and the branch point in the order of their rowids.
+// byRowid compares the quarantined copy with the branch point by merging both in rowid order.
 func (t *tableDiff) byRowid(ctx context.Context, kept, before having) error {
 	a, err := t.walk(ctx, kept)
 	if err != nil {
@@ -190,7 +189,7 @@ func (t *tableDiff) byRowid(ctx context.Context, kept, before having) error {
 	return nil
 }
 
-// walker is one side of a walk by rowid.
+// walker is a cursor over one side's rows in rowid order.
 type walker struct {
 	rows    *sql.Rows
 	columns int
@@ -229,7 +228,8 @@ func (w *walker) next() error {
 	return nil
 }
 
-// byKey looks each row up on the other side by its key.
+// byKey compares the quarantined copy with the branch point by looking up each side's rows in the other by
+// primary key.
 func (t *tableDiff) byKey(ctx context.Context, kept, before having) error {
 	err := t.lookUp(ctx, kept, before, func(key, a, b []any) error { return t.differ(ctx, key, a, b) })
 	if err != nil {
@@ -243,7 +243,7 @@ func (t *tableDiff) byKey(ctx context.Context, kept, before having) error {
 	})
 }
 
-// lookUp calls each for all rows of one side with that of the other, if any.
+// lookUp calls each for every row of one side, with the other side's matching row or nil.
 func (t *tableDiff) lookUp(ctx context.Context, of, other having, each func(key, row, found []any) error) error {
 	stmt, err := t.finder(ctx, other)
 	if err != nil {
@@ -260,7 +260,7 @@ func (t *tableDiff) lookUp(ctx context.Context, of, other having, each func(key,
 	})
 }
 
-// finder prepares a query for the row of a key.
+// prepareLookup prepares a query that selects a row by its key.
 func (t *tableDiff) finder(ctx context.Context, of having) (*sql.Stmt, error) {
 	var tests []string
 	for _, c := range t.key {
@@ -281,8 +281,8 @@ func (t *tableDiff) lookUpOne(ctx context.Context, stmt *sql.Stmt, key []any) ([
 	return scanRow(rows, len(t.columns))
 }
 
-// differ takes a row of the kept copy and what it was at the branch point, either nil if
-// there is none, and finds what it is now.
+// compareRow compares a row of the quarantined copy with its version at the branch point; either may be
+// nil. If they differ, it looks up the current version and calls decide.
 func (t *tableDiff) differ(ctx context.Context, key, kept, was []any) (err error) {
 	if sameRow(kept, was) {
 		return nil
