@@ -15,46 +15,46 @@ import (
 // archiveWorld simulates an archive and the lives of the cluster that owns it: the original cluster, plus
 // one life for each bootstrap from the archive. cluster.json is real. The rest of the archive is modelled
 // as one list of positions per epoch.
-type archived struct {
+type archiveWorld struct {
 	ctx      context.Context
 	rules    lifeRules
 	rand     *rand.Rand
 	store    *store.Memory
-	key      []byte             // key of the youngest life's token, which the operator holds
-	folders  map[uint64]*folder // by epoch
-	lives    []*life            // lives that have started
-	youngest *life              // the last life to claim the archive; it may not have started yet
-	restores []*rebirth         // bootstraps in progress
+	key      []byte               // key of the youngest life's token, which the operator holds
+	dirs     map[uint64]*epochDir // by epoch
+	lives    []*life              // lives that have started
+	youngest *life                // the last life to claim the archive; it may not have started yet
+	restores []*bootstrap         // bootstraps in progress
 
-	terms  map[uint64]*life                  // by epoch
-	before map[state.Position]state.Position // maps each commit to its predecessor
-	places map[uint64]bool                   // epoch ranges already assigned; see newNodeID
+	terms       map[uint64]*life                  // by epoch
+	before      map[state.Position]state.Position // maps each commit to its predecessor
+	epochRanges map[uint64]bool                   // epoch ranges already assigned; see newNodeID
 
 	counts    lifeCounts
 	violation string
-	story     []string
+	trace     []string
 }
 
 // epochDir is the data that the primary of one epoch has archived.
-type folder struct {
+type epochDir struct {
 	of     *life
 	parent uint64           // epoch of the directory that this one continues, or 0
 	branch int              // number of positions inherited from the parent
 	log    []state.Position // positions after the inherited ones
 }
 
-func newArchived(ctx context.Context, seed uint64, r lifeRules) *archived {
-	a := &archived{
-		ctx: ctx, rules: r, rand: rand.New(rand.NewPCG(seed, 4)), store: store.NewMemory(nil), key: []byte("key"), folders: map[uint64]*folder{},
-		terms: map[uint64]*life{}, before: map[state.Position]state.Position{}, places: map[uint64]bool{},
+func newArchiveWorld(ctx context.Context, seed uint64, r lifeRules) *archiveWorld {
+	a := &archiveWorld{
+		ctx: ctx, rules: r, rand: rand.New(rand.NewPCG(seed, 4)), store: store.NewMemory(nil), key: []byte("key"), dirs: map[uint64]*epochDir{},
+		terms: map[uint64]*life{}, before: map[state.Position]state.Position{}, epochRanges: map[uint64]bool{},
 	}
 	a.youngest = &life{}
-	a.begin(a.youngest, a.name(), 0, nil)
+	a.startLife(a.youngest, a.newNodeID(), 0, nil)
 	return a
 }
 
 // run runs the schedule to its end, or until a violation.
-func (a *archived) run() string {
+func (a *archiveWorld) run() string {
 	for range 120 {
 		l := a.lives[a.rand.IntN(len(a.lives))]
 		switch a.rand.IntN(28) {
@@ -82,25 +82,25 @@ func (a *archived) run() string {
 	return a.violation
 }
 
-func (a *archived) violate(format string, args ...any) {
+func (a *archiveWorld) violate(format string, args ...any) {
 	if a.violation == "" {
 		a.violation = fmt.Sprintf(format, args...)
 	}
 }
 
-func (a *archived) tell(format string, args ...any) {
-	a.story = append(a.story, fmt.Sprintf(format, args...))
+func (a *archiveWorld) tracef(format string, args ...any) {
+	a.trace = append(a.trace, fmt.Sprintf(format, args...))
 }
 
 // checkOwnership verifies that l owns the archive, as its primary does before writing there. A successful
 // result is cached for a few calls.
-func (a *archived) keep(l *life) error {
+func (a *archiveWorld) checkOwnership(l *life) error {
 	var members []owner.Member
 	for _, id := range l.members() {
 		members = append(members, owner.Member{Name: id, Address: id})
 	}
 	began, epoch := l.state.Began(), l.state.Primary.Epoch
-	if l.believes--; l.believes > 0 && epoch == l.told && slices.Equal(members, l.named) {
+	if l.ownershipTTL--; l.ownershipTTL > 0 && epoch == l.recordedEpoch && slices.Equal(members, l.recordedMembers) {
 		return nil
 	}
 	if a.rules.newest {
@@ -120,42 +120,42 @@ func (a *archived) keep(l *life) error {
 	case err != nil:
 		a.counts.outlived++
 	default:
-		l.believes, l.named, l.told = 4, members, epoch
+		l.ownershipTTL, l.recordedMembers, l.recordedEpoch = 4, members, epoch
 	}
 	return err
 }
 
 // archive uploads the positions that a life has acknowledged.
-func (a *archived) archive(l *life) {
+func (a *archiveWorld) archive(l *life) {
 	n, epoch := len(l.acked), l.state.Primary.Epoch
-	if n == 0 || uint64(l.acked[n-1].Epoch) != epoch || a.keep(l) != nil {
+	if n == 0 || uint64(l.acked[n-1].Epoch) != epoch || a.checkOwnership(l) != nil {
 		return
 	}
-	if a.folders[epoch] == nil {
-		a.folders[epoch] = a.branch(l, epoch)
+	if a.dirs[epoch] == nil {
+		a.dirs[epoch] = a.branch(l, epoch)
 	}
-	f := a.folders[epoch]
-	f.log, l.kept = slices.Clone(l.acked[f.branch:]), l.acked
+	f := a.dirs[epoch]
+	f.log, l.archivedLog = slices.Clone(l.acked[f.branch:]), l.acked
 }
 
 // branch creates the directory for an epoch. Its parent is the newest older directory that shares history
 // with the life.
-func (a *archived) branch(l *life, epoch uint64) *folder {
+func (a *archiveWorld) branch(l *life, epoch uint64) *epochDir {
 	for _, parent := range a.epochs() {
 		log := a.content(parent)
 		for len(log) > 0 && !slices.Contains(l.acked, log[len(log)-1]) {
 			log = log[:len(log)-1]
 		}
 		if parent < epoch && len(log) > 0 {
-			return &folder{of: l, parent: parent, branch: len(log)}
+			return &epochDir{of: l, parent: parent, branch: len(log)}
 		}
 	}
-	return &folder{of: l}
+	return &epochDir{of: l}
 }
 
 // epochs returns the archived epochs, newest first.
-func (a *archived) epochs() (all []uint64) {
-	for epoch := range a.folders {
+func (a *archiveWorld) epochs() (all []uint64) {
+	for epoch := range a.dirs {
 		all = append(all, epoch)
 	}
 	slices.Sort(all)
@@ -164,8 +164,8 @@ func (a *archived) epochs() (all []uint64) {
 }
 
 // content returns the archived history up to the end of an epoch's directory.
-func (a *archived) content(epoch uint64) []state.Position {
-	f := a.folders[epoch]
+func (a *archiveWorld) content(epoch uint64) []state.Position {
+	f := a.dirs[epoch]
 	if f == nil {
 		return nil
 	}
@@ -173,7 +173,7 @@ func (a *archived) content(epoch uint64) []state.Position {
 }
 
 // newest returns the history that a restore would use.
-func (a *archived) newest() []state.Position {
+func (a *archiveWorld) newest() []state.Position {
 	if epochs := a.epochs(); len(epochs) > 0 {
 		return a.content(epochs[0])
 	}
@@ -181,7 +181,7 @@ func (a *archived) newest() []state.Position {
 }
 
 // bootstrap is an attempt, in several steps, to start a new life from the archive.
-type rebirth struct {
+type bootstrap struct {
 	node  string
 	own   owner.Owner
 	key   []byte
@@ -191,27 +191,27 @@ type rebirth struct {
 }
 
 // restore starts a new bootstrap or advances an existing one by one step.
-func (a *archived) restore() {
+func (a *archiveWorld) restore() {
 	if len(a.restores) == 0 || len(a.restores) < 3 && a.rand.IntN(4) == 0 {
-		if r := a.look(); r != nil {
+		if r := a.startBootstrap(); r != nil {
 			a.restores = append(a.restores, r)
 		}
 		return
 	}
 	i := a.rand.IntN(len(a.restores))
-	if r := a.restores[i]; r.life == nil && a.take(r) {
+	if r := a.restores[i]; r.life == nil && a.claim(r) {
 		return
 	} else if r.life != nil {
 		a.counts.begun++
-		a.tell("life %d begins from the archive above epoch %d", len(a.lives), r.floor)
-		a.begin(r.life, r.node, r.floor, r.log)
+		a.tracef("life %d begins from the archive above epoch %d", len(a.lives), r.floor)
+		a.startLife(r.life, r.node, r.floor, r.log)
 	}
 	a.restores = slices.Delete(a.restores, i, i+1)
 }
 
 // startBootstrap reads the archive for a new bootstrap. It returns nil if the archive is empty or a member
 // listed in it is reachable.
-func (a *archived) look() *rebirth {
+func (a *archiveWorld) startBootstrap() *bootstrap {
 	own, err := owner.Read(a.ctx, a.store)
 	if err != nil {
 		return nil // nothing was ever archived
@@ -224,8 +224,8 @@ func (a *archived) look() *rebirth {
 			}
 		}
 	}
-	r := &rebirth{node: a.name(), own: own, key: a.key, log: a.newest()}
-	a.oneLine(r.log)
+	r := &bootstrap{node: a.newNodeID(), own: own, key: a.key, log: a.newest()}
+	a.checkRestore(r.log)
 	known := own.Known()
 	if epochs := a.epochs(); len(epochs) > 0 {
 		known = max(known, epochs[0])
@@ -239,7 +239,7 @@ func (a *archived) look() *rebirth {
 
 // claim claims the archive for a new life. It returns false if the owner record has changed since it was
 // read.
-func (a *archived) take(r *rebirth) bool {
+func (a *archiveWorld) claim(r *bootstrap) bool {
 	err := r.own.Renew(a.ctx, a.store, r.floor)
 	if errors.Is(err, store.ErrChanged) {
 		a.counts.overtaken++
@@ -255,13 +255,13 @@ func (a *archived) take(r *rebirth) bool {
 
 // checkRestore checks that a restored history is an unbroken chain of commits and includes everything that
 // the youngest life has archived.
-func (a *archived) oneLine(log []state.Position) {
+func (a *archiveWorld) checkRestore(log []state.Position) {
 	for i := 1; i < len(log); i++ {
 		if a.before[log[i]] != log[i-1] {
 			a.violate("a restore takes %v after %v, on which it was not made", log[i], log[i-1])
 		}
 	}
-	if kept := a.youngest.kept; len(log) < len(kept) || !slices.Equal(log[:len(kept)], kept) {
+	if kept := a.youngest.archivedLog; len(log) < len(kept) || !slices.Equal(log[:len(kept)], kept) {
 		a.violate("a restore lacks what the youngest life has archived up to %v", kept[len(kept)-1])
 	}
 }

@@ -10,17 +10,17 @@ import (
 
 // archiveVoter reports whether this node plays the archive voter. The archive voter never becomes primary,
 // stores the data sent to it, and has a new identity each time it becomes a voter.
-func (n *node) archiveVoter() bool { return n.w.absent.has(n.i) }
+func (n *node) archiveVoter() bool { return n.w.archiveNode.has(n.i) }
 
 // nextVoterChange returns the node whose vote changes next, given a random pick, or n.i for no change. The
 // archive is added only alongside exactly two hosts, and is removed when there are more or fewer.
-func (n *node) next(voters set, picked int) int {
-	two := (voters &^ n.w.absent).size() == 2
+func (n *node) nextVoterChange(voters set, picked int) int {
+	two := (voters &^ n.w.archiveNode).size() == 2
 	switch {
-	case n.w.absent == 0:
-	case voters&n.w.absent != 0 && !two:
-		return n.w.absent.only()
-	case n.w.absent.has(picked) && !two:
+	case n.w.archiveNode == 0:
+	case voters&n.w.archiveNode != 0 && !two:
+		return n.w.archiveNode.only()
+	case n.w.archiveNode.has(picked) && !two:
 		return n.i
 	}
 	return picked
@@ -36,12 +36,12 @@ func (s set) only() (i int) {
 
 // shipsTo reports whether the primary ships to a node this time. It ships to the archive only half of the
 // time, which models the other host being down or slow.
-func (n *node) asks(to int) bool { return !n.w.absent.has(to) || n.w.chance(0.5) }
+func (n *node) shipsTo(to int) bool { return !n.w.archiveNode.has(to) || n.w.chance(0.5) }
 
 // enrol resets the archive to an empty record with a new identity before it becomes a voter.
 func (w *world) enrol(voters set, node int, epoch uint64) {
 	if n := w.nodes[node]; n.archiveVoter() && !voters.has(node) {
-		n.blank()
+		n.wipe()
 		n.promised = epoch
 		n.voter = lease.NewVoter(timing, epoch, n.clock()-timing.Lease) // a new voter has no promises to wait out
 	}
@@ -49,20 +49,20 @@ func (w *world) enrol(voters set, node int, epoch uint64) {
 
 // replace sometimes replaces a host that was just removed with a new, empty one.
 func (w *world) replace(before set, node int) {
-	if n := w.nodes[node]; w.absent != 0 && !n.archiveVoter() && before.has(node) && !n.open && w.chance(0.5) {
+	if n := w.nodes[node]; w.archiveNode != 0 && !n.archiveVoter() && before.has(node) && !n.open && w.chance(0.5) {
 		w.counts.replaced++
-		n.blank()
+		n.wipe()
 	}
 }
 
 // wipe erases a node's data and what other nodes know about it, as if a node with a new ID had replaced it.
-func (n *node) blank() {
-	n.w.tell(n, "is another one")
+func (n *node) wipe() {
+	n.w.tracef(n, "is another one")
 	n.log, n.durable = nil, 0
 	if n.w.rules.sameHost {
 		return
 	}
-	n.record++
+	n.diskID++
 	for _, p := range n.w.nodes {
 		delete(p.known, n.i)
 	}
@@ -123,7 +123,7 @@ func TestEachRuleWithArchive(t *testing.T) {
 // withArchive makes the last node the archive, initially without a vote.
 func (w *world) withArchive() {
 	last := len(w.nodes) - 1
-	w.absent = set(0).toggle(last)
+	w.archiveNode = set(0).toggle(last)
 	first := entry{voters: all(min(2, last))}
 	w.committed[0] = first
 	for _, n := range w.nodes {

@@ -56,7 +56,7 @@ func (n *levelNode) collect(epoch uint64, voter int) {
 	n.holder = lease.NewHolder(epoch, id(n.i), n.setting.base.Timing())
 	n.holder.SetVoters(n.w.voters.ids())
 	n.renew(epoch)
-	n.in(2000*ms, func() {
+	n.after(2000*ms, func() {
 		if n.epoch == epoch && !n.open {
 			n.levelPrimary = levelPrimary{}
 		}
@@ -87,7 +87,7 @@ func (n *levelNode) renew(epoch uint64) {
 	if n.w.archive != nil {
 		n.renewArchive(epoch)
 	}
-	n.in(asked.Renewal, func() { n.renew(epoch) })
+	n.after(asked.Renewal, func() { n.renew(epoch) })
 }
 
 // credit handles a voter's response to a renewal.
@@ -186,7 +186,7 @@ func (n *levelNode) askArchive(epoch uint64, version int, since time.Duration) {
 		version, since = a.version, n.clock()
 	}
 	if a.claim.Stands(id(n.i), n.voter.FencedUpTo(), n.clock()-since, n.archiveTiming()) {
-		n.in(50*ms, func() { n.askArchive(epoch, version, since) })
+		n.after(50*ms, func() { n.askArchive(epoch, version, since) })
 		return
 	}
 	a.promised = epoch

@@ -57,7 +57,7 @@ func newLevelWorld(seed uint64, hosts int, without levelRules, totals *levelCoun
 	w := &levelWorld{world: &world{rand: rand.New(rand.NewPCG(seed, 4))}, without: without, voters: all(hosts),
 		totals: totals}
 	w.loss = []float64{0, 0.05, 0.2}[w.rand.IntN(3)]
-	w.calm = []time.Duration{300 * ms, 1000 * ms, 3000 * ms}[w.rand.IntN(3)]
+	w.faultInterval = []time.Duration{300 * ms, 1000 * ms, 3000 * ms}[w.rand.IntN(3)]
 	for i := range hosts {
 		// Clocks run 4% fast or slow, which is nearly all that the margins allow.
 		w.hosts = append(w.hosts, &levelNode{w: w, i: i, offset: w.between(time.Minute, time.Hour),
@@ -74,7 +74,7 @@ func (w *levelWorld) run() string {
 	for _, n := range w.hosts {
 		n.start()
 	}
-	w.repeat(w.calm, w.fault)
+	w.repeat(w.faultInterval, w.fault)
 	w.repeat(4000*ms, w.changeLevel)
 	w.repeat(2000*ms, func() { w.anyHost().campaign() })
 	for w.violation == "" {
@@ -119,7 +119,7 @@ func (w *levelWorld) changeLevel() {
 	w.level = lease.Level(w.rand.IntN(int(lease.LevelWAN) + 1))
 	for _, n := range w.hosts {
 		if w.chance(0.9) {
-			n.in(w.delay(50*ms, 5000*ms), n.learnLevel)
+			n.after(w.delay(50*ms, 5000*ms), n.learnLevel)
 		}
 	}
 	if w.chance(0.5) {

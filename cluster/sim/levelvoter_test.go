@@ -20,15 +20,15 @@ type levelNode struct {
 	record   levelRecord
 
 	// Volatile state.
-	up       bool
-	life     int
-	setting  levelSetting
-	level    lease.Level // the level in force here, which may not be the replicated one
-	voter    *lease.Voter
-	stored   time.Duration // the record that is known to be on disk; zero: unknown
-	writing  *levelRecord  // the write in progress
-	waitEnd  time.Duration // when the startup wait ends
-	heldLong time.Duration // when the last promise above the current level ends
+	up         bool
+	generation int
+	setting    levelSetting
+	level      lease.Level // the level in force here, which may not be the replicated one
+	voter      *lease.Voter
+	stored     time.Duration // the record that is known to be on disk; zero: unknown
+	writing    *levelRecord  // the write in progress
+	waitEnd    time.Duration // when the startup wait ends
+	heldLong   time.Duration // when the last promise above the current level ends
 	levelPrimary
 
 	// writable is until when applications can write, on the node's clock. It outlives the process, as the guard does.
@@ -53,12 +53,12 @@ func (n *levelNode) clock() time.Duration { return n.offset + time.Duration(floa
 func (n *levelNode) mayWrite() bool { return n.clock() < n.writable }
 
 // after schedules do to run after d, unless the process exits first.
-func (n *levelNode) in(d time.Duration, do func()) { n.w.after(d, n.whileAlive(do)) }
+func (n *levelNode) after(d time.Duration, do func()) { n.w.after(d, n.whileAlive(do)) }
 
 func (n *levelNode) whileAlive(do func()) func() {
-	life := n.life
+	life := n.generation
 	return func() {
-		if n.up && n.life == life {
+		if n.up && n.generation == life {
 			do()
 		}
 	}
@@ -101,7 +101,7 @@ func (n *levelNode) start() {
 		n.record = levelRecord{lease: base.Lease}
 	}
 	n.up, n.level, n.stored = true, n.setting.base, n.record.lease
-	n.life++
+	n.generation++
 	n.writable = 0 // a start fences the databases
 	n.voter = lease.NewVoter(base, n.promised, n.clock())
 	n.waitEnd, n.heldLong = n.clock()+n.record.lease, 0
@@ -113,7 +113,7 @@ func (n *levelNode) start() {
 	default:
 		n.voter.Restore(n.record.lease)
 	}
-	n.in(n.w.delay(300*ms, 5000*ms), n.learnLevel)
+	n.after(n.w.delay(300*ms, 5000*ms), n.learnLevel)
 	n.maintainRecord()
 }
 
@@ -140,7 +140,7 @@ func (n *levelNode) learnLevel() {
 
 // maintainRecord writes the record whenever the voter needs another one, one write at a time.
 func (n *levelNode) maintainRecord() {
-	again := func() { n.in(n.w.between(0, 200*ms), n.maintainRecord) }
+	again := func() { n.after(n.w.between(0, 200*ms), n.maintainRecord) }
 	before, next := n.voter.Record(), n.nextRecord()
 	if next == n.stored {
 		n.voter.Recorded(next)
@@ -158,7 +158,7 @@ func (n *levelNode) maintainRecord() {
 		write.lease = 0
 	}
 	n.writing, n.stored = &write, 0
-	n.in(n.w.delay(30*ms, 2000*ms), func() {
+	n.after(n.w.delay(30*ms, 2000*ms), func() {
 		n.writing = nil
 		if !n.diskFails || n.w.chance(0.2) {
 			n.record = write
@@ -231,7 +231,7 @@ func (n *levelNode) grant(epoch uint64, asked time.Duration, acceptsShorter bool
 func (n *levelNode) answer(epoch, term uint64, respond func()) {
 	d := n.voter.Ask(n.clock(), epoch, term)
 	if d.Wait > 0 && epoch == n.w.epoch {
-		n.in(max(time.Duration(float64(d.Wait)/n.rate), ms), func() { n.answer(epoch, term, respond) })
+		n.after(max(time.Duration(float64(d.Wait)/n.rate), ms), func() { n.answer(epoch, term, respond) })
 	}
 	if !d.Answer {
 		return

@@ -21,16 +21,16 @@ type life struct {
 	key    []byte                      // key of this life's token
 	hidden bool                        // a bootstrapping node cannot reach any member
 
-	believes int            // countdown of calls until archive ownership is checked again
-	named    []owner.Member // members last recorded in the archive
-	told     uint64         // epoch last recorded in the archive
-	kept     []state.Position
+	ownershipTTL    int            // countdown of calls until archive ownership is checked again
+	recordedMembers []owner.Member // members last recorded in the archive
+	recordedEpoch   uint64         // epoch last recorded in the archive
+	archivedLog     []state.Position
 }
 
 const clusterID = "c"
 
 // startLife starts a life with the given log and with epochs above floor.
-func (a *archived) begin(l *life, node string, floor uint64, log []state.Position) {
+func (a *archiveWorld) startLife(l *life, node string, floor uint64, log []state.Position) {
 	l.number, l.state, l.logs, l.hidden = len(a.lives), state.New(), map[string][]state.Position{}, a.rand.IntN(2) == 0
 	if l.key == nil {
 		l.key = a.key
@@ -58,11 +58,11 @@ func (l *life) members() []string { return slices.Sorted(maps.Keys(l.logs)) }
 
 // newNodeID returns a random node ID. About one pair of IDs in several thousand maps to the same epoch
 // range in state.Beyond; the simulation avoids such collisions.
-func (a *archived) name() string {
+func (a *archiveWorld) newNodeID() string {
 	for {
 		id := fmt.Sprintf("n%08x", a.rand.Uint32())
-		if place := state.Beyond(0, id); !a.places[place] {
-			a.places[place] = true
+		if place := state.Beyond(0, id); !a.epochRanges[place] {
+			a.epochRanges[place] = true
 			return id
 		}
 	}
@@ -74,7 +74,7 @@ func (l *life) add(node string, log []state.Position) {
 }
 
 // promote makes a member primary, using the positions of a random quorum.
-func (a *archived) promote(l *life, self string) {
+func (a *archiveWorld) promote(l *life, self string) {
 	l.apply(state.Command{Candidacy: &state.Candidacy{Node: self}})
 	in := promote.Input{Self: self, Voters: l.members(), Databases: []string{db}, Line: l.state.Line()}
 	others := slices.DeleteFunc(l.members(), func(id string) bool { return id == self })
@@ -97,7 +97,7 @@ func (a *archived) promote(l *life, self string) {
 	}
 	epoch := l.state.Epoch
 	l.apply(state.Command{Promote: &state.Promote{Epoch: epoch, Node: self, Start: map[string]state.Position{db: target.Position}}})
-	a.tell("life %d: %s is primary in epoch %d at %v", l.number, self, epoch, target.Position)
+	a.tracef("life %d: %s is primary in epoch %d at %v", l.number, self, epoch, target.Position)
 	if other := a.terms[epoch]; other != nil {
 		a.violate("epoch %d is one of life %d and of life %d", epoch, other.number, l.number)
 	}
@@ -109,7 +109,7 @@ func (a *archived) promote(l *life, self string) {
 	}
 }
 
-func (a *archived) failover(l *life) {
+func (a *archiveWorld) failover(l *life) {
 	if members := l.members(); len(members) > 2 {
 		a.counts.failovers++
 		a.promote(l, members[a.rand.IntN(len(members))])
@@ -118,7 +118,7 @@ func (a *archived) failover(l *life) {
 
 // write commits a few transactions, replicates them to random members, and acknowledges them if a quorum
 // has them.
-func (a *archived) write(l *life) {
+func (a *archiveWorld) write(l *life) {
 	self := l.state.Primary.Node
 	log := l.logs[self]
 	for range 1 + a.rand.IntN(3) {
@@ -142,7 +142,7 @@ func (a *archived) write(l *life) {
 }
 
 // recover makes one member the sole voter, as "lsnode recover" does after the quorum is lost.
-func (a *archived) recover(l *life) {
+func (a *archiveWorld) recover(l *life) {
 	members := l.members()
 	if len(members) == 1 {
 		return // a single member is already a quorum
@@ -156,15 +156,15 @@ func (a *archived) recover(l *life) {
 		next.Epoch = state.Beyond(l.state.Epoch, "")
 	}
 	a.counts.recovered++
-	a.tell("life %d: %s goes on alone above epoch %d", l.number, self, next.Epoch)
+	a.tracef("life %d: %s goes on alone above epoch %d", l.number, self, next.Epoch)
 	l.state, l.logs = next, map[string][]state.Position{self: l.logs[self]}
-	l.acked, l.kept, l.believes = nil, nil, 0
+	l.acked, l.archivedLog, l.ownershipTTL = nil, nil, 0
 	a.promote(l, self)
 }
 
 // join adds a voter. It is seeded from the archive if this life owns the archive and every acknowledged
 // commit is in it, and otherwise from the primary.
-func (a *archived) join(l *life) {
+func (a *archiveWorld) join(l *life) {
 	if len(l.logs) == 5 {
 		return
 	}
@@ -177,11 +177,11 @@ func (a *archived) join(l *life) {
 			log = from
 		}
 	}
-	l.add(a.name(), log)
+	l.add(a.newNodeID(), log)
 }
 
 // rotate changes a life's token, after updating the ownership proof in the archive.
-func (a *archived) rotate(l *life) {
+func (a *archiveWorld) rotate(l *life) {
 	next := fmt.Appendf(nil, "key %d", a.rand.Uint32())
 	began := l.state.Began()
 	if a.rules.anyProof {

@@ -36,9 +36,9 @@ func TestOneArchiveOneLife(t *testing.T) {
 	var total lifeCounts
 	n := schedules(200)
 	for seed := range uint64(n) {
-		a := newArchived(t.Context(), seed, lifeRules{})
+		a := newArchiveWorld(t.Context(), seed, lifeRules{})
 		if v := a.run(); v != "" {
-			t.Fatalf("seed %d: %s\n%s", seed, v, strings.Join(a.story, "\n"))
+			t.Fatalf("seed %d: %s\n%s", seed, v, strings.Join(a.trace, "\n"))
 		}
 		total.add(a.counts)
 	}
@@ -59,7 +59,7 @@ func TestEachLifeRuleIsNeeded(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			for seed := range uint64(schedules(400)) {
-				if v := newArchived(t.Context(), seed, r).run(); v != "" {
+				if v := newArchiveWorld(t.Context(), seed, r).run(); v != "" {
 					t.Logf("seed %d: %s", seed, v)
 					return
 				}

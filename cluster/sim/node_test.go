@@ -16,42 +16,42 @@ const db = "app"
 // node is a minimal model of package cluster and a node's data path around the real lease and promotion
 // logic. This file covers all roles; primary_test.go covers candidates and primaries.
 type node struct {
-	w     *world
-	i     int
-	place int // index in the network; equals i except for a clone
-	raft  raft
+	w        *world
+	i        int
+	netIndex int // index in the network; equals i except for a clone
+	raft     raft
 
 	// Persistent state.
 	promised uint64
 	log      []state.Position
 	durable  int // number of log entries that are on disk
-	record   int // incremented when another node replaces this one
+	diskID   int // incremented when another node replaces this one
 
 	// Volatile state.
-	up       bool
-	partakes bool // the node may vote and promise
-	gone     bool // permanently rejected as a duplicate instance
-	life     int  // incremented at each start
-	offset   time.Duration
-	rate     float64
-	voter    *lease.Voter
-	floor    uint64 // highest promised epoch that a rejecting voter has reported
+	up           bool
+	participates bool // the node may vote and promise
+	rejected     bool // permanently rejected as a duplicate instance
+	generation   int  // incremented at each start
+	offset       time.Duration
+	rate         float64
+	voter        *lease.Voter
+	floor        uint64 // highest promised epoch that a rejecting voter has reported
 	// confirmed means that the node has learned of a replicated state that was current after its last start. It
 	// must not truncate its log based on an older state.
 	confirmed bool
-	least     [2]uint64 // epoch counter and newest term of the confirmed state
+	minState  [2]uint64 // epoch counter and newest term of the confirmed state
 	settling  uint64    // the newest term that this node has started to follow
 	settled   uint64    // the term to whose timeline the log was truncated
 
 	primary
 	// writableUntil is the time, on the node's clock, until which the application can write to a database that
 	// the node left unfenced. The guard fences it then.
-	left time.Duration
+	writableUntil time.Duration
 }
 
 func newNode(w *world, i int, first []entry) *node {
 	return &node{
-		w: w, i: i, place: i, raft: raft{vote: -1, entries: first},
+		w: w, i: i, netIndex: i, raft: raft{vote: -1, entries: first},
 		offset: w.between(time.Minute, time.Hour), rate: 0.97 + 0.06*w.rand.Float64(),
 	}
 }
@@ -71,36 +71,36 @@ func (n *node) find(to int) *node {
 	if to == n.i {
 		return n
 	}
-	return n.body(to)
+	return n.instance(to)
 }
 
 // after schedules do to run after d, unless the process crashes first.
-func (n *node) in(d time.Duration, do func()) {
-	life := n.life
+func (n *node) after(d time.Duration, do func()) {
+	life := n.generation
 	n.w.after(d, func() {
-		if n.up && n.life == life {
+		if n.up && n.generation == life {
 			do()
 		}
 	})
 }
 
 func (n *node) start() {
-	if n.up || n.gone {
+	if n.up || n.rejected {
 		return
 	}
 	n.up = true
-	n.life++
-	n.w.tell(n, "starts at %v, promised %d", n.last(), n.promised)
+	n.generation++
+	n.w.tracef(n, "starts at %v, promised %d", n.last(), n.promised)
 	started := n.clock()
 	if n.w.rules.noStartWait {
 		started -= timing.Lease
 	}
 	n.voter = lease.NewVoter(timing, n.promised, started)
 	n.floor, n.confirmed, n.settling, n.settled = 0, n.w.rules.unconfirmed, 0, 0
-	n.greet()
+	n.checkDuplicates()
 	n.restartRaft()
 	if !n.soleVoter() {
-		n.left = 0 // a node fences its database at startup
+		n.writableUntil = 0 // a node fences its database at startup
 	}
 	n.announce()
 }
@@ -110,7 +110,7 @@ func (n *node) start() {
 func (n *node) crash() {
 	n.up = false
 	n.log = n.log[:n.durable]
-	n.w.tell(n, "crashes, keeps %v", n.last())
+	n.w.tracef(n, "crashes, keeps %v", n.last())
 	if n.w.rules.forgetPromise {
 		n.promised = 0
 	}
@@ -118,16 +118,16 @@ func (n *node) crash() {
 		n.becomeFollower()
 		return
 	}
-	epoch, life := n.epoch, n.life
-	n.left = n.holder.Until()
+	epoch, life := n.epoch, n.generation
+	n.writableUntil = n.holder.Until()
 	n.becomeFollower()
 	if n.soleVoter() || n.w.chance(0.5) {
 		return // no early fence, for example because the host died too
 	}
 	n.w.after(n.w.between(0, 100*ms), func() {
-		if n.life == life {
-			n.left = 0
-			n.tellFenced(epoch)
+		if n.generation == life {
+			n.writableUntil = 0
+			n.notifyFenced(epoch)
 		}
 	})
 }
@@ -138,7 +138,7 @@ func (n *node) mayWrite() bool {
 	if n.open {
 		return n.holder.Valid(n.clock())
 	}
-	return n.clock() < n.left
+	return n.clock() < n.writableUntil
 }
 
 func (n *node) soleVoter() bool {
@@ -179,8 +179,8 @@ func (n *node) announce() {
 	if n.confirmed {
 		return
 	}
-	if !n.partakes {
-		n.in(10*ms, n.announce)
+	if !n.participates {
+		n.after(10*ms, n.announce)
 		return
 	}
 	for to := range n.w.nodes {
@@ -189,7 +189,7 @@ func (n *node) announce() {
 				return
 			}
 			l.propose(nil, func(result) {
-				if l.sees(n) {
+				if l.seesDuplicate(n) {
 					l.w.send(l, n, (*node).refuse)
 					return
 				}
@@ -199,21 +199,21 @@ func (n *node) announce() {
 				s := l.state()
 				l.w.send(l, n, func(a *node) {
 					if !a.confirmed {
-						a.confirmed, a.least = true, [2]uint64{s.Epoch, s.Primary.Epoch}
+						a.confirmed, a.minState = true, [2]uint64{s.Epoch, s.Primary.Epoch}
 						a.stateChanged()
 					}
 				})
 			})
 		})
 	}
-	n.in(300*ms, n.announce)
+	n.after(300*ms, n.announce)
 }
 
 // following returns the current primary and whether this node may follow it. That requires a sufficiently
 // recent state, a primary other than this node, and no candidacy or term of its own.
 func (n *node) following() (state.Primary, bool) {
 	s := n.state()
-	current := n.confirmed && s.Epoch >= n.least[0] && s.Primary.Epoch >= n.least[1]
+	current := n.confirmed && s.Epoch >= n.minState[0] && s.Primary.Epoch >= n.minState[1]
 	return s.Primary, current && n.leading == 0 && s.Primary.Epoch != 0 && s.Primary.Node != id(n.i)
 }
 
@@ -226,27 +226,27 @@ func (n *node) stateChanged() {
 	}
 	n.settling = p.Epoch
 	line := n.state().Line()
-	n.in(n.w.between(0, []time.Duration{0, 100 * ms}[n.w.rand.IntN(2)]), func() {
+	n.after(n.w.between(0, []time.Duration{0, 100 * ms}[n.w.rand.IntN(2)]), func() {
 		if q, ok := n.following(); ok && q.Epoch == p.Epoch && n.settling == p.Epoch {
 			n.settled = p.Epoch
 			if n.w.rules.noLine {
 				return
 			}
-			n.cutTo(onLine(line, n.log))
+			n.truncateLog(onLine(line, n.log))
 		}
 	})
 }
 
 // truncateLog durably replaces the log with a prefix of it.
-func (n *node) cutTo(log []state.Position) {
-	n.w.tell(n, "cuts its log from %v to %d", n.last(), len(log))
+func (n *node) truncateLog(log []state.Position) {
+	n.w.tracef(n, "cuts its log from %v to %d", n.last(), len(log))
 	n.log, n.durable = log, min(n.durable, len(log))
 }
 
 // handlePositionRequest is the voter's side of a position request. It defers the response for as long as
 // the voter has to wait.
-func (n *node) answer(to *node, epoch uint64, line state.Line) {
-	if !n.partakes {
+func (n *node) handlePositionRequest(to *node, epoch uint64, line state.Line) {
+	if !n.participates {
 		return
 	}
 	if to == n && n.soleVoter() {
@@ -254,7 +254,7 @@ func (n *node) answer(to *node, epoch uint64, line state.Line) {
 	}
 	d := n.voter.Ask(n.clock(), epoch, line.Newest())
 	if d.Wait > 0 {
-		n.in(d.Wait, func() { n.answer(to, epoch, line) })
+		n.after(d.Wait, func() { n.handlePositionRequest(to, epoch, line) })
 	}
 	if promised := n.voter.Promised(); d.Refuse {
 		n.w.send(n, to, func(c *node) { c.refused(epoch, promised) })
@@ -262,9 +262,9 @@ func (n *node) answer(to *node, epoch uint64, line state.Line) {
 	if !d.Answer {
 		return
 	}
-	n.binds("promise")
+	n.checkCloneVote("promise")
 	// Sync the log after making the promise, and persist both before responding.
-	n.in(n.w.between(0, 5*ms), func() {
+	n.after(n.w.between(0, 5*ms), func() {
 		n.promised, n.durable = max(n.promised, epoch), len(n.log)
 		if n.voter.Promised() != epoch {
 			return
@@ -278,10 +278,10 @@ func (n *node) answer(to *node, epoch uint64, line state.Line) {
 		if len(log) > 0 {
 			a.Positions[db] = log[len(log)-1]
 		}
-		n.w.tell(n, "answers epoch %d of %s: %v", epoch, id(to.i), a.Positions[db])
-		n.w.send(n, to, func(c *node) { c.answered(epoch, a, log) })
+		n.w.tracef(n, "answers epoch %d of %s: %v", epoch, id(to.i), a.Positions[db])
+		n.w.send(n, to, func(c *node) { c.handlePositionResponse(epoch, a, log) })
 		if n.w.chance(0.03) { // crash just after responding, to test that the promise survives
-			n.in(n.w.between(0, 20*ms), func() {
+			n.after(n.w.between(0, 20*ms), func() {
 				n.crash()
 				n.w.after(n.w.between(0, 50*ms), n.start)
 			})
@@ -312,7 +312,7 @@ func (n *node) accept(from *node, epoch uint64, log []state.Position) {
 			same++
 		}
 		n.w.counts.repaired++
-		n.cutTo(n.log[:same:same])
+		n.truncateLog(n.log[:same:same])
 		n.log = append(n.log, log[same:]...)
 	}
 	n.sync(from, epoch)
@@ -325,10 +325,10 @@ func (n *node) sync(to *node, epoch uint64) {
 		if n.durable > 0 && !n.w.rules.unsyncedAck {
 			p = n.log[n.durable-1]
 		}
-		record := n.record
+		record := n.diskID
 		n.w.send(n, to, func(h *node) {
-			if n.record == record {
-				h.has(n.i, epoch, p)
+			if n.diskID == record {
+				h.handleAck(n.i, epoch, p)
 			}
 		})
 	}
@@ -336,7 +336,7 @@ func (n *node) sync(to *node, epoch uint64) {
 		ack()
 	}
 	upTo := n.last()
-	n.in(n.w.between(0, 30*ms), func() {
+	n.after(n.w.between(0, 30*ms), func() {
 		if at := slices.Index(n.log, upTo); at >= 0 {
 			n.durable = max(n.durable, at+1)
 		}

@@ -12,22 +12,22 @@ import (
 
 // primary is a node's state as candidate and primary.
 type primary struct {
-	leading int    // the Raft term in which this node leads, or 0
-	epoch   uint64 // epoch of the current candidacy or term
-	line    state.Line
-	asking  set // voters at the time of the candidacy
-	answers []promote.Answer
-	logs    map[string][]state.Position // logs received with the position responses, by node
-	planned bool
-	holder  *lease.Holder
-	begun   set  // voters at the start of the term
-	open    bool // unfenced
+	leading         int    // the Raft term in which this node leads, or 0
+	epoch           uint64 // epoch of the current candidacy or term
+	line            state.Line
+	candidacyVoters set // voters at the time of the candidacy
+	answers         []promote.Answer
+	logs            map[string][]state.Position // logs received with the position responses, by node
+	planned         bool
+	holder          *lease.Holder
+	initialVoters   set  // voters at the start of the term
+	open            bool // unfenced
 
 	// The sync barrier.
-	base    state.Position         // position at which the term started
-	known   map[int]state.Position // each node's durable position, in any epoch
-	acked   state.Position         // the last position that a sync could acknowledge
-	changes bool                   // a voter change is in progress
+	base     state.Position         // position at which the term started
+	known    map[int]state.Position // each node's durable position, in any epoch
+	acked    state.Position         // the last position that a sync could acknowledge
+	changing bool                   // a voter change is in progress
 }
 
 func (n *node) becomeFollower() {
@@ -48,22 +48,22 @@ func (n *node) leadershipLost(term int) {
 // stepDown fences and then notifies the voters. A sole voter's database stays writable.
 func (n *node) stepDown() {
 	epoch, wasPlanned := n.epoch, n.planned
-	n.w.tell(n, "steps down in epoch %d", epoch)
+	n.w.tracef(n, "steps down in epoch %d", epoch)
 	if n.open && n.soleVoter() {
-		n.left = lease.Forever
+		n.writableUntil = lease.Forever
 	}
 	if n.w.rules.fencedTooEarly && n.open {
-		n.tellFenced(epoch)
-		n.in(300*ms, n.becomeFollower)
+		n.notifyFenced(epoch)
+		n.after(300*ms, n.becomeFollower)
 		return
 	}
 	n.becomeFollower()
 	if wasPlanned {
-		n.tellFenced(epoch)
+		n.notifyFenced(epoch)
 	}
 }
 
-func (n *node) tellFenced(epoch uint64) {
+func (n *node) notifyFenced(epoch uint64) {
 	for to := range n.w.nodes {
 		n.call(to, func(v *node) { v.voter.Fenced(epoch) })
 	}
@@ -79,7 +79,7 @@ func (n *node) resign(to int) {
 }
 
 func (n *node) handOver(to int) {
-	n.w.counts.handed++
+	n.w.counts.handovers++
 	n.call(to, func(t *node) { t.campaign() })
 }
 
@@ -88,7 +88,7 @@ func (n *node) lead(term int) {
 	if !n.raft.leader || n.raft.term != term {
 		return
 	}
-	again := func() { n.in(n.w.between(20*ms, 200*ms), func() { n.lead(term) }) }
+	again := func() { n.after(n.w.between(20*ms, 200*ms), func() { n.lead(term) }) }
 	if n.leading != 0 {
 		again()
 		return
@@ -104,14 +104,14 @@ func (n *node) lead(term int) {
 		if n.leading != term || n.epoch != 0 || r.err != nil {
 			return
 		}
-		n.asking, _ = n.voters()
-		n.w.tell(n, "stands in epoch %d, voters %b", r.epoch, n.asking)
+		n.candidacyVoters, _ = n.voters()
+		n.w.tracef(n, "stands in epoch %d, voters %b", r.epoch, n.candidacyVoters)
 		n.epoch, n.line, n.logs = r.epoch, n.state().Line(), map[string][]state.Position{}
-		n.confirmed, n.least = true, [2]uint64{max(n.least[0], r.epoch), n.least[1]}
-		n.ask(r.epoch)
-		n.in(4*timing.Lease, func() { n.giveUp(r.epoch, term) })
+		n.confirmed, n.minState = true, [2]uint64{max(n.minState[0], r.epoch), n.minState[1]}
+		n.requestPositions(r.epoch)
+		n.after(4*timing.Lease, func() { n.giveUp(r.epoch, term) })
 	})
-	n.in(4*timing.Lease, again)
+	n.after(4*timing.Lease, again)
 }
 
 // giveUp abandons a candidacy that has timed out. lead then retries.
@@ -130,27 +130,27 @@ func (n *node) refused(epoch, promised uint64) {
 
 // requestPositions asks all voters for their positions, and retries until a promotion is planned or the
 // candidacy ends.
-func (n *node) ask(epoch uint64) {
+func (n *node) requestPositions(epoch uint64) {
 	if n.epoch != epoch || n.planned {
 		return
 	}
 	for to := range n.w.nodes {
-		if n.asking.has(to) {
-			n.call(to, func(v *node) { v.answer(n, epoch, n.line) })
+		if n.candidacyVoters.has(to) {
+			n.call(to, func(v *node) { v.handlePositionRequest(n, epoch, n.line) })
 		}
 	}
-	n.in(250*ms, func() { n.ask(epoch) })
+	n.after(250*ms, func() { n.requestPositions(epoch) })
 }
 
 // handlePositionResponse records a voter's position, and plans the promotion once there are enough
 // responses.
-func (n *node) answered(epoch uint64, a promote.Answer, log []state.Position) {
+func (n *node) handlePositionResponse(epoch uint64, a promote.Answer, log []state.Position) {
 	if n.epoch != epoch || n.planned {
 		return
 	}
 	n.answers = append(n.answers, a)
 	n.logs[a.Node] = log
-	in := promote.Input{Self: id(n.i), Voters: n.asking.ids(), Databases: []string{db}, Line: n.line, Answers: n.answers}
+	in := promote.Input{Self: id(n.i), Voters: n.candidacyVoters.ids(), Databases: []string{db}, Line: n.line, Answers: n.answers}
 	own := n.logs[id(n.i)] != nil
 	switch {
 	case n.w.rules.anyAnswer || n.w.rules.ownPosition && own && len(n.logs) > len(in.Voters)/2:
@@ -186,11 +186,11 @@ func (n *node) advance(target promote.Target) {
 		own.Margin = 0
 	}
 	n.holder = lease.NewHolder(epoch, id(n.i), own)
-	n.begun, _ = n.voters()
-	n.holder.SetVoters(n.begun.ids())
+	n.initialVoters, _ = n.voters()
+	n.holder.SetVoters(n.initialVoters.ids())
 	n.renew(epoch)
 	fetching := n.w.between(0, []time.Duration{0, 0, 200 * ms, 1500 * ms}[n.w.rand.IntN(4)])
-	n.in(fetching, func() {
+	n.after(fetching, func() {
 		if n.epoch != epoch || n.voter.Promised() > epoch {
 			return
 		}
@@ -201,14 +201,14 @@ func (n *node) advance(target promote.Target) {
 			case r.err != nil:
 				n.stepDown()
 			default:
-				n.in(n.w.between(0, 5*ms), func() { n.serve(epoch) })
+				n.after(n.w.between(0, 5*ms), func() { n.serve(epoch) })
 			}
 		})
 	})
 }
 
 // leaseHeld updates the lease's voter set and reports whether the lease is valid.
-func (n *node) held() bool {
+func (n *node) leaseHeld() bool {
 	if !n.w.rules.leaseStart && !n.w.rules.leaseLate {
 		n.refresh()
 	}
@@ -217,10 +217,10 @@ func (n *node) held() bool {
 
 // superseded reports whether a later Raft term has started. The newest configuration may then come from
 // another leader, and its voters must not count for this term.
-func (n *node) past() bool { return n.raft.term != n.leading && !n.w.rules.laterVoters }
+func (n *node) superseded() bool { return n.raft.term != n.leading && !n.w.rules.laterVoters }
 
 func (n *node) refresh() {
-	if n.past() {
+	if n.superseded() {
 		n.holder.Resign()
 		return
 	}
@@ -233,8 +233,8 @@ func (n *node) renew(epoch uint64) {
 	if n.epoch != epoch || n.holder == nil {
 		return
 	}
-	if n.open && !n.held() {
-		n.close()
+	if n.open && !n.leaseHeld() {
+		n.fenceAndStepDown()
 		return
 	}
 	sent := n.clock()
@@ -255,28 +255,28 @@ func (n *node) renew(epoch uint64) {
 			})
 		})
 	}
-	n.in(timing.Renewal, func() { n.renew(epoch) })
+	n.after(timing.Renewal, func() { n.renew(epoch) })
 }
 
 // fenceAndStepDown steps down after the lease is lost, once fencing has finished. No writes happen in the
 // meantime, but acknowledgements still count toward syncs.
-func (n *node) close() {
-	d, term := n.w.closes(), n.leading
+func (n *node) fenceAndStepDown() {
+	d, term := n.w.fenceDelay(), n.leading
 	if d == 0 {
 		n.stepDown()
 		return
 	}
-	n.in(d, func() { n.leadershipLost(term) })
+	n.after(d, func() { n.leadershipLost(term) })
 }
 
 func (n *node) promises(epoch uint64) bool {
 	if n.w.rules.noHold {
 		return epoch >= n.voter.Promised()
 	}
-	if !n.partakes || !n.voter.Renew(n.clock(), epoch, timing.Lease) {
+	if !n.participates || !n.voter.Renew(n.clock(), epoch, timing.Lease) {
 		return false
 	}
-	n.binds("promise")
+	n.checkCloneVote("promise")
 	return true
 }
 
@@ -287,27 +287,27 @@ func (n *node) serve(epoch uint64) {
 	if n.epoch != epoch || n.open {
 		return
 	}
-	if !n.held() {
-		n.in(5*ms, func() { n.serve(epoch) })
+	if !n.leaseHeld() {
+		n.after(5*ms, func() { n.serve(epoch) })
 		return
 	}
 	if _, ok := n.state().Line().Start(db, epoch); !ok {
-		n.begin(epoch)
+		n.initDatabase(epoch)
 		return
 	}
 	n.voter.BecomePrimary(epoch)
-	n.open, n.left, n.known = true, 0, map[int]state.Position{}
-	n.w.opened(n)
+	n.open, n.writableUntil, n.known = true, 0, map[int]state.Position{}
+	n.w.checkNewPrimary(n)
 	last := n.last()
 	n.write(state.Position{Epoch: walstream.Epoch(epoch), TXID: last.TXID, Checksum: last.Checksum})
-	n.work(epoch)
-	n.tip(epoch)
-	n.members(epoch)
+	n.runApplication(epoch)
+	n.reship(epoch)
+	n.changeVoters(epoch)
 }
 
 // initDatabase proposes AddDatabase for this epoch through the current Raft leader, and retries until the
 // node is serving or the epoch ends.
-func (n *node) begin(epoch uint64) {
+func (n *node) initDatabase(epoch uint64) {
 	if n.epoch != epoch || n.open {
 		return
 	}
@@ -315,16 +315,16 @@ func (n *node) begin(epoch uint64) {
 		n.call(to, func(l *node) {
 			l.propose(&state.Command{AddDatabase: &state.AddDatabase{Name: db, Epoch: epoch}}, func(r result) {
 				if r.err == nil {
-					l.w.send(l, n, func(p *node) { p.inBegun(epoch) })
+					l.w.send(l, n, func(p *node) { p.awaitDatabaseInit(epoch) })
 				}
 			})
 		})
 	}
-	n.in(300*ms, func() { n.begin(epoch) })
+	n.after(300*ms, func() { n.initDatabase(epoch) })
 }
 
 // awaitDatabaseInit calls serve once this node has applied the database's initialization.
-func (n *node) inBegun(epoch uint64) {
+func (n *node) awaitDatabaseInit(epoch uint64) {
 	if n.epoch != epoch || n.open {
 		return
 	}
@@ -332,15 +332,15 @@ func (n *node) inBegun(epoch uint64) {
 		n.serve(epoch)
 		return
 	}
-	n.in(10*ms, func() { n.inBegun(epoch) })
+	n.after(10*ms, func() { n.awaitDatabaseInit(epoch) })
 }
 
 // runApplication commits at random intervals while the node may write.
-func (n *node) work(epoch uint64) {
-	n.in(n.w.between(30*ms, 300*ms), func() {
-		if n.epoch == epoch && n.open && n.held() {
+func (n *node) runApplication(epoch uint64) {
+	n.after(n.w.between(30*ms, 300*ms), func() {
+		if n.epoch == epoch && n.open && n.leaseHeld() {
 			n.write(state.Position{Epoch: walstream.Epoch(epoch), TXID: n.last().TXID + 1, Checksum: walstream.Checksum(n.w.rand.Uint64())})
-			n.work(epoch)
+			n.runApplication(epoch)
 		}
 	})
 }
@@ -350,12 +350,12 @@ func (n *node) write(p state.Position) {
 	n.log = append(n.log, p)
 	upTo := len(n.log)
 	if n.w.rules.unsyncedOwn {
-		n.has(n.i, n.epoch, p)
+		n.handleAck(n.i, n.epoch, p)
 	}
-	n.in(n.w.between(0, 30*ms), func() {
+	n.after(n.w.between(0, 30*ms), func() {
 		if n.epoch == uint64(p.Epoch) && n.open {
 			n.durable = max(n.durable, upTo)
-			n.has(n.i, uint64(p.Epoch), p)
+			n.handleAck(n.i, uint64(p.Epoch), p)
 		}
 	})
 	n.ship()
@@ -370,18 +370,18 @@ func (n *node) ship() {
 		if len(log) > 1 && n.w.chance(n.w.partial) {
 			log = log[:1+n.w.rand.IntN(len(log)-1)]
 		}
-		if to != n.i && n.asks(to) {
+		if to != n.i && n.shipsTo(to) {
 			n.call(to, func(f *node) { f.accept(n, epoch, log) })
 		}
 	}
 }
 
 // reship ships the log periodically, in case messages were lost.
-func (n *node) tip(epoch uint64) {
-	n.in(200*ms, func() {
+func (n *node) reship(epoch uint64) {
+	n.after(200*ms, func() {
 		if n.epoch == epoch && n.open {
 			n.ship()
-			n.tip(epoch)
+			n.reship(epoch)
 		}
 	})
 }
@@ -389,21 +389,21 @@ func (n *node) tip(epoch uint64) {
 // handleAck records a node's durable position, and acknowledges the newest position that is durable on a
 // quorum that includes this node. It does so even after the lease has expired, because only the quorum
 // matters for durability.
-func (n *node) has(node int, epoch uint64, p state.Position) {
-	if n.epoch != epoch || !n.open || n.past() || p.Compare(n.known[node]) <= 0 {
+func (n *node) handleAck(node int, epoch uint64, p state.Position) {
+	if n.epoch != epoch || !n.open || n.superseded() || p.Compare(n.known[node]) <= 0 {
 		return
 	}
 	n.known[node] = p
-	n.w.tell(n, "knows that n%d has %v", node, p)
+	n.w.tracef(n, "knows that n%d has %v", node, p)
 	voters, _ := n.voters()
 	if n.w.rules.syncStart {
-		voters = n.begun
+		voters = n.initialVoters
 	}
 	for _, q := range slices.Backward(n.log) {
 		if uint64(q.Epoch) != epoch && !n.w.rules.olderEpochs || q.Compare(n.acked) <= 0 {
 			return
 		}
-		if have := n.holders(q); n.w.copied(have, voters) && have.has(n.i) {
+		if have := n.holders(q); n.w.enoughReplicas(have, voters) && have.has(n.i) {
 			n.acknowledge(q)
 			return
 		}
@@ -432,22 +432,22 @@ func (n *node) acknowledge(q state.Position) {
 			n.w.acked[p] = true
 		}
 	}
-	n.w.tell(n, "acknowledges %v in epoch %d", q, n.epoch)
+	n.w.tracef(n, "acknowledges %v in epoch %d", q, n.epoch)
 	n.acked = q
 }
 
 // changeVoters changes the voters at random intervals, one at a time.
-func (n *node) members(epoch uint64) {
+func (n *node) changeVoters(epoch uint64) {
 	if !n.w.changes {
 		return
 	}
-	n.in(n.w.between(20*ms, n.w.pace), func() {
-		if n.epoch == epoch && n.open && n.held() {
+	n.after(n.w.between(20*ms, n.w.changeInterval), func() {
+		if n.epoch == epoch && n.open && n.leaseHeld() {
 			voters, _ := n.voters()
-			if node := n.next(voters, n.w.rand.IntN(len(n.w.nodes))); node != n.i && !n.changes {
+			if node := n.nextVoterChange(voters, n.w.rand.IntN(len(n.w.nodes))); node != n.i && !n.changing {
 				n.toggle(epoch, node)
 			}
-			n.members(epoch)
+			n.changeVoters(epoch)
 		}
 	})
 }
@@ -459,24 +459,24 @@ func (n *node) toggle(epoch uint64, node int) {
 	if !n.mayChange(voters, node) {
 		return
 	}
-	n.changes = true
-	if n.w.rules.recordFirst && n.w.absent.has(node) && voters.has(node) {
-		n.w.nodes[node].blank()
+	n.changing = true
+	if n.w.rules.recordFirst && n.w.archiveNode.has(node) && voters.has(node) {
+		n.w.nodes[node].wipe()
 	}
 	term := n.leading
 	over := func() {
-		if n.epoch == epoch && n.changes {
-			n.changes = false
+		if n.epoch == epoch && n.changing {
+			n.changing = false
 			if !n.w.rules.leaseStart {
 				n.refresh()
 			}
 		}
 	}
-	n.in(n.w.between(0, []time.Duration{5 * ms, 5 * ms, 1500 * ms}[n.w.rand.IntN(3)]), func() {
-		n.raft.asked = &change{toggle: node, term: term, based: index, done: over}
-		n.change()
+	n.after(n.w.between(0, []time.Duration{5 * ms, 5 * ms, 1500 * ms}[n.w.rand.IntN(3)]), func() {
+		n.raft.pendingChange = &change{toggle: node, term: term, based: index, done: over}
+		n.applyPendingChange()
 	})
-	n.in(n.w.between(10*ms, []time.Duration{100 * ms, 4000 * ms}[n.w.rand.IntN(2)]), over)
+	n.after(n.w.between(10*ms, []time.Duration{100 * ms, 4000 * ms}[n.w.rand.IntN(2)]), over)
 }
 
 // mayChange reports whether toggling a node's vote is safe: a new voter must have caught up, and for a
@@ -491,7 +491,7 @@ func (n *node) mayChange(voters set, node int) bool {
 			caughtUp |= set(0).toggle(i)
 		}
 	}
-	absent := n.w.absent.has(node)
+	absent := n.w.archiveNode.has(node)
 	if voters.has(node) || n.w.witnesses.has(node) && !n.w.rules.witnessAtOnce || absent && !n.w.rules.archiveAtOnce {
 		return n.w.mayVote(caughtUp, voters.toggle(node))
 	}

@@ -56,14 +56,14 @@ type raft struct {
 	entries []entry
 
 	// Volatile state.
-	leader  bool
-	votes   set
-	match   []int
-	known   int // number of entries known to be committed
-	applied int // number of entries applied
-	heard   time.Duration
-	waiting map[int]func(result) // callbacks for this term's proposals, by index
-	asked   *change              // a voter change waiting for the previous one to commit
+	leader        bool
+	votes         set
+	match         []int
+	commitIndex   int // number of entries known to be committed
+	applied       int // number of entries applied
+	heard         time.Duration
+	waiting       map[int]func(result) // callbacks for this term's proposals, by index
+	pendingChange *change              // a voter change waiting for the previous one to commit
 }
 
 // change is a voter change that a primary has requested from Raft.
@@ -91,8 +91,8 @@ func (n *node) state() *state.State { return n.w.states[n.raft.applied-1] }
 // restartRaft discards Raft's volatile state. The initial configuration always counts as committed.
 func (n *node) restartRaft() {
 	r := &n.raft
-	*r = raft{term: r.term, vote: r.vote, entries: r.entries, applied: 1, known: 1, heard: n.w.now}
-	n.in(n.w.between(raftTimeout, 2*raftTimeout), n.timeout)
+	*r = raft{term: r.term, vote: r.vote, entries: r.entries, applied: 1, commitIndex: 1, heard: n.w.now}
+	n.after(n.w.between(raftTimeout, 2*raftTimeout), n.timeout)
 }
 
 // timeout is the election timer. It starts a campaign if no leader has been heard from.
@@ -100,26 +100,26 @@ func (n *node) timeout() {
 	if !n.raft.leader && n.w.now-n.raft.heard > raftTimeout {
 		n.campaign()
 	}
-	n.in(n.w.between(raftTimeout/2, raftTimeout), n.timeout)
+	n.after(n.w.between(raftTimeout/2, raftTimeout), n.timeout)
 }
 
 // campaign starts a Raft election.
 func (n *node) campaign() {
 	r := &n.raft
 	voters, _ := n.voters()
-	if !n.up || !n.partakes || r.leader || !voters.has(n.i) {
+	if !n.up || !n.participates || r.leader || !voters.has(n.i) {
 		return
 	}
 	n.newTerm(r.term + 1)
 	r.vote, r.votes, r.heard = n.i, set(0).toggle(n.i), n.w.now
-	n.binds("vote")
+	n.checkCloneVote("vote")
 	term, length, last := r.term, len(r.entries), r.entries[len(r.entries)-1].term
 	for to := range n.w.nodes {
 		if to != n.i {
 			n.w.sendRaft(n, n.find(to), func(v *node) { v.voteFor(n, term, length, last) })
 		}
 	}
-	n.counted(term)
+	n.checkElected(term)
 }
 
 // newTerm moves to a new Raft term with no known leader. If the node was the leader, its primary role
@@ -128,8 +128,8 @@ func (n *node) newTerm(term int) {
 	r := &n.raft
 	if r.leader {
 		old := r.term
-		r.leader, r.asked = false, nil
-		n.in(n.w.between(0, []time.Duration{0, 20 * ms, 2000 * ms}[n.w.rand.IntN(3)]), func() { n.leadershipLost(old) })
+		r.leader, r.pendingChange = false, nil
+		n.after(n.w.between(0, []time.Duration{0, 20 * ms, 2000 * ms}[n.w.rand.IntN(3)]), func() { n.leadershipLost(old) })
 	}
 	r.term, r.vote, r.votes, r.waiting = term, -1, 0, map[int]func(result){}
 }
@@ -145,16 +145,16 @@ func (n *node) voteFor(candidate *node, term, length, last int) {
 		return
 	}
 	r.vote, r.heard = candidate.i, n.w.now
-	n.binds("vote")
+	n.checkCloneVote("vote")
 	n.w.sendRaft(n, candidate, func(c *node) {
 		if c.raft.term == term && c.raft.votes.has(c.i) && !c.raft.leader {
 			c.raft.votes |= set(0).toggle(n.i)
-			c.counted(term)
+			c.checkElected(term)
 		}
 	})
 }
 
-func (n *node) counted(term int) {
+func (n *node) checkElected(term int) {
 	r := &n.raft
 	voters, _ := n.voters()
 	if r.term != term || r.leader || !r.votes.majority(voters) {
@@ -163,7 +163,7 @@ func (n *node) counted(term int) {
 	r.leader, r.match = true, make([]int, len(n.w.nodes))
 	n.append(entry{})
 	n.beat(term)
-	n.in(n.w.between(0, 20*ms), func() { n.lead(term) })
+	n.after(n.w.between(0, 20*ms), func() { n.lead(term) })
 }
 
 // append adds an entry to the leader's durable log, replicates it and returns its index.
@@ -180,12 +180,12 @@ func (n *node) append(e entry) int {
 func (n *node) beat(term int) {
 	if n.raft.leader && n.raft.term == term {
 		n.replicate()
-		n.in(heartbeat, func() { n.beat(term) })
+		n.after(heartbeat, func() { n.beat(term) })
 	}
 }
 
 func (n *node) replicate() {
-	term, entries, known := n.raft.term, n.raft.entries, n.raft.known
+	term, entries, known := n.raft.term, n.raft.entries, n.raft.commitIndex
 	for to := range n.w.nodes {
 		if to != n.i {
 			n.w.sendRaft(n, n.find(to), func(f *node) { f.follow(n, term, entries, known) })
@@ -227,7 +227,7 @@ func (n *node) follow(leader *node, term int, entries []entry, known int) {
 			l.advanceCommit()
 		}
 	})
-	r.known = max(r.known, min(known, length))
+	r.commitIndex = max(r.commitIndex, min(known, length))
 	n.apply()
 }
 
@@ -235,7 +235,7 @@ func (n *node) follow(leader *node, term int, entries []entry, known int) {
 func (n *node) advanceCommit() {
 	r := &n.raft
 	voters, _ := n.voters()
-	for i := len(r.entries); i > r.known && r.entries[i-1].term == r.term; i-- {
+	for i := len(r.entries); i > r.commitIndex && r.entries[i-1].term == r.term; i-- {
 		var have set
 		for j, m := range r.match {
 			if m >= i {
@@ -243,20 +243,20 @@ func (n *node) advanceCommit() {
 			}
 		}
 		if have.majority(voters) {
-			r.known = i
+			r.commitIndex = i
 			n.apply()
 			break
 		}
 	}
-	n.change()
+	n.applyPendingChange()
 }
 
 // apply applies committed entries. A follower sometimes defers part of them.
 func (n *node) apply() {
 	r := &n.raft
-	for r.applied < r.known {
+	for r.applied < r.commitIndex {
 		if !r.leader && n.w.chance(0.1) {
-			n.in(n.w.between(0, 100*ms), n.apply)
+			n.after(n.w.between(0, 100*ms), n.apply)
 			return
 		}
 		e := r.entries[r.applied]
@@ -284,41 +284,41 @@ func (w *world) commit(e entry) {
 	switch {
 	case e.command == nil:
 	case w.rules.anyCandidacy && e.command.Promote != nil:
-		current = forced(current, *e.command.Promote)
+		current = forcePromote(current, *e.command.Promote)
 	case w.rules.noLine && e.command.Promote != nil:
 		p := *e.command.Promote
-		current, res = w.applied(current, state.Command{Promote: &state.Promote{Epoch: p.Epoch, Node: p.Node}})
+		current, res = w.applyCommand(current, state.Command{Promote: &state.Promote{Epoch: p.Epoch, Node: p.Node}})
 		if res.err == nil {
 			current.History[len(current.History)-1].Start = p.Start
 		}
 	default:
-		current, res = w.applied(current, *e.command)
+		current, res = w.applyCommand(current, *e.command)
 	}
 	w.committed, w.states, w.results = append(w.committed, e), append(w.states, current), append(w.results, res)
 }
 
 // applyCommand returns the state and result of applying c to s.
-func (w *world) applied(s *state.State, c state.Command) (*state.State, result) {
+func (w *world) applyCommand(s *state.State, c state.Command) (*state.State, result) {
 	data, err := c.Encode()
 	if err != nil {
 		panic(err)
 	}
 	next, epoch, err := state.Apply(s, data)
 	switch {
-	case errors.Is(err, state.ErrOffLine) && !w.surprised:
+	case errors.Is(err, state.ErrOffLine) && !w.reinitialized:
 		w.violate("%v", err)
 	case errors.Is(err, state.ErrOffLine):
-		w.counts.surprised++
+		w.counts.staleCandidacies++
 	case err == nil && c.Candidacy != nil:
-		w.surprised = false
+		w.reinitialized = false
 	case err == nil && c.AddDatabase != nil && c.AddDatabase.Epoch != 0:
-		w.surprised = true
+		w.reinitialized = true
 	}
 	return next, result{epoch, err}
 }
 
 // forcePromote applies a promotion without checking that its candidacy is the newest.
-func forced(s *state.State, p state.Promote) *state.State {
+func forcePromote(s *state.State, p state.Promote) *state.State {
 	next := *s
 	next.History = append(slices.Clone(s.History), state.Term{Epoch: p.Epoch, Node: p.Node, Start: p.Start})
 	next.Primary = state.Primary{Node: p.Node, Epoch: p.Epoch}
@@ -336,14 +336,14 @@ func (n *node) propose(c *state.Command, done func(result)) {
 
 // applyPendingChange appends the requested voter change once the newest configuration and an entry of the
 // leader's term are committed.
-func (n *node) change() {
+func (n *node) applyPendingChange() {
 	r := &n.raft
 	voters, index := n.voters()
-	c := r.asked
-	if c == nil || !r.leader || index > r.known || r.entries[r.known-1].term != r.term {
+	c := r.pendingChange
+	if c == nil || !r.leader || index > r.commitIndex || r.entries[r.commitIndex-1].term != r.term {
 		return
 	}
-	r.asked = nil
+	r.pendingChange = nil
 	next := voters.toggle(c.toggle)
 	switch {
 	case next == 0, index != c.based && !n.w.rules.unguarded, r.term != c.term && !n.w.rules.anyTerm:
@@ -351,7 +351,7 @@ func (n *node) change() {
 	}
 	n.w.counts.changed++
 	n.w.enrol(voters, c.toggle, n.epoch)
-	n.w.tell(n, "makes %b the voters", next)
+	n.w.tracef(n, "makes %b the voters", next)
 	r.waiting[len(r.entries)+1] = func(result) {
 		n.w.replace(voters, c.toggle)
 		c.done()

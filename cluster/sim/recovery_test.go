@@ -30,7 +30,7 @@ func TestDroppedHostsReturn(t *testing.T) {
 	for seed := range uint64(n) {
 		s := newSplit(t.Context(), seed, recoveryRules{}, &total)
 		if v := s.run(); v != "" {
-			t.Fatalf("seed %d: %s\n%s", seed, v, strings.Join(s.story, "\n"))
+			t.Fatalf("seed %d: %s\n%s", seed, v, strings.Join(s.trace, "\n"))
 		}
 	}
 	t.Logf("%d schedules: %+v", n, total)

@@ -31,7 +31,7 @@ type split struct {
 	newestEpoch    uint64
 
 	violation string
-	story     []string
+	trace     []string
 }
 
 // side is one of the two clusters.
@@ -62,10 +62,10 @@ func newSplit(ctx context.Context, seed uint64, r recoveryRules, counts *recover
 	}
 	s.promote(s.old, 0)
 	s.archive(s.old)
-	s.pass()
+	s.advanceTime()
 	if s.mistake = s.rand.IntN(3) == 0; !s.mistake {
 		s.crash(s.old)
-		s.pass()
+		s.advanceTime()
 	}
 	s.recovered = s.recover("recovered", s.old, hosts[0], 0)
 	// The old hosts can be upgraded between an election and their next write to the archive.
@@ -78,7 +78,7 @@ func newSplit(ctx context.Context, seed uint64, r recoveryRules, counts *recover
 // run returns the first violation of a schedule, or "".
 func (s *split) run() string {
 	for i := 0; i < 25 && s.old != nil && s.recovered != nil && s.violation == ""; i++ {
-		s.pass()
+		s.advanceTime()
 		x := []*side{s.old, s.recovered}[s.rand.IntN(2)]
 		switch s.rand.IntN(12) {
 		case 0, 1, 2:
@@ -103,7 +103,7 @@ func (s *split) run() string {
 
 // heal upgrades and connects all hosts. One cluster must remain, and it must own the archive.
 func (s *split) heal() {
-	s.pass()
+	s.advanceTime()
 	s.linked, s.archiveUp = true, true
 	if s.old != nil && s.recovered != nil {
 		s.promote(s.recovered, 0)
@@ -197,7 +197,7 @@ func (s *split) tellDropped() {
 
 // merge makes the hosts of one side join the other, which moves above the epochs that they have promised.
 func (s *split) merge(from, to *side) {
-	s.tell("the %s side joins the %s side", from.name, to.name)
+	s.tracef("the %s side joins the %s side", from.name, to.name)
 	if from == s.old && s.mistake {
 		s.violate("the old hosts had a primary all the time, and are dropped")
 	}
@@ -238,7 +238,7 @@ func (s *split) recover(name string, from *side, host string, floor uint64) *sid
 		panic(err)
 	}
 	next.RecoveredAt = s.now
-	s.tell("the %s side starts above epoch %d; by mistake: %v", name, next.Epoch, s.mistake)
+	s.tracef("the %s side starts above epoch %d; by mistake: %v", name, next.Epoch, s.mistake)
 	return &side{name: name, host: host, state: next}
 }
 
@@ -254,7 +254,7 @@ func (s *split) archive(x *side) {
 	before, epoch := s.owner(), x.state.Primary.Epoch
 	err := owner.Keep(s.ctx, s.store, clusterID, x.state.Began(), epoch, members,
 		owner.Expect{Recovery: s.recoveryOf(x)}, []byte("key"))
-	s.tell("the %s side archives in epoch %d: %v", x.name, epoch, err)
+	s.tracef("the %s side archives in epoch %d: %v", x.name, epoch, err)
 	if s.owner().Refused > before.Refused {
 		s.counts.refused++
 		if !s.mistake && !x.epochOnly && s.recovered != nil {
@@ -295,18 +295,18 @@ func (s *split) promote(x *side, floor uint64) {
 	s.apply(x, state.Command{Promote: &state.Promote{Epoch: x.state.Epoch, Node: x.host, At: s.now,
 		Record: &state.Failover{Stopped: x.heard}}})
 	x.up, x.primary, x.heard = true, true, s.now
-	s.tell("the %s side has a primary in epoch %d", x.name, x.state.Epoch)
+	s.tracef("the %s side has a primary in epoch %d", x.name, x.state.Epoch)
 }
 
 // crash stops all hosts of a side. After that, the old hosts can no longer show that they had a primary.
 func (s *split) crash(x *side) {
-	s.tell("the %s side stops", x.name)
+	s.tracef("the %s side stops", x.name)
 	x.up, x.primary, x.heard = false, false, time.Time{}
 	s.mistake = s.mistake && x != s.old
 }
 
 // advanceTime advances the time by more than the tolerated clock skew.
-func (s *split) pass() {
+func (s *split) advanceTime() {
 	s.now = s.now.Add(2*state.ClocksDiffer + time.Duration(s.rand.IntN(30))*time.Second)
 	for _, x := range []*side{s.old, s.recovered} {
 		if x != nil && x.primary {
@@ -325,8 +325,8 @@ func (s *split) apply(x *side, c state.Command) {
 	x.state = l.state
 }
 
-func (s *split) tell(format string, args ...any) {
-	s.story = append(s.story, fmt.Sprintf(format, args...))
+func (s *split) tracef(format string, args ...any) {
+	s.trace = append(s.trace, fmt.Sprintf(format, args...))
 }
 
 func (s *split) violate(format string, args ...any) {

@@ -12,35 +12,35 @@ import (
 // twins describes a node whose disk, including its promises and Raft vote, was cloned while it ran. The
 // clone runs too, so one identity has two instances.
 type twins struct {
-	copy *node
-	home *node // the instance at the member's address as the other nodes know it
-	life int   // generation of the original when it was cloned; 0 if there may be times when no node reaches both
+	copy       *node
+	home       *node // the instance at the member's address as the other nodes know it
+	generation int   // generation of the original when it was cloned; 0 if there may be times when no node reaches both
 }
 
 // clone copies a node's disk and starts the copy at a separate network address.
 func (w *world) clone(i int, watched bool) {
 	o := w.nodes[i]
 	c := newNode(w, i, o.raft.entries)
-	c.place, c.raft.term, c.raft.vote = len(w.nodes), o.raft.term, o.raft.vote
+	c.netIndex, c.raft.term, c.raft.vote = len(w.nodes), o.raft.term, o.raft.vote
 	c.promised, c.log, c.durable = o.promised, slices.Clone(o.log[:o.durable]), o.durable
 	w.twins = &twins{copy: c, home: o}
 	if watched && o.up {
-		w.twins.life = o.life
+		w.twins.generation = o.generation
 	}
-	w.tell(o, "is copied")
-	o.seek()
+	w.tracef(o, "is copied")
+	o.watchLeader()
 	c.start()
-	c.seek()
+	c.watchLeader()
 }
 
 // reaches reports whether m is up and connected to n in both directions.
 func (n *node) reaches(m *node) bool {
-	return m.up && !n.w.cut[n.place][m.place] && !n.w.cut[m.place][n.place]
+	return m.up && !n.w.cut[n.netIndex][m.netIndex] && !n.w.cut[m.netIndex][n.netIndex]
 }
 
 // instance returns the instance of node i that n reaches. It prefers the member's known address, and falls
 // back to the other instance.
-func (n *node) body(i int) *node {
+func (n *node) instance(i int) *node {
 	t := n.w.twins
 	if t == nil || t.copy.i != i {
 		return n.w.nodes[i]
@@ -54,30 +54,30 @@ func (n *node) body(i int) *node {
 }
 
 // seesDuplicate reports whether n reaches another instance of requester at the member's known address.
-func (n *node) sees(asks *node) bool {
+func (n *node) seesDuplicate(requester *node) bool {
 	t := n.w.twins
-	return t != nil && !n.w.rules.anyBody && t.home.i == asks.i && t.home != asks && n.reaches(t.home)
+	return t != nil && !n.w.rules.noDuplicateCheck && t.home.i == requester.i && t.home != requester && n.reaches(t.home)
 }
 
 // refuse permanently stops a duplicate instance.
 func (n *node) refuse() {
 	if n.up {
-		n.w.tell(n, "is refused: it has another body")
+		n.w.tracef(n, "is refused: it has another body")
 		n.w.counts.refused++
 		n.crash()
-		n.gone = true
+		n.rejected = true
 	}
 }
 
 // checkDuplicates asks all other nodes whether they see another instance of n before n participates. The
 // model assumes that reachable nodes respond in time.
-func (n *node) greet() {
-	n.partakes = n.w.twins == nil || n.w.rules.atOnce
-	if n.partakes {
+func (n *node) checkDuplicates() {
+	n.participates = n.w.twins == nil || n.w.rules.participateEarly
+	if n.participates {
 		return
 	}
-	n.in(timing.Lease, func() { n.partakes = true })
-	if n.sees(n) {
+	n.after(timing.Lease, func() { n.participates = true })
+	if n.seesDuplicate(n) {
 		n.refuse()
 		return
 	}
@@ -86,36 +86,36 @@ func (n *node) greet() {
 		if to == n.i {
 			continue
 		}
-		n.in(n.w.between(0, 10*ms), func() {
+		n.after(n.w.between(0, 10*ms), func() {
 			m := n.find(to)
 			if !n.reaches(m) {
 				return
 			}
-			if silent--; m.sees(n) {
+			if silent--; m.seesDuplicate(n) {
 				n.refuse()
 			} else if silent == 0 {
-				n.partakes = true
+				n.participates = true
 			}
 		})
 	}
 }
 
 // watchLeader makes the node announce itself again whenever it has not heard from a leader for a long time.
-func (n *node) seek() {
-	n.in(300*ms, func() {
+func (n *node) watchLeader() {
+	n.after(300*ms, func() {
 		if n.confirmed && !n.raft.leader && n.w.now-n.raft.heard > 5*raftTimeout {
 			n.confirmed = false
 			n.announce()
 		}
-		n.seek()
+		n.watchLeader()
 	})
 }
 
 // checkCloneVote is called when a node votes or promises. The clone must not do so while another node
 // reaches both instances and the original has not restarted.
-func (n *node) binds(what string) {
+func (n *node) checkCloneVote(what string) {
 	t := n.w.twins
-	if t == nil || n != t.copy || n.w.nodes[n.i].life != t.life {
+	if t == nil || n != t.copy || n.w.nodes[n.i].generation != t.generation {
 		return
 	}
 	for _, m := range n.w.nodes {
@@ -126,7 +126,7 @@ func (n *node) binds(what string) {
 }
 
 // instances returns all nodes, including the clone.
-func (w *world) bodies() []*node {
+func (w *world) instances() []*node {
 	if w.twins == nil {
 		return w.nodes
 	}
@@ -139,7 +139,7 @@ func newTwinWorld(seed uint64, watched bool, r rules) *world {
 	w.deaf, w.closing, w.loss = nil, nil, 0
 	w.disturb = w.split
 	if watched {
-		w.disturb = w.witnessed
+		w.disturb = w.observedFaults
 	}
 	w.after(w.between(0, 4000*ms), func() { w.clone(0, watched) })
 	return w
@@ -147,12 +147,12 @@ func newTwinWorld(seed uint64, watched bool, r rules) *world {
 
 // observedFaults cuts random links once the clone exists, except those of an observer node. The observer
 // and the original stay up. The third node crashes at random, and elections are forced.
-func (w *world) witnessed() {
+func (w *world) observedFaults() {
 	witness, other := w.nodes[1], w.nodes[2]
 	if w.twins != nil && w.cut == [len(ids)][len(ids)]bool{} {
 		for i := range len(w.nodes) + 1 {
 			for j := range len(w.nodes) + 1 {
-				w.cut[i][j] = i != j && i != witness.place && j != witness.place && w.chance(0.4)
+				w.cut[i][j] = i != j && i != witness.netIndex && j != witness.netIndex && w.chance(0.4)
 			}
 		}
 	}
@@ -160,12 +160,12 @@ func (w *world) witnessed() {
 		other.crash()
 		w.after(w.between(0, 500*ms), other.start)
 	}
-	for _, n := range w.bodies() {
+	for _, n := range w.instances() {
 		if w.chance(0.3) {
 			n.campaign()
 		}
 	}
-	w.after(w.between(20*ms, w.calm), w.witnessed)
+	w.after(w.between(20*ms, w.faultInterval), w.observedFaults)
 }
 
 // split repeatedly partitions the original from the clone, and assigns the other nodes to random sides.
@@ -204,7 +204,7 @@ func TestSecondBodyIsRefused(t *testing.T) {
 	} else if total.refused < n*9/10 || total.terms < n {
 		t.Error("too little happens for this to mean anything")
 	}
-	for name, r := range map[string]rules{"others look for the first body": {anyBody: true}, "a node asks before it takes part": {atOnce: true}} {
+	for name, r := range map[string]rules{"others look for the first body": {noDuplicateCheck: true}, "a node asks before it takes part": {participateEarly: true}} {
 		if v, _ := try(r, n); v == "" {
 			t.Errorf("no violation was found without the rule that %s", name)
 		} else {
@@ -242,9 +242,9 @@ func TestTwoBodiesOneEpoch(t *testing.T) {
 	half := func(primary int) *state.State {
 		s := state.New()
 		for _, e := range append(before[1:len(before):len(before)], entry{command: &state.Command{Candidacy: &state.Candidacy{Node: id(primary)}}}) {
-			s, _ = w.applied(s, *e.command)
+			s, _ = w.applyCommand(s, *e.command)
 		}
-		s, _ = w.applied(s, state.Command{Promote: &state.Promote{Epoch: s.Epoch, Node: id(primary)}})
+		s, _ = w.applyCommand(s, state.Command{Promote: &state.Promote{Epoch: s.Epoch, Node: id(primary)}})
 		return s
 	}
 	if a, b := half(1).Primary, half(2).Primary; a.Epoch != b.Epoch || a.Node == b.Node {

@@ -11,7 +11,7 @@ import (
 func (n *node) witness() bool { return n.w.witnesses.has(n.i) }
 
 // enoughReplicas reports whether a position that is durable on the nodes in have may be acknowledged.
-func (w *world) copied(have, voters set) bool {
+func (w *world) enoughReplicas(have, voters set) bool {
 	if w.rules.fewCopies {
 		return w.mayVote(have, voters)
 	}
@@ -23,7 +23,7 @@ func (w *world) copied(have, voters set) bool {
 
 // mayVote reports whether voters is a safe configuration, given the nodes that have caught up.
 func (w *world) mayVote(caughtUp, voters set) bool {
-	voters &^= w.absent // any quorum with the archive also includes a host
+	voters &^= w.archiveNode // any quorum with the archive also includes a host
 	return (caughtUp & voters).size() >= state.Caught(voters.size(), (w.witnesses&voters).size())
 }
 

@@ -13,36 +13,36 @@ import (
 // rules lists the protocol's safety rules. Each true field disables one, with the effect described next to
 // it.
 type rules struct {
-	noHold         bool // a voter acknowledges a renewal without making a promise
-	noStartWait    bool // a restarted voter responds to candidates without waiting
-	noMargin       bool // the primary writes until the very end of the lease
-	countFromReply bool // the lease counts from the response instead of the request
-	fencedTooEarly bool // the voters are notified before the database is fenced
-	forgetPromise  bool // the promised epoch is lost in a crash
-	acceptLower    bool // data from an epoch below the promised one is accepted
-	anyAnswer      bool // the candidate's own response is enough for promotion
-	ownPosition    bool // the candidate continues from its own position
-	unsyncedAck    bool // a follower acknowledges before its fsync
-	unsyncedOwn    bool // the primary counts itself before its fsync
-	olderEpochs    bool // a sync counts positions of earlier epochs as well
-	noCut          bool // voters report log tails that are off the timeline
-	noLine         bool // positions compete by epoch and TXID alone, as in Raft, ignoring the timeline
-	anyCandidacy   bool // an old candidacy can be promoted
-	unconfirmed    bool // a node truncates its log based on a history that is still being replayed
-	syncStart      bool // a sync counts the voters from the start of the term
-	leaseStart     bool // the lease counts the voters from the start of the term
-	leaseLate      bool // the lease counts new voters only after the change request returns
-	anyVoter       bool // voters are added and removed regardless of who has caught up
-	unguarded      bool // a voter change is not tied to the configuration that it was checked against
-	laterVoters    bool // a term counts voters that a later leader has configured
-	anyTerm        bool // a voter change may be applied in a later Raft term
-	anyBody        bool // no node checks for a duplicate instance
-	atOnce         bool // a node participates before checking for a duplicate of itself
-	witnessCounts  bool // a witness counts as a replica
-	witnessAtOnce  bool // a witness becomes a voter before the others have caught up
-	archiveAtOnce  bool // the archive becomes a voter before the hosts have caught up
-	recordFirst    bool // the archive voter's record is deleted before its vote is removed
-	sameHost       bool // a replacement host is mistaken for its predecessor
+	noHold           bool // a voter acknowledges a renewal without making a promise
+	noStartWait      bool // a restarted voter responds to candidates without waiting
+	noMargin         bool // the primary writes until the very end of the lease
+	countFromReply   bool // the lease counts from the response instead of the request
+	fencedTooEarly   bool // the voters are notified before the database is fenced
+	forgetPromise    bool // the promised epoch is lost in a crash
+	acceptLower      bool // data from an epoch below the promised one is accepted
+	anyAnswer        bool // the candidate's own response is enough for promotion
+	ownPosition      bool // the candidate continues from its own position
+	unsyncedAck      bool // a follower acknowledges before its fsync
+	unsyncedOwn      bool // the primary counts itself before its fsync
+	olderEpochs      bool // a sync counts positions of earlier epochs as well
+	noCut            bool // voters report log tails that are off the timeline
+	noLine           bool // positions compete by epoch and TXID alone, as in Raft, ignoring the timeline
+	anyCandidacy     bool // an old candidacy can be promoted
+	unconfirmed      bool // a node truncates its log based on a history that is still being replayed
+	syncStart        bool // a sync counts the voters from the start of the term
+	leaseStart       bool // the lease counts the voters from the start of the term
+	leaseLate        bool // the lease counts new voters only after the change request returns
+	anyVoter         bool // voters are added and removed regardless of who has caught up
+	unguarded        bool // a voter change is not tied to the configuration that it was checked against
+	laterVoters      bool // a term counts voters that a later leader has configured
+	anyTerm          bool // a voter change may be applied in a later Raft term
+	noDuplicateCheck bool // no node checks for a duplicate instance
+	participateEarly bool // a node participates before checking for a duplicate of itself
+	witnessCounts    bool // a witness counts as a replica
+	witnessAtOnce    bool // a witness becomes a voter before the others have caught up
+	archiveAtOnce    bool // the archive becomes a voter before the hosts have caught up
+	recordFirst      bool // the archive voter's record is deleted before its vote is removed
+	sameHost         bool // a replacement host is mistaken for its predecessor
 	// with a witness, a sync waits only for enough replicas to intersect every quorum of the newest voters
 	fewCopies bool
 }
@@ -102,25 +102,25 @@ func (q *queue) pop() event {
 
 // world is the state of one simulation run.
 type world struct {
-	rules   rules
-	changes bool // whether the voters change during the run
-	rand    *rand.Rand
-	now     time.Duration // true time
-	events  queue
-	seq     int
-	nodes   []*node
-	cut     [len(ids)][len(ids)]bool // links that are down, indexed by sender and receiver
-	loss    float64
-	pace    time.Duration // maximum time between voter changes
-	calm    time.Duration // maximum time between faults
-	partial float64       // probability that a pull is interrupted
-	deaf    *deafness     // drops Raft messages only; may be nil
-	closing *rand.Rand    // source of fencing delays; nil means that fencing is instant
-	twins   *twins        // nil unless a node was cloned
+	rules          rules
+	changes        bool // whether the voters change during the run
+	rand           *rand.Rand
+	now            time.Duration // true time
+	events         queue
+	seq            int
+	nodes          []*node
+	cut            [len(ids)][len(ids)]bool // links that are down, indexed by sender and receiver
+	loss           float64
+	changeInterval time.Duration // maximum time between voter changes
+	faultInterval  time.Duration // maximum time between faults
+	partial        float64       // probability that a pull is interrupted
+	deaf           *deafness     // drops Raft messages only; may be nil
+	closing        *rand.Rand    // source of fencing delays; nil means that fencing is instant
+	twins          *twins        // nil unless a node was cloned
 	// witnesses vote but store no databases.
-	witnesses set
-	absent    set    // the node that plays the archive voter, if any
-	disturb   func() // injects a fault and schedules the next; defaults to injectFault
+	witnesses   set
+	archiveNode set    // the node that plays the archive voter, if any
+	disturb     func() // injects a fault and schedules the next; defaults to injectFault
 
 	// The committed Raft log, with the state and result after each entry. Every node has applied a prefix of
 	// it.
@@ -129,32 +129,32 @@ type world struct {
 	results   []result
 	// reinitialized means that the database was initialized again after the newest candidacy. Its promotion may
 	// then be rejected legitimately, for positions that its voters considered to be on the timeline.
-	surprised bool
+	reinitialized bool
 
 	acked     map[state.Position]bool
 	primaries map[uint64]string // by epoch: the node and its generation
 	counts    counts
 	violation string
-	story     func(line string) // receives trace lines, if set
+	trace     func(line string) // receives trace lines, if set
 }
 
 // tracef adds a line about n to the trace.
-func (w *world) tell(n *node, format string, args ...any) {
-	if w.story != nil {
-		w.story(fmt.Sprintf("%12v %s ", w.now, id(n.i)) + fmt.Sprintf(format, args...))
+func (w *world) tracef(n *node, format string, args ...any) {
+	if w.trace != nil {
+		w.trace(fmt.Sprintf("%12v %s ", w.now, id(n.i)) + fmt.Sprintf(format, args...))
 	}
 }
 
 // counts holds statistics that show whether the schedules make enough progress.
-type counts struct{ terms, acked, changed, repaired, handed, surprised, refused, replaced int }
+type counts struct{ terms, acked, changed, repaired, handovers, staleCandidacies, refused, replaced int }
 
 func (c *counts) add(d counts) {
 	c.terms += d.terms
 	c.acked += d.acked
 	c.changed += d.changed
 	c.repaired += d.repaired
-	c.handed += d.handed
-	c.surprised += d.surprised
+	c.handovers += d.handovers
+	c.staleCandidacies += d.staleCandidacies
 	c.refused += d.refused
 	c.replaced += d.replaced
 }
@@ -165,8 +165,8 @@ func newWorld(seed uint64, n int, changes bool, r rules) *world {
 		acked: map[state.Position]bool{}, primaries: map[uint64]string{},
 	}
 	w.loss = []float64{0, 0.05, 0.3}[w.rand.IntN(3)]
-	w.pace = []time.Duration{100 * ms, 600 * ms}[w.rand.IntN(2)]
-	w.calm = []time.Duration{1000 * ms, 1000 * ms, 400 * ms}[w.rand.IntN(3)]
+	w.changeInterval = []time.Duration{100 * ms, 600 * ms}[w.rand.IntN(2)]
+	w.faultInterval = []time.Duration{1000 * ms, 1000 * ms, 400 * ms}[w.rand.IntN(3)]
 	w.partial = []float64{0.2, 0.2, 0.9}[w.rand.IntN(3)]
 	if seed%16 == 5 {
 		w.deaf = &deafness{rand: rand.New(rand.NewPCG(seed, 2))}
@@ -200,7 +200,7 @@ func (w *world) run(length time.Duration) string {
 		n.start()
 	}
 	if w.disturb == nil {
-		w.disturb = w.trouble
+		w.disturb = w.injectFault
 	}
 	w.after(0, w.disturb)
 	w.after(0, w.elect)
@@ -232,7 +232,7 @@ func (w *world) chance(p float64) bool { return w.rand.Float64() < p }
 // send delivers a message, which may be delayed, duplicated or lost. It is delivered even if the receiver
 // has restarted in the meantime.
 func (w *world) send(from, to *node, deliver func(n *node)) {
-	if from != to && (w.cut[from.place][to.place] || w.chance(w.loss)) {
+	if from != to && (w.cut[from.netIndex][to.netIndex] || w.chance(w.loss)) {
 		return
 	}
 	copies := 1
@@ -273,9 +273,9 @@ func (d *deafness) at(now time.Duration, nodes int) int {
 // sendRaft is send for Raft messages. Raft has its own connections, so a leader may learn late that it was
 // deposed while other traffic still arrives.
 func (w *world) sendRaft(from, to *node, deliver func(n *node)) {
-	if from.partakes && (w.deaf == nil || w.deaf.at(w.now, len(w.nodes)) != to.i) {
+	if from.participates && (w.deaf == nil || w.deaf.at(w.now, len(w.nodes)) != to.i) {
 		w.send(from, to, func(n *node) {
-			if n.partakes {
+			if n.participates {
 				deliver(n)
 			}
 		})
@@ -284,7 +284,7 @@ func (w *world) sendRaft(from, to *node, deliver func(n *node)) {
 
 // fenceDelay returns how long a primary that has lost its lease takes to fence, because an application may
 // be in the middle of a write.
-func (w *world) closes() time.Duration {
+func (w *world) fenceDelay() time.Duration {
 	if w.closing == nil {
 		return 0
 	}
@@ -293,7 +293,7 @@ func (w *world) closes() time.Duration {
 
 // injectFault crashes a node, cuts or heals links, or makes primaries resign, and then schedules the next
 // fault.
-func (w *world) trouble() {
+func (w *world) injectFault() {
 	n := w.nodes[w.rand.IntN(len(w.nodes))]
 	switch w.rand.IntN(8) {
 	case 0, 1:
@@ -329,7 +329,7 @@ func (w *world) trouble() {
 	default:
 		clear(w.cut[:])
 	}
-	w.after(w.between(20*ms, w.calm), w.trouble)
+	w.after(w.between(20*ms, w.faultInterval), w.injectFault)
 }
 
 // elect forces elections at random times, independently of the election timers.
@@ -341,7 +341,7 @@ func (w *world) elect() {
 // check verifies that at most one node may write. It runs after every event.
 func (w *world) check() {
 	var writing *node
-	for _, n := range w.bodies() {
+	for _, n := range w.instances() {
 		if !n.mayWrite() {
 			continue
 		}
@@ -360,10 +360,10 @@ func (w *world) violate(format string, args ...any) {
 
 // checkNewPrimary verifies that a new primary's epoch is unique, that epochs increase, and that the primary
 // has every acknowledged position.
-func (w *world) opened(n *node) {
+func (w *world) checkNewPrimary(n *node) {
 	w.counts.terms++
-	w.tell(n, "opens in epoch %d at %v", n.epoch, n.last())
-	who := fmt.Sprintf("%s in life %d", id(n.i), n.life)
+	w.tracef(n, "opens in epoch %d at %v", n.epoch, n.last())
+	who := fmt.Sprintf("%s in life %d", id(n.i), n.generation)
 	if other, ok := w.primaries[n.epoch]; ok && other != who {
 		w.violate("epoch %d has two primaries: %s and %s", n.epoch, other, who)
 	}

@@ -20,13 +20,13 @@ func (w *world) held(data []txn) archivevoter.Held {
 	return archivevoter.Held{"app": {Archived: state.Position{Epoch: walstream.Epoch(end.epoch), TXID: walstream.TXID(uint64(len(data))), Checksum: walstream.Checksum(end.id)}}}
 }
 
-func (w *world) of(r archivevoter.Record) []txn {
+func (w *world) contentsOf(r archivevoter.Record) []txn {
 	return w.contents[uint64(r.Held["app"].End().Checksum)]
 }
 
 // askArchive sends the current phase's request to the archive voter, as one update of its record.
 func (h *host) askArchive(now time.Duration) {
-	if h.busy || now < h.vNext {
+	if h.busy || now < h.archiveNext {
 		return
 	}
 	rules := &h.w.rules
@@ -34,7 +34,7 @@ func (h *host) askArchive(now time.Duration) {
 	same := func() bool { return h.attempt == attempt }
 	seen := func(v archivevoter.Verdict, ok bool, r archivevoter.Record) bool {
 		if !ok || !v.Yes() {
-			h.vNext, h.known = h.clock()+200*ms, false
+			h.archiveNext, h.known = h.clock()+200*ms, false
 		}
 		if ok && v == archivevoter.Higher {
 			h.setTerm(r.Raft.Term)
@@ -42,46 +42,46 @@ func (h *host) askArchive(now time.Duration) {
 		return ok && v.Yes()
 	}
 	switch h.phase {
-	case asking, voting:
+	case preVoting, voting:
 		if rules.localYes {
-			h.vYes = true
+			h.archiveYes = true
 			h.advance()
 			return
 		}
-		c := archivevoter.Candidate{Node: name(h.id), Term: term, Pre: h.phase == asking}
+		c := archivevoter.Candidate{Node: name(h.id), Term: term, Pre: h.phase == preVoting}
 		c.LastIndex, c.LastTerm = archivevoter.Raft{Entries: log}.Last()
 		if rules.noLogCheck {
 			c.LastTerm = always
 		}
-		h.change(func(r *archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict) {
-			if rules.rude {
-				return h.termless(r).Vote(c, h.stands(r))
+		h.updateRecord(func(r *archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict) {
+			if rules.noBackoff {
+				return h.applyTermRule(r).Vote(c, h.claimBlocks(r))
 			}
-			return h.rival.Vote(h.termless(r), c, h.stands(r), h.clock(), timing)
+			return h.rival.Vote(h.applyTermRule(r), c, h.claimBlocks(r), h.clock(), timing)
 		},
 			func(v archivevoter.Verdict, ok bool, r archivevoter.Record, _ time.Duration) {
 				if !seen(v, ok, r) && ok && v == archivevoter.Newer && same() {
 					h.lift()
 				} else if ok && v.Yes() && same() {
-					h.vYes = true
+					h.archiveYes = true
 					h.advance()
 				}
 			})
-	case answering:
-		if !h.selfYes && h.ask(epoch, h.newest()) {
+	case collecting:
+		if !h.selfYes && h.handlePositionRequest(epoch, h.newest()) {
 			h.selfYes = true
 		}
 		// the request voids this host's own claim, so its databases must be fenced first
 		if !h.selfYes && !rules.askEarly {
 			return
 		}
-		h.change(func(r *archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict) {
-			return h.termless(r).Ask(term, epoch, h.stands(r))
+		h.updateRecord(func(r *archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict) {
+			return h.applyTermRule(r).Ask(term, epoch, h.claimBlocks(r))
 		},
 			func(v archivevoter.Verdict, ok bool, r archivevoter.Record, _ time.Duration) {
 				if seen(v, ok, r) && same() {
-					h.vYes = true
-					if data := h.w.of(r); ahead(data, h.best) {
+					h.archiveYes = true
+					if data := h.w.contentsOf(r); ahead(data, h.best) {
 						h.best = slices.Clip(data)
 					}
 					h.advance()
@@ -93,7 +93,7 @@ func (h *host) askArchive(now time.Duration) {
 }
 
 // applyTermRule returns r, or a copy without term and vote if rules.noTerm is set.
-func (h *host) termless(r *archivevoter.Record) *archivevoter.Record {
+func (h *host) applyTermRule(r *archivevoter.Record) *archivevoter.Record {
 	if !h.w.rules.noTerm {
 		return r
 	}
@@ -108,7 +108,7 @@ func (h *host) write(now time.Duration, seen func(archivevoter.Verdict, bool, ar
 	rules := &h.w.rules
 	term, epoch, log, was, attempt := h.term, h.epoch, h.log, h.phase, h.attempt
 	if rules.localYes && was != leading {
-		h.matchV = len(log)
+		h.archiveMatch = len(log)
 		if was == promoting {
 			h.holder.Promised(voterID, now+timing.Lease-timing.Margin)
 		}
@@ -116,16 +116,16 @@ func (h *host) write(now time.Duration, seen func(archivevoter.Verdict, bool, ar
 		return
 	}
 	data := slices.Clip(h.data[:h.synced])
-	news := h.matchV < len(log) || was == leading && h.vDur < len(data)
-	if !news && (was < promoting || h.holder.Fresh(voterID, now)) && now-h.vSent < timing.Renewal {
+	news := h.archiveMatch < len(log) || was == leading && h.archiveDurable < len(data)
+	if !news && (was < promoting || h.holder.Fresh(voterID, now)) && now-h.archiveSent < timing.Renewal {
 		return
 	}
-	if rules.bareData && was == leading && len(data) > h.vDur {
-		h.bare(data, attempt)
+	if rules.bareData && was == leading && len(data) > h.archiveDurable {
+		h.writeUnconditionally(data, attempt)
 	}
-	h.owes = h.owes || was >= promoting
-	h.vSent = now
-	h.change(func(r *archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict) {
+	h.mayHoldClaim = h.mayHoldClaim || was >= promoting
+	h.archiveSent = now
+	h.updateRecord(func(r *archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict) {
 		var claim archivevoter.Claim
 		var held archivevoter.Held
 		if was >= promoting {
@@ -134,33 +134,33 @@ func (h *host) write(now time.Duration, seen func(archivevoter.Verdict, bool, ar
 		if was == leading {
 			held = h.w.held(data)
 		}
-		return h.termless(r).Lead(archivevoter.Raft{Term: term, Entries: log}, claim, held)
+		return h.applyTermRule(r).Lead(archivevoter.Raft{Term: term, Entries: log}, claim, held)
 	}, func(v archivevoter.Verdict, ok bool, r archivevoter.Record, sent time.Duration) {
 		if !seen(v, ok, r) || h.attempt != attempt && !(was == promoting && h.phase == leading && h.epoch == epoch) {
 			return
 		}
-		h.matchV = max(h.matchV, len(log))
+		h.archiveMatch = max(h.archiveMatch, len(log))
 		if was >= promoting {
 			h.holder.Promised(voterID, sent+timing.Lease-timing.Margin)
 			h.publish()
 		}
 		if was == leading && len(data) > 0 && data[len(data)-1].epoch == epoch {
-			h.vDur = max(h.vDur, len(data))
+			h.archiveDurable = max(h.archiveDurable, len(data))
 		}
 		h.advance()
 	})
 }
 
 // writeUnconditionally stores data without checking who holds the record. Only rules.bareData uses it.
-func (h *host) bare(data []txn, attempt int) {
+func (h *host) writeUnconditionally(data []txn, attempt int) {
 	h.request(func() outcome {
-		if ahead(data, h.w.of(h.w.store.record)) {
+		if ahead(data, h.w.contentsOf(h.w.store.record)) {
 			h.w.store.record.Held = h.w.held(data)
 		}
 		return done
 	}, func(o outcome) {
 		if o == done && h.attempt == attempt {
-			h.vDur = max(h.vDur, len(data))
+			h.archiveDurable = max(h.archiveDurable, len(data))
 			h.advance()
 		}
 	})
@@ -172,20 +172,20 @@ func (h *host) lift() {
 	rules := &h.w.rules
 	own, index, last := h.term, uint64(0), uint64(0)
 	index, last = archivevoter.Raft{Entries: h.log}.Last()
-	h.change(func(r *archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict) {
-		if !rules.rude && !h.stands(r) && h.rival.AtWork(h.clock(), timing) {
+	h.updateRecord(func(r *archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict) {
+		if !rules.noBackoff && !h.claimBlocks(r) && h.rival.AtWork(h.clock(), timing) {
 			return nil, archivevoter.Electing
 		}
-		return r.Lift(voterID, own, index, last, h.stands(r))
+		return r.Lift(voterID, own, index, last, h.claimBlocks(r))
 	},
 		func(v archivevoter.Verdict, ok bool, r archivevoter.Record, _ time.Duration) {
 			term := max(own, r.Raft.Term) + 1
 			// the host rechecks the conditions for its own vote
-			if !ok || v != archivevoter.Write || h.term >= term || newer(h.log, r.Raft.Entries) && !h.w.rules.blindCopy {
+			if !ok || v != archivevoter.Write || h.term >= term || atLeastAsNew(h.log, r.Raft.Entries) && !h.w.rules.blindCopy {
 				return
 			}
 			h.w.counts.lifted++
-			h.w.tell("the archive leads term %d, host %d takes its log", term, h.id)
+			h.w.tracef("the archive leads term %d, host %d takes its log", term, h.id)
 			h.setTerm(term)
 			h.voteTerm, h.vote = term, voterID
 			h.log = r.Raft.Entries

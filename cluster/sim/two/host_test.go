@@ -28,13 +28,13 @@ type txn struct{ epoch, id uint64 }
 type phase int
 
 const (
-	follower  phase = iota
-	asking          // pre-vote
-	voting          //
-	standing        // Raft leader whose candidacy is not yet committed
-	answering       // collecting positions
-	promoting       // waiting for the promotion to commit and the lease to be granted
-	leading         //
+	follower   phase = iota
+	preVoting        // pre-vote
+	voting           //
+	proposing        // Raft leader whose candidacy is not yet committed
+	collecting       // collecting positions
+	promoting        // waiting for the promotion to commit and the lease to be granted
+	leading          //
 )
 
 const voterID = "voter-v"
@@ -43,13 +43,13 @@ func name(id int) string { return [...]string{"a", "b"}[id] }
 
 // host is a minimal model of package cluster on one host.
 type host struct {
-	w         *world
-	id        int
-	rate      float64
-	off, skew time.Duration // offsets of the lease clock and of the wall clock
-	up        bool
-	life      int
-	frozen    time.Duration
+	w          *world
+	id         int
+	rate       float64
+	off, skew  time.Duration // offsets of the lease clock and of the wall clock
+	up         bool
+	generation int
+	frozen     time.Duration
 
 	// Persistent state.
 	term, voteTerm uint64
@@ -60,34 +60,34 @@ type host struct {
 	synced         int
 
 	// The guard's state, which outlives the process.
-	open bool
-	pub  time.Duration // the lease deadline published to the guard
+	open     bool
+	deadline time.Duration // the lease deadline published to the guard
 
 	// Volatile state.
-	voter    *lease.Voter
-	holder   *lease.Holder
-	phase    phase
-	commit   int
-	lastBeat time.Duration // last heartbeat from a primary or leader
-	heard    time.Duration // send time of the latest request that the other host responded to
-	nextTry  time.Duration
-	phaseAt  time.Duration
-	ready    time.Duration // when a candidate has finished fencing its databases
-	attempt  int
-	epoch    uint64 // epoch of this host's candidacy
-	peerYes  bool
-	vYes     bool
-	selfYes  bool
-	matchP   int // Raft entries replicated to the other host in this term
-	matchV   int
-	best     []txn
-	owes     bool          // the record may still hold a claim of this host
-	vSent    time.Duration // when the last leader write to the record was sent
-	vNext    time.Duration // earliest time for the next request to the archive
-	peerDur  int           // number of transactions durable on the other host in this epoch
-	vDur     int
-	ackedTo  int
-	viaV     bool
+	voter          *lease.Voter
+	holder         *lease.Holder
+	phase          phase
+	commit         int
+	lastBeat       time.Duration // last heartbeat from a primary or leader
+	heard          time.Duration // send time of the latest request that the other host responded to
+	nextTry        time.Duration
+	phaseAt        time.Duration
+	ready          time.Duration // when a candidate has finished fencing its databases
+	attempt        int
+	epoch          uint64 // epoch of this host's candidacy
+	peerYes        bool
+	archiveYes     bool
+	selfYes        bool
+	peerMatch      int // Raft entries replicated to the other host in this term
+	archiveMatch   int
+	best           []txn
+	mayHoldClaim   bool          // the record may still hold a claim of this host
+	archiveSent    time.Duration // when the last leader write to the record was sent
+	archiveNext    time.Duration // earliest time for the next request to the archive
+	peerDurable    int           // number of transactions durable on the other host in this epoch
+	archiveDurable int
+	ackedTo        int
+	viaArchive     bool
 
 	// State of the archive voter logic that runs on this host.
 	busy, known bool
@@ -100,13 +100,13 @@ type host struct {
 func (h *host) clock() time.Duration { return time.Duration(float64(h.w.now)*h.rate) + h.off }
 func (h *host) wall() time.Duration  { return h.w.now + h.skew }
 func (h *host) other() *host         { return h.w.hosts[1-h.id] }
-func (h *host) writable() bool       { return h.open && h.clock() < h.pub }
+func (h *host) writable() bool       { return h.open && h.clock() < h.deadline }
 
 // run calls do if the given generation of the process is still running. If the process is frozen, the call
 // is deferred.
 func (h *host) run(life int, do func()) {
 	switch {
-	case h.life != life || !h.up:
+	case h.generation != life || !h.up:
 	case h.frozen > h.w.now:
 		h.w.after(h.frozen-h.w.now, func() { h.run(life, do) })
 	default:
@@ -115,37 +115,37 @@ func (h *host) run(life int, do func()) {
 }
 
 // after schedules do to run when d has passed on the host's clock.
-func (h *host) in(d time.Duration, do func()) {
-	life := h.life
+func (h *host) after(d time.Duration, do func()) {
+	life := h.generation
 	h.w.after(time.Duration(float64(d)/h.rate), func() { h.run(life, do) })
 }
 
 func (h *host) start() {
 	*h = host{
-		w: h.w, id: h.id, rate: h.rate, off: h.off, skew: h.skew, up: true, life: h.life + 1, // a node starts fenced
+		w: h.w, id: h.id, rate: h.rate, off: h.off, skew: h.skew, up: true, generation: h.generation + 1, // a node starts fenced
 		term: h.term, voteTerm: h.voteTerm, vote: h.vote, log: h.log, promised: h.promised, data: h.data, synced: h.synced,
 	}
 	h.voter = lease.NewVoter(hosts, h.promised, h.clock())
 	h.lastBeat, h.heard = h.clock(), h.clock()
-	h.w.tell("host %d starts: term %d, %d entries, %d transactions", h.id, h.term, len(h.log), len(h.data))
-	h.in(h.w.between(1*ms, 50*ms), h.tick)
+	h.w.tracef("host %d starts: term %d, %d entries, %d transactions", h.id, h.term, len(h.log), len(h.data))
+	h.after(h.w.between(1*ms, 50*ms), h.tick)
 }
 
 // crash kills the process. If wholeHost is set, unsynced data is lost too. Otherwise the guard fences the
 // databases and notifies the other host.
-func (h *host) crash(whole bool) {
-	h.w.tell("host %d crashes, whole=%v", h.id, whole)
+func (h *host) crash(wholeHost bool) {
+	h.w.tracef("host %d crashes, whole=%v", h.id, wholeHost)
 	epoch, wasPrimary := h.epoch, h.phase == leading
 	h.up = false
-	h.life++
-	if whole {
-		h.open, h.pub = false, 0
+	h.generation++
+	if wholeHost {
+		h.open, h.deadline = false, 0
 		h.data = h.data[:h.synced:h.synced]
 		return
 	}
-	life := h.life
+	life := h.generation
 	h.w.after(h.w.between(1*ms, 40*ms), func() {
-		if h.life != life {
+		if h.generation != life {
 			return
 		}
 		h.open = false
@@ -168,7 +168,7 @@ func (h *host) send(do func(p *host)) {
 		}
 		w.after(d, func() {
 			if p.up {
-				p.run(p.life, func() { do(p) })
+				p.run(p.generation, func() { do(p) })
 			}
 		})
 	}
@@ -184,7 +184,7 @@ func (h *host) hearFenced(epoch uint64) {
 }
 
 // atLeastAsNew reports whether Raft log a is at least as up to date as b.
-func newer(a, b []archivevoter.Entry) bool {
+func atLeastAsNew(a, b []archivevoter.Entry) bool {
 	ra, rb := archivevoter.Raft{Entries: a}, archivevoter.Raft{Entries: b}
 	_, ta := ra.Last()
 	_, tb := rb.Last()
@@ -212,12 +212,12 @@ func (h *host) newest() uint64 {
 
 // handlePositionRequest reports whether the host may respond to a position request, and records the promise
 // if so.
-func (h *host) ask(epoch, term uint64) bool {
-	if h.phase == answering && h.clock() < h.ready || !h.voter.Ask(h.clock(), epoch, term).Answer {
+func (h *host) handlePositionRequest(epoch, term uint64) bool {
+	if h.phase == collecting && h.clock() < h.ready || !h.voter.Ask(h.clock(), epoch, term).Answer {
 		return false
 	}
 	h.promised = max(h.promised, epoch)
-	if h.clock() >= h.pub { // the guard has fenced by now
+	if h.clock() >= h.deadline { // the guard has fenced by now
 		h.open = false
 	}
 	return true
@@ -242,14 +242,14 @@ func (h *host) until() time.Duration {
 
 func (h *host) publish() {
 	if h.open {
-		h.pub = h.until()
+		h.deadline = h.until()
 	}
 }
 
 // stepDown returns the host to the follower phase. A primary's databases are fenced after a delay.
 func (h *host) stepDown(why string) {
 	w := h.w
-	w.tell("host %d steps down from phase %d, epoch %d: %s", h.id, h.phase, h.epoch, why)
+	w.tracef("host %d steps down from phase %d, epoch %d: %s", h.id, h.phase, h.epoch, why)
 	was, epoch := h.phase, h.epoch
 	h.phase = follower
 	h.attempt++
@@ -265,14 +265,14 @@ func (h *host) stepDown(why string) {
 	if w.chance(0.1) {
 		closing = w.between(40*ms, 1500*ms) // blocked by an application's transaction
 	}
-	h.in(closing, func() {
+	h.after(closing, func() {
 		if w.chance(0.1) { // fencing fails, which leaves it to the guard at the lease deadline
 			if w.rules.shortWait {
 				h.voter = lease.NewVoter(hosts, h.promised, h.clock()-time.Hour)
 			} else {
 				h.voter.Deposed(h.clock())
 			}
-			w.tell("host %d could not close its databases", h.id)
+			w.tracef("host %d could not close its databases", h.id)
 			return
 		}
 		h.open = false
@@ -284,14 +284,14 @@ func (h *host) stepDown(why string) {
 
 // release withdraws this host's claim from the record.
 func (h *host) release(epoch uint64) {
-	if !h.owes || h.busy {
+	if !h.mayHoldClaim || h.busy {
 		return
 	}
 	if h.holder != nil && !h.w.rules.countFreed {
 		h.holder.Strike(voterID)
 		h.publish()
 	}
-	h.change(func(r *archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict) {
+	h.updateRecord(func(r *archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict) {
 		next, v := r.Release(name(h.id), epoch)
 		if next != nil && h.w.rules.dropEarly {
 			next.Held = nil
@@ -299,21 +299,21 @@ func (h *host) release(epoch uint64) {
 		return next, v
 	}, func(_ archivevoter.Verdict, ok bool, _ archivevoter.Record, _ time.Duration) {
 		if ok {
-			h.owes = false
-			h.w.tell("host %d has released the archive", h.id)
+			h.mayHoldClaim = false
+			h.w.tracef("host %d has released the archive", h.id)
 		}
 	})
 }
 
 // tick runs the host's periodic work, about ten times per second.
 func (h *host) tick() {
-	h.in(h.w.between(renewal*8/10, renewal*11/10), h.tick)
+	h.after(h.w.between(renewal*8/10, renewal*11/10), h.tick)
 	now := h.clock()
 	h.synced = len(h.data)
 	silent := now-h.heard > silence
 	switch h.phase {
 	case follower:
-		if h.open && now >= h.pub { // the guard has fenced by now
+		if h.open && now >= h.deadline { // the guard has fenced by now
 			h.open = false
 		}
 		if now-h.lastBeat >= hosts.Lease-hosts.Margin && now >= h.nextTry && !h.open {
@@ -335,7 +335,7 @@ func (h *host) tick() {
 		h.renewSelf()
 	}
 	if h.phase == leading && !silent {
-		h.in(silence/3, func() {
+		h.after(silence/3, func() {
 			if now := h.clock(); h.phase == leading && now-h.heard > silence && now < h.until() {
 				h.askArchive(now)
 			}
@@ -343,17 +343,17 @@ func (h *host) tick() {
 	}
 	if silent || h.w.rules.localYes && h.phase != leading {
 		h.askArchive(now)
-	} else if h.owes && h.phase == leading && h.holder.Fresh(name(1-h.id), now) {
+	} else if h.mayHoldClaim && h.phase == leading && h.holder.Fresh(name(1-h.id), now) {
 		h.release(h.epoch)
 	}
-	patience := 700 * ms // extended below while an election waits for the archive
-	if h.phase >= standing {
-		patience = 6000 * ms
+	timeout := 700 * ms // extended below while an election waits for the archive
+	if h.phase >= proposing {
+		timeout = 6000 * ms
 	}
-	if h.busy && h.phase < standing {
-		patience += 2 * h.w.patience()
+	if h.busy && h.phase < proposing {
+		timeout += 2 * h.w.requestTimeout()
 	}
-	if h.phase < leading && now > h.phaseAt+patience+h.w.between(0, patience) {
+	if h.phase < leading && now > h.phaseAt+timeout+h.w.between(0, timeout) {
 		h.stepDown("it takes too long")
 	}
 }

@@ -9,7 +9,7 @@ import (
 // longestOutage partitions the hosts just as their primary resigns, and returns the longest time without an
 // acknowledged sync. Both hosts can reach a fast store. closing is the time that a candidate on an
 // overloaded machine takes to fence its databases.
-func apartFor(seed uint64, closing time.Duration, r rules) (longest time.Duration) {
+func longestOutage(seed uint64, closing time.Duration, r rules) (longest time.Duration) {
 	w := newWorld(seed, r)
 	w.loss, w.slow, w.closing, w.calmAt = 0, false, closing, 1
 	until := func(t time.Duration) {
@@ -41,8 +41,8 @@ func TestElectionsAreLeftAlone(t *testing.T) {
 	for _, closing := range []time.Duration{0, 700 * ms, 1500 * ms} {
 		var with, without time.Duration
 		for seed := range uint64(seeds) {
-			with = max(with, apartFor(seed, closing, rules{}))
-			without = max(without, apartFor(seed, closing, rules{rude: true}))
+			with = max(with, longestOutage(seed, closing, rules{}))
+			without = max(without, longestOutage(seed, closing, rules{noBackoff: true}))
 		}
 		t.Logf("databases that take %v to close: nobody writes for %v, or for %v without the rule", closing, with, without)
 		if with > limit {

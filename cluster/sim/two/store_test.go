@@ -47,7 +47,7 @@ func (w *world) delay() time.Duration {
 	return w.between(4*ms, 30*ms)
 }
 
-func (w *world) patience() time.Duration {
+func (w *world) requestTimeout() time.Duration {
 	if w.slow {
 		return 3000 * ms
 	}
@@ -57,14 +57,14 @@ func (w *world) patience() time.Duration {
 // request runs exec at the store and calls then exactly once with the outcome, unless the process crashes
 // first.
 func (h *host) request(exec func() outcome, then func(outcome)) {
-	w, life, over := h.w, h.life, false
+	w, life, over := h.w, h.generation, false
 	finish := func(o outcome) {
 		if !over {
 			over = true
 			then(o)
 		}
 	}
-	h.in(w.patience(), func() { finish(unknown) })
+	h.after(w.requestTimeout(), func() { finish(unknown) })
 	if w.cut[1+h.id] || w.chance(w.loss) {
 		return
 	}
@@ -83,7 +83,7 @@ func (h *host) request(exec func() outcome, then func(outcome)) {
 // updateRecord models how package archivevoter updates the record: read it unless it is cached, call
 // decide, write conditionally, and reread if the write is not confirmed. Only one update runs at a time.
 // then receives the previous record and the time at which the write was sent.
-func (h *host) change(decide func(*archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict), then func(v archivevoter.Verdict, ok bool, old archivevoter.Record, sent time.Duration)) {
+func (h *host) updateRecord(decide func(*archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict), then func(v archivevoter.Verdict, ok bool, old archivevoter.Record, sent time.Duration)) {
 	if h.busy {
 		return
 	}
@@ -109,7 +109,7 @@ func (h *host) change(decide func(*archivevoter.Record) (*archivevoter.Record, a
 					step(tries-1, mark, first, old)
 					return
 				}
-				h.see(got, got.record.Write == h.sent)
+				h.observe(got, got.record.Write == h.sent)
 				if mark != "" && got.record.Write == mark { // the write succeeded although it was not confirmed
 					end(archivevoter.Write, true, old, first)
 					return
@@ -141,7 +141,7 @@ func (h *host) change(decide func(*archivevoter.Record) (*archivevoter.Record, a
 				sent = h.clock()
 			}
 			if o == done || o == unknown && h.w.rules.countLost {
-				h.see(written, true)
+				h.observe(written, true)
 				h.known = o == done
 				end(archivevoter.Write, true, before, sent)
 				return
@@ -154,7 +154,7 @@ func (h *host) change(decide func(*archivevoter.Record) (*archivevoter.Record, a
 }
 
 // observe caches the record, and tracks how long its claim has been unchanged.
-func (h *host) see(r register, own bool) {
+func (h *host) observe(r register, own bool) {
 	h.rival.See(&r.record, own, h.clock(), timing)
 	if h.reg.version == 0 || h.reg.record.Lease != r.record.Lease {
 		h.claimed = h.clock()
@@ -163,7 +163,7 @@ func (h *host) see(r register, own bool) {
 }
 
 // claimBlocks reports whether the other host's claim is still in force for this host.
-func (h *host) stands(r *archivevoter.Record) bool {
+func (h *host) claimBlocks(r *archivevoter.Record) bool {
 	seen := h.clock() - h.claimed
 	switch {
 	case h.w.rules.noWait:

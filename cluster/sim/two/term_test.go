@@ -12,8 +12,8 @@ import (
 func (h *host) campaign(forced bool) {
 	h.nextTry = h.clock()
 	h.attempt++
-	h.peerYes, h.vYes, h.selfYes, h.viaV = false, false, false, false
-	h.phase, h.phaseAt = asking, h.clock()
+	h.peerYes, h.archiveYes, h.selfYes, h.viaArchive = false, false, false, false
+	h.phase, h.phaseAt = preVoting, h.clock()
 	if forced {
 		h.elect()
 	}
@@ -23,19 +23,19 @@ func (h *host) campaign(forced bool) {
 func (h *host) elect() {
 	h.phase, h.phaseAt = voting, h.clock()
 	h.attempt++
-	h.peerYes, h.vYes = false, false
+	h.peerYes, h.archiveYes = false, false
 	h.term++
 	h.voteTerm, h.vote = h.term, name(h.id)
-	h.w.tell("host %d stands in term %d", h.id, h.term)
+	h.w.tracef("host %d stands in term %d", h.id, h.term)
 }
 
 // lead makes the host Raft leader and appends its candidacy.
 func (h *host) lead() {
-	h.phase, h.phaseAt = standing, h.clock()
+	h.phase, h.phaseAt = proposing, h.clock()
 	h.attempt++
-	h.matchP, h.matchV, h.peerDur, h.vDur, h.ackedTo, h.epoch, h.holder = 0, 0, 0, 0, 0, 0, nil
+	h.peerMatch, h.archiveMatch, h.peerDurable, h.archiveDurable, h.ackedTo, h.epoch, h.holder = 0, 0, 0, 0, 0, 0, nil
 	h.append(candidacy, 0)
-	h.w.tell("host %d leads term %d", h.id, h.term)
+	h.w.tracef("host %d leads term %d", h.id, h.term)
 	h.advance()
 }
 
@@ -47,19 +47,19 @@ func (h *host) append(kind byte, epoch uint64) {
 
 // advance takes the current phase's next step once two of the three voters have responded.
 func (h *host) advance() {
-	if h.phase >= standing {
-		n := max(h.matchP, h.matchV)
+	if h.phase >= proposing {
+		n := max(h.peerMatch, h.archiveMatch)
 		if n > h.commit && n <= len(h.log) && h.log[n-1].Term == h.term {
 			h.commit = n
 			h.w.commitTo(h, n)
 		}
 	}
 	switch h.phase {
-	case asking, voting:
-		if !h.peerYes && !h.vYes {
+	case preVoting, voting:
+		if !h.peerYes && !h.archiveYes {
 			return
 		}
-		if h.phase == asking {
+		if h.phase == preVoting {
 			h.elect()
 		} else {
 			h.lead()
@@ -68,18 +68,18 @@ func (h *host) advance() {
 		if h.clock()-h.heard > silence {
 			h.askArchive(h.clock())
 		}
-	case standing:
+	case proposing:
 		if h.commit == len(h.log) {
-			h.count()
+			h.startCollecting()
 		}
-	case answering:
+	case collecting:
 		h.plan()
 	case promoting:
 		if h.commit == len(h.log) && h.until() > h.clock() {
-			h.begin()
+			h.becomePrimary()
 		}
 	case leading:
-		to := min(max(h.peerDur, h.vDur), h.synced)
+		to := min(max(h.peerDurable, h.archiveDurable), h.synced)
 		if to > h.ackedTo && h.clock() < h.until() {
 			h.w.ack(h, to)
 			h.ackedTo = to
@@ -88,33 +88,33 @@ func (h *host) advance() {
 }
 
 // startCollecting assigns the candidacy its epoch and requests the voters' positions.
-func (h *host) count() {
+func (h *host) startCollecting() {
 	h.epoch = 0
 	for _, e := range h.log {
 		if e.Data[0] == candidacy {
 			h.epoch++
 		}
 	}
-	h.phase = answering
+	h.phase = collecting
 	h.ready = h.clock() + h.w.closing
 	h.attempt++
-	h.peerYes, h.vYes, h.selfYes, h.best = false, false, false, nil
+	h.peerYes, h.archiveYes, h.selfYes, h.best = false, false, false, nil
 	h.askPeer()
 }
 
 // plan proposes this host's promotion once it and one other voter have reported their positions.
 func (h *host) plan() {
-	if !h.selfYes && h.ask(h.epoch, h.newest()) {
+	if !h.selfYes && h.handlePositionRequest(h.epoch, h.newest()) {
 		h.selfYes = true
 	}
-	if !h.selfYes || !(h.peerYes || h.vYes || h.w.rules.anyOne) {
+	if !h.selfYes || !(h.peerYes || h.archiveYes || h.w.rules.anyOne) {
 		return
 	}
 	if ahead(h.best, h.data) && !h.w.rules.forgetData {
 		h.data = slices.Clip(h.best)
 	}
 	h.synced = len(h.data)
-	h.viaV = h.vYes && !h.peerYes
+	h.viaArchive = h.archiveYes && !h.peerYes
 	h.phase = promoting
 	h.attempt++
 	h.append(promotion, h.epoch)
@@ -124,11 +124,11 @@ func (h *host) plan() {
 	h.askPeer()
 }
 
-func (h *host) begin() {
+func (h *host) becomePrimary() {
 	h.phase, h.open = leading, true
 	h.voter.BecomePrimary(h.epoch)
 	h.publish()
-	h.w.opened(h)
+	h.w.checkNewPrimary(h)
 	h.data = append(slices.Clip(h.data), txn{h.epoch, always - h.epoch})
 }
 
@@ -144,32 +144,32 @@ func (h *host) askPeer() {
 	}
 	same := func() bool { return h.attempt == attempt }
 	switch h.phase {
-	case asking:
+	case preVoting:
 		h.send(func(p *host) {
-			yes := p.phase <= voting && p.clock()-p.lastBeat >= hosts.Lease-hosts.Margin && newer(log, p.log)
+			yes := p.phase <= voting && p.clock()-p.lastBeat >= hosts.Lease-hosts.Margin && atLeastAsNew(log, p.log)
 			answer(p, func() { h.peerYes = h.peerYes || yes && same() })
 		})
 	case voting:
 		h.send(func(p *host) {
 			p.setTerm(term)
-			yes := p.term == term && (p.voteTerm < term || p.vote == name(h.id)) && newer(log, p.log)
+			yes := p.term == term && (p.voteTerm < term || p.vote == name(h.id)) && atLeastAsNew(log, p.log)
 			if yes {
 				p.voteTerm, p.vote = term, name(h.id)
 			}
 			t := p.term
 			answer(p, func() { h.setTerm(t); h.peerYes = h.peerYes || yes && same() })
 		})
-	case answering:
+	case collecting:
 		term := h.newest()
 		h.send(func(p *host) {
-			if !p.ask(epoch, term) {
+			if !p.handlePositionRequest(epoch, term) {
 				answer(p, func() {})
 				return
 			}
 			p.synced = len(p.data)
 			data := slices.Clip(p.data)
 			answer(p, func() {
-				if same() && h.phase == answering {
+				if same() && h.phase == collecting {
 					h.peerYes = true
 					if ahead(data, h.best) {
 						h.best = data
@@ -178,7 +178,7 @@ func (h *host) askPeer() {
 			})
 		})
 	}
-	if h.phase >= standing {
+	if h.phase >= proposing {
 		h.beat(term, epoch, sent, log, answer)
 	}
 }
@@ -208,13 +208,13 @@ func (h *host) beat(term, epoch uint64, sent time.Duration, log []archivevoter.E
 		promised := renews && p.voter.Renew(p.clock(), epoch, hosts.Lease)
 		dur := 0
 		if ships {
-			dur = p.take(epoch, data)
+			dur = p.accept(epoch, data)
 		}
 		answer(p, func() {
-			if h.term != term || h.phase < standing {
+			if h.term != term || h.phase < proposing {
 				return
 			}
-			h.matchP = max(h.matchP, len(log))
+			h.peerMatch = max(h.peerMatch, len(log))
 			if h.epoch != epoch || h.phase < promoting {
 				return
 			}
@@ -222,13 +222,13 @@ func (h *host) beat(term, epoch uint64, sent time.Duration, log []archivevoter.E
 				h.holder.Answered(name(p.id), sent)
 				h.publish()
 			}
-			h.peerDur = max(h.peerDur, dur)
+			h.peerDurable = max(h.peerDurable, dur)
 		})
 	})
 }
 
 // accept logs the transactions that a primary ships, and returns how many are durable in that epoch.
-func (h *host) take(epoch uint64, data []txn) (durable int) {
+func (h *host) accept(epoch uint64, data []txn) (durable int) {
 	if epoch < h.voter.Promised() {
 		return 0
 	}
@@ -265,8 +265,8 @@ func (w *world) commitTo(h *host, n int) {
 
 // checkNewPrimary verifies that a new primary has a higher epoch than its predecessors and every
 // acknowledged transaction.
-func (w *world) opened(h *host) {
-	w.tell("host %d is primary in epoch %d from %d transactions, by the archive: %v", h.id, h.epoch, len(h.data), h.viaV)
+func (w *world) checkNewPrimary(h *host) {
+	w.tracef("host %d is primary in epoch %d from %d transactions, by the archive: %v", h.id, h.epoch, len(h.data), h.viaArchive)
 	if _, there := w.terms[h.epoch]; there || h.epoch <= w.newest {
 		w.violate("epoch %d begins after epoch %d, or twice", h.epoch, w.newest)
 	}
@@ -279,7 +279,7 @@ func (w *world) opened(h *host) {
 	}
 	w.newest, w.began = h.epoch, slices.Clone(h.data)
 	w.counts.terms++
-	if h.viaV {
+	if h.viaArchive {
 		w.counts.byBucket++
 	}
 }
@@ -289,7 +289,7 @@ func (w *world) opened(h *host) {
 func (w *world) ack(h *host, to int) {
 	w.lastAck = w.now
 	w.counts.acked++
-	if h.vDur > h.peerDur {
+	if h.archiveDurable > h.peerDurable {
 		w.counts.ackedByBucket++
 	}
 	for i, t := range h.data[:to] {

@@ -29,7 +29,7 @@ type rules struct {
 	forgetData bool // a promoted host continues from its own position
 	dropEarly  bool // releasing a claim also deletes the record's data
 	anyOne     bool // the candidate's own response is enough for promotion
-	rude       bool // a host does not back off during the other host's election
+	noBackoff  bool // a host does not back off during the other host's election
 	wildClocks bool // clocks differ by more than the margin allows
 }
 
@@ -92,7 +92,7 @@ type world struct {
 	counts    counts
 	violation string
 	stuck     string
-	story     func(string)
+	trace     func(string)
 }
 
 type counts struct{ terms, byBucket, acked, ackedByBucket, lifted, requests int }
@@ -111,13 +111,13 @@ func (w *world) between(a, b time.Duration) time.Duration {
 func (w *world) violate(format string, args ...any) {
 	if w.violation == "" {
 		w.violation = fmt.Sprintf(format, args...)
-		w.tell("VIOLATION %s", w.violation)
+		w.tracef("VIOLATION %s", w.violation)
 	}
 }
 
-func (w *world) tell(format string, args ...any) {
-	if w.story != nil {
-		w.story(fmt.Sprintf("%9.3f ", w.now.Seconds()) + fmt.Sprintf(format, args...))
+func (w *world) tracef(format string, args ...any) {
+	if w.trace != nil {
+		w.trace(fmt.Sprintf("%9.3f ", w.now.Seconds()) + fmt.Sprintf(format, args...))
 	}
 }
 
@@ -126,12 +126,12 @@ func (w *world) tell(format string, args ...any) {
 type ending int
 
 const (
-	allWell    ending = iota
-	noStore           // both hosts are up, but the store is unreachable
-	onlyFirst         // the other host is permanently down
-	onlySecond        //
-	apart             // the hosts are partitioned, and both reach the store
-	oneLink           // the hosts are partitioned, and only the first reaches the store
+	allWell     ending = iota
+	noStore            // both hosts are up, but the store is unreachable
+	onlyFirst          // the other host is permanently down
+	onlySecond         //
+	partitioned        // the hosts are partitioned, and both reach the store
+	oneLink            // the hosts are partitioned, and only the first reaches the store
 	endings
 )
 
@@ -161,7 +161,7 @@ func (w *world) run() string {
 	var next func()
 	next = func() {
 		if w.now < trouble {
-			w.trouble()
+			w.injectFault()
 			w.after(w.between(1*ms, pace), next)
 		}
 	}
@@ -188,16 +188,16 @@ func (w *world) run() string {
 }
 
 // injectFault injects or repairs one random fault.
-func (w *world) trouble() {
+func (w *world) injectFault() {
 	h := w.hosts[w.rand.IntN(2)]
 	switch w.rand.IntN(12) {
 	case 0, 1, 2:
 		i := w.rand.IntN(3)
 		w.cut[i] = !w.cut[i]
-		w.tell("link %d cut=%v", i, w.cut[i])
+		w.tracef("link %d cut=%v", i, w.cut[i])
 	case 3:
 		w.cut = [3]bool{}
-		w.tell("links heal")
+		w.tracef("links heal")
 	case 4, 5, 6, 7:
 		if h.up {
 			h.crash(w.chance(0.6))
@@ -207,11 +207,11 @@ func (w *world) trouble() {
 	case 8:
 		if h.up {
 			h.frozen = w.now + w.between(10*ms, 4000*ms)
-			w.tell("host %d hangs until %v", h.id, h.frozen)
+			w.tracef("host %d hangs until %v", h.id, h.frozen)
 		}
 	case 9:
 		if h.up && h.phase == follower { // force an election regardless of the timers
-			h.run(h.life, func() {
+			h.run(h.generation, func() {
 				if h.phase == follower {
 					h.campaign(true)
 				}
@@ -221,7 +221,7 @@ func (w *world) trouble() {
 		w.loss = []float64{0, 0.02, 0.15, 0.5}[w.rand.IntN(4)]
 	case 11:
 		if h.up && h.phase == leading {
-			h.run(h.life, func() {
+			h.run(h.generation, func() {
 				if h.phase == leading {
 					h.stepDown("asked to")
 				}
@@ -231,12 +231,12 @@ func (w *world) trouble() {
 }
 
 func (w *world) calm(e ending) {
-	w.tell("calm: ending %d", e)
+	w.tracef("calm: ending %d", e)
 	w.loss, w.calmAt, w.cut = 0, w.now, [3]bool{}
 	switch e {
 	case noStore:
 		w.cut[1], w.cut[2] = true, true
-	case apart:
+	case partitioned:
 		w.cut[0] = true
 	case oneLink:
 		w.cut[0], w.cut[2] = true, true

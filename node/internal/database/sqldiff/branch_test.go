@@ -15,7 +15,7 @@ import (
 
 // threeWayDiff creates a branch point and two diverged databases, and compares them. It returns the current
 // database's path, the SQL and the report.
-func three(t *testing.T, before, lost, later string) (now, sql string, report Report) {
+func threeWayDiff(t *testing.T, before, lost, later string) (now, sql string, report Report) {
 	t.Helper()
 	kept, now := pair(t, before, lost, later)
 	branch := filepath.Join(t.TempDir(), "branch.db")
@@ -93,7 +93,7 @@ func TestLostComesBack(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			now, sql, report := three(t, tt.before, tt.lost, tt.later)
+			now, sql, report := threeWayDiff(t, tt.before, tt.lost, tt.later)
 			for _, table := range report.Tables {
 				if table.Err != nil {
 					t.Errorf("table %+v", table)
@@ -120,7 +120,7 @@ func TestLostComesBack(t *testing.T) {
 // A row that both sides changed is reported as a comment with both versions.
 func TestConflictIsTold(t *testing.T) {
 	t.Parallel()
-	_, sql, report := three(t, "CREATE TABLE t(id INTEGER PRIMARY KEY, v); INSERT INTO t VALUES(1,'a')", "UPDATE t SET v='lost'", "UPDATE t SET v='later'")
+	_, sql, report := threeWayDiff(t, "CREATE TABLE t(id INTEGER PRIMARY KEY, v); INSERT INTO t VALUES(1,'a')", "UPDATE t SET v='lost'", "UPDATE t SET v='later'")
 	if want := (Table{Name: "t", Changed: 1, Conflicts: 1}); len(report.Tables) != 1 || report.Tables[0] != want {
 		t.Errorf("%+v", report)
 	}
@@ -149,7 +149,7 @@ func TestUnknownBranchPointOnlyAdds(t *testing.T) {
 // The SQL does not touch a row that changed after the SQL was generated.
 func TestChangedMeanwhile(t *testing.T) {
 	t.Parallel()
-	now, sql, _ := three(t, "CREATE TABLE t(id PRIMARY KEY, v); INSERT INTO t VALUES(1,'a'),(2,'b')", "UPDATE t SET v='lost' WHERE id=1; DELETE FROM t WHERE id=2", "")
+	now, sql, _ := threeWayDiff(t, "CREATE TABLE t(id PRIMARY KEY, v); INSERT INTO t VALUES(1,'a'),(2,'b')", "UPDATE t SET v='lost' WHERE id=1; DELETE FROM t WHERE id=2", "")
 	sqlite(t, now, "UPDATE t SET v='meanwhile'")
 	sqlite(t, now, sql)
 	if got := sqlite(t, now, "SELECT group_concat(v) FROM t"); got != "meanwhile,meanwhile" {

@@ -14,13 +14,13 @@ import (
 
 // copyDatabase copies a snapshot of a database page by page. The copy is writable even if the source is
 // fenced.
-func copyDatabase(ctx context.Context, from, to string, still bool) (err error) {
+func copyDatabase(ctx context.Context, from, to string, immutable bool) (err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("copy %s: %w", from, err)
 		}
 	}()
-	s, err := openSide(ctx, from, still)
+	s, err := openSide(ctx, from, immutable)
 	if err != nil {
 		return err
 	}

@@ -87,22 +87,22 @@ func text(s string) string {
 	case 1:
 		return parts[0]
 	}
-	return "(" + joined(parts, " || ") + ")"
+	return "(" + joinExprs(parts, " || ") + ")"
 }
 
 // joinExprs joins expressions with an operator. It splits long lists into parenthesized halves, because
 // SQLite limits expression depth to 1000.
-func joined(parts []string, operator string) string {
+func joinExprs(parts []string, operator string) string {
 	if len(parts) <= 100 {
 		return strings.Join(parts, operator)
 	}
 	half := len(parts) / 2
-	return "(" + joined(parts[:half], operator) + ")" + operator + "(" + joined(parts[half:], operator) + ")"
+	return "(" + joinExprs(parts[:half], operator) + ")" + operator + "(" + joinExprs(parts[half:], operator) + ")"
 }
 
 // roundTrips reports whether every SQLite version parses the literal of value back to the same value. Some
 // versions get the last bit of a float with many digits wrong.
-func exact(value any) bool {
+func roundTrips(value any) bool {
 	v, ok := value.(float64)
 	mantissa, _, _ := strings.Cut(strconv.FormatFloat(v, 'e', -1, 64), "e")
 	return !ok || len(mantissa) <= len("-1.23456789012345")
@@ -120,7 +120,7 @@ func folded(name string) string {
 
 // closeTrailingComment terminates a comment or quote that is still open at the end of sql, so that it does
 // not swallow the next statement.
-func ended(sql string) string {
+func closeTrailingComment(sql string) string {
 	for i := 0; i < len(sql); i++ {
 		end := ""
 		switch c := sql[i]; {

@@ -37,11 +37,11 @@ func (o Out) Comment(format string, args ...any) {
 }
 
 // statement writes a statement without escaping it. The caller must have checked it with safeToPrint.
-func (o Out) statement(sql string) { _, _ = o.w.WriteString(ended(sql) + ";\n") }
+func (o Out) statement(sql string) { _, _ = o.w.WriteString(closeTrailingComment(sql) + ";\n") }
 
 // safeToPrint reports whether a statement is valid UTF-8 without terminal control characters. Literals are
 // always safe, but names and schema definitions may not be.
-func writable(sql string) bool {
+func safeToPrint(sql string) bool {
 	return utf8.ValidString(sql) && !strings.ContainsFunc(strings.ReplaceAll(sql, "\r\n", "\n"), movesCursor)
 }
 

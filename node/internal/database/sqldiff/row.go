@@ -12,7 +12,7 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 	if sameRow(kept, now) {
 		return // both sides made the same change
 	}
-	f := t.found
+	f := t.stats
 	switch {
 	case kept == nil:
 		f.Now++
@@ -23,66 +23,66 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 	}
 	// If both sides insert into a table without a key, unrelated rows get the same rowid. The lost row is then
 	// inserted with a new one.
-	beside := t.hidden && was == nil && now != nil && !t.blind
-	adds := kept != nil && was == nil && now == nil || beside
-	if t.gone || !adds && (t.blind || !sameRow(was, now)) {
+	rowidCollision := t.implicitRowid && was == nil && now != nil && !t.baseUnknown
+	adds := kept != nil && was == nil && now == nil || rowidCollision
+	if t.dropped || !adds && (t.baseUnknown || !sameRow(was, now)) {
 		if kept != nil && was == nil && now != nil {
 			t.taken[t.row(key)] = true
 		}
-		t.tell(key, kept, was, now)
+		t.reportConflict(key, kept, was, now)
 		return
 	}
-	if t.shown++; t.shown > t.limit {
+	if t.statements++; t.statements > t.limit {
 		f.LeftOut++
 		return
 	}
-	s := &step{found: f, when: inserts, row: t.row(key), parents: t.parents(kept)}
+	s := &step{stats: f, phase: inserts, row: t.row(key), parents: t.parents(kept)}
 	switch {
-	case beside:
+	case rowidCollision:
 		s.sql = t.insert(nil, kept)
 	case adds:
-		if s.sql = t.insert(key, kept); t.hidden {
-			s.instead = t.insert(nil, kept)
+		if s.sql = t.insert(key, kept); t.implicitRowid {
+			s.fallback = t.insert(nil, kept)
 		}
 	case kept == nil:
-		s.when, s.sql = deletes, t.delete(key, was)
+		s.phase, s.sql = deletes, t.delete(key, was)
 	default:
-		s.when, s.sql = updates, t.update(key, kept, was)
-		if t.whole {
-			s.apart = func() (string, string) { return t.delete(key, was), t.insert(key, kept) }
+		s.phase, s.sql = updates, t.update(key, kept, was)
+		if t.allColumns {
+			s.split = func() (string, string) { return t.delete(key, was), t.insert(key, kept) }
 		}
 	}
 	t.steps = append(t.steps, s)
 }
 
 // reportConflict emits a comment that shows the versions of a row that cannot be restored safely.
-func (t *tableDiff) tell(key, kept, was, now []any) {
-	if !t.blind {
-		t.found.Conflicts++
+func (t *tableDiff) reportConflict(key, kept, was, now []any) {
+	if !t.baseUnknown {
+		t.stats.Conflicts++
 	}
-	if t.told++; t.told > t.limit {
-		t.found.LeftOut++
+	if t.comments++; t.comments > t.limit {
+		t.stats.LeftOut++
 		return
 	}
-	table := identifier(t.found.Name)
+	table := identifier(t.stats.Name)
 	switch {
-	case t.gone && kept != nil:
+	case t.dropped && kept != nil:
 		t.note("table %s is not there now; in quarantine: %s;", table, t.insert(key, kept))
-	case t.gone:
+	case t.dropped:
 		t.note("table %s is not there now; in quarantine a row was deleted: %s", table, t.where(key))
-	case kept == nil && t.blind:
+	case kept == nil && t.baseUnknown:
 		t.note("only now: %s;", t.insert(key, now))
 	case kept == nil:
 		t.note("deleted in quarantine, but changed since: %s;", t.insert(key, now))
 	case now == nil:
 		t.note("changed in quarantine, but deleted since: %s;", t.insert(key, kept))
-	case was == nil && !t.blind:
+	case was == nil && !t.baseUnknown:
 		t.note("both sides added a row to %s, %s\n  now: %s;\n  in quarantine: %s;", table, t.where(key), t.insert(key, now),
 			t.insert(key, kept))
 	default:
 		a, b := t.assignments(kept, now)
 		who := "both sides changed a row"
-		if t.blind {
+		if t.baseUnknown {
 			who = "a row is otherwise now"
 		}
 		t.note("%s of %s, %s\n  now: %s\n  in quarantine: %s", who, table, t.where(key), strings.Join(b, ", "),
@@ -96,16 +96,16 @@ type reference struct{ table, key string }
 // row returns the reference to the row with the given key, or the zero value if the key is composite or an
 // implicit rowid.
 func (t *tableDiff) row(key []any) reference {
-	if len(key) != 1 || t.hidden {
+	if len(key) != 1 || t.implicitRowid {
 		return reference{}
 	}
-	return reference{folded(t.found.Name), literal(key[0])}
+	return reference{folded(t.stats.Name), literal(key[0])}
 }
 
 // parents returns the rows that row references through foreign keys.
 func (t *tableDiff) parents(row []any) (all []reference) {
 	for i, c := range t.columns {
-		if parent := t.links[folded(c)]; parent != "" && row != nil && row[i] != nil {
+		if parent := t.foreignKeys[folded(c)]; parent != "" && row != nil && row[i] != nil {
 			all = append(all, reference{parent, literal(row[i])})
 		}
 	}
@@ -126,27 +126,27 @@ func (t *tableDiff) assignments(a, b []any) (ofA, ofB []string) {
 
 func (t *tableDiff) update(key, kept, was []any) string {
 	set, _ := t.assignments(kept, was)
-	return fmt.Sprintf("UPDATE %s SET %s WHERE %s", identifier(t.found.Name), strings.Join(set, ", "),
-		t.where(key, t.still(was, func(i int) bool { return !same(kept[i], was[i]) })...))
+	return fmt.Sprintf("UPDATE %s SET %s WHERE %s", identifier(t.stats.Name), strings.Join(set, ", "),
+		t.where(key, t.unchangedConditions(was, func(i int) bool { return !same(kept[i], was[i]) })...))
 }
 
 func (t *tableDiff) delete(key, was []any) string {
-	return fmt.Sprintf("DELETE FROM %s WHERE %s", identifier(t.found.Name),
-		t.where(key, t.still(was, func(int) bool { return true })...))
+	return fmt.Sprintf("DELETE FROM %s WHERE %s", identifier(t.stats.Name),
+		t.where(key, t.unchangedConditions(was, func(int) bool { return true })...))
 }
 
 // insert returns an INSERT statement for row. If the key is an implicit rowid and not nil, the statement
 // sets it too, to preserve the row's identity.
 func (t *tableDiff) insert(key, row []any) string {
 	columns, values := quoted(t.columns), slices.Clone(row)
-	if t.hidden && key != nil {
+	if t.implicitRowid && key != nil {
 		columns, values = slices.Insert(columns, 0, t.key[0]), slices.Insert(values, 0, key[0])
 	}
 	texts := make([]string, len(values))
 	for i, v := range values {
 		texts[i] = literal(v)
 	}
-	return fmt.Sprintf("INSERT INTO %s(%s) VALUES(%s)", identifier(t.found.Name), strings.Join(columns, ", "),
+	return fmt.Sprintf("INSERT INTO %s(%s) VALUES(%s)", identifier(t.stats.Name), strings.Join(columns, ", "),
 		strings.Join(texts, ", "))
 }
 
@@ -156,15 +156,15 @@ func (t *tableDiff) where(key []any, more ...string) string {
 	for i, v := range key {
 		tests[i] = t.key[i] + " IS " + literal(v)
 	}
-	return joined(append(tests, more...), " AND ")
+	return joinExprs(append(tests, more...), " AND ")
 }
 
 // unchangedConditions returns conditions that hold while the non-key columns selected by matters keep their
 // old values. They use each column's collation, so they can miss a change such as one of letter case.
-func (t *tableDiff) still(was []any, matters func(i int) bool) (tests []string) {
+func (t *tableDiff) unchangedConditions(was []any, matters func(i int) bool) (tests []string) {
 	for i, c := range t.columns {
 		inKey := slices.ContainsFunc(t.key, func(k string) bool { return folded(k) == folded(identifier(c)) })
-		if matters(i) && !inKey && exact(was[i]) {
+		if matters(i) && !inKey && roundTrips(was[i]) {
 			tests = append(tests, identifier(c)+" IS "+literal(was[i]))
 		}
 	}

@@ -35,7 +35,7 @@ func withoutShadows(all []object) []object {
 
 // compareSchemas adds steps for objects that exist only in the quarantined copy, and notes for other schema
 // differences.
-func (c *comparison) definitions() {
+func (c *comparison) compareSchemas() {
 	for _, o := range c.kept.schema {
 		now, there := find(c.now.schema, o.kind, o.name)
 		before, was := find(c.branch.schema, o.kind, o.name)
@@ -49,11 +49,11 @@ func (c *comparison) definitions() {
 		case was:
 			c.note("%s %s is not there now; in quarantine it was changed:\n%s", o.kind, identifier(o.name), o.sql)
 		default:
-			after := lastly
+			after := createOthers
 			if o.kind == "table" {
-				after = firstly
+				after = createTables
 			}
-			c.steps = append(c.steps, &step{when: after, about: "only in quarantine: " + o.kind + " " + identifier(o.name),
+			c.steps = append(c.steps, &step{phase: after, about: "only in quarantine: " + o.kind + " " + identifier(o.name),
 				sql: o.sql})
 		}
 		c.schema++
@@ -71,7 +71,7 @@ func (c *comparison) definitions() {
 
 // tableNames returns the ordinary tables of the quarantined copy, and adds a note for each virtual table
 // that it skips.
-func (c *comparison) names() (names []string) {
+func (c *comparison) tableNames() (names []string) {
 	for _, o := range c.kept.schema {
 		switch {
 		case o.virtual():
@@ -86,7 +86,7 @@ func (c *comparison) names() (names []string) {
 // selectSuspendedTriggers selects the triggers that must not fire while the SQL runs: those on tables that
 // a step modifies. Triggers that mention a virtual table stay active, because no step covers that table's
 // rows.
-func (c *comparison) rest() {
+func (c *comparison) selectSuspendedTriggers() {
 	var virtual []*regexp.Regexp
 	for _, o := range c.now.schema {
 		if o.virtual() {
@@ -95,11 +95,11 @@ func (c *comparison) rest() {
 	}
 	for _, o := range c.now.schema {
 		written := slices.ContainsFunc(c.steps, func(s *step) bool {
-			return s.found != nil && folded(s.found.Name) == folded(o.table)
+			return s.stats != nil && folded(s.stats.Name) == folded(o.table)
 		})
 		keeps := slices.ContainsFunc(virtual, func(name *regexp.Regexp) bool { return name.MatchString(folded(o.sql)) })
-		if o.kind == "trigger" && written && !keeps && writable(o.sql) {
-			c.resting = append(c.resting, o)
+		if o.kind == "trigger" && written && !keeps && safeToPrint(o.sql) {
+			c.suspendedTriggers = append(c.suspendedTriggers, o)
 		}
 	}
 }

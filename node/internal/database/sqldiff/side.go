@@ -19,9 +19,9 @@ type side struct {
 
 // openSide opens a database read-only. If immutable is set, the file must not change, and SQLite neither
 // locks it nor creates files next to it.
-func openSide(ctx context.Context, path string, still bool) (*side, error) {
+func openSide(ctx context.Context, path string, immutable bool) (*side, error) {
 	query := "mode=ro"
-	if still {
+	if immutable {
 		query += "&immutable=1"
 	}
 	db, err := sql.Open("sqlite3", fileName(path, query))
@@ -55,7 +55,7 @@ func (s *side) close() error {
 
 // scan runs a query, scans each row into the variables in into, and calls onRow after each. what describes
 // the rows in errors.
-func (s *side) scan(ctx context.Context, what string, into []any, took func(), query string, args ...any) error {
+func (s *side) scan(ctx context.Context, what string, into []any, onRow func(), query string, args ...any) error {
 	rows, err := s.conn.QueryContext(ctx, query, args...)
 	if err != nil {
 		return unreadable(what, err)
@@ -65,7 +65,7 @@ func (s *side) scan(ctx context.Context, what string, into []any, took func(), q
 		if err := rows.Scan(into...); err != nil {
 			return unreadable(what, err)
 		}
-		took()
+		onRow()
 	}
 	return rows.Err()
 }
@@ -127,15 +127,15 @@ func (s *side) table(ctx context.Context, name string) (t table, err error) {
 
 // foreignKeys maps each column that references a primary key to the referenced table. It ignores composite
 // foreign keys.
-func (s *side) links(ctx context.Context, name string) (map[string]string, error) {
+func (s *side) foreignKeys(ctx context.Context, name string) (map[string]string, error) {
 	const query = `SELECT f."from", f."table" FROM pragma_foreign_key_list(?1) AS f
 		WHERE (SELECT count(*) FROM pragma_foreign_key_list(?1) AS g WHERE g.id = f.id) = 1
 		AND (f."to" IS NULL OR EXISTS(SELECT 1 FROM pragma_table_info(f."table") AS p
 			WHERE p.pk = 1 AND p.name = f."to" COLLATE NOCASE))`
 	links := map[string]string{}
 	var column, parent string
-	took := func() { links[folded(column)] = folded(parent) }
-	return links, s.scan(ctx, "foreign keys", []any{&column, &parent}, took, query, name)
+	onRow := func() { links[folded(column)] = folded(parent) }
+	return links, s.scan(ctx, "foreign keys", []any{&column, &parent}, onRow, query, name)
 }
 
 // prepares reports whether query compiles in this database.

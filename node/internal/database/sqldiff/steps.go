@@ -15,37 +15,37 @@ import (
 // Phases in which steps run. Deletes precede updates and inserts in order to free unique values. Objects
 // that depend on tables are created last.
 const (
-	firstly = iota // tables
+	createTables = iota // tables
 	deletes
 	updates
 	inserts
-	lastly // indexes, views, triggers
+	createOthers // indexes, views, triggers
 )
 
 // step is a statement of the transaction.
 type step struct {
-	found   *Table // the row's table; nil for a schema statement
-	when    int
-	about   string
-	sql     string
-	instead string                  // alternative to try if sql is rejected, or ""
-	apart   func() (string, string) // returns an equivalent DELETE and INSERT; may be nil
-	row     reference
-	parents []reference // rows that this row references
+	stats    *Table // the row's table; nil for a schema statement
+	phase    int
+	about    string
+	sql      string
+	fallback string                  // alternative to try if sql is rejected, or ""
+	split    func() (string, string) // returns an equivalent DELETE and INSERT; may be nil
+	row      reference
+	parents  []reference // rows that this row references
 }
 
 // dropMisdirectedChildren turns a step into a comment if its row references a lost row whose key now
 // belongs to another row, because it would attach to the wrong parent. It repeats until all descendants are
 // covered.
-func (c *comparison) leaveChildren() {
+func (c *comparison) dropMisdirectedChildren() {
 	for before := -1; before != len(c.steps); {
 		before = len(c.steps)
 		c.steps = slices.DeleteFunc(c.steps, func(s *step) bool {
 			if !slices.ContainsFunc(s.parents, func(r reference) bool { return c.taken[r] }) {
 				return false
 			}
-			s.found.Conflicts++
-			if s.when == inserts {
+			s.stats.Conflicts++
+			if s.phase == inserts {
 				c.taken[s.row] = true
 			}
 			c.note("not done, since it refers to a row whose key another one has now: %s;", s.sql)
@@ -62,12 +62,12 @@ type trial struct {
 
 // dryRun runs the steps on the scratch copy and turns those that fail into comments, for example when
 // another row now has a unique value.
-func (c *comparison) try(ctx context.Context, scratch string) (err error) {
-	c.leaveChildren()
+func (c *comparison) dryRun(ctx context.Context, scratch string) (err error) {
+	c.dropMisdirectedChildren()
 	if len(c.steps) == 0 {
 		return nil
 	}
-	slices.SortStableFunc(c.steps, func(a, b *step) int { return a.when - b.when })
+	slices.SortStableFunc(c.steps, func(a, b *step) int { return a.phase - b.phase })
 	db, err := sql.Open("sqlite3", fileName(scratch, "_foreign_keys=0"))
 	if err != nil {
 		return fmt.Errorf("try the statements: %w", err)
@@ -81,7 +81,7 @@ func (c *comparison) try(ctx context.Context, scratch string) (err error) {
 	if err := t.run(ctx); err != nil {
 		return fmt.Errorf("try the statements: %w", err)
 	}
-	c.rest()
+	c.selectSuspendedTriggers()
 	return nil
 }
 
@@ -99,9 +99,9 @@ func (t *trial) run(ctx context.Context) error {
 	}
 	before := t.orphans(ctx)
 	var done []*step
-	for at := firstly; at <= lastly; at++ {
-		these := slices.DeleteFunc(slices.Clone(t.steps), func(s *step) bool { return s.when != at })
-		these, err := t.some(ctx, these)
+	for at := createTables; at <= createOthers; at++ {
+		these := slices.DeleteFunc(slices.Clone(t.steps), func(s *step) bool { return s.phase != at })
+		these, err := t.runPhase(ctx, these)
 		if err != nil {
 			return err
 		}
@@ -116,7 +116,7 @@ func (t *trial) run(ctx context.Context) error {
 
 // orphans counts foreign key violations, or returns 0 if it cannot.
 func (t *trial) orphans(ctx context.Context) (n int64) {
-	if t.refers() {
+	if t.mayHaveForeignKeys() {
 		// the count is only advisory
 		_ = t.conn.QueryRowContext(ctx, "SELECT count(*) FROM pragma_foreign_key_check").Scan(&n)
 	}
@@ -124,27 +124,27 @@ func (t *trial) orphans(ctx context.Context) (n int64) {
 }
 
 // mayHaveForeignKeys reports whether any definition in the current schema contains "references".
-func (c *comparison) refers() bool {
+func (c *comparison) mayHaveForeignKeys() bool {
 	return slices.ContainsFunc(c.now.schema, func(o object) bool { return strings.Contains(folded(o.sql), "references") })
 }
 
 // runPhase runs steps that may be reordered, and returns those that succeeded in execution order. It
 // retries failed steps after the others, which may have freed a unique value. When no more progress is made
 // it tries swap, and otherwise turns the remaining steps into comments.
-func (t *trial) some(ctx context.Context, steps []*step) (done []*step, err error) {
+func (t *trial) runPhase(ctx context.Context, steps []*step) (done []*step, err error) {
 	for {
 		var left []*step
 		var why []error
 		for _, s := range steps {
-			broken, err := t.do(ctx, s)
+			rejected, err := t.do(ctx, s)
 			if err != nil {
 				return nil, err
 			}
-			if broken == nil {
+			if rejected == nil {
 				done = append(done, s)
 				continue
 			}
-			left, why = append(left, s), append(why, broken)
+			left, why = append(left, s), append(why, rejected)
 		}
 		switch {
 		case len(left) == 0:
@@ -158,8 +158,8 @@ func (t *trial) some(ctx context.Context, steps []*step) (done []*step, err erro
 			return append(done, swapped...), err
 		}
 		for i, s := range left {
-			if s.found != nil {
-				s.found.Conflicts++
+			if s.stats != nil {
+				s.stats.Conflicts++
 			}
 			t.note("not done, %s: %s;", why[i], s.sql)
 		}
@@ -169,51 +169,51 @@ func (t *trial) some(ctx context.Context, steps []*step) (done []*step, err erro
 
 // do executes a step. If the database rejects it, do returns the reason as rejected and nothing has
 // changed. A step that needs a function, collation or module that lsnode lacks is assumed to succeed.
-func (t *trial) do(ctx context.Context, s *step) (broken, err error) {
-	if !writable(s.sql) {
+func (t *trial) do(ctx context.Context, s *step) (rejected, err error) {
+	if !safeToPrint(s.sql) {
 		return errors.New("for a name with characters that can't be printed"), nil
 	}
 	for {
 		_, err := t.conn.ExecContext(ctx, s.sql)
 		var of sqlite3.Error
 		switch {
-		case err == nil || errors.As(err, &of) && lacking.MatchString(of.Error()):
+		case err == nil || errors.As(err, &of) && missingExtension.MatchString(of.Error()):
 			return nil, nil
 		case !slices.Contains([]sqlite3.ErrNo{sqlite3.ErrConstraint, sqlite3.ErrError, sqlite3.ErrMismatch,
 			sqlite3.ErrTooBig}, of.Code):
 			return nil, err
-		case s.instead == "":
+		case s.fallback == "":
 			return err, nil
 		}
-		s.sql, s.instead = s.instead, ""
+		s.sql, s.fallback = s.fallback, ""
 	}
 }
 
 // missingExtension matches SQLite's errors for features that the application provides and lsnode does not.
-var lacking = regexp.MustCompile("no such (module|function|collation)|unknown (function|tokenizer)")
+var missingExtension = regexp.MustCompile("no such (module|function|collation)|unknown (function|tokenizer)")
 
 // swap resolves updates that block each other by deleting all their rows and then reinserting them. If that
 // fails too, it changes nothing and returns nil.
 func (t *trial) swap(ctx context.Context, left []*step) (done []*step, err error) {
-	var anew []*step
+	var reinserts []*step
 	for _, s := range left {
-		if s.apart == nil || !writable(s.sql) {
+		if s.split == nil || !safeToPrint(s.sql) {
 			return nil, nil
 		}
-		gone, made := s.apart()
-		done = append(done, &step{found: s.found, when: s.when, sql: gone})
-		anew = append(anew, &step{found: s.found, when: s.when, sql: made})
+		gone, made := s.split()
+		done = append(done, &step{stats: s.stats, phase: s.phase, sql: gone})
+		reinserts = append(reinserts, &step{stats: s.stats, phase: s.phase, sql: made})
 	}
-	done = append(done, anew...)
+	done = append(done, reinserts...)
 	if _, err := t.conn.ExecContext(ctx, "SAVEPOINT swap"); err != nil {
 		return nil, err
 	}
 	for _, s := range done {
-		broken, err := t.do(ctx, s)
+		rejected, err := t.do(ctx, s)
 		if err != nil {
 			return nil, err
 		}
-		if broken != nil {
+		if rejected != nil {
 			_, err := t.conn.ExecContext(ctx, "ROLLBACK TO swap; RELEASE swap")
 			return nil, err
 		}
@@ -242,11 +242,11 @@ func (c *comparison) write() (Report, error) {
 	if len(c.steps) == 0 {
 		return report, c.out.err()
 	}
-	if c.refers() { // otherwise a delete could cascade to rows of later commits
+	if c.mayHaveForeignKeys() { // otherwise a delete could cascade to rows of later commits
 		c.out.statement("PRAGMA foreign_keys=OFF")
 	}
 	c.out.statement("BEGIN IMMEDIATE")
-	for _, o := range c.resting {
+	for _, o := range c.suspendedTriggers {
 		c.out.statement("DROP TRIGGER " + identifier(o.name))
 	}
 	for _, s := range c.steps {
@@ -255,7 +255,7 @@ func (c *comparison) write() (Report, error) {
 		}
 		c.out.statement(s.sql)
 	}
-	for _, o := range c.resting {
+	for _, o := range c.suspendedTriggers {
 		c.out.statement(o.sql)
 	}
 	c.out.statement("COMMIT")

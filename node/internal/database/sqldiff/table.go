@@ -12,41 +12,41 @@ import (
 // tableDiff compares the rows of one table.
 type tableDiff struct {
 	*comparison
-	found   *Table
-	key     []string          // columns that identify a row, quoted as needed
-	columns []string          // columns to compare
-	hidden  bool              // the key is an implicit rowid, which does not identify new rows across sides
-	whole   bool              // columns covers every column of the current table
-	gone    bool              // the table is missing from the current database
-	blind   bool              // the table's state at the branch point is unknown
-	look    *sql.Stmt         // finds a row in the current database; nil if no separate lookup is needed
-	links   map[string]string // maps a foreign key column to the referenced table
-	shown   int               // rows that need a statement, including those over the limit
-	told    int               // rows that need a comment, including those over the limit
+	stats         *Table
+	key           []string          // columns that identify a row, quoted as needed
+	columns       []string          // columns to compare
+	implicitRowid bool              // the key is an implicit rowid, which does not identify new rows across sides
+	allColumns    bool              // columns covers every column of the current table
+	dropped       bool              // the table is missing from the current database
+	baseUnknown   bool              // the table's state at the branch point is unknown
+	currentRow    *sql.Stmt         // finds a row in the current database; nil if no separate lookup is needed
+	foreignKeys   map[string]string // maps a foreign key column to the referenced table
+	statements    int               // rows that need a statement, including those over the limit
+	comments      int               // rows that need a comment, including those over the limit
 }
 
 // sideTable is a table in one of the compared databases.
-type having struct {
+type sideTable struct {
 	*side
 	table
 }
 
 func (t *tableDiff) run(ctx context.Context) error {
-	kept, err := t.kept.table(ctx, t.found.Name)
+	kept, err := t.kept.table(ctx, t.stats.Name)
 	if err != nil {
 		return unreadable("the copy", err)
 	}
-	if t.links, err = t.kept.links(ctx, t.found.Name); err != nil {
+	if t.foreignKeys, err = t.kept.foreignKeys(ctx, t.stats.Name); err != nil {
 		return unreadable("the copy", err)
 	}
-	all := []having{{t.kept, kept}}
-	_, there := find(t.now.schema, "table", t.found.Name)
-	_, was := find(t.branch.schema, "table", t.found.Name)
-	t.gone, t.blind = !there, t.comparison.blind || !was
+	all := []sideTable{{t.kept, kept}}
+	_, there := find(t.now.schema, "table", t.stats.Name)
+	_, was := find(t.branch.schema, "table", t.stats.Name)
+	t.dropped, t.baseUnknown = !there, t.comparison.branchUnknown || !was
 	before := t.branch
 	switch {
 	case !there && !was:
-		return t.all(ctx, all[0])
+		return t.insertAll(ctx, all[0])
 	case !was:
 		before = t.now
 	}
@@ -54,20 +54,20 @@ func (t *tableDiff) run(ctx context.Context) error {
 		if s == all[len(all)-1].side || s == t.now && !there {
 			continue
 		}
-		of, err := s.table(ctx, t.found.Name)
+		of, err := s.table(ctx, t.stats.Name)
 		if err != nil {
 			return unreadable("the database", err)
 		}
-		all = append(all, having{s, of})
+		all = append(all, sideTable{s, of})
 	}
 	if err := t.match(ctx, all); err != nil {
 		return err
 	}
 	if len(all) == 3 {
-		if t.look, err = t.finder(ctx, all[2]); err != nil {
+		if t.currentRow, err = t.prepareLookup(ctx, all[2]); err != nil {
 			return unreadable("the database", err)
 		}
-		defer t.look.Close()
+		defer t.currentRow.Close()
 	}
 	if t.key[0] == all[0].rowid || all[0].alias && all[1].alias {
 		return t.byRowid(ctx, all[0], all[1])
@@ -76,7 +76,7 @@ func (t *tableDiff) run(ctx context.Context) error {
 }
 
 // match selects the columns that all sides have, and the key by which rows are matched.
-func (t *tableDiff) match(ctx context.Context, all []having) error {
+func (t *tableDiff) match(ctx context.Context, all []sideTable) error {
 	last := all[len(all)-1]
 	t.columns = last.columns
 	longest := 0
@@ -88,9 +88,9 @@ func (t *tableDiff) match(ctx context.Context, all []having) error {
 		return errNoKey
 	}
 	if len(t.columns) < longest {
-		t.note("table %s: compared by the columns of both, %s", identifier(t.found.Name), identifiers(t.columns))
+		t.note("table %s: compared by the columns of both, %s", identifier(t.stats.Name), identifiers(t.columns))
 	}
-	t.whole = len(t.columns) == len(last.columns)
+	t.allColumns = len(t.columns) == len(last.columns)
 	return t.chooseKey(ctx, all)
 }
 
@@ -105,7 +105,7 @@ func common(a, b []string) (both []string) {
 }
 
 // chooseKey selects the declared primary key if it identifies rows on all sides, and otherwise the rowid.
-func (t *tableDiff) chooseKey(ctx context.Context, all []having) error {
+func (t *tableDiff) chooseKey(ctx context.Context, all []sideTable) error {
 	rowids, useful := true, len(all[0].primary) > 0
 	for _, of := range all {
 		rowids = rowids && of.rowid != "" && of.rowid == all[0].rowid
@@ -126,7 +126,7 @@ func (t *tableDiff) chooseKey(ctx context.Context, all []having) error {
 	case useful:
 		t.key = quoted(all[0].primary)
 	case rowids:
-		t.key, t.hidden = []string{all[0].rowid}, true
+		t.key, t.implicitRowid = []string{all[0].rowid}, true
 	default:
 		return errNoKey
 	}
@@ -134,8 +134,8 @@ func (t *tableDiff) chooseKey(ctx context.Context, all []having) error {
 }
 
 // insertAll emits an insert for every row of a table that exists only in the quarantined copy.
-func (t *tableDiff) all(ctx context.Context, of having) error {
-	t.columns, t.gone, t.blind = of.columns, false, false
+func (t *tableDiff) insertAll(ctx context.Context, of sideTable) error {
+	t.columns, t.dropped, t.baseUnknown = of.columns, false, false
 	return of.each(ctx, of.columns, func(row []any) error {
 		t.decide(nil, row, nil, nil)
 		return nil
@@ -143,7 +143,7 @@ func (t *tableDiff) all(ctx context.Context, of having) error {
 }
 
 // each calls do with the given columns of each row of the table.
-func (h having) each(ctx context.Context, columns []string, do func(row []any) error) error {
+func (h sideTable) each(ctx context.Context, columns []string, do func(row []any) error) error {
 	rows, err := h.conn.QueryContext(ctx, selection(h.table, columns))
 	if err != nil {
 		return err
@@ -162,7 +162,7 @@ func (h having) each(ctx context.Context, columns []string, do func(row []any) e
 }
 
 // byRowid compares the quarantined copy with the branch point by merging both in rowid order.
-func (t *tableDiff) byRowid(ctx context.Context, kept, before having) error {
+func (t *tableDiff) byRowid(ctx context.Context, kept, before sideTable) error {
 	a, err := t.walk(ctx, kept)
 	if err != nil {
 		return unreadable("the copy", err)
@@ -176,11 +176,11 @@ func (t *tableDiff) byRowid(ctx context.Context, kept, before having) error {
 	for a.row != nil || b.row != nil {
 		switch {
 		case b.row == nil || a.row != nil && a.id < b.id:
-			err = errors.Join(t.differ(ctx, []any{a.id}, a.row, nil), a.next())
+			err = errors.Join(t.compareRow(ctx, []any{a.id}, a.row, nil), a.next())
 		case a.row == nil || b.id < a.id:
-			err = errors.Join(t.differ(ctx, []any{b.id}, nil, b.row), b.next())
+			err = errors.Join(t.compareRow(ctx, []any{b.id}, nil, b.row), b.next())
 		default:
-			err = errors.Join(t.differ(ctx, []any{a.id}, a.row, b.row), a.next(), b.next())
+			err = errors.Join(t.compareRow(ctx, []any{a.id}, a.row, b.row), a.next(), b.next())
 		}
 		if err != nil {
 			return err
@@ -197,7 +197,7 @@ type walker struct {
 	row     []any // nil at the end
 }
 
-func (t *tableDiff) walk(ctx context.Context, of having) (*walker, error) {
+func (t *tableDiff) walk(ctx context.Context, of sideTable) (*walker, error) {
 	values := []string{of.rowid}
 	for _, c := range t.columns {
 		values = append(values, "+"+identifier(c))
@@ -230,8 +230,8 @@ func (w *walker) next() error {
 
 // byKey compares the quarantined copy with the branch point by looking up each side's rows in the other by
 // primary key.
-func (t *tableDiff) byKey(ctx context.Context, kept, before having) error {
-	err := t.lookUp(ctx, kept, before, func(key, a, b []any) error { return t.differ(ctx, key, a, b) })
+func (t *tableDiff) byKey(ctx context.Context, kept, before sideTable) error {
+	err := t.lookUp(ctx, kept, before, func(key, a, b []any) error { return t.compareRow(ctx, key, a, b) })
 	if err != nil {
 		return err
 	}
@@ -239,13 +239,13 @@ func (t *tableDiff) byKey(ctx context.Context, kept, before having) error {
 		if a != nil {
 			return nil
 		}
-		return t.differ(ctx, key, nil, b)
+		return t.compareRow(ctx, key, nil, b)
 	})
 }
 
 // lookUp calls each for every row of one side, with the other side's matching row or nil.
-func (t *tableDiff) lookUp(ctx context.Context, of, other having, each func(key, row, found []any) error) error {
-	stmt, err := t.finder(ctx, other)
+func (t *tableDiff) lookUp(ctx context.Context, of, other sideTable, each func(key, row, found []any) error) error {
+	stmt, err := t.prepareLookup(ctx, other)
 	if err != nil {
 		return err
 	}
@@ -261,7 +261,7 @@ func (t *tableDiff) lookUp(ctx context.Context, of, other having, each func(key,
 }
 
 // prepareLookup prepares a query that selects a row by its key.
-func (t *tableDiff) finder(ctx context.Context, of having) (*sql.Stmt, error) {
+func (t *tableDiff) prepareLookup(ctx context.Context, of sideTable) (*sql.Stmt, error) {
 	var tests []string
 	for _, c := range t.key {
 		tests = append(tests, c+" IS ?")
@@ -283,13 +283,13 @@ func (t *tableDiff) lookUpOne(ctx context.Context, stmt *sql.Stmt, key []any) ([
 
 // compareRow compares a row of the quarantined copy with its version at the branch point; either may be
 // nil. If they differ, it looks up the current version and calls decide.
-func (t *tableDiff) differ(ctx context.Context, key, kept, was []any) (err error) {
+func (t *tableDiff) compareRow(ctx context.Context, key, kept, was []any) (err error) {
 	if sameRow(kept, was) {
 		return nil
 	}
 	now := was
-	if t.look != nil {
-		if now, err = t.lookUpOne(ctx, t.look, key); err != nil {
+	if t.currentRow != nil {
+		if now, err = t.lookUpOne(ctx, t.currentRow, key); err != nil {
 			return unreadable("the database", err)
 		}
 	}

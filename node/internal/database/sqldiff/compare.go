@@ -73,14 +73,14 @@ func Compare(ctx context.Context, kept, now string, out Out, o Options) (report 
 		if err != nil {
 			return report, err
 		}
-		if c.blind = !known; known {
+		if c.branchUnknown = !known; known {
 			branch = path
 		}
 	}
 	if err := c.read(ctx, kept, branch, scratch); err != nil {
 		return report, err
 	}
-	if err := c.try(ctx, scratch); err != nil {
+	if err := c.dryRun(ctx, scratch); err != nil {
 		return report, err
 	}
 	return c.write()
@@ -91,15 +91,15 @@ type comparison struct {
 	kept, branch, now *side // branch == now if there is no separate branch point
 	out               Out
 	limit             int
-	blind             bool // the branch point is not known
+	branchUnknown     bool // the branch point is not known
 
-	schema   int
-	compared int
-	tables   []*Table
-	notes    []string // comments about differences that no statement resolves
-	steps    []*step
-	taken    map[reference]bool // lost rows whose key now belongs to another row
-	resting  []object           // triggers that the SQL drops and recreates
+	schema            int
+	compared          int
+	tables            []*Table
+	notes             []string // comments about differences that no statement resolves
+	steps             []*step
+	taken             map[reference]bool // lost rows whose key now belongs to another row
+	suspendedTriggers []object           // triggers that the SQL drops and recreates
 }
 
 // read opens the three databases and compares their schemas and rows.
@@ -123,9 +123,9 @@ func (c *comparison) read(ctx context.Context, kept, branch, now string) (err er
 			return err
 		}
 	}
-	c.definitions()
-	for _, name := range c.names() {
-		if err := c.one(ctx, name); err != nil {
+	c.compareSchemas()
+	for _, name := range c.tableNames() {
+		if err := c.compareTable(ctx, name); err != nil {
 			return err
 		}
 	}
@@ -134,14 +134,14 @@ func (c *comparison) read(ctx context.Context, kept, branch, now string) (err er
 
 // compareTable compares one table. It records any error in the table's result, and fails only if ctx is
 // done.
-func (c *comparison) one(ctx context.Context, name string) error {
-	t := &tableDiff{comparison: c, found: &Table{Name: name}}
-	t.found.Err = t.run(ctx)
+func (c *comparison) compareTable(ctx context.Context, name string) error {
+	t := &tableDiff{comparison: c, stats: &Table{Name: name}}
+	t.stats.Err = t.run(ctx)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	c.compared++
-	if f := t.found; f.Err != nil || f.Kept+f.Now+f.Changed > 0 {
+	if f := t.stats; f.Err != nil || f.Kept+f.Now+f.Changed > 0 {
 		c.tables = append(c.tables, f)
 	}
 	return nil
