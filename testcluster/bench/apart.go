@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// apart gives the last processor to some processes and all others to the rest, until together is called. What they start
-// inherits that.
+// isolateCPUs pins the processes in isolated to the last CPU and those in rest to all other CPUs, until
+// restore is called. Child processes inherit the affinity.
 func apart(rest, some []int) (together func(), err error) {
 	var all, last unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &all); err != nil {
@@ -30,7 +30,7 @@ func apart(rest, some []int) (together func(), err error) {
 	return func() { confine(&all, append(rest, some...)...) }, nil
 }
 
-// confine has all threads of processes run on some processors. Those that have ended are left out.
+// setAffinity pins all threads of the given processes to cpus. It ignores processes that have exited.
 func confine(cpus *unix.CPUSet, pids ...int) {
 	for _, pid := range pids {
 		threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))

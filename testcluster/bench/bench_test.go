@@ -187,7 +187,7 @@ func TestChosen(t *testing.T) {
 	}
 }
 
-// Every round has every configuration once, each first in its turn.
+// Every round measures each configuration once, and the order rotates between rounds.
 func TestRounds(t *testing.T) {
 	b := &bench{settings: settings{Rounds: 4}}
 	var got [][2]int
@@ -210,7 +210,7 @@ func TestCPUTime(t *testing.T) {
 	}
 }
 
-// What this process uses is seen.
+// readUsage reports this process's memory and open files.
 func TestUse(t *testing.T) {
 	before := use(os.Getpid())
 	f, err := os.Open(os.DevNull)
@@ -234,7 +234,7 @@ func TestLookAround(t *testing.T) {
 	}
 }
 
-// A copy over TLS is a copy.
+// copyFile produces an identical file.
 func TestCopyOverTLS(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(dir+"/a", bytes.Repeat([]byte("page"), 100_000), 0o644); err != nil {
@@ -252,7 +252,7 @@ func TestCopyOverTLS(t *testing.T) {
 	}
 }
 
-// Damage is in one page of a hundred, and nowhere in the first.
+// damage corrupts 1% of the pages and never the first one.
 func TestDamage(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
 	if err := os.WriteFile(path, make([]byte, 1000*pageSize), 0o644); err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// bulk measures a load of many rows, in transactions of a thousand and in a
-// single one, until both followers show the last row.
+// bulk measures the time until a bulk load is visible on both followers, with 1,000 rows per transaction
+// and with a single transaction.
 func (b *bench) bulk(ctx context.Context) error {
 	bare, err := b.plain("bare")
 	if err != nil {
@@ -53,14 +53,14 @@ func (b *bench) bulk(ctx context.Context) error {
 	return nil
 }
 
-// load returns the seconds that a load takes.
+// load runs the load application and returns its duration in seconds.
 func (b *bench) load(args []string) (float64, error) {
 	r, err := b.do("load", args...)
 	return float64(r.Last-r.First) / 1e9, err
 }
 
-// loadVisible returns the seconds from a load's beginning to its last row's
-// being visible on all followers.
+// loadVisible runs a load on the primary and returns the seconds from its start until its last row is
+// visible on all followers.
 func (b *bench) loadVisible(ctx context.Context, c *testcluster.Cluster, args []string) (float64, error) {
 	r, err := b.do("load", append(args, "--db", c.Nodes[0].DB(testcluster.DatabaseName))...)
 	if err != nil {
@@ -74,7 +74,7 @@ func (b *bench) loadVisible(ctx context.Context, c *testcluster.Cluster, args []
 	return float64(app.Clock()-r.First) / 1e9, equal(ctx, c)
 }
 
-// visible waits until a node's copy shows the row of that number.
+// waitVisible polls n's replica until it contains the given row ID.
 func visible(ctx context.Context, n *testcluster.Node, row int64) error {
 	conn, err := app.Open(n.DB(testcluster.DatabaseName), app.Settings{Busy: 5 * time.Second})
 	if err != nil {
@@ -96,11 +96,11 @@ func visible(ctx context.Context, n *testcluster.Node, row int64) error {
 	}
 }
 
-// peakLimit is what bounded memory means for a follower, in MB: as much for any
-// load, and well below the smallest one that is measured at full size.
+// peakLimit is the target for a follower's peak memory, in MB. It does not depend on the size of the load,
+// and is well below the size of the default load.
 const peakLimit = 160
 
-// addPeaks adds the most memory that the nodes ever took.
+// addPeaks reports the peak memory use of the followers and of the primary.
 func (b *bench) addPeaks(c *testcluster.Cluster, bytes int64) {
 	var follower float64
 	for _, n := range c.Nodes[1:] {
@@ -112,7 +112,7 @@ func (b *bench) addPeaks(c *testcluster.Cluster, bytes int64) {
 		Values: values{"max": float64(use(c.Nodes[0].PID()).peak) / mega}, Count: 1})
 }
 
-// lastRow returns the number of the last row in a database's table load.
+// lastRow returns the highest row ID in the load table of db.
 func (b *bench) lastRow(db string) (last int64, err error) {
 	conn, err := app.Open(db, app.Settings{Busy: 5 * time.Second})
 	if err != nil {

@@ -20,15 +20,15 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// changes measures what it costs an application at full speed that nodes keep lists of changed rows, and how long after
-// a commit a program is told of its row.
+// changes measures how much the change log slows down a writer at full speed, and the latency from a commit
+// to its change event.
 func (b *bench) changes(ctx context.Context) error {
 	if why := b.lacks("run", "--changes"); why != "" {
 		b.skip("changes", why)
 		return nil
 	}
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body) // what is cut off comes again
+		_, _ = io.Copy(io.Discard, r.Body) // a truncated delivery is retried
 	}))
 	defer receiver.Close()
 	hook := "hook=" + receiver.URL + "#secret=whsec_" + base64.StdEncoding.EncodeToString(make([]byte, 32))
@@ -56,7 +56,8 @@ func (b *bench) changes(ctx context.Context) error {
 	return nil
 }
 
-// listsCost compares an application's speed in clusters of a size: without lists, with them, and with a webhook too.
+// changeLogCost compares write throughput and CPU use in clusters of the given size: without the change
+// log, with it, and with a webhook sink as well.
 func (b *bench) listsCost(ctx context.Context, size int, hook string) (err error) {
 	name, least := "alone", 0.9
 	if size > 1 {
@@ -77,7 +78,7 @@ func (b *bench) listsCost(ctx context.Context, size int, hook string) (err error
 			followers = append(followers, n.PID())
 		}
 	}
-	if size > 1 { // as if they had hosts of their own; applications are children of this process
+	if size > 1 { // simulate separate hosts; applications inherit this process's CPUs
 		together, err := apart(append(primaries, os.Getpid()), followers)
 		if err != nil {
 			return err
@@ -87,7 +88,7 @@ func (b *bench) listsCost(ctx context.Context, size int, hook string) (err error
 	return errors.Join(b.rates(all), b.shares(all, primaries))
 }
 
-// shares compares what the contenders' lsnode uses of a processor at 1,000 commits a second.
+// cpuUsage reports the CPU use of each contender's primary at 1,000 commits per second.
 func (b *bench) shares(all []contender, pids []int) error {
 	shares := make([][]float64, len(all))
 	err := b.rounds(len(all), func(_, i int) error {
@@ -105,7 +106,8 @@ func (b *bench) shares(all []contender, pids []int) error {
 	return nil
 }
 
-// told returns how long after each commit its event was there.
+// eventLags commits at the given rate and returns, for each commit, the nanoseconds until its change event
+// arrived from a follower.
 func (b *bench) told(ctx context.Context, c *testcluster.Cluster, rate int) ([]int64, error) {
 	token, err := os.ReadFile(filepath.Join(c.Nodes[1].DataDir, api.TokenFile))
 	if err != nil {
@@ -150,7 +152,8 @@ func (b *bench) told(ctx context.Context, c *testcluster.Cluster, rate int) ([]i
 		return nil, err
 	}
 	last <- done.Seq
-	if _, err := b.do("stamp", "--db", first(c), "--count", "1"); err != nil { // so that there is one more event
+	// an extra event makes the callback check for completion
+	if _, err := b.do("stamp", "--db", first(c), "--count", "1"); err != nil {
 		return nil, err
 	}
 	if err := <-ended; err != reached {

@@ -1,48 +1,46 @@
-// Command bench measures lsnode with real processes on this machine, beside bare
-// SQLite, Litestream and rqlite doing the same work, and prints each figure with
-// its aim.
+// Command bench benchmarks lsnode with real processes on the local machine. It compares lsnode with bare
+// SQLite, Litestream and rqlite doing the same work, and prints each result (a "figure") with its targets
+// ("aims").
 //
 //	go run ./testcluster/bench [-quick | -long] [-parts lag,rate,…] [-rounds 5] [-rqlited PATH] [-json FILE]
 //
 //	part ── rounds ──▶ contender, contender, … ──▶ samples ──▶ figure: values, aims, met or missed
-//	                                                             └─▶ table, and JSON with the machine
+//	                                                             └─▶ table, and JSON with machine details
 //
-// Rounds are interleaved: each measures every configuration once, beginning with
-// another one, so that what else the machine does falls on all of them. A ratio
-// is the median of the ratios of each round; percentiles are of the samples of
-// all rounds together.
+// Rounds are interleaved. Each round measures every configuration once and starts with a different one, so
+// that background load affects them all equally. A reported ratio is the median of the per-round ratios.
+// Percentiles are computed over the samples of all rounds.
 //
-// The parts, of which -parts chooses some:
+// The -parts flag selects from these benchmarks:
 //
-//	lag         from COMMIT's return to visible in another process's reader on a follower
-//	rate        commits a second at full speed ÷ bare SQLite's; Litestream's too
-//	latency     commits at 1,000/s, and the worst of three saturating writers ÷ bare SQLite's
-//	bulk        a load of many rows until both followers show it, beside bare SQLite's load
-//	sync        commits durable on a majority, with 1 and 16 clients ÷ rqlite's writes
-//	reads       reads a second on a follower ÷ of a plain database under as many commits
-//	vanish      from the primary's host being cut off to the first commit elsewhere (needs root)
-//	kill        the same from SIGKILL of the primary's lsnode, whose guard lives
-//	switchover  between two successful writes
-//	two         two hosts and a store that votes: failover, syncs, requests to it
-//	seed        a new node ÷ copying the file over one TLS connection
-//	repair      1% of the pages ÷ reading both files once
-//	restore     from a real S3 server ÷ litestream restore
-//	requests    to a real S3 server and bytes sent there, idle and at 100 commits/s ÷ litestream replicate
-//	start       to primary with a large database, less with a small one
-//	idle        CPU, memory and descriptors of many idle databases; Litestream's too
-//	databases, followers, sizes: lag and CPU as their number grows
-//	many        until 100 and 1,000 databases can be written on another node
+//	lag         time from COMMIT returning until a reader on a follower sees the row
+//	rate        commits per second at full speed, against bare SQLite and Litestream
+//	latency     commit latency at 1,000/s and with three saturating writers, against bare SQLite
+//	bulk        time until a bulk load is visible on both followers, against bare SQLite
+//	changes     write overhead of the change log, and latency of change events
+//	sql         latency of remote writes, and the cost of remote readers
+//	sync        commits durable on a quorum with 1, 4 and 16 clients, against rqlite
+//	reads       reads per second on a follower, against a plain database under the same writes
+//	vanish      failover time after the primary's host is partitioned (needs root)
+//	kill        failover time after SIGKILL of the primary's lsnode, with its guard alive
+//	switchover  gap between successful writes during a switchover
+//	two         failover, syncs and S3 requests with two hosts and a voting archive
+//	seed        time to seed a new node, against copying the file over one TLS connection
+//	repair      time to repair 1% of the pages, against reading both files once
+//	restore     restore from a real S3 server, against litestream restore
+//	requests    S3 requests and bytes, idle and at 100 commits/s, against litestream replicate
+//	start       startup time with a large and with a small database
+//	idle        CPU, memory and file descriptors for many idle databases, against Litestream
+//	many        time until 100 and 1,000 databases are writable on a new primary
+//	databases, followers, sizes  lag and CPU as each of these grows
 //
-// What can't be measured (no root for network namespaces, an lsnode without a
-// command) is listed as skipped, with the reason. -quick runs everything small,
-// to see that it works: its figures mean nothing. -long adds 5,000 databases and
-// 4 GB.
+// A benchmark that cannot run, for example without root for network namespaces or because lsnode lacks a
+// command, is listed as skipped with the reason. The -quick flag is a smoke test whose results are
+// meaningless. The -long flag adds 5,000 databases and 4 GB.
 //
-// The requests of an idle database are counted before it is loaded: what is merged
-// because of commits, half a minute, five minutes and an hour after them, is part of
-// what these cost, and comes once.
+// Idle requests are counted before any load is applied. Commits trigger archive compactions 30 seconds,
+// five minutes and an hour later, and those are a one-time cost of the commits, not of idling.
 //
-// The comparison with rqlite needs an rqlited binary, and is skipped without
-// -rqlited. Litestream and the S3 server are built from the modules below
-// tools. Timings are measured here and never asserted in tests.
+// The comparison with rqlite is skipped unless -rqlited names a binary. Litestream and the S3 server are
+// built from the modules under tools/. Timings are measured here and never asserted in tests.
 package main

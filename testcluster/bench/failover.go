@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// group is a cluster with the bank on every node: each tries to write all the
-// time, and one is let.
+// group is a cluster with a bank application on every node. All banks continuously attempt writes, and only
+// the one on the primary succeeds.
 type group struct {
 	*testcluster.Cluster
 	banks map[*testcluster.Node]*app.Child
@@ -37,9 +37,9 @@ func (g *group) record(n *testcluster.Node) string {
 	return filepath.Join(filepath.Dir(n.LogFile), "commits")
 }
 
-// retry is how long an application waits after it was refused; it counts in every gap. If
-// it were a millisecond, the applications on two followers would use a third of a small
-// machine, and lack of that would be most of the gap.
+// retry is how long an application waits after a rejected write. It contributes to every measured gap. At
+// one millisecond, the applications on two followers would use a third of a small machine's CPU, and that
+// contention would dominate the gap.
 const retry = 5 * time.Millisecond
 
 func (g *group) start(n *testcluster.Node) (err error) {
@@ -50,14 +50,14 @@ func (g *group) start(n *testcluster.Node) (err error) {
 
 func (g *group) close() {
 	for _, bank := range g.banks {
-		if bank != nil { // it did not start
+		if bank != nil { // nil if it failed to start
 			bank.Kill()
 		}
 	}
 	g.Close()
 }
 
-// ready waits until the cluster is whole and the primary's bank writes.
+// ready waits until the cluster has settled and the primary's bank is committing, and returns the primary.
 func (g *group) ready(ctx context.Context) (*testcluster.Node, error) {
 	if err := g.WaitSettled(ctx); err != nil {
 		return nil, err
@@ -70,7 +70,7 @@ func (g *group) ready(ctx context.Context) (*testcluster.Node, error) {
 	return primary, reported(ctx, g.banks[primary], func(r app.Report) bool { return r.First != 0 && r.Count > count+100 })
 }
 
-// verify ends the banks and looks for every commit that they saw succeed.
+// verify stops the banks and checks that none of their successful commits was lost.
 func (g *group) verify(ctx context.Context) (testcluster.Verdict, error) {
 	var records []string
 	for n, bank := range g.banks {
@@ -84,8 +84,8 @@ func (g *group) verify(ctx context.Context) (testcluster.Verdict, error) {
 
 const oneRun = time.Minute
 
-// kill ends lsnode on the primary again and again. Its guard and the
-// application live: the guard closes the database and tells the others.
+// kill measures failover time by repeatedly killing lsnode on the primary. The application and the guard
+// survive; the guard fences the database and notifies the other nodes.
 func (b *bench) kill(ctx context.Context) error {
 	return b.failovers(ctx, failure{
 		name: "first commit elsewhere after SIGKILL of the primary's lsnode",
@@ -95,8 +95,8 @@ func (b *bench) kill(ctx context.Context) error {
 	})
 }
 
-// vanish cuts the primary's host off again and again: its packets are dropped,
-// all its processes live, and the others have to wait for the end of its lease.
+// vanish measures failover time by repeatedly partitioning the primary's host. Its packets are dropped
+// while its processes keep running, so the other nodes must wait for its lease to expire.
 func (b *bench) vanish(ctx context.Context) error {
 	if why := testcluster.NetworkMissing(); why != "" {
 		return &unfit{why}
@@ -110,16 +110,16 @@ func (b *bench) vanish(ctx context.Context) error {
 	})
 }
 
-// failure is what happens to a primary, and how it ends.
+// failure is a fault to inject into the primary (do), and the recovery from it (undo).
 type failure struct {
 	name      string
-	namespace bool // each node has a network namespace of its own
+	namespace bool // run each node in its own network namespace
 	aims      []aim
 	do, undo  func(*group, *testcluster.Node) error
 }
 
 func (b *bench) failovers(ctx context.Context, f failure) error {
-	// Automatic timing would rise after the first host returns. Each run is to measure a quiet cluster.
+	// Fix the timing level. Automatic timing would raise it after the first failure and skew the later runs.
 	g, err := b.group(ctx, testcluster.Options{Namespace: f.namespace, Args: []string{"--timing", "lan"}}, "cluster")
 	if err != nil {
 		return err
@@ -167,7 +167,7 @@ func (f failure) once(ctx context.Context, g *group) (int64, error) {
 	return first - failed, nil
 }
 
-// switchover hands the primary over again and again.
+// switchover measures the gap in writes over repeated switchovers.
 func (b *bench) switchover(ctx context.Context) error {
 	g, err := b.group(ctx, testcluster.Options{}, "cluster")
 	if err != nil {
@@ -210,7 +210,7 @@ func (b *bench) switchoverOnce(ctx context.Context, g *group) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	// Refused by now, the old bank has said what its last commit was.
+	// Wait for the old primary's bank to report a rejection. That report has the time of its last commit.
 	old := g.banks[primary]
 	refused := old.Last().Refused
 	if err := reported(ctx, old, func(r app.Report) bool { return r.Refused > refused }); err != nil {

@@ -8,25 +8,25 @@ import (
 	"time"
 )
 
-// values are what was measured of one thing, by kind: p50, p99, ratio, median …
+// values holds the statistics of one measurement by name, such as "p50", "ratio" or "median".
 type values map[string]float64
 
-// kinds is the order in which values are printed; others follow.
+// kinds is the order in which statistics are printed. Any others follow alphabetically.
 var kinds = []string{"ratio", "median", "p50", "p99", "p99.99", "min", "max"}
 
-// figure is one measured quantity with its aims.
+// figure is one benchmark result together with its targets.
 type figure struct {
 	Part   string    `json:"part"`
 	Name   string    `json:"name"`
 	Unit   string    `json:"unit"`
 	Values values    `json:"values"`
-	Rounds []float64 `json:"rounds,omitempty"` // of which the main value is the median
-	Count  int       `json:"count"`            // of samples
+	Rounds []float64 `json:"rounds,omitempty"` // the main value in each round
+	Count  int       `json:"count"`            // number of samples
 	Aims   []aim     `json:"aims,omitempty"`
-	Met    *bool     `json:"met,omitempty"` // all of them; nil: there is none
+	Met    *bool     `json:"met,omitempty"` // whether all aims were met; nil if there are none
 }
 
-// aim bounds one kind of value.
+// aim is a target: an upper or lower limit for one statistic.
 type aim struct {
 	Kind    string   `json:"kind"`
 	AtMost  *float64 `json:"at_most,omitempty"`
@@ -36,7 +36,7 @@ type aim struct {
 func atMost(kind string, limit float64) aim  { return aim{Kind: kind, AtMost: &limit} }
 func atLeast(kind string, limit float64) aim { return aim{Kind: kind, AtLeast: &limit} }
 
-// met tells whether the values keep the bound. What was not measured does not.
+// met reports whether v meets the target. A missing or NaN statistic does not.
 func (a aim) met(v values) bool {
 	got, ok := v[a.Kind]
 	switch {
@@ -49,7 +49,7 @@ func (a aim) met(v values) bool {
 	}
 }
 
-// String returns the bound as a person writes it.
+// String formats the target, for example as "p50 <= 1".
 func (a aim) String() string {
 	if a.AtMost != nil {
 		return fmt.Sprintf("%s <= %v", a.Kind, *a.AtMost)
@@ -57,7 +57,7 @@ func (a aim) String() string {
 	return fmt.Sprintf("%s >= %v", a.Kind, *a.AtLeast)
 }
 
-// judge sets Met.
+// evaluate sets f.Met if the figure has any targets.
 func (f *figure) judge() {
 	if len(f.Aims) == 0 {
 		return
@@ -66,7 +66,7 @@ func (f *figure) judge() {
 	f.Met = &met
 }
 
-// text returns the values for people.
+// text formats the values for display.
 func (f *figure) text() string {
 	var parts []string
 	rest := sortedKeys(f.Values)
@@ -89,8 +89,8 @@ func sortedKeys(v values) []string {
 	return keys
 }
 
-// spread returns the distribution of samples, each divided by unit. The extreme
-// percentile is given only where there are samples enough to speak of it.
+// percentiles returns the p50, p99 and maximum of samples, divided by unit. It includes p99.99 only if
+// there are at least 10,000 samples.
 func spread(samples []int64, unit time.Duration) values {
 	s := slices.Sorted(slices.Values(samples))
 	v := values{
@@ -104,8 +104,7 @@ func spread(samples []int64, unit time.Duration) values {
 	return v
 }
 
-// quantile returns the smallest sample that at least the share q of all does
-// not exceed; 0 if there is none. The samples are sorted.
+// quantile returns the nearest-rank q-quantile of sorted, or 0 if sorted is empty.
 func quantile(sorted []int64, q float64) float64 {
 	if len(sorted) == 0 {
 		return 0
@@ -122,7 +121,7 @@ func median(v []float64) float64 {
 	return (s[(len(s)-1)/2] + s[len(s)/2]) / 2
 }
 
-// ratios divides round by round; what has no counterpart is left out.
+// ratios returns of[i]/by[i] for each round, skipping rounds with a missing value or a zero divisor.
 func ratios(of, by []float64) []float64 {
 	var out []float64
 	for i := range min(len(of), len(by)) {
@@ -133,7 +132,7 @@ func ratios(of, by []float64) []float64 {
 	return out
 }
 
-// each applies f to every member.
+// each returns the result of applying f to each element of all.
 func each[T any](all []T, f func(T) float64) []float64 {
 	out := make([]float64, len(all))
 	for i, one := range all {
@@ -142,7 +141,7 @@ func each[T any](all []T, f func(T) float64) []float64 {
 	return out
 }
 
-// compared is a figure of a ratio, with the spread of its rounds.
+// ratioFigure returns a figure with the median, minimum and maximum of the per-round ratios of[i]/by[i].
 func compared(name string, of, by []float64, aims ...aim) figure {
 	r := ratios(of, by)
 	if len(r) == 0 {
@@ -154,7 +153,7 @@ func compared(name string, of, by []float64, aims ...aim) figure {
 	}
 }
 
-// typical is a figure of the median of rounds, with their spread.
+// medianFigure returns a figure with the median, minimum and maximum of rounds.
 func typical(name, unit string, rounds []float64, aims ...aim) figure {
 	if len(rounds) == 0 {
 		return figure{Name: name, Unit: unit, Aims: aims, Values: values{}}

@@ -11,16 +11,15 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// load is a measurement of lag on some followers and of what the nodes use
-// meanwhile.
+// loadResult holds the replication lags and resource use measured during one run under load.
 type loaded struct {
 	lags               []int64
-	primary, followers float64 // percent of a core; of all followers together
-	memory             float64 // MB of the primary
+	primary, followers float64 // CPU use in percent of a core; followers is their total
+	memory             float64 // the primary's memory, in MB
 }
 
-// underLoad stamps rows into the first node's database and looks for them on the
-// followers of those numbers.
+// underLoad writes to the first node at the given rate, and measures resource use and the lag on the nodes
+// whose indexes are in on.
 func (b *bench) underLoad(ctx context.Context, c *testcluster.Cluster, rate int, on []int) (l loaded, err error) {
 	var pids []int
 	for _, n := range c.Nodes[1:] {
@@ -28,7 +27,7 @@ func (b *bench) underLoad(ctx context.Context, c *testcluster.Cluster, rate int,
 	}
 	primary := processes(c.Nodes[0])
 	before, others, begun := use(primary...), use(pids...), time.Now()
-	// A millisecond between two looks: many who look cost more than what is measured.
+	// Poll only once per millisecond, so that polling does not outweigh the work being measured.
 	l.lags, err = b.lagOn(ctx, c, rate, on, time.Millisecond)
 	took := time.Since(begun)
 	after := use(primary...)
@@ -37,7 +36,7 @@ func (b *bench) underLoad(ctx context.Context, c *testcluster.Cluster, rate int,
 	return l, err
 }
 
-// lagOn measures lag on several followers, one after the other.
+// lagOn measures lag on each of the given followers in turn.
 func (b *bench) lagOn(ctx context.Context, c *testcluster.Cluster, rate int, on []int,
 	pause time.Duration) (all []int64, err error) {
 	for _, i := range on {
@@ -50,7 +49,7 @@ func (b *bench) lagOn(ctx context.Context, c *testcluster.Cluster, rate int, on 
 	return all, nil
 }
 
-// addLoaded adds what was measured in all rounds of one configuration.
+// addLoadResults reports the results of all rounds of one configuration.
 func (b *bench) addLoaded(name string, all []loaded, aims ...aim) {
 	var lags []int64
 	for _, l := range all {
@@ -62,11 +61,11 @@ func (b *bench) addLoaded(name string, all []loaded, aims ...aim) {
 	b.add(typical(name+": memory of the primary", "MB", each(all, func(l loaded) float64 { return l.memory })))
 }
 
-// busyDatabases is how many databases are written to, however many there are.
+// busyDatabases is the maximum number of databases that receive background writes.
 const busyDatabases = 10
 
-// growDatabases measures lag of one database at 50 commits a second, while 100 a second
-// go to ten in turn, with more and more of which nothing changes.
+// growDatabases measures the lag of one database at 50 commits per second as the total number of databases
+// grows. Another 100 commits per second are spread over up to ten databases; the rest are idle.
 func (b *bench) growDatabases(ctx context.Context) error {
 	for _, n := range []int{1, 10, 100, 1000} {
 		if n > b.Databases {
@@ -110,8 +109,8 @@ func (b *bench) withDatabases(ctx context.Context, n int) error {
 	return nil
 }
 
-// growFollowers measures lag at 100 commits a second with more and more
-// followers, all of which have to stream.
+// growFollowers measures lag at 100 commits per second as the number of followers grows. All followers must
+// keep streaming.
 func (b *bench) growFollowers(ctx context.Context) error {
 	perFollower := map[int]float64{}
 	for _, n := range []int{1, 4, 16, 50} {
@@ -163,7 +162,7 @@ func (b *bench) withFollowers(ctx context.Context, n int) ([]loaded, error) {
 	return all, b.allStream(ctx, c)
 }
 
-// allStream checks that every follower streams still, all asked at once.
+// checkStreaming queries all followers concurrently and returns an error if any is not streaming.
 func (b *bench) allStream(ctx context.Context, c *testcluster.Cluster) error {
 	errs := make([]error, len(c.Nodes)-1)
 	var wg sync.WaitGroup
@@ -184,8 +183,7 @@ func (b *bench) allStream(ctx context.Context, c *testcluster.Cluster) error {
 	return nil
 }
 
-// growSize measures lag at 500 commits a second with larger and larger
-// databases.
+// growSize measures lag at 500 commits per second as the database size grows.
 func (b *bench) growSize(ctx context.Context) error {
 	for _, mb := range []int64{10, 100, 1024, 4096} {
 		if mb > b.SizeMB {

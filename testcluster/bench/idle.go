@@ -14,15 +14,13 @@ import (
 )
 
 const (
-	// idleAfter is how long after their start databases are idle: what a start brings
-	// with it has been done then.
+	// idleAfter is how long to wait for startup work to finish before measuring.
 	idleAfter = 20 * time.Second
-	// idleTime is how long idle processes are looked at: what is done once in a while is
-	// done every minute.
+	// idleTime is how long idle processes are measured. It covers periodic work, which runs every minute.
 	idleTime = time.Minute
 )
 
-// idle measures what many idle databases cost one node, and Litestream.
+// idle measures the resources that lsnode and Litestream use for many idle databases.
 func (b *bench) idle(ctx context.Context) error {
 	counts := []int{min(1000, b.Databases)}
 	if b.Databases > 1000 {
@@ -36,7 +34,7 @@ func (b *bench) idle(ctx context.Context) error {
 	return b.idleLitestream(ctx, counts[0])
 }
 
-// many makes the databases app and so many others, less one, in a directory.
+// createDatabases creates n small bank databases in dir. The first is named [testcluster.DatabaseName].
 func (b *bench) many(dir string, n int) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("make databases: %w", err)
@@ -61,7 +59,8 @@ func (b *bench) many(dir string, n int) error {
 	return nil
 }
 
-// manyDatabases makes a cluster whose nodes have so many databases, and starts it.
+// manyDatabases starts a cluster with the given number of databases and waits until every node serves all
+// of them.
 func (b *bench) manyDatabases(ctx context.Context, name string, databases int,
 	o testcluster.Options) (*testcluster.Cluster, error) {
 	c, err := b.cluster(name, o)
@@ -92,7 +91,7 @@ func (b *bench) manyDatabases(ctx context.Context, name string, databases int,
 	return c, nil
 }
 
-// served counts the databases that a node serves.
+// served returns the number of databases in state "primary" or "streaming".
 func served(s testcluster.Status) (n int) {
 	for _, d := range s.Databases {
 		if d.State == "primary" || d.State == "streaming" {
@@ -102,7 +101,7 @@ func served(s testcluster.Status) (n int) {
 	return n
 }
 
-// processes are those of a node: lsnode and its guard.
+// processes returns the PIDs of a node's guard and lsnode processes.
 func processes(n *testcluster.Node) []int { return append(n.Guards(), n.PID()) }
 
 func (b *bench) idleNode(ctx context.Context, databases int) error {
@@ -118,17 +117,16 @@ func (b *bench) idleNode(ctx context.Context, databases int) error {
 		return b.addIdle(ctx, name, databases, processes(c.Nodes[0]), nil)
 	}
 	aims := idleAims{cpu: 1, memory: 120 * float64(databases) / 1000, files: 7}
-	if databases > 1000 { // it has to work, no more
+	if databases > 1000 { // at this scale the CPU target is looser
 		aims.cpu = 5
 	}
 	return b.addIdle(ctx, name, databases, processes(c.Nodes[0]), &aims)
 }
 
-// idleAims are the most that is to be used: percent of a core, MB, descriptors a
-// database.
+// idleAims are upper limits: CPU in percent of a core, memory in MB, and file descriptors per database.
 type idleAims struct{ cpu, memory, files float64 }
 
-// addIdle measures processes that have nothing to do.
+// addIdle measures and reports the resource use of idle processes.
 func (b *bench) addIdle(ctx context.Context, name string, databases int, pids []int, aims *idleAims) error {
 	after, length := idleAfter, idleTime
 	if b.Quick {
@@ -159,7 +157,7 @@ func (b *bench) addIdle(ctx context.Context, name string, databases int, pids []
 	return nil
 }
 
-// pause returns after a while, or when ctx ends.
+// pause sleeps for length or until ctx is done.
 func pause(ctx context.Context, length time.Duration) {
 	select {
 	case <-ctx.Done():

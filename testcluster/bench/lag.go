@@ -9,9 +9,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// lag measures how long a commit takes to become visible to a reader in another
-// process, on one of two followers, at several rates and both kinds of
-// synchronous.
+// lag measures the time from a commit until a reader on one of two followers sees it, at several commit
+// rates and with PRAGMA synchronous set to NORMAL and to FULL.
 func (b *bench) lag(ctx context.Context) error {
 	c, err := b.started(ctx, "cluster", testcluster.Options{})
 	if err != nil {
@@ -60,7 +59,7 @@ func (b *bench) lag(ctx context.Context) error {
 
 func lagAims(p50, p99 float64) []aim { return []aim{atMost("p50", p50), atMost("p99", p99)} }
 
-// warm makes the table and waits until every node has it.
+// warm creates the stamp table, commits 200 rows and waits until every node has them.
 func (b *bench) warm(ctx context.Context, c *testcluster.Cluster) error {
 	if _, err := b.do("stamp", "--db", c.Nodes[0].DB(testcluster.DatabaseName), "--count", "200"); err != nil {
 		return err
@@ -68,7 +67,7 @@ func (b *bench) warm(ctx context.Context, c *testcluster.Cluster) error {
 	return equal(ctx, c)
 }
 
-// equal waits until all nodes have the same.
+// waitEqual waits up to a minute for all nodes to have the same database state.
 func equal(ctx context.Context, c *testcluster.Cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -76,13 +75,13 @@ func equal(ctx context.Context, c *testcluster.Cluster) error {
 	return err
 }
 
-// lagged is one measurement of lag: rows stamped into one file at a rate, looked
-// for in another.
+// lagConfig configures one lag measurement: rows are written to the file from at the given rate and watched
+// for in the file to.
 type lagged struct {
 	from, to string
 	rate     int
 	sync     string
-	pause    time.Duration // between two looks
+	pause    time.Duration // the watcher's poll interval
 }
 
 func (b *bench) lagOnce(ctx context.Context, l lagged) ([]int64, error) {
@@ -101,7 +100,7 @@ func (b *bench) lagOnce(ctx context.Context, l lagged) ([]int64, error) {
 	return whenSeen(ctx, watch, done)
 }
 
-// whenSeen waits until all that was committed was seen, and returns the lags.
+// collectLags waits until the watcher has seen every committed row, stops it, and returns the lags.
 func whenSeen(ctx context.Context, watch *app.Child, done app.Report) ([]int64, error) {
 	if err := reported(ctx, watch, func(r app.Report) bool { return r.Seq >= done.Seq }); err != nil {
 		return nil, err
@@ -113,8 +112,8 @@ func whenSeen(ctx context.Context, watch *app.Child, done app.Report) ([]int64, 
 	return lags(done, seen)
 }
 
-// lags joins when each row was committed with when it was seen. Seen before
-// COMMIT had returned counts as at once.
+// lags returns the time between commit and first sighting for each row. A row seen before its COMMIT
+// returned has a lag of zero.
 func lags(committed, seen app.Report) ([]int64, error) {
 	n := len(committed.Values)
 	if seen.Seq != committed.Seq || len(seen.Values) < n {

@@ -14,7 +14,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// built is where a program is that another module pins, built once.
+// build returns the path of an external binary. It uses given if that is set, and otherwise builds pkg in
+// module, at most once per run.
 func (b *bench) build(ctx context.Context, given, module, pkg string) (string, error) {
 	if given != "" {
 		return filepath.Abs(given)
@@ -49,13 +50,13 @@ func (b *bench) litestream(ctx context.Context) (string, error) {
 	return path, nil
 }
 
-// server is a process that runs until it is stopped.
+// server is a background process that runs until it is stopped.
 type server struct {
 	cmd *exec.Cmd
 	log string
 }
 
-// serve starts a program whose output goes to a file of that name.
+// serve starts argv in the background, with its output in name.log in the current part's directory.
 func (b *bench) serve(name string, env []string, argv ...string) (*server, error) {
 	if err := os.MkdirAll(b.place(""), 0o755); err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
@@ -75,13 +76,13 @@ func (b *bench) serve(name string, env []string, argv ...string) (*server, error
 	return s, nil
 }
 
-// stop kills the process and waits until it is gone.
+// stop kills the process and waits for it to exit.
 func (s *server) stop() {
 	s.cmd.Process.Kill() //nolint:errcheck // it may have ended
 	s.cmd.Wait()         //nolint:errcheck // it was killed
 }
 
-// until waits until cond holds.
+// until polls cond for up to two minutes. On timeout, the error includes the end of the server's log.
 func (s *server) until(ctx context.Context, what string, cond func() bool) error {
 	for limit := time.Now().Add(2 * time.Minute); !cond(); time.Sleep(10 * time.Millisecond) {
 		if ctx.Err() != nil || time.Now().After(limit) {
@@ -97,8 +98,8 @@ func tailOf(path string) string {
 	return text[max(0, len(text)-2000):]
 }
 
-// litestreamReplicate has Litestream replicate a database to a replica URL, and
-// returns once it has begun.
+// litestreamReplicate starts Litestream replicating db to the replica URL, and returns once replication has
+// started.
 func (b *bench) litestreamReplicate(ctx context.Context, replica, db string) (stop func(), err error) {
 	path, err := b.litestream(ctx)
 	if err != nil {
@@ -108,7 +109,7 @@ func (b *bench) litestreamReplicate(ctx context.Context, replica, db string) (st
 	if err != nil {
 		return nil, err
 	}
-	// It keeps what it has not sent beside the database.
+	// Litestream stages its LTX files in a directory next to the database.
 	err = s.until(ctx, "Litestream", func() bool {
 		found, err := filepath.Glob(filepath.Join(filepath.Dir(db), "."+filepath.Base(db)+"-litestream", "ltx", "0", "*"))
 		return err == nil && len(found) > 0
@@ -120,8 +121,8 @@ func (b *bench) litestreamReplicate(ctx context.Context, replica, db string) (st
 	return s.stop, nil
 }
 
-// lacks says that this lsnode does not have a command, or a flag of it; empty if
-// it has.
+// lacks returns a reason to skip if the lsnode binary does not support the command or its flag, and "" if
+// it does.
 func (b *bench) lacks(command, flag string) string {
 	out, err := exec.Command(b.binary, command, "--help").CombinedOutput()
 	if err != nil || !strings.Contains(string(out), flag) {
@@ -130,5 +131,5 @@ func (b *bench) lacks(command, flag string) string {
 	return ""
 }
 
-// first returns the path of a cluster's database on its first node.
+// firstDB returns the path of the database on the cluster's first node.
 func first(c *testcluster.Cluster) string { return c.Nodes[0].DB(testcluster.DatabaseName) }

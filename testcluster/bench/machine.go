@@ -13,28 +13,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// machine says on what the figures were measured. Figures of two machines, or of
-// a busy one, say nothing about each other: ratios may.
+// machine describes the host that ran the benchmark. Absolute results from different or busy machines are
+// not comparable, though ratios may be.
 type machine struct {
 	At       time.Time         `json:"at"`
 	Cores    int               `json:"cores"`
 	CPU      string            `json:"cpu"`
 	MemoryMB int64             `json:"memory_mb"`
 	Kernel   string            `json:"kernel"`
-	Load     string            `json:"load"` // at the start
+	Load     string            `json:"load"` // load averages at the start
 	Dir      string            `json:"dir"`
 	FS       string            `json:"file_system"`
 	Versions map[string]string `json:"versions"`
 }
 
-// String is one line for people.
+// String returns a one-line summary.
 func (m machine) String() string {
 	return fmt.Sprintf("%s: %d cores (%s), %d MB, Linux %s, %s on %s, load at the start %s; lsnode %s, SQLite %s, %s",
 		m.At.Format(time.RFC3339), m.Cores, m.CPU, m.MemoryMB, m.Kernel, m.Dir, m.FS, m.Load,
 		m.Versions["lsnode"], m.Versions["sqlite"], m.Versions["go"])
 }
 
-// lookAround describes this machine; what can't be found out is left empty.
+// describeMachine collects information about this machine. Fields that cannot be determined are left empty.
 func lookAround(ctx context.Context, dir, binary string) machine {
 	version, _, _ := sqlite3.Version()
 	m := machine{
@@ -60,7 +60,7 @@ func read(path string) string {
 	return string(text)
 }
 
-// field returns what follows "name:" at the beginning of a line.
+// field returns the value of the first "name: value" line in the file at path, or "" if there is none.
 func field(path, name string) string {
 	for line := range strings.Lines(read(path)) {
 		key, value, ok := strings.Cut(line, ":")
@@ -76,7 +76,7 @@ func firstFields(text string, n int) []string {
 	return fields[:min(n, len(fields))]
 }
 
-// fileSystem names the kind of file system that a directory is on.
+// fileSystem returns the type of the file system that contains dir.
 func fileSystem(dir string) string {
 	var s unix.Statfs_t
 	if err := unix.Statfs(dir, &s); err != nil {

@@ -26,7 +26,7 @@ func main() {
 	}
 }
 
-// begin runs an application if this process was started as one, and otherwise the benchmark.
+// dispatch runs a test application if this process was launched as one, and otherwise runs the benchmark.
 func begin(ctx context.Context) error {
 	if os.Getenv(app.EnvName) != "" {
 		os.Exit(app.Main(os.Args[1:], os.Stdout, os.Stderr))
@@ -41,20 +41,20 @@ func begin(ctx context.Context) error {
 	return run(ctx, s)
 }
 
-// settings are what the command line says.
+// settings holds the command-line flags.
 type settings struct {
 	Parts      string        `json:"parts"`
 	Rounds     int           `json:"rounds"`
-	Runs       int           `json:"runs"`      // of each kind of failover
-	Handovers  int           `json:"handovers"` // switchovers
-	Time       time.Duration `json:"time"`      // of one measurement
-	Span       time.Duration `json:"span"`      // for which requests are counted, with and without load
-	SizeMB     int64         `json:"size_mb"`   // of a large database
-	Databases  int           `json:"databases"` // at most
-	Followers  int           `json:"followers"` // at most
+	Runs       int           `json:"runs"`      // number of runs for each kind of failover
+	Handovers  int           `json:"handovers"` // number of switchovers
+	Time       time.Duration `json:"time"`      // duration of one measurement
+	Span       time.Duration `json:"span"`      // how long S3 requests are counted, both idle and under load
+	SizeMB     int64         `json:"size_mb"`   // size of a large database
+	Databases  int           `json:"databases"` // maximum number of databases
+	Followers  int           `json:"followers"` // maximum number of followers
 	Quick      bool          `json:"quick"`
 	Long       bool          `json:"long"`
-	Args       string        `json:"args,omitempty"` // more flags for every lsnode
+	Args       string        `json:"args,omitempty"` // extra flags for every lsnode
 	Rqlited    string        `json:"rqlited,omitempty"`
 	Litestream string        `json:"-"`
 	S3Server   string        `json:"-"`
@@ -62,7 +62,7 @@ type settings struct {
 	Out        string        `json:"-"`
 }
 
-// parseSettings reads the command line. -quick and -long change the defaults.
+// parseSettings parses the command line. The -quick and -long flags change the defaults of other flags.
 func parseSettings(args []string) (settings, error) {
 	var s settings
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
@@ -114,7 +114,7 @@ func parseSettings(args []string) (settings, error) {
 	return s, nil
 }
 
-// chosen returns the parts that a list names, in the order of the list.
+// selectParts returns the parts named in a comma-separated list, in that order, or every part for "all".
 func chosen(list string) ([]part, error) {
 	if list == "all" {
 		return parts, nil
@@ -138,14 +138,14 @@ func partNames() []string {
 	return names
 }
 
-// bench is one run of the benchmark. One goroutine uses it.
+// bench holds the state of one benchmark run. It is not safe for concurrent use.
 type bench struct {
 	settings
 	dir    string
 	binary string
 	apps   app.Launcher
 	report report
-	part   string // under way
+	part   string // name of the running part
 	built  map[string]string
 }
 
@@ -182,8 +182,8 @@ func run(ctx context.Context, s settings) (err error) {
 	return errors.Join(append(errs, b.report.print(os.Stdout), b.report.save(s.Out))...)
 }
 
-// measure runs one part, in a directory that is gone afterwards if all went
-// well. What it found out before it failed is kept.
+// measure runs one part and removes its directory on success. If the part fails, the results it has already
+// added stay in the report.
 func (b *bench) measure(ctx context.Context, p part) error {
 	b.part = p.name
 	note("%s: %s", p.name, p.about)
@@ -198,19 +198,19 @@ func (b *bench) measure(ctx context.Context, p part) error {
 	return os.RemoveAll(b.place(""))
 }
 
-// unfit is the error of a part that can't be measured here.
+// skipError is returned by a part that cannot run in this environment.
 type unfit struct{ reason string }
 
 // Error returns the reason.
 func (u *unfit) Error() string { return u.reason }
 
-// skip notes that something is not measured.
+// skip records that a measurement was skipped, and why.
 func (b *bench) skip(what, reason string) {
 	note("%s: %s: skipped: %s", b.part, what, reason)
 	b.report.Skipped = append(b.report.Skipped, skip{b.part, what, reason})
 }
 
-// add adds a figure of the part that is under way.
+// add evaluates f against its targets and adds it to the report under the running part.
 func (b *bench) add(f figure) {
 	f.Part = b.part
 	f.judge()
@@ -218,10 +218,10 @@ func (b *bench) add(f figure) {
 	note("%s: %s: %s %s", f.Part, f.Name, f.text(), f.Unit)
 }
 
-// place returns a path in the directory of the part that is under way.
+// partPath returns the path of name in the running part's directory.
 func (b *bench) place(name string) string { return b.dir + "/" + b.part + "/" + name }
 
-// note says on stderr how far the benchmark is.
+// logf prints a timestamped progress message to stderr.
 func note(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, time.Now().Format(time.TimeOnly)+" "+format+"\n", args...)
 }

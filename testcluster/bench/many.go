@@ -10,11 +10,11 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// manyRuns is how often each change is tried with so many databases, at most.
+// manyRuns is the maximum number of runs for each kind of primary change with many databases.
 const manyRuns = 5
 
-// changesOfMany measures how long it takes until the first and the last of many databases can be
-// written on another node.
+// failoverMany measures the time after a kill or a switchover until the first and the last of many
+// databases are written on the new primary.
 func (b *bench) changesOfMany(ctx context.Context) error {
 	for _, n := range []int{100, 1000} {
 		if n > b.Databases {
@@ -80,8 +80,8 @@ func (b *bench) settledMany(ctx context.Context, c *testcluster.Cluster, databas
 	return c.WaitPrimary(ctx)
 }
 
-// claimed has applications on the other nodes write to all databases in turn, changes the
-// primary, and returns after how long they wrote the first and the last one.
+// timeTakeover starts a claim application on every node except old and then calls change to replace the
+// primary. It returns the nanoseconds until the first and the last database were written.
 func (b *bench) claimed(ctx context.Context, c *testcluster.Cluster, old *testcluster.Node, databases int,
 	change func(*testcluster.Node) error) (first, last int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*oneRun)

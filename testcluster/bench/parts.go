@@ -12,13 +12,13 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// part is one thing that is measured, with what it is compared with.
+// part is one benchmark that the -parts flag can select.
 type part struct {
 	name, about string
 	run         func(*bench, context.Context) error
 }
 
-// parts are in the order in which they run.
+// parts lists all benchmarks in their default order.
 var parts = []part{
 	{"lag", "from COMMIT's return to visible in another process's reader on a follower", (*bench).lag},
 	{"rate", "commits a second of an application at full speed, beside bare SQLite and Litestream", (*bench).rate},
@@ -52,8 +52,8 @@ var parts = []part{
 	{"sizes", "lag and CPU with a growing database", (*bench).growSize},
 }
 
-// cluster makes a cluster in a directory of its own, with the benchmark's
-// programs and flags. It is not started.
+// cluster creates a cluster in its own directory, with the benchmark's binaries and flags. It does not
+// start the nodes.
 func (b *bench) cluster(name string, o testcluster.Options) (*testcluster.Cluster, error) {
 	o.Binary, o.Apps, o.Dir = b.binary, b.apps, b.place(name)
 	o.Args = append(strings.Fields(b.Args), o.Args...)
@@ -63,7 +63,7 @@ func (b *bench) cluster(name string, o testcluster.Options) (*testcluster.Cluste
 	return testcluster.New(o)
 }
 
-// started is cluster with all nodes running and settled.
+// startCluster creates a cluster, starts its nodes and waits until it has settled.
 func (b *bench) started(ctx context.Context, name string, o testcluster.Options) (*testcluster.Cluster, error) {
 	c, err := b.cluster(name, o)
 	if err != nil {
@@ -77,7 +77,7 @@ func (b *bench) started(ctx context.Context, name string, o testcluster.Options)
 	return c, nil
 }
 
-// plain makes a bank's database that no lsnode knows of.
+// plain creates a bank database that lsnode does not manage, and returns its path.
 func (b *bench) plain(name string) (string, error) {
 	if err := os.MkdirAll(b.place(name), 0o755); err != nil {
 		return "", fmt.Errorf("make directory: %w", err)
@@ -86,7 +86,7 @@ func (b *bench) plain(name string) (string, error) {
 	return path, app.Prepare(path, 200)
 }
 
-// do runs an application to its end.
+// runApp runs an application to completion and returns its final report.
 func (b *bench) do(name string, args ...string) (app.Report, error) {
 	child, err := b.apps.Start(name, args...)
 	if err != nil {
@@ -96,8 +96,8 @@ func (b *bench) do(name string, args ...string) (app.Report, error) {
 	return child.Wait()
 }
 
-// fill makes a database at path as large as so many bytes, as a whole, before
-// any node knows of it.
+// fill grows the database at path to roughly the given total size. Call it before any node has opened the
+// database.
 func (b *bench) fill(path string, bytes int64) error {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -110,22 +110,22 @@ func (b *bench) fill(path string, bytes int64) error {
 	return err
 }
 
-// rounds measures each of n configurations once in every round, and begins with
-// another one in each, so that what else the machine does falls on all of them.
+// rounds measures each of n configurations once per round. The order rotates between rounds, so that
+// background load affects all configurations equally.
 func (b *bench) rounds(n int, measure func(round, i int) error) error {
 	return b.manyRounds(b.Rounds, n, measure)
 }
 
-// shorter is how many times as many rounds shortRounds makes.
+// shortRoundsFactor is the factor by which shortRounds multiplies the number of rounds.
 const shorter = 4
 
-// shortRounds is rounds for what differs by a few percent: the machine's speed changes
-// by more than that from one second to the next, and only many pairs show it.
+// shortRounds is like rounds but runs more rounds, for differences of a few percent. The machine's speed
+// varies more than that from second to second, so such differences only show over many pairs.
 func (b *bench) shortRounds(n int, measure func(round, i int) error) error {
 	return b.manyRounds(shorter*b.Rounds, n, measure)
 }
 
-// manyRounds is rounds for what takes another number of them than is asked for.
+// manyRounds is like rounds but with an explicit number of rounds.
 func (b *bench) manyRounds(rounds, n int, measure func(round, i int) error) error {
 	for round := range rounds {
 		for i := range n {
@@ -137,7 +137,7 @@ func (b *bench) manyRounds(rounds, n int, measure func(round, i int) error) erro
 	return nil
 }
 
-// reported waits until an application's newest report is as wanted.
+// waitReport waits up to a minute for the application's latest report to satisfy ok.
 func reported(ctx context.Context, c *app.Child, ok func(app.Report) bool) error {
 	limit := time.After(time.Minute)
 	for !ok(c.Last()) {
@@ -156,7 +156,7 @@ func reported(ctx context.Context, c *app.Child, ok func(app.Report) bool) error
 	return nil
 }
 
-// perSecond is the rate at which an application has worked.
+// perSecond returns the operations per second in an application's report.
 func perSecond(r app.Report) (float64, error) {
 	if r.Count < 2 || r.Last <= r.First {
 		return 0, fmt.Errorf("measure rate of %s: it has done %d only", r.App, r.Count)

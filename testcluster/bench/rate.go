@@ -8,15 +8,15 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// contender is a database that an application writes, and what is attached to it.
+// contender is one configuration in a comparison: a database, with or without a replicator attached.
 type contender struct {
 	name string
 	db   string
-	aims []aim // of the ratio to bare SQLite
+	aims []aim // targets for the ratio to the first contender
 }
 
-// rate measures commits a second of an application at full speed: without
-// anything attached, with lsnode in several ways, and with Litestream.
+// rate measures commits per second at full speed with bare SQLite, with several lsnode configurations, and
+// with Litestream.
 func (b *bench) rate(ctx context.Context) error {
 	bare, err := b.plain("bare")
 	if err != nil {
@@ -61,7 +61,7 @@ func (b *bench) rate(ctx context.Context) error {
 	return b.rates(all)
 }
 
-// rates measures the contenders, of which the first is the reference.
+// rates measures each contender's commit rate relative to the first contender's.
 func (b *bench) rates(all []contender) error {
 	rates := make([][]float64, len(all))
 	err := b.rounds(len(all), func(round, i int) error {
@@ -87,8 +87,8 @@ func (b *bench) rates(all []contender) error {
 	return nil
 }
 
-// latency measures how long a commit takes at a moderate rate, and the worst
-// commit of three writers that saturate the database.
+// latency measures commit latency at a moderate rate, and the slowest commit when three writers saturate
+// the database.
 func (b *bench) latency(ctx context.Context) error {
 	bare, err := b.plain("bare")
 	if err != nil {
@@ -114,12 +114,12 @@ func (b *bench) latency(ctx context.Context) error {
 	return b.saturated([]string{bare, first(c)})
 }
 
-// paced compares the times of commits at 1,000 a second with those of the first
-// contender. The second one's slowest commits have aims of their own.
+// paced compares each contender's commit latency at 1,000 commits per second with the first contender's. It
+// also checks the second contender's tail latency.
 func (b *bench) paced(all []contender) error {
 	p50, p99 := make([][]float64, len(all)), make([][]float64, len(all))
 	var samples []int64
-	// Longer in all than elsewhere, since it takes 10,000 commits to speak of the slowest.
+	// Run longer in total than other parts, because p99.99 needs 10,000 commits.
 	err := b.shortRounds(len(all), func(round, i int) error {
 		r, err := b.do("insert", "--db", all[i].db, "--rate", "1000", "--for", (3 * b.Time / shorter).String())
 		if err != nil {
@@ -148,12 +148,13 @@ func (b *bench) paced(all []contender) error {
 	return nil
 }
 
-// saturated compares the worst commit of three writers at full speed.
+// saturated compares the slowest commit of three full-speed writers on dbs[0] (bare SQLite) and dbs[1]
+// (lsnode).
 func (b *bench) saturated(dbs []string) error {
 	var worst, total [2][]float64
 	busy := 0.0
-	// Who finds a database locked sleeps for up to 100 ms, again and again: how long the
-	// unluckiest waits differs fourfold from one round to the next.
+	// SQLite's busy handler repeatedly sleeps for up to 100 ms, so the longest wait varies fourfold between
+	// rounds. Run more rounds to compensate.
 	rounds := 4 * b.Rounds
 	err := b.manyRounds(rounds, len(dbs), func(round, i int) error {
 		w, err := b.writers(dbs[i])
@@ -179,10 +180,10 @@ func (b *bench) saturated(dbs []string) error {
 	return nil
 }
 
-// written is what several writers together have done.
+// writeStats is the combined result of concurrent writers.
 type written struct {
-	worst float64 // ms
-	rate  float64 // a second
+	worst float64 // slowest commit, in ms
+	rate  float64 // commits per second
 	busy  int64
 }
 
@@ -216,7 +217,7 @@ func (b *bench) writers(db string) (w written, err error) {
 	return w, nil
 }
 
-// size returns a file's length; 0 if there is none.
+// size returns the size of the file at path, or 0 if it cannot be determined.
 func size(path string) int64 {
 	info, err := os.Stat(path)
 	if err != nil {

@@ -11,12 +11,10 @@ import (
 // readRows is how many rows the readers choose from.
 const readRows = 20_000
 
-// reads measures a reader at full speed on a follower while the primary's
-// application commits 1,000 times a second. Beside it, all the time, another
-// application writes as much to a plain database: the reader of that one is what
-// it is compared with, and so both have the same load on the machine and the
-// same number of changes under them. A third reads a plain database that nobody
-// writes, which shows what the changes themselves cost SQLite's caches.
+// reads measures a full-speed reader on a follower while the primary commits 1,000 times per second. The
+// baseline is a reader on a plain database that a second application writes at the same rate. Both writers
+// run throughout, so both readers see the same machine load and change rate. A third reader, on a database
+// without writes, shows how much the changes themselves cost in SQLite cache invalidation.
 func (b *bench) reads(ctx context.Context) error {
 	plain, err := b.plain("plain")
 	if err != nil {

@@ -15,12 +15,11 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-const pageSize = 4096 // SQLite's default, which all databases here have
+const pageSize = 4096 // SQLite's default, used by all benchmark databases
 
-// repair damages 1% of the pages of a follower's file, past SQLite, and measures
-// how long `lsnode verify --deep` takes: both nodes reread their whole file from
-// disk and the damaged pages are fetched. It is compared with reading the two
-// files, one after the other. Neither finds them in the kernel's cache.
+// repair corrupts 1% of the pages in a follower's file, bypassing SQLite, and times `lsnode verify --deep`,
+// which rereads the whole file on both nodes and fetches the damaged pages. The baseline is reading the two
+// files sequentially. Both start with a cold page cache.
 func (b *bench) repair(ctx context.Context) error {
 	c, err := b.cluster("cluster", testcluster.Options{Size: 2, Nonvoters: true, Args: []string{"--audit-interval", "0"}})
 	if err != nil {
@@ -61,7 +60,7 @@ func (b *bench) repair(ctx context.Context) error {
 	return nil
 }
 
-// repairOnce damages the second file and has it repaired.
+// repairOnce corrupts files[1] and returns the seconds that verify takes to repair it.
 func repairOnce(ctx context.Context, c *testcluster.Cluster, files []string, rng *rand.Rand) (float64, error) {
 	damaged, err := damage(files[1], rng)
 	if err != nil {
@@ -71,7 +70,7 @@ func repairOnce(ctx context.Context, c *testcluster.Cluster, files []string, rng
 		return 0, err
 	}
 	begun := time.Now()
-	// Damage that was found is an error to verify, repaired or not.
+	// verify exits with an error if it finds damage, even if it repairs it.
 	out, err := c.Nodes[0].Run(ctx, "verify", "--deep", "--json", testcluster.DatabaseName)
 	took := time.Since(begun).Seconds()
 	var said []struct {
@@ -93,8 +92,8 @@ func repairOnce(ctx context.Context, c *testcluster.Cluster, files []string, rng
 
 func newRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 1)) }
 
-// damage overwrites a few bytes in 1% of a file's pages, but for the first, and
-// returns in how many.
+// damage overwrites 16 bytes in 1% of the file's pages, never the first page, and returns the number of
+// damaged pages.
 func damage(path string, rng *rand.Rand) (int, error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -118,7 +117,7 @@ func damage(path string, rng *rand.Rand) (int, error) {
 	return len(picked), f.Sync()
 }
 
-// readCold returns the seconds that it takes to read files from disk.
+// readCold returns the seconds it takes to read files with a cold page cache.
 func readCold(files []string) (float64, error) {
 	if err := forget(files); err != nil {
 		return 0, err
@@ -137,7 +136,7 @@ func readCold(files []string) (float64, error) {
 	return time.Since(begun).Seconds(), nil
 }
 
-// forget has the kernel drop what it has of files in its cache.
+// dropCaches evicts files from the kernel's page cache.
 func forget(files []string) error {
 	for _, path := range files {
 		f, err := os.OpenFile(path, os.O_RDWR, 0)

@@ -8,7 +8,7 @@ import (
 	"text/tabwriter"
 )
 
-// report is the outcome of a whole run.
+// report holds the results of a benchmark run.
 type report struct {
 	Machine  machine  `json:"machine"`
 	Settings settings `json:"settings"`
@@ -16,14 +16,14 @@ type report struct {
 	Skipped  []skip   `json:"skipped,omitempty"`
 }
 
-// skip says what was not measured, and why.
+// skip records a skipped measurement and the reason.
 type skip struct {
 	Part   string `json:"part"`
 	What   string `json:"what"`
 	Reason string `json:"reason"`
 }
 
-// print prints all figures as a table, with what was missed or left out.
+// print writes the results as a table, including missed targets and skipped measurements.
 func (r *report) print(w io.Writer) error {
 	fmt.Fprintln(w, r.Machine)
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
@@ -50,7 +50,7 @@ func (r *report) print(w io.Writer) error {
 	return nil
 }
 
-// save writes the report as JSON; nothing if there is no path.
+// save writes the report to path as JSON. It does nothing if path is empty.
 func (r *report) save(path string) error {
 	if path == "" {
 		return nil

@@ -10,23 +10,22 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// requestsRate is how many commits a second the archives are loaded with.
+// requestsRate is the commit rate, per second, at which S3 requests are counted.
 const requestsRate = 100
 
-// quietFor is how long nothing is sent by an archiver that has nothing to send:
-// some of what both send each second and more.
+// quietFor is how long an archiver must send no writes to count as idle. It is several times the one-second
+// upload interval of lsnode and Litestream.
 const quietFor = 5 * time.Second
 
-// archiving is a database that is archived to the S3 server, with a proxy that
-// counts what is asked of it.
+// archivedDB is a database that is archived to the S3 server through a proxy that counts requests.
 type archiving struct {
 	name  string
 	db    string
 	proxy *s3server.Proxy
 }
 
-// requests counts what lsnode and Litestream ask of an S3 server, side by side: for
-// a while without a commit, and for as long under the same commits to each.
+// requests counts the S3 requests of lsnode and Litestream side by side: first while idle, and then for the
+// same time under the same commit load.
 func (b *bench) requests(ctx context.Context) error {
 	if why := b.lacks("run", "--archive"); why != "" {
 		return &unfit{why}
@@ -63,7 +62,7 @@ func (b *bench) requests(ctx context.Context) error {
 		return err
 	}
 	defer end()
-	for _, a := range all { // what there is at first
+	for _, a := range all { // wait for the initial upload
 		if err := a.quiet(ctx, 1); err != nil {
 			return err
 		}
@@ -71,12 +70,12 @@ func (b *bench) requests(ctx context.Context) error {
 	return b.countRequests(ctx, all)
 }
 
-// litestreamURL is Litestream's URL of its replica on the S3 server.
+// litestreamURL returns the URL of Litestream's replica on the S3 server.
 func litestreamURL(endpoint string) string {
 	return "s3://" + s3server.Bucket + "/litestream?forcePathStyle=true&region=us-east-1&endpoint=" + endpoint
 }
 
-// countRequests counts while nothing is committed, and then under load.
+// countRequests counts requests while the databases are idle, and then under load.
 func (b *bench) countRequests(ctx context.Context, all [2]archiving) error {
 	note("requests: %s without a commit", b.Span)
 	for _, a := range all {
@@ -113,7 +112,7 @@ func (b *bench) countRequests(ctx context.Context, all [2]archiving) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", a.name, err)
 		}
-		if err := a.quiet(ctx, 1); err != nil { // the last of it
+		if err := a.quiet(ctx, 1); err != nil { // wait for the final uploads
 			return err
 		}
 		note("requests: %d commits, %s", r.Count, a.name)
@@ -131,7 +130,7 @@ func (b *bench) countRequests(ctx context.Context, all [2]archiving) error {
 	return nil
 }
 
-// asked is a figure of requests by their kind.
+// requestsFigure returns a figure of request counts by method.
 func asked(name string, counts map[string]s3server.Count) figure {
 	f := figure{Name: name, Unit: "requests", Values: values{"PUT": float64(writes(counts).Requests), "LIST": 0, "GET": 0,
 		"HEAD": 0, "DELETE": 0}, Count: 1}
@@ -141,19 +140,20 @@ func asked(name string, counts map[string]s3server.Count) figure {
 	return f
 }
 
-// uploaded is a figure of the bytes that were sent to be kept.
+// uploadFigure returns a figure of the megabytes uploaded.
 func uploaded(name string, counts map[string]s3server.Count) figure {
 	return typical(name, "MB", []float64{float64(writes(counts).In) / mega})
 }
 
-// writes counts what writes objects: a POST begins and ends one that comes in parts,
-// or deletes several.
+// writes returns the sum of PUT and POST requests. A POST starts or completes a multipart upload, or
+// deletes a batch of objects.
 func writes(counts map[string]s3server.Count) s3server.Count {
 	put, post := counts["PUT"], counts["POST"]
 	return s3server.Count{Requests: put.Requests + post.Requests, In: put.In + post.In}
 }
 
-// quiet waits until so many objects were written, and no more come.
+// waitQuiet waits until at least minWrites write requests have been made and none has followed for
+// quietFor.
 func (a archiving) quiet(ctx context.Context, least int64) error {
 	last, since := int64(-1), time.Now()
 	for limit := time.Now().Add(2 * time.Minute); ; {

@@ -17,14 +17,13 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// awsEnv is the environment of whoever uses the S3 server. It speaks no TLS, and
-// Litestream can't work with a bundle of certificates.
+// awsEnv is the environment for clients of the S3 server. It clears AWS_CA_BUNDLE, which Litestream cannot
+// handle and which the plain-HTTP server does not need.
 var awsEnv = append(s3server.Env(), "AWS_CA_BUNDLE=",
 	"LITESTREAM_ACCESS_KEY_ID="+s3server.AccessKey, "LITESTREAM_SECRET_ACCESS_KEY="+s3server.SecretKey)
 
-// restore measures `lsnode restore` and `litestream restore` of databases that
-// each has archived itself on a real S3 server: a snapshot and the segments of
-// some commits on top.
+// restore times `lsnode restore` and `litestream restore`. Each restores its own archive, a snapshot plus
+// later segments, from a real S3 server.
 func (b *bench) restore(ctx context.Context) error {
 	if why := b.lacks("restore", "-o"); why != "" {
 		return &unfit{why}
@@ -87,7 +86,8 @@ func (b *bench) restore(ctx context.Context) error {
 	return nil
 }
 
-// addRestores adds the seconds and the memory of Litestream, lsnode, cp, cp and sync, and the download.
+// addRestores reports the restore results. The arrays are indexed by Litestream, lsnode, cp, cp with sync,
+// and download only.
 func (b *bench) addRestores(took, peaks [5][]float64) {
 	restore := fmt.Sprintf("restore of %d MB from S3", b.SizeMB)
 	b.add(typical("litestream "+restore, "s", took[0]))
@@ -101,7 +101,7 @@ func (b *bench) addRestores(took, peaks [5][]float64) {
 	b.add(typical("memory of lsnode restore", "MB", peaks[1], atMost("max", 128)))
 }
 
-// download returns the seconds that it needs to read all objects of a store, and to do nothing with them.
+// download returns the seconds it takes to read and discard every object in the store at url.
 func download(ctx context.Context, url string) (float64, error) {
 	for _, setting := range s3server.Env() {
 		name, value, _ := strings.Cut(setting, "=")
@@ -119,7 +119,7 @@ func download(ctx context.Context, url string) (float64, error) {
 			return 0, err
 		}
 		body, _, err := st.Get(ctx, object.Key, 0, -1)
-		if errors.Is(err, store.ErrNotFound) { // it was merged meanwhile
+		if errors.Is(err, store.ErrNotFound) { // removed by compaction since the listing
 			continue
 		} else if err != nil {
 			return 0, err
@@ -132,7 +132,7 @@ func download(ctx context.Context, url string) (float64, error) {
 	return time.Since(begun).Seconds(), nil
 }
 
-// archive has lsnode archive a snapshot, and then commits on top of it.
+// archive takes a snapshot, commits more rows, and waits until lsnode has archived them.
 func (b *bench) archive(ctx context.Context, c *testcluster.Cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Minute)
 	defer cancel()
@@ -154,14 +154,13 @@ func (b *bench) archive(ctx context.Context, c *testcluster.Cluster) error {
 	return err
 }
 
-// tail commits for a few seconds, so that a restore finds segments too.
+// commitTail commits for a few seconds, so that a restore has segments to apply after the snapshot.
 func (b *bench) tail(db string) error {
 	_, err := b.do("insert", "--db", db, "--rate", "200", "--for", (2 * b.Time).String())
 	return err
 }
 
-// archiveWithLitestream has Litestream archive a database of its own, and
-// returns the URL.
+// archiveWithLitestream creates a database, archives it with Litestream, and returns the replica URL.
 func (b *bench) archiveWithLitestream(ctx context.Context, endpoint string) (string, error) {
 	db, err := b.plain("litestream")
 	if err != nil {
@@ -179,7 +178,7 @@ func (b *bench) archiveWithLitestream(ctx context.Context, endpoint string) (str
 	if err := b.tail(db); err != nil {
 		return "", err
 	}
-	// Whether it has sent everything it tells nobody: what can be restored does.
+	// Litestream does not report when it has caught up, so restore repeatedly until the last row is there.
 	var want int64
 	if want, err = b.lastRow(db); err != nil {
 		return "", err
@@ -205,8 +204,8 @@ func (b *bench) archiveWithLitestream(ctx context.Context, endpoint string) (str
 	}
 }
 
-// restoreOnce returns the seconds that a restore takes and its peak of memory in
-// bytes, and removes its result.
+// restoreOnce runs a restore, checks that the result is readable, and removes it. It returns the duration
+// in seconds and the peak memory in bytes.
 func (b *bench) restoreOnce(ctx context.Context, argv []string) (seconds float64, peak int64, err error) {
 	if seconds, peak, err = b.restoreWith(ctx, argv); err != nil {
 		return 0, 0, err
@@ -217,8 +216,8 @@ func (b *bench) restoreOnce(ctx context.Context, argv []string) (seconds float64
 	return seconds, peak, removeDatabase(b.place("restored.db"))
 }
 
-// restoreWith looks at the process's peak of memory all the time that it runs: a
-// process that is over only tells one that its parent's memory is part of.
+// restoreWith runs argv and returns its duration in seconds and its peak memory in bytes. It samples memory
+// while the process runs, because the peak that the kernel reports after exit includes the parent's memory.
 func (b *bench) restoreWith(ctx context.Context, argv []string) (seconds float64, peak int64, err error) {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env = append(os.Environ(), awsEnv...)

@@ -12,11 +12,11 @@ import (
 
 // rqlite is a cluster of three rqlited processes.
 type rqlite struct {
-	url   string // of the leader
+	url   string // the leader's base URL
 	nodes []*server
 }
 
-// startRqlite starts three nodes and returns once they take writes.
+// startRqlite starts three nodes and returns once the cluster accepts writes.
 func (b *bench) startRqlite(ctx context.Context) (*rqlite, error) {
 	addresses, err := freeAddresses(6)
 	if err != nil {
@@ -30,7 +30,7 @@ func (b *bench) startRqlite(ctx context.Context) (*rqlite, error) {
 			return nil, err
 		}
 		r.nodes = append(r.nodes, s)
-		// The others join the first one; before that it would lead without them.
+		// Wait until each node is ready before starting the next, which joins the first.
 		err = s.until(ctx, "a node of rqlite", func() bool {
 			_, ok := answer(http.Get("http://" + addresses[i] + "/readyz"))
 			return ok
@@ -53,13 +53,13 @@ func (r *rqlite) stop() {
 	}
 }
 
-// findLeader waits until one node takes writes.
+// findLeader waits until a node accepts a write, and stores its URL in r.url.
 func (r *rqlite) findLeader(ctx context.Context, addresses []string) error {
 	return r.nodes[0].until(ctx, "a leader of rqlite", func() bool {
 		for _, address := range addresses {
 			body := strings.NewReader(`[["CREATE TABLE IF NOT EXISTS load(id INTEGER PRIMARY KEY, payload BLOB)"]]`)
 			text, ok := answer(http.Post("http://"+address+"/db/execute", "application/json", body))
-			if ok && !strings.Contains(text, `"error"`) { // rqlite also says with 200 that it isn't open yet
+			if ok && !strings.Contains(text, `"error"`) { // rqlite also returns status 200 with an error while starting
 				r.url = "http://" + address
 				return true
 			}
@@ -68,7 +68,7 @@ func (r *rqlite) findLeader(ctx context.Context, addresses []string) error {
 	})
 }
 
-// answer reads what a server answered, and whether with 200.
+// readResponse returns the response body and reports whether the request succeeded with status 200.
 func answer(res *http.Response, err error) (text string, ok bool) {
 	if err != nil {
 		return "", false
@@ -90,14 +90,14 @@ func (b *bench) startRqlited(i int, addresses []string) (*server, error) {
 	return b.serve(fmt.Sprint("rqlited-", i+1), nil, append(argv, b.place(fmt.Sprint("rqlite-", i+1)))...)
 }
 
-// freeAddresses returns addresses of this machine that nobody uses just now.
+// freeAddresses returns n loopback addresses that are currently unused.
 func freeAddresses(n int) (all []string, err error) {
 	for range n {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			return nil, fmt.Errorf("find free port: %w", err)
 		}
-		defer l.Close() // held until all are found, so that none is found twice
+		defer l.Close() // keep each open until the end, so that all ports differ
 		all = append(all, l.Addr().String())
 	}
 	return all, nil

@@ -18,9 +18,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// seed measures a new node from its start to a copy that streams, and copying
-// the same file over one TLS connection; both end with the copy on disk for
-// good.
+// seed measures the time from starting a new node until its replica is streaming, compared with copying the
+// same file over one TLS connection. Both include making the file durable.
 func (b *bench) seed(ctx context.Context) error {
 	c, err := b.cluster("cluster", testcluster.Options{Size: 1 + b.Rounds, Nonvoters: true})
 	if err != nil {
@@ -66,8 +65,8 @@ func (b *bench) startFirst(ctx context.Context, c *testcluster.Cluster) error {
 	return err
 }
 
-// join returns the seconds from a fresh node's start until it streams, and ends
-// the node and its copy.
+// join starts a new node and returns the seconds until it is streaming. It then removes the node from the
+// cluster and deletes its replica.
 func join(ctx context.Context, c *testcluster.Cluster, n *testcluster.Node) (float64, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
@@ -79,15 +78,14 @@ func join(ctx context.Context, c *testcluster.Cluster, n *testcluster.Node) (flo
 		return 0, err
 	}
 	took := time.Since(begun).Seconds()
-	// It leaves, so that the primary's cluster is as it was.
+	// Leave, so that every round starts with the same cluster.
 	if _, err := n.Run(ctx, "leave"); err != nil {
 		return 0, err
 	}
 	return took, errors.Join(n.WaitExit(ctx), os.RemoveAll(filepath.Dir(n.DB(testcluster.DatabaseName))))
 }
 
-// copyOverTLS returns the seconds that it takes to send a file over one
-// connection and to have it on disk.
+// copyOverTLS returns the seconds it takes to send a file over one TLS connection and fsync it.
 func copyOverTLS(ctx context.Context, from, to string) (float64, error) {
 	config, err := selfSigned()
 	if err != nil {
@@ -100,8 +98,7 @@ func copyOverTLS(ctx context.Context, from, to string) (float64, error) {
 	return time.Since(begun).Seconds(), os.Remove(to)
 }
 
-// copyFile sends a file over one connection and returns once the copy is on
-// disk.
+// copyFile sends a file over one TLS connection and returns once the copy is fsynced.
 func copyFile(ctx context.Context, config *tls.Config, from, to string) error {
 	listener, err := tls.Listen("tcp", "127.0.0.1:0", config)
 	if err != nil {
@@ -111,7 +108,7 @@ func copyFile(ctx context.Context, config *tls.Config, from, to string) error {
 	stop := context.AfterFunc(ctx, func() { listener.Close() })
 	defer stop()
 	sent := make(chan error, 1)
-	go func() { sent <- sendFile(listener, from) }() // waited for below
+	go func() { sent <- sendFile(listener, from) }()
 	conn, err := tls.Dial("tcp", listener.Addr().String(), config)
 	if err != nil {
 		listener.Close()
@@ -150,7 +147,8 @@ func receiveFile(conn net.Conn, path string) error {
 	return nil
 }
 
-// selfSigned makes a certificate for this run alone, which both ends trust.
+// selfSigned returns a TLS configuration with a new self-signed certificate, for use by both client and
+// server.
 func selfSigned() (*tls.Config, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {

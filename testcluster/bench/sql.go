@@ -18,11 +18,11 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// remoteReaders is how many clients read beside the application.
+// remoteReaders is the number of remote clients that read while the application writes.
 const remoteReaders = 16
 
-// sql measures a write that is sent to a follower beside one that is sent to the primary, and what clients that read
-// cost the primary's application.
+// sql compares writes sent to a follower with writes sent to the primary, and measures how much remote
+// readers slow down the primary's application.
 func (b *bench) sql(ctx context.Context) error {
 	if why := b.lacks("sql", "--csv"); why != "" {
 		return &unfit{why}
@@ -46,7 +46,7 @@ func (b *bench) sql(ctx context.Context) error {
 	return b.besideReaders(ctx, primary, first(c))
 }
 
-// sqlWrites compares how long a write lasts at two nodes, until a majority has it.
+// sqlWrites compares the latency of quorum-durable writes sent to the primary and to a follower.
 func (b *bench) sqlWrites(ctx context.Context, primary, follower *api.Client) error {
 	var p50 [2][]float64
 	err := b.rounds(2, func(_, i int) error {
@@ -70,8 +70,8 @@ func (b *bench) sqlWrites(ctx context.Context, primary, follower *api.Client) er
 	return nil
 }
 
-// besideReaders compares the commits of an application at full speed without readers, and beside some that send their
-// queries to its node: after a pause each time, or without any.
+// withReaders compares an application's commit rate in three cases: without remote readers on its node,
+// with readers that pause between queries, and with readers that never pause.
 func (b *bench) besideReaders(ctx context.Context, node *api.Client, db string) error {
 	kinds := []struct {
 		name    string
@@ -101,7 +101,8 @@ func (b *bench) besideReaders(ctx context.Context, node *api.Client, db string) 
 	return nil
 }
 
-// startReaders has clients read single rows until stop, which returns how many they have read in a second.
+// startReaders starts n clients that read single rows. The returned function stops them and returns their
+// total reads per second.
 func startReaders(ctx context.Context, node *api.Client, n int, pause time.Duration) (stop func() (float64, error)) {
 	reading, end := context.WithCancel(ctx)
 	var group errgroup.Group
@@ -127,7 +128,7 @@ func startReaders(ctx context.Context, node *api.Client, n int, pause time.Durat
 	}
 }
 
-// execute has a node run one statement.
+// execute runs one statement on a node through its SQL API.
 func execute(ctx context.Context, node *api.Client, statement string) error {
 	pipeline, err := json.Marshal(hrana.Pipeline{Requests: []hrana.Request{
 		{Type: "execute", Stmt: &hrana.Stmt{SQL: &statement}}, {Type: "close"}}})

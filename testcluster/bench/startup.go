@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// start measures from a node's start until it is primary, after a clean stop,
-// with a small and a large database.
+// start measures the time from starting a cleanly stopped node until it is primary, with a small and with a
+// large database.
 func (b *bench) start(ctx context.Context) error {
 	sizes := []int64{1, b.SizeMB}
 	clusters := make([]*testcluster.Cluster, len(sizes))

@@ -12,7 +12,7 @@ import (
 // syncWriter is one way to write rows that are durable on a majority.
 type syncWriter struct {
 	name string
-	args []string // of the application "requests"
+	args []string // flags for the "requests" application
 }
 
 // Indexes into the writers that syncs compares. rqlite is last because it is optional.

@@ -11,17 +11,17 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// storeAnswers is how long stores take to answer that are measured with two hosts.
+// storeLatencies are the object store latencies at which two-host clusters are measured.
 var storeAnswers = []time.Duration{20 * time.Millisecond, 100 * time.Millisecond, 500 * time.Millisecond}
 
-// pair is two hosts and a store that votes, to which they come by a proxy.
+// pair is a cluster of two hosts and a voting archive, which they reach through a proxy.
 type pair struct {
 	*group
 	proxy *s3server.Proxy
 }
 
-// two measures two hosts and an archive that votes: failover and syncs by how long the store
-// takes to answer, and what is asked of it.
+// two measures a two-host cluster with a voting archive: failover time and sync rate at each store latency,
+// and the number of requests to the store.
 func (b *bench) two(ctx context.Context) error {
 	if why := b.lacks("run", "--archive-votes"); why != "" {
 		return &unfit{why}
@@ -99,7 +99,7 @@ func (b *bench) twoWith(ctx context.Context, endpoint string, answer time.Durati
 	return b.countStore(ctx, p, "one host left")
 }
 
-// pair starts two hosts and waits until the store votes.
+// pair starts two hosts whose voting archive is behind a proxy with the given latency.
 func (b *bench) pair(ctx context.Context, endpoint string, answer time.Duration) (*pair, error) {
 	proxy, err := s3server.StartProxy(endpoint, 1, nil)
 	if err != nil {
@@ -118,7 +118,8 @@ func vote(state string) func(testcluster.Status) bool {
 	return func(s testcluster.Status) bool { return s.Archive.Vote.State == state }
 }
 
-// rest waits until both hosts are there and the store is not needed, and returns the primary.
+// waitHealthy waits until both hosts are up and the archive's vote is ready but not needed, and returns the
+// primary.
 func (p *pair) rest(ctx context.Context) (*testcluster.Node, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
@@ -134,8 +135,8 @@ func (p *pair) rest(ctx context.Context) (*testcluster.Node, error) {
 	return primary, err
 }
 
-// goesOn waits until one host and the store have answered a sync. Where the store is slow the lease
-// ends before it is written there, and the host is elected once more.
+// waitSyncable retries for up to a minute until a sync succeeds with only one host and the store. With a
+// slow store, the lease can expire before it is written there, and the host must be elected again.
 func goesOn(ctx context.Context, n *testcluster.Node) error {
 	for end := time.Now().Add(time.Minute); ; {
 		_, err := n.Run(ctx, "sync", testcluster.DatabaseName, "--timeout", "10s")
@@ -146,7 +147,7 @@ func goesOn(ctx context.Context, n *testcluster.Node) error {
 	}
 }
 
-// aloneSyncs measures commits that one host and the store have.
+// singleHostSyncs measures the sync rate when the quorum consists of one host and the store.
 func (b *bench) aloneSyncs(n *testcluster.Node, answer time.Duration) error {
 	for _, clients := range []int{1, 16} {
 		var rates []float64
@@ -169,7 +170,7 @@ func (b *bench) aloneSyncs(n *testcluster.Node, answer time.Duration) error {
 	return nil
 }
 
-// countStore counts what is asked of the store in an hour, at rest and while one application writes.
+// countStore counts requests to the store, both idle and with one writer, and scales them to one hour.
 func (b *bench) countStore(ctx context.Context, p *pair, hosts string) error {
 	primary, err := p.WaitPrimary(ctx)
 	if err != nil {
@@ -177,7 +178,7 @@ func (b *bench) countStore(ctx context.Context, p *pair, hosts string) error {
 	}
 	for _, rate := range []int{0, requestsRate} {
 		if rate > 0 {
-			// A worker's number is its own: another one's rows are there already.
+			// Use a new worker number, because the rows of earlier workers already exist.
 			child, err := b.apps.Start("bank", "--db", primary.DB(testcluster.DatabaseName), "--worker",
 				fmt.Sprint(time.Now().Unix()), "--rate", fmt.Sprint(rate))
 			if err != nil {
@@ -189,7 +190,7 @@ func (b *bench) countStore(ctx context.Context, p *pair, hosts string) error {
 				return err
 			}
 		}
-		select { // what was archived just now is merged half a minute later
+		select { // let the compaction that follows 30 s after an upload finish
 		case <-time.After(min(b.Span, 40*time.Second)):
 		case <-ctx.Done():
 			return ctx.Err()

@@ -9,19 +9,19 @@ import (
 	"time"
 )
 
-// usage is what processes have used so far.
+// usage is the resource use of a set of processes.
 type usage struct {
-	cpu   time.Duration // of all their threads, in user and kernel mode
-	rss   int64         // bytes in memory now, what processes share counted once
-	peak  int64         // the most it ever was
+	cpu   time.Duration // user and system time of all threads
+	rss   int64         // proportional set size in bytes, which splits shared pages among their users
+	peak  int64         // sum of the peak resident set sizes, in bytes
 	files int           // open descriptors
 }
 
-// clockTick is the unit of times in /proc/PID/stat: USER_HZ, 100 a second on
-// every Linux that Go runs on.
+// clockTick is the unit of times in /proc/PID/stat. USER_HZ is 100 on every Linux platform that Go
+// supports.
 const clockTick = 10 * time.Millisecond
 
-// use adds up what processes have used. One that is gone counts as nothing.
+// readUsage returns the total resource use of the processes. A process that has exited contributes nothing.
 func use(pids ...int) (u usage) {
 	for _, pid := range pids {
 		dir := "/proc/" + strconv.Itoa(pid)
@@ -35,8 +35,8 @@ func use(pids ...int) (u usage) {
 	return u
 }
 
-// cpuTime reads the user and system time out of /proc/PID/stat, whose second
-// field may hold blanks and parentheses.
+// cpuTime returns the user plus system time from the content of /proc/PID/stat, whose second field may
+// contain spaces and parentheses.
 func cpuTime(stat string) time.Duration {
 	fields := strings.Fields(stat[bytes.LastIndexByte([]byte(stat), ')')+1:])
 	if len(fields) < 13 {
@@ -50,7 +50,7 @@ func cpuTime(stat string) time.Duration {
 	return time.Duration(user+system) * clockTick
 }
 
-// kilobytes reads "123 kB" as bytes.
+// kilobytes parses a value such as "123 kB" and returns it in bytes.
 func kilobytes(text string) (n int64) {
 	if _, err := fmt.Sscanf(text, "%d kB", &n); err != nil {
 		return 0
@@ -58,7 +58,7 @@ func kilobytes(text string) (n int64) {
 	return n << 10
 }
 
-// percent is the share of one core that was used between two looks.
+// percent returns the CPU use between two samples, in percent of one core.
 func percent(before, after usage, in time.Duration) float64 {
 	return 100 * float64(after.cpu-before.cpu) / float64(in)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// wire measures what no lag on this machine can be shorter than: a page that goes from
-// file to file by the same two notifications and one connection, and nothing more.
+// wire measures the lower limit for replication lag on this machine: moving one page from file to file with
+// two inotify notifications and one TCP connection, and no other work.
 func (b *bench) wire(ctx context.Context, rates ...int) error {
 	samples := make([][]int64, len(rates))
 	medians := make([][]float64, len(rates))
