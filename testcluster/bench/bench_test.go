@@ -32,7 +32,7 @@ func TestSpread(t *testing.T) {
 		{hundred, values{"p50": 50, "p99": 99, "max": 100}},
 		{many, values{"p50": 10_000, "p99": 19_800, "p99.99": 19_998, "max": 20_000}},
 	} {
-		if got := spread(test.samples, time.Millisecond); !maps.Equal(got, test.want) {
+		if got := percentiles(test.samples, time.Millisecond); !maps.Equal(got, test.want) {
 			t.Errorf("%d samples: got %v, want %v", len(test.samples), got, test.want)
 		}
 	}
@@ -84,8 +84,8 @@ func TestCompared(t *testing.T) {
 		{"a round that failed", []float64{9, 9}, []float64{10, 0}, values{"ratio": 0.9, "min": 0.9, "max": 0.9}, true},
 		{"nothing", nil, []float64{1}, values{}, false},
 	} {
-		f := compared("x", test.of, test.by, atLeast("ratio", 0.85))
-		f.judge()
+		f := ratioFigure("x", test.of, test.by, atLeast("ratio", 0.85))
+		f.evaluate()
 		if !maps.Equal(f.Values, test.want) || *f.Met != test.met {
 			t.Errorf("%s: got %v, met %t, want %v, %t", test.name, f.Values, *f.Met, test.want, test.met)
 		}
@@ -106,7 +106,7 @@ func TestJudge(t *testing.T) {
 		{values{}, []aim{atMost("max", 0)}, "missed"},
 	} {
 		f := figure{Values: test.values, Aims: test.aims}
-		f.judge()
+		f.evaluate()
 		got := "no aim"
 		if f.Met != nil {
 			got = map[bool]string{true: "met", false: "missed"}[*f.Met]
@@ -173,11 +173,11 @@ func TestSettings(t *testing.T) {
 }
 
 func TestChosen(t *testing.T) {
-	all, err := chosen("all")
+	all, err := selectParts("all")
 	if err != nil || len(all) != len(parts) {
 		t.Errorf("all: got %d, %v", len(all), err)
 	}
-	two, err := chosen("idle,lag")
+	two, err := selectParts("idle,lag")
 	if err != nil || len(two) != 2 || two[0].name != "idle" || two[1].name != "lag" {
 		t.Errorf("got %v, %v", two, err)
 	}
@@ -212,13 +212,13 @@ func TestCPUTime(t *testing.T) {
 
 // readUsage reports this process's memory and open files.
 func TestUse(t *testing.T) {
-	before := use(os.Getpid())
+	before := readUsage(os.Getpid())
 	f, err := os.Open(os.DevNull)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	after := use(os.Getpid())
+	after := readUsage(os.Getpid())
 	if before.rss < mega || before.peak < before.rss || after.files != before.files+1 {
 		t.Errorf("before %+v, after %+v", before, after)
 	}
@@ -227,8 +227,8 @@ func TestUse(t *testing.T) {
 	}
 }
 
-func TestLookAround(t *testing.T) {
-	m := lookAround(t.Context(), t.TempDir(), "/bin/true")
+func TestDescribeMachine(t *testing.T) {
+	m := describeMachine(t.Context(), t.TempDir(), "/bin/true")
 	if m.Cores < 1 || m.MemoryMB < 1 || m.Kernel == "" || m.FS == "" || len(strings.Fields(m.Load)) != 3 || m.Versions["sqlite"] == "" {
 		t.Errorf("got %+v", m)
 	}

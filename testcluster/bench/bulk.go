@@ -16,7 +16,7 @@ func (b *bench) bulk(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c, err := b.started(ctx, "cluster", testcluster.Options{})
+	c, err := b.startCluster(ctx, "cluster", testcluster.Options{})
 	if err != nil {
 		return err
 	}
@@ -37,16 +37,16 @@ func (b *bench) bulk(ctx context.Context) error {
 				seconds, err = b.loadVisible(ctx, c, args)
 			}
 			took[i] = append(took[i], seconds)
-			note("bulk: round %d, %s, %s: %.2f s", round+1, kind.name, []string{"bare", "lsnode"}[i], seconds)
+			logf("bulk: round %d, %s, %s: %.2f s", round+1, kind.name, []string{"bare", "lsnode"}[i], seconds)
 			return err
 		})
 		if err != nil {
 			return err
 		}
 		megabytes := float64(bytes) / mega
-		b.add(typical("load "+kind.name+", bare SQLite", "MB/s",
+		b.add(medianFigure("load "+kind.name+", bare SQLite", "MB/s",
 			each(took[0], func(s float64) float64 { return megabytes / s })))
-		b.add(compared("load "+kind.name+" until both followers show it, bare SQLite ÷ lsnode", took[0], took[1],
+		b.add(ratioFigure("load "+kind.name+" until both followers show it, bare SQLite ÷ lsnode", took[0], took[1],
 			atLeast("ratio", 0.6)))
 	}
 	b.addPeaks(c, bytes)
@@ -55,27 +55,27 @@ func (b *bench) bulk(ctx context.Context) error {
 
 // load runs the load application and returns its duration in seconds.
 func (b *bench) load(args []string) (float64, error) {
-	r, err := b.do("load", args...)
+	r, err := b.runApp("load", args...)
 	return float64(r.Last-r.First) / 1e9, err
 }
 
 // loadVisible runs a load on the primary and returns the seconds from its start until its last row is
 // visible on all followers.
 func (b *bench) loadVisible(ctx context.Context, c *testcluster.Cluster, args []string) (float64, error) {
-	r, err := b.do("load", append(args, "--db", c.Nodes[0].DB(testcluster.DatabaseName))...)
+	r, err := b.runApp("load", append(args, "--db", c.Nodes[0].DB(testcluster.DatabaseName))...)
 	if err != nil {
 		return 0, err
 	}
 	for _, n := range c.Nodes[1:] {
-		if err := visible(ctx, n, r.Seq); err != nil {
+		if err := waitVisible(ctx, n, r.Seq); err != nil {
 			return 0, err
 		}
 	}
-	return float64(app.Clock()-r.First) / 1e9, equal(ctx, c)
+	return float64(app.Clock()-r.First) / 1e9, waitEqual(ctx, c)
 }
 
 // waitVisible polls n's replica until it contains the given row ID.
-func visible(ctx context.Context, n *testcluster.Node, row int64) error {
+func waitVisible(ctx context.Context, n *testcluster.Node, row int64) error {
 	conn, err := app.Open(n.DB(testcluster.DatabaseName), app.Settings{Busy: 5 * time.Second})
 	if err != nil {
 		return err
@@ -104,12 +104,12 @@ const peakLimit = 160
 func (b *bench) addPeaks(c *testcluster.Cluster, bytes int64) {
 	var follower float64
 	for _, n := range c.Nodes[1:] {
-		follower = max(follower, float64(use(n.PID()).peak)/mega)
+		follower = max(follower, float64(readUsage(n.PID()).peak)/mega)
 	}
 	b.add(figure{Name: fmt.Sprintf("peak memory of a follower, loads of %d MB", bytes/mega), Unit: "MB",
 		Values: values{"max": follower}, Count: len(c.Nodes) - 1, Aims: []aim{atMost("max", peakLimit)}})
 	b.add(figure{Name: "peak memory of the primary", Unit: "MB",
-		Values: values{"max": float64(use(c.Nodes[0].PID()).peak) / mega}, Count: 1})
+		Values: values{"max": float64(readUsage(c.Nodes[0].PID()).peak) / mega}, Count: 1})
 }
 
 // lastRow returns the highest row ID in the load table of db.

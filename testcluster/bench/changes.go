@@ -33,11 +33,11 @@ func (b *bench) changes(ctx context.Context) error {
 	defer receiver.Close()
 	hook := "hook=" + receiver.URL + "#secret=whsec_" + base64.StdEncoding.EncodeToString(make([]byte, 32))
 	for _, size := range []int{1, 3} {
-		if err := b.listsCost(ctx, size, hook); err != nil {
+		if err := b.changeLogCost(ctx, size, hook); err != nil {
 			return err
 		}
 	}
-	c, err := b.started(ctx, "changes", testcluster.Options{Args: []string{"--changes", "*"}})
+	c, err := b.startCluster(ctx, "changes", testcluster.Options{Args: []string{"--changes", "*"}})
 	if err != nil {
 		return err
 	}
@@ -46,19 +46,19 @@ func (b *bench) changes(ctx context.Context) error {
 		return err
 	}
 	for _, rate := range []int{50, 500} {
-		lags, err := b.told(ctx, c, rate)
+		lags, err := b.eventLags(ctx, c, rate)
 		if err != nil {
 			return err
 		}
 		b.add(figure{Name: fmt.Sprintf("from COMMIT to its event on a follower, at %d commits/s", rate), Unit: "ms",
-			Values: spread(lags, time.Millisecond), Count: len(lags), Aims: []aim{atMost("p50", 50)}})
+			Values: percentiles(lags, time.Millisecond), Count: len(lags), Aims: []aim{atMost("p50", 50)}})
 	}
 	return nil
 }
 
 // changeLogCost compares write throughput and CPU use in clusters of the given size: without the change
 // log, with it, and with a webhook sink as well.
-func (b *bench) listsCost(ctx context.Context, size int, hook string) (err error) {
+func (b *bench) changeLogCost(ctx context.Context, size int, hook string) (err error) {
 	name, least := "alone", 0.9
 	if size > 1 {
 		name, least = "with followers on another processor", 0.98
@@ -68,47 +68,47 @@ func (b *bench) listsCost(ctx context.Context, size int, hook string) (err error
 		{name: "with lists and a webhook, " + name}}
 	var primaries, followers []int
 	for i, args := range [][]string{nil, {"--changes", "*"}, {"--changes", "*", "--changes-to", hook}} {
-		c, err := b.started(ctx, fmt.Sprintf("changes-%d-%d", size, i), testcluster.Options{Size: size, Args: args})
+		c, err := b.startCluster(ctx, fmt.Sprintf("changes-%d-%d", size, i), testcluster.Options{Size: size, Args: args})
 		if err != nil {
 			return err
 		}
 		defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
-		all[i].db, primaries = first(c), append(primaries, c.Nodes[0].PID())
+		all[i].db, primaries = firstDB(c), append(primaries, c.Nodes[0].PID())
 		for _, n := range c.Nodes[1:] {
 			followers = append(followers, n.PID())
 		}
 	}
 	if size > 1 { // simulate separate hosts; applications inherit this process's CPUs
-		together, err := apart(append(primaries, os.Getpid()), followers)
+		restore, err := isolateCPUs(append(primaries, os.Getpid()), followers)
 		if err != nil {
 			return err
 		}
-		defer together()
+		defer restore()
 	}
-	return errors.Join(b.rates(all), b.shares(all, primaries))
+	return errors.Join(b.rates(all), b.cpuUsage(all, primaries))
 }
 
 // cpuUsage reports the CPU use of each contender's primary at 1,000 commits per second.
-func (b *bench) shares(all []contender, pids []int) error {
+func (b *bench) cpuUsage(all []contender, pids []int) error {
 	shares := make([][]float64, len(all))
 	err := b.rounds(len(all), func(_, i int) error {
-		before := use(pids[i]).cpu
-		_, err := b.do("insert", "--db", all[i].db, "--rate", "1000", "--for", b.Time.String())
-		shares[i] = append(shares[i], 100*float64(use(pids[i]).cpu-before)/float64(b.Time))
+		before := readUsage(pids[i]).cpu
+		_, err := b.runApp("insert", "--db", all[i].db, "--rate", "1000", "--for", b.Time.String())
+		shares[i] = append(shares[i], 100*float64(readUsage(pids[i]).cpu-before)/float64(b.Time))
 		return err
 	})
 	if err != nil {
 		return err
 	}
 	for i, c := range all {
-		b.add(typical("lsnode on the primary at 1,000 commits/s, "+c.name, "% of a core", shares[i]))
+		b.add(medianFigure("lsnode on the primary at 1,000 commits/s, "+c.name, "% of a core", shares[i]))
 	}
 	return nil
 }
 
 // eventLags commits at the given rate and returns, for each commit, the nanoseconds until its change event
 // arrived from a follower.
-func (b *bench) told(ctx context.Context, c *testcluster.Cluster, rate int) ([]int64, error) {
+func (b *bench) eventLags(ctx context.Context, c *testcluster.Cluster, rate int) ([]int64, error) {
 	token, err := os.ReadFile(filepath.Join(c.Nodes[1].DataDir, api.TokenFile))
 	if err != nil {
 		return nil, err
@@ -117,14 +117,14 @@ func (b *bench) told(ctx context.Context, c *testcluster.Cluster, rate int) ([]i
 	defer cancel()
 	client := &api.Client{Address: c.Nodes[1].HTTP, Token: strings.TrimSpace(string(token))}
 	begun := make(chan struct{})
-	heard := sync.OnceFunc(func() { close(begun) })
+	signalStarted := sync.OnceFunc(func() { close(begun) })
 	seen, last := map[int64]int64{}, make(chan int64, 1)
 	end, reached := int64(0), errors.New("reached")
 	ended := make(chan error, 1)
 	go func() {
 		ended <- client.Changes(ctx, testcluster.DatabaseName, "", []string{"stamp"}, func(change api.Change) error {
 			at := app.Clock()
-			heard()
+			signalStarted()
 			var e struct{ Key struct{ Seq int64 } }
 			if change.Type == "change" {
 				if err := json.Unmarshal(change.Data, &e); err != nil {
@@ -147,13 +147,13 @@ func (b *bench) told(ctx context.Context, c *testcluster.Cluster, rate int) ([]i
 	case err := <-ended:
 		return nil, err
 	}
-	done, err := b.do("stamp", "--db", first(c), "--rate", fmt.Sprint(rate), "--for", b.Time.String())
+	done, err := b.runApp("stamp", "--db", firstDB(c), "--rate", fmt.Sprint(rate), "--for", b.Time.String())
 	if err != nil {
 		return nil, err
 	}
 	last <- done.Seq
 	// an extra event makes the callback check for completion
-	if _, err := b.do("stamp", "--db", first(c), "--count", "1"); err != nil {
+	if _, err := b.runApp("stamp", "--db", firstDB(c), "--count", "1"); err != nil {
 		return nil, err
 	}
 	if err := <-ended; err != reached {

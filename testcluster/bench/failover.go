@@ -19,7 +19,7 @@ type group struct {
 }
 
 func (b *bench) group(ctx context.Context, o testcluster.Options, name string) (*group, error) {
-	c, err := b.started(ctx, name, o)
+	c, err := b.startCluster(ctx, name, o)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func (g *group) ready(ctx context.Context) (*testcluster.Node, error) {
 		return nil, err
 	}
 	count := g.banks[primary].Last().Count
-	return primary, reported(ctx, g.banks[primary], func(r app.Report) bool { return r.First != 0 && r.Count > count+100 })
+	return primary, waitReport(ctx, g.banks[primary], func(r app.Report) bool { return r.First != 0 && r.Count > count+100 })
 }
 
 // verify stops the banks and checks that none of their successful commits was lost.
@@ -82,7 +82,7 @@ func (g *group) verify(ctx context.Context) (testcluster.Verdict, error) {
 	return g.Settle(ctx, time.Minute, records...)
 }
 
-const oneRun = time.Minute
+const runTimeout = time.Minute
 
 // kill measures failover time by repeatedly killing lsnode on the primary. The application and the guard
 // survive; the guard fences the database and notifies the other nodes.
@@ -99,7 +99,7 @@ func (b *bench) kill(ctx context.Context) error {
 // while its processes keep running, so the other nodes must wait for its lease to expire.
 func (b *bench) vanish(ctx context.Context) error {
 	if why := testcluster.NetworkMissing(); why != "" {
-		return &unfit{why}
+		return &skipError{why}
 	}
 	host := func(g *group, n *testcluster.Node) int { return 1 + slices.Index(g.Nodes, n) }
 	return b.failovers(ctx, failure{
@@ -132,19 +132,19 @@ func (b *bench) failovers(ctx context.Context, f failure) error {
 			return fmt.Errorf("run %d: %w", i+1, err)
 		}
 		took = append(took, one)
-		note("%s: run %d: %d ms", b.part, i+1, one/1e6)
+		logf("%s: run %d: %d ms", b.part, i+1, one/1e6)
 	}
 	v, err := g.verify(ctx)
 	if err != nil {
 		return err
 	}
-	note("%s: %d commits, %d of them in quarantine, none lost", b.part, v.Committed, v.Quarantined)
-	b.add(figure{Name: f.name, Unit: "ms", Values: spread(took, time.Millisecond), Count: len(took), Aims: f.aims})
+	logf("%s: %d commits, %d of them in quarantine, none lost", b.part, v.Committed, v.Quarantined)
+	b.add(figure{Name: f.name, Unit: "ms", Values: percentiles(took, time.Millisecond), Count: len(took), Aims: f.aims})
 	return nil
 }
 
 func (f failure) once(ctx context.Context, g *group) (int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, oneRun)
+	ctx, cancel := context.WithTimeout(ctx, runTimeout)
 	defer cancel()
 	primary, err := g.ready(ctx)
 	if err != nil {
@@ -181,7 +181,7 @@ func (b *bench) switchover(ctx context.Context) error {
 			return fmt.Errorf("run %d: %w", i+1, err)
 		}
 		gaps = append(gaps, gap)
-		note("switchover: run %d: %d ms", i+1, gap/1e6)
+		logf("switchover: run %d: %d ms", i+1, gap/1e6)
 	}
 	v, err := g.verify(ctx)
 	if err != nil {
@@ -190,13 +190,13 @@ func (b *bench) switchover(ctx context.Context) error {
 	if v.Quarantined != 0 {
 		return fmt.Errorf("%d commits were not handed over", v.Quarantined)
 	}
-	b.add(figure{Name: "gap in writes at a switchover under load", Unit: "ms", Values: spread(gaps, time.Millisecond),
+	b.add(figure{Name: "gap in writes at a switchover under load", Unit: "ms", Values: percentiles(gaps, time.Millisecond),
 		Count: len(gaps), Aims: []aim{atMost("p50", 40), atMost("p99", 150)}})
 	return nil
 }
 
 func (b *bench) switchoverOnce(ctx context.Context, g *group) (int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, oneRun)
+	ctx, cancel := context.WithTimeout(ctx, runTimeout)
 	defer cancel()
 	primary, err := g.ready(ctx)
 	if err != nil {
@@ -213,7 +213,7 @@ func (b *bench) switchoverOnce(ctx context.Context, g *group) (int64, error) {
 	// Wait for the old primary's bank to report a rejection. That report has the time of its last commit.
 	old := g.banks[primary]
 	refused := old.Last().Refused
-	if err := reported(ctx, old, func(r app.Report) bool { return r.Refused > refused }); err != nil {
+	if err := waitReport(ctx, old, func(r app.Report) bool { return r.Refused > refused }); err != nil {
 		return 0, err
 	}
 	return first - old.Last().Last, nil

@@ -35,11 +35,11 @@ func (b *bench) idle(ctx context.Context) error {
 }
 
 // createDatabases creates n small bank databases in dir. The first is named [testcluster.DatabaseName].
-func (b *bench) many(dir string, n int) error {
+func (b *bench) createDatabases(dir string, n int) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("make databases: %w", err)
 	}
-	template := b.place("template.db")
+	template := b.partPath("template.db")
 	if err := app.Prepare(template, 10); err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (b *bench) manyDatabases(ctx context.Context, name string, databases int,
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
-	err = b.many(filepath.Dir(first(c)), databases)
+	err = b.createDatabases(filepath.Dir(firstDB(c)), databases)
 	if err == nil {
 		err = c.Start(ctx)
 	}
@@ -111,7 +111,7 @@ func (b *bench) idleNode(ctx context.Context, databases int) error {
 		return err
 	}
 	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
-	note("idle: %d databases are served after %.1f s", databases, time.Since(begun).Seconds())
+	logf("idle: %d databases are served after %.1f s", databases, time.Since(begun).Seconds())
 	name := fmt.Sprintf("%d idle databases, lsnode", databases)
 	if databases < 1000 {
 		return b.addIdle(ctx, name, databases, processes(c.Nodes[0]), nil)
@@ -133,19 +133,19 @@ func (b *bench) addIdle(ctx context.Context, name string, databases int, pids []
 		after, length = time.Second, time.Second
 	}
 	pause(ctx, after)
-	before, begun := use(pids...), time.Now()
+	before, begun := readUsage(pids...), time.Now()
 	pause(ctx, length)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	now, took := use(pids...), time.Since(begun)
+	now, took := readUsage(pids...), time.Since(begun)
 	if now.rss == 0 {
 		return fmt.Errorf("measure %s: it has ended", name)
 	}
 	figures := []figure{
-		typical(name+": CPU", "% of a core", []float64{percent(before, now, took)}),
-		typical(name+": memory", "MB", []float64{float64(now.rss) / mega}),
-		typical(name+": open files for each", "descriptors", []float64{float64(now.files) / float64(databases)}),
+		medianFigure(name+": CPU", "% of a core", []float64{percent(before, now, took)}),
+		medianFigure(name+": memory", "MB", []float64{float64(now.rss) / mega}),
+		medianFigure(name+": open files for each", "descriptors", []float64{float64(now.files) / float64(databases)}),
 	}
 	if aims != nil {
 		figures[0].Aims, figures[1].Aims, figures[2].Aims = []aim{atMost("median", aims.cpu)}, []aim{atMost("median",
@@ -166,8 +166,8 @@ func pause(ctx context.Context, length time.Duration) {
 }
 
 func (b *bench) idleLitestream(ctx context.Context, databases int) error {
-	dir := b.place("litestream-dbs")
-	if err := b.many(dir, databases); err != nil {
+	dir := b.partPath("litestream-dbs")
+	if err := b.createDatabases(dir, databases); err != nil {
 		return err
 	}
 	program, err := b.litestream(ctx)
@@ -182,9 +182,9 @@ func (b *bench) idleLitestream(ctx context.Context, databases int) error {
 	config.WriteString("dbs:\n")
 	for _, path := range paths {
 		fmt.Fprintf(&config, "  - path: %s\n    replica:\n      url: file://%s\n", path,
-			b.place("replicas/")+filepath.Base(path))
+			b.partPath("replicas/")+filepath.Base(path))
 	}
-	file := b.place("litestream.yml")
+	file := b.partPath("litestream.yml")
 	if err := os.WriteFile(file, []byte(config.String()), 0o644); err != nil {
 		return fmt.Errorf("configure Litestream: %w", err)
 	}
@@ -194,7 +194,7 @@ func (b *bench) idleLitestream(ctx context.Context, databases int) error {
 	}
 	defer s.stop()
 	err = s.until(ctx, "Litestream's replicas", func() bool {
-		found, err := filepath.Glob(b.place("replicas/*/ltx/0/*"))
+		found, err := filepath.Glob(b.partPath("replicas/*/ltx/0/*"))
 		return err == nil && len(found) >= databases
 	})
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 // lag measures the time from a commit until a reader on one of two followers sees it, at several commit
 // rates and with PRAGMA synchronous set to NORMAL and to FULL.
 func (b *bench) lag(ctx context.Context) error {
-	c, err := b.started(ctx, "cluster", testcluster.Options{})
+	c, err := b.startCluster(ctx, "cluster", testcluster.Options{})
 	if err != nil {
 		return err
 	}
@@ -34,7 +34,7 @@ func (b *bench) lag(ctx context.Context) error {
 	samples := make([][]int64, len(kinds))
 	medians := make([][]float64, len(kinds))
 	err = b.rounds(len(kinds), func(round, i int) error {
-		got, err := b.lagOnce(ctx, lagged{
+		got, err := b.lagOnce(ctx, lagConfig{
 			from: c.Nodes[0].DB(testcluster.DatabaseName), to: c.Nodes[1+round%2].DB(testcluster.DatabaseName),
 			rate: kinds[i].rate, sync: kinds[i].sync, pause: 20 * time.Microsecond,
 		})
@@ -42,16 +42,16 @@ func (b *bench) lag(ctx context.Context) error {
 			return err
 		}
 		samples[i] = append(samples[i], got...)
-		s := spread(got, time.Millisecond)
+		s := percentiles(got, time.Millisecond)
 		medians[i] = append(medians[i], s["p50"])
-		note("lag: round %d, %d/s %s: %d seen, %.3f and %.3f ms", round+1, kinds[i].rate, kinds[i].sync, len(got), s["p50"],
+		logf("lag: round %d, %d/s %s: %d seen, %.3f and %.3f ms", round+1, kinds[i].rate, kinds[i].sync, len(got), s["p50"],
 			s["p99"])
 		return nil
 	})
 	for i, k := range kinds {
 		b.add(figure{
 			Name: fmt.Sprintf("lag at %d commits/s, synchronous %s", k.rate, k.sync), Unit: "ms", Rounds: medians[i],
-			Values: spread(samples[i], time.Millisecond), Count: len(samples[i]), Aims: k.aims,
+			Values: percentiles(samples[i], time.Millisecond), Count: len(samples[i]), Aims: k.aims,
 		})
 	}
 	return err
@@ -61,14 +61,14 @@ func lagAims(p50, p99 float64) []aim { return []aim{atMost("p50", p50), atMost("
 
 // warm creates the stamp table, commits 200 rows and waits until every node has them.
 func (b *bench) warm(ctx context.Context, c *testcluster.Cluster) error {
-	if _, err := b.do("stamp", "--db", c.Nodes[0].DB(testcluster.DatabaseName), "--count", "200"); err != nil {
+	if _, err := b.runApp("stamp", "--db", c.Nodes[0].DB(testcluster.DatabaseName), "--count", "200"); err != nil {
 		return err
 	}
-	return equal(ctx, c)
+	return waitEqual(ctx, c)
 }
 
 // waitEqual waits up to a minute for all nodes to have the same database state.
-func equal(ctx context.Context, c *testcluster.Cluster) error {
+func waitEqual(ctx context.Context, c *testcluster.Cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	_, err := c.WaitEqual(ctx, testcluster.DatabaseName)
@@ -77,32 +77,32 @@ func equal(ctx context.Context, c *testcluster.Cluster) error {
 
 // lagConfig configures one lag measurement: rows are written to the file from at the given rate and watched
 // for in the file to.
-type lagged struct {
+type lagConfig struct {
 	from, to string
 	rate     int
 	sync     string
 	pause    time.Duration // the watcher's poll interval
 }
 
-func (b *bench) lagOnce(ctx context.Context, l lagged) ([]int64, error) {
+func (b *bench) lagOnce(ctx context.Context, l lagConfig) ([]int64, error) {
 	watch, err := b.apps.Start("watch", "--db", l.to, "--every", "10ms", "--pause", l.pause.String())
 	if err != nil {
 		return nil, err
 	}
 	defer watch.Kill()
-	if err := reported(ctx, watch, func(r app.Report) bool { return r.Count > 0 }); err != nil {
+	if err := waitReport(ctx, watch, func(r app.Report) bool { return r.Count > 0 }); err != nil {
 		return nil, err
 	}
-	done, err := b.do("stamp", "--db", l.from, "--rate", fmt.Sprint(l.rate), "--for", b.Time.String(), "--sync", l.sync)
+	done, err := b.runApp("stamp", "--db", l.from, "--rate", fmt.Sprint(l.rate), "--for", b.Time.String(), "--sync", l.sync)
 	if err != nil {
 		return nil, err
 	}
-	return whenSeen(ctx, watch, done)
+	return collectLags(ctx, watch, done)
 }
 
 // collectLags waits until the watcher has seen every committed row, stops it, and returns the lags.
-func whenSeen(ctx context.Context, watch *app.Child, done app.Report) ([]int64, error) {
-	if err := reported(ctx, watch, func(r app.Report) bool { return r.Seq >= done.Seq }); err != nil {
+func collectLags(ctx context.Context, watch *app.Child, done app.Report) ([]int64, error) {
+	if err := waitReport(ctx, watch, func(r app.Report) bool { return r.Seq >= done.Seq }); err != nil {
 		return nil, err
 	}
 	seen, err := watch.Finish()

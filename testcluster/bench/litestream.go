@@ -24,7 +24,7 @@ func (b *bench) build(ctx context.Context, given, module, pkg string) (string, e
 		return path, nil
 	}
 	path := filepath.Join(b.dir, filepath.Base(pkg))
-	note("%s: building %s, which takes a few minutes the first time", b.part, pkg)
+	logf("%s: building %s, which takes a few minutes the first time", b.part, pkg)
 	cmd := exec.CommandContext(ctx, "go", "build", "-o", path, pkg)
 	cmd.Dir = module
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -58,10 +58,10 @@ type server struct {
 
 // serve starts argv in the background, with its output in name.log in the current part's directory.
 func (b *bench) serve(name string, env []string, argv ...string) (*server, error) {
-	if err := os.MkdirAll(b.place(""), 0o755); err != nil {
+	if err := os.MkdirAll(b.partPath(""), 0o755); err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
 	}
-	s := &server{cmd: exec.Command(argv[0], argv[1:]...), log: b.place(name + ".log")}
+	s := &server{cmd: exec.Command(argv[0], argv[1:]...), log: b.partPath(name + ".log")}
 	out, err := os.Create(s.log)
 	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
@@ -132,4 +132,4 @@ func (b *bench) lacks(command, flag string) string {
 }
 
 // firstDB returns the path of the database on the cluster's first node.
-func first(c *testcluster.Cluster) string { return c.Nodes[0].DB(testcluster.DatabaseName) }
+func firstDB(c *testcluster.Cluster) string { return c.Nodes[0].DB(testcluster.DatabaseName) }

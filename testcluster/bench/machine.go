@@ -35,7 +35,7 @@ func (m machine) String() string {
 }
 
 // describeMachine collects information about this machine. Fields that cannot be determined are left empty.
-func lookAround(ctx context.Context, dir, binary string) machine {
+func describeMachine(ctx context.Context, dir, binary string) machine {
 	version, _, _ := sqlite3.Version()
 	m := machine{
 		At: time.Now().UTC().Truncate(time.Second), Cores: runtime.NumCPU(), Dir: dir, FS: fileSystem(dir),

@@ -18,7 +18,7 @@ import (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := begin(ctx)
+	err := dispatch(ctx)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
@@ -27,7 +27,7 @@ func main() {
 }
 
 // dispatch runs a test application if this process was launched as one, and otherwise runs the benchmark.
-func begin(ctx context.Context) error {
+func dispatch(ctx context.Context) error {
 	if os.Getenv(app.EnvName) != "" {
 		os.Exit(app.Main(os.Args[1:], os.Stdout, os.Stderr))
 	}
@@ -105,7 +105,7 @@ func parseSettings(args []string) (settings, error) {
 			return s, fmt.Errorf("set -%s: %w", name, err)
 		}
 	}
-	if _, err := chosen(s.Parts); err != nil {
+	if _, err := selectParts(s.Parts); err != nil {
 		return s, err
 	}
 	if f.NArg() > 0 {
@@ -115,7 +115,7 @@ func parseSettings(args []string) (settings, error) {
 }
 
 // selectParts returns the parts named in a comma-separated list, in that order, or every part for "all".
-func chosen(list string) ([]part, error) {
+func selectParts(list string) ([]part, error) {
 	if list == "all" {
 		return parts, nil
 	}
@@ -167,8 +167,8 @@ func run(ctx context.Context, s settings) (err error) {
 	if b.apps, err = app.Self(); err != nil {
 		return err
 	}
-	b.report.Settings, b.report.Machine = s, lookAround(ctx, b.dir, b.binary)
-	all, err := chosen(s.Parts)
+	b.report.Settings, b.report.Machine = s, describeMachine(ctx, b.dir, b.binary)
+	all, err := selectParts(s.Parts)
 	if err != nil {
 		return err
 	}
@@ -186,42 +186,42 @@ func run(ctx context.Context, s settings) (err error) {
 // added stay in the report.
 func (b *bench) measure(ctx context.Context, p part) error {
 	b.part = p.name
-	note("%s: %s", p.name, p.about)
+	logf("%s: %s", p.name, p.about)
 	err := p.run(b, ctx)
-	switch why := (*unfit)(nil); {
+	switch why := (*skipError)(nil); {
 	case errors.As(err, &why):
 		b.skip(p.about, why.reason)
 		return nil
 	case err != nil:
 		return fmt.Errorf("measure %s: %w", p.name, err)
 	}
-	return os.RemoveAll(b.place(""))
+	return os.RemoveAll(b.partPath(""))
 }
 
 // skipError is returned by a part that cannot run in this environment.
-type unfit struct{ reason string }
+type skipError struct{ reason string }
 
 // Error returns the reason.
-func (u *unfit) Error() string { return u.reason }
+func (u *skipError) Error() string { return u.reason }
 
 // skip records that a measurement was skipped, and why.
 func (b *bench) skip(what, reason string) {
-	note("%s: %s: skipped: %s", b.part, what, reason)
+	logf("%s: %s: skipped: %s", b.part, what, reason)
 	b.report.Skipped = append(b.report.Skipped, skip{b.part, what, reason})
 }
 
 // add evaluates f against its targets and adds it to the report under the running part.
 func (b *bench) add(f figure) {
 	f.Part = b.part
-	f.judge()
+	f.evaluate()
 	b.report.Figures = append(b.report.Figures, f)
-	note("%s: %s: %s %s", f.Part, f.Name, f.text(), f.Unit)
+	logf("%s: %s: %s %s", f.Part, f.Name, f.text(), f.Unit)
 }
 
 // partPath returns the path of name in the running part's directory.
-func (b *bench) place(name string) string { return b.dir + "/" + b.part + "/" + name }
+func (b *bench) partPath(name string) string { return b.dir + "/" + b.part + "/" + name }
 
 // logf prints a timestamped progress message to stderr.
-func note(format string, args ...any) {
+func logf(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, time.Now().Format(time.TimeOnly)+" "+format+"\n", args...)
 }

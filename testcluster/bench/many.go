@@ -15,20 +15,20 @@ const manyRuns = 5
 
 // failoverMany measures the time after a kill or a switchover until the first and the last of many
 // databases are written on the new primary.
-func (b *bench) changesOfMany(ctx context.Context) error {
+func (b *bench) failoverMany(ctx context.Context) error {
 	for _, n := range []int{100, 1000} {
 		if n > b.Databases {
 			b.skip(fmt.Sprintf("%d databases", n), "-databases is lower")
 			continue
 		}
-		if err := b.changesOf(ctx, n); err != nil {
+		if err := b.failoverWith(ctx, n); err != nil {
 			return fmt.Errorf("%d databases: %w", n, err)
 		}
 	}
 	return nil
 }
 
-func (b *bench) changesOf(ctx context.Context, databases int) error {
+func (b *bench) failoverWith(ctx context.Context, databases int) error {
 	c, err := b.manyDatabases(ctx, fmt.Sprintf("many-%d", databases), databases, testcluster.Options{})
 	if err != nil {
 		return err
@@ -48,20 +48,20 @@ func (b *bench) changesOf(ctx context.Context, databases int) error {
 			if err != nil {
 				return err
 			}
-			one, last, err := b.claimed(ctx, c, old, databases, change.do)
+			one, last, err := b.timeTakeover(ctx, c, old, databases, change.do)
 			if err != nil {
 				return fmt.Errorf("after %s: %w", change.name, err)
 			}
-			note("%s: %d databases: %s: %d and %d ms", b.part, databases, change.name, one/1e6, last/1e6)
+			logf("%s: %d databases: %s: %d and %d ms", b.part, databases, change.name, one/1e6, last/1e6)
 			first, all = append(first, one), append(all, last)
 			if err := change.undo(old); err != nil {
 				return err
 			}
 		}
 		name := fmt.Sprintf("%d databases, from %s until ", databases, change.name)
-		b.add(figure{Name: name + "one can be written elsewhere", Unit: "ms", Values: spread(first, time.Millisecond),
+		b.add(figure{Name: name + "one can be written elsewhere", Unit: "ms", Values: percentiles(first, time.Millisecond),
 			Count: len(first)})
-		b.add(figure{Name: name + "all are written there", Unit: "ms", Values: spread(all, time.Millisecond),
+		b.add(figure{Name: name + "all are written there", Unit: "ms", Values: percentiles(all, time.Millisecond),
 			Count: len(all)})
 	}
 	return nil
@@ -82,9 +82,9 @@ func (b *bench) settledMany(ctx context.Context, c *testcluster.Cluster, databas
 
 // timeTakeover starts a claim application on every node except old and then calls change to replace the
 // primary. It returns the nanoseconds until the first and the last database were written.
-func (b *bench) claimed(ctx context.Context, c *testcluster.Cluster, old *testcluster.Node, databases int,
+func (b *bench) timeTakeover(ctx context.Context, c *testcluster.Cluster, old *testcluster.Node, databases int,
 	change func(*testcluster.Node) error) (first, last int64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*oneRun)
+	ctx, cancel := context.WithTimeout(ctx, 2*runTimeout)
 	defer cancel()
 	var claims []*app.Child
 	for _, n := range c.Nodes {

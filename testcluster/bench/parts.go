@@ -47,7 +47,7 @@ var parts = []part{
 	{"start", "from start to primary with a large and a small database, after a clean stop", (*bench).start},
 	{"idle", "what many idle databases cost, beside Litestream", (*bench).idle},
 	{"databases", "lag and CPU with a growing number of databases", (*bench).growDatabases},
-	{"many", "until many databases can be written on another node, after a kill and a switchover", (*bench).changesOfMany},
+	{"many", "until many databases can be written on another node, after a kill and a switchover", (*bench).failoverMany},
 	{"followers", "lag and CPU with a growing number of followers", (*bench).growFollowers},
 	{"sizes", "lag and CPU with a growing database", (*bench).growSize},
 }
@@ -55,7 +55,7 @@ var parts = []part{
 // cluster creates a cluster in its own directory, with the benchmark's binaries and flags. It does not
 // start the nodes.
 func (b *bench) cluster(name string, o testcluster.Options) (*testcluster.Cluster, error) {
-	o.Binary, o.Apps, o.Dir = b.binary, b.apps, b.place(name)
+	o.Binary, o.Apps, o.Dir = b.binary, b.apps, b.partPath(name)
 	o.Args = append(strings.Fields(b.Args), o.Args...)
 	if err := os.MkdirAll(o.Dir, 0o755); err != nil {
 		return nil, fmt.Errorf("make directory: %w", err)
@@ -64,7 +64,7 @@ func (b *bench) cluster(name string, o testcluster.Options) (*testcluster.Cluste
 }
 
 // startCluster creates a cluster, starts its nodes and waits until it has settled.
-func (b *bench) started(ctx context.Context, name string, o testcluster.Options) (*testcluster.Cluster, error) {
+func (b *bench) startCluster(ctx context.Context, name string, o testcluster.Options) (*testcluster.Cluster, error) {
 	c, err := b.cluster(name, o)
 	if err != nil {
 		return nil, err
@@ -79,15 +79,15 @@ func (b *bench) started(ctx context.Context, name string, o testcluster.Options)
 
 // plain creates a bank database that lsnode does not manage, and returns its path.
 func (b *bench) plain(name string) (string, error) {
-	if err := os.MkdirAll(b.place(name), 0o755); err != nil {
+	if err := os.MkdirAll(b.partPath(name), 0o755); err != nil {
 		return "", fmt.Errorf("make directory: %w", err)
 	}
-	path := b.place(name) + "/bank.db"
+	path := b.partPath(name) + "/bank.db"
 	return path, app.Prepare(path, 200)
 }
 
 // runApp runs an application to completion and returns its final report.
-func (b *bench) do(name string, args ...string) (app.Report, error) {
+func (b *bench) runApp(name string, args ...string) (app.Report, error) {
 	child, err := b.apps.Start(name, args...)
 	if err != nil {
 		return app.Report{}, err
@@ -106,7 +106,7 @@ func (b *bench) fill(path string, bytes int64) error {
 	if bytes -= info.Size(); bytes < 4096 {
 		return nil
 	}
-	_, err = b.do("load", "--db", path, "--grow-to", fmt.Sprint(bytes), "--payload", "900", "--batch", "20000")
+	_, err = b.runApp("load", "--db", path, "--grow-to", fmt.Sprint(bytes), "--payload", "900", "--batch", "20000")
 	return err
 }
 
@@ -117,12 +117,12 @@ func (b *bench) rounds(n int, measure func(round, i int) error) error {
 }
 
 // shortRoundsFactor is the factor by which shortRounds multiplies the number of rounds.
-const shorter = 4
+const shortRoundsFactor = 4
 
 // shortRounds is like rounds but runs more rounds, for differences of a few percent. The machine's speed
 // varies more than that from second to second, so such differences only show over many pairs.
 func (b *bench) shortRounds(n int, measure func(round, i int) error) error {
-	return b.manyRounds(shorter*b.Rounds, n, measure)
+	return b.manyRounds(shortRoundsFactor*b.Rounds, n, measure)
 }
 
 // manyRounds is like rounds but with an explicit number of rounds.
@@ -138,7 +138,7 @@ func (b *bench) manyRounds(rounds, n int, measure func(round, i int) error) erro
 }
 
 // waitReport waits up to a minute for the application's latest report to satisfy ok.
-func reported(ctx context.Context, c *app.Child, ok func(app.Report) bool) error {
+func waitReport(ctx context.Context, c *app.Child, ok func(app.Report) bool) error {
 	limit := time.After(time.Minute)
 	for !ok(c.Last()) {
 		select {

@@ -39,9 +39,9 @@ func (b *bench) rate(ctx context.Context) error {
 				b.skip(kind.name, why)
 				continue
 			}
-			o.Args = []string{"--archive", "file://" + b.place("archive")}
+			o.Args = []string{"--archive", "file://" + b.partPath("archive")}
 		}
-		c, err := b.started(ctx, fmt.Sprintf("cluster-%d-%t", kind.size, kind.archive), o)
+		c, err := b.startCluster(ctx, fmt.Sprintf("cluster-%d-%t", kind.size, kind.archive), o)
 		if err != nil {
 			return err
 		}
@@ -52,7 +52,7 @@ func (b *bench) rate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	stop, err := b.litestreamReplicate(ctx, "file://"+b.place("litestream-replica"), litestreamed)
+	stop, err := b.litestreamReplicate(ctx, "file://"+b.partPath("litestream-replica"), litestreamed)
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (b *bench) rate(ctx context.Context) error {
 func (b *bench) rates(all []contender) error {
 	rates := make([][]float64, len(all))
 	err := b.rounds(len(all), func(round, i int) error {
-		r, err := b.do("insert", "--db", all[i].db, "--for", b.Time.String())
+		r, err := b.runApp("insert", "--db", all[i].db, "--for", b.Time.String())
 		if err != nil {
 			return fmt.Errorf("%s: %w", all[i].name, err)
 		}
@@ -74,15 +74,15 @@ func (b *bench) rates(all []contender) error {
 			return err
 		}
 		rates[i] = append(rates[i], rate)
-		note("rate: round %d, %s: %.0f commits/s", round+1, all[i].name, rate)
+		logf("rate: round %d, %s: %.0f commits/s", round+1, all[i].name, rate)
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	b.add(typical("commits, "+all[0].name, "/s", rates[0]))
+	b.add(medianFigure("commits, "+all[0].name, "/s", rates[0]))
 	for i, c := range all[1:] {
-		b.add(compared("commits, "+c.name+" ÷ "+all[0].name, rates[i+1], rates[0], c.aims...))
+		b.add(ratioFigure("commits, "+c.name+" ÷ "+all[0].name, rates[i+1], rates[0], c.aims...))
 	}
 	return nil
 }
@@ -94,24 +94,24 @@ func (b *bench) latency(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	alone, err := b.started(ctx, "alone", testcluster.Options{Size: 1})
+	alone, err := b.startCluster(ctx, "alone", testcluster.Options{Size: 1})
 	if err != nil {
 		return err
 	}
 	defer alone.Close() //nolint:errcheck // the processes are gone with this one at the latest
-	c, err := b.started(ctx, "cluster", testcluster.Options{})
+	c, err := b.startCluster(ctx, "cluster", testcluster.Options{})
 	if err != nil {
 		return err
 	}
 	defer c.Close() //nolint:errcheck // as above
 	if err := b.paced([]contender{
 		{name: "bare SQLite", db: bare},
-		{name: "lsnode", db: first(c), aims: []aim{atMost("ratio", 1.1)}},
-		{name: "lsnode without followers", db: first(alone)},
+		{name: "lsnode", db: firstDB(c), aims: []aim{atMost("ratio", 1.1)}},
+		{name: "lsnode without followers", db: firstDB(alone)},
 	}); err != nil {
 		return err
 	}
-	return b.saturated([]string{bare, first(c)})
+	return b.saturated([]string{bare, firstDB(c)})
 }
 
 // paced compares each contender's commit latency at 1,000 commits per second with the first contender's. It
@@ -121,26 +121,26 @@ func (b *bench) paced(all []contender) error {
 	var samples []int64
 	// Run longer in total than other parts, because p99.99 needs 10,000 commits.
 	err := b.shortRounds(len(all), func(round, i int) error {
-		r, err := b.do("insert", "--db", all[i].db, "--rate", "1000", "--for", (3 * b.Time / shorter).String())
+		r, err := b.runApp("insert", "--db", all[i].db, "--rate", "1000", "--for", (3 * b.Time / shortRoundsFactor).String())
 		if err != nil {
 			return fmt.Errorf("%s: %w", all[i].name, err)
 		}
-		s := spread(r.Values, 1e6)
+		s := percentiles(r.Values, 1e6)
 		p50[i], p99[i] = append(p50[i], s["p50"]), append(p99[i], s["p99"])
 		if i == 1 {
 			samples = append(samples, r.Values...)
 		}
-		note("latency: round %d, %s: %s ms", round+1, all[i].name, (&figure{Values: s}).text())
+		logf("latency: round %d, %s: %s ms", round+1, all[i].name, (&figure{Values: s}).text())
 		return nil
 	})
 	if err != nil {
 		return err
 	}
 	for i, c := range all[1:] {
-		b.add(compared("median commit at 1,000/s, "+c.name+" ÷ "+all[0].name, p50[i+1], p50[0], c.aims...))
+		b.add(ratioFigure("median commit at 1,000/s, "+c.name+" ÷ "+all[0].name, p50[i+1], p50[0], c.aims...))
 	}
-	b.add(compared("p99 of commits at 1,000/s, lsnode ÷ bare SQLite", p99[1], p99[0], atMost("ratio", 1.5)))
-	slow := figure{Name: "commits at 1,000/s with lsnode", Unit: "ms", Values: spread(samples, 1e6), Count: len(samples)}
+	b.add(ratioFigure("p99 of commits at 1,000/s, lsnode ÷ bare SQLite", p99[1], p99[0], atMost("ratio", 1.5)))
+	slow := figure{Name: "commits at 1,000/s with lsnode", Unit: "ms", Values: percentiles(samples, 1e6), Count: len(samples)}
 	if _, ok := slow.Values["p99.99"]; ok {
 		slow.Aims = []aim{atMost("p99.99", 25)}
 	}
@@ -165,46 +165,46 @@ func (b *bench) saturated(dbs []string) error {
 		if i == 1 {
 			busy += float64(w.busy)
 		}
-		note("latency: round %d, three writers, %s: worst %.1f ms, %d locked, %.0f/s", round+1, []string{"bare", "lsnode"}[i],
+		logf("latency: round %d, three writers, %s: worst %.1f ms, %d locked, %.0f/s", round+1, []string{"bare", "lsnode"}[i],
 			w.worst, w.busy, w.rate)
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	b.add(compared("worst commit of three writers, lsnode ÷ bare SQLite", worst[1], worst[0], atMost("ratio", 1.5)))
-	b.add(typical("worst commit of three writers, bare SQLite", "ms", worst[0]))
-	b.add(compared("commits of three writers, lsnode ÷ bare SQLite", total[1], total[0]))
+	b.add(ratioFigure("worst commit of three writers, lsnode ÷ bare SQLite", worst[1], worst[0], atMost("ratio", 1.5)))
+	b.add(medianFigure("worst commit of three writers, bare SQLite", "ms", worst[0]))
+	b.add(ratioFigure("commits of three writers, lsnode ÷ bare SQLite", total[1], total[0]))
 	b.add(figure{Name: "\"database is locked\" after 5 s, three writers with lsnode", Unit: "times",
 		Values: values{"max": busy}, Count: rounds, Aims: []aim{atMost("max", 0)}})
 	return nil
 }
 
 // writeStats is the combined result of concurrent writers.
-type written struct {
+type writeStats struct {
 	worst float64 // slowest commit, in ms
 	rate  float64 // commits per second
 	busy  int64
 }
 
 // writers runs three processes that write at full speed.
-func (b *bench) writers(db string) (w written, err error) {
+func (b *bench) writers(db string) (w writeStats, err error) {
 	const writers = 3
 	length := 2 * b.Time
-	begun := make([]func() (written, error), writers)
+	begun := make([]func() (writeStats, error), writers)
 	for i := range begun {
 		child, err := b.apps.Start("insert", "--db", db, "--for", length.String())
 		if err != nil {
 			return w, err
 		}
 		defer child.Kill()
-		begun[i] = func() (written, error) {
+		begun[i] = func() (writeStats, error) {
 			r, err := child.Wait()
 			if err != nil {
-				return written{}, err
+				return writeStats{}, err
 			}
 			rate, err := perSecond(r)
-			return written{float64(r.Slowest) / 1e6, rate, r.Busy}, err
+			return writeStats{float64(r.Slowest) / 1e6, rate, r.Busy}, err
 		}
 	}
 	for _, wait := range begun {

@@ -24,18 +24,18 @@ func (b *bench) reads(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c, err := b.started(ctx, "cluster", testcluster.Options{})
+	c, err := b.startCluster(ctx, "cluster", testcluster.Options{})
 	if err != nil {
 		return err
 	}
 	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
 	primary := c.Nodes[0].DB(testcluster.DatabaseName)
 	for _, db := range []string{primary, plain, still} {
-		if _, err := b.do("load", "--db", db, "--grow-to", fmt.Sprint(200*readRows)); err != nil {
+		if _, err := b.runApp("load", "--db", db, "--grow-to", fmt.Sprint(200*readRows)); err != nil {
 			return err
 		}
 	}
-	if err := equal(ctx, c); err != nil {
+	if err := waitEqual(ctx, c); err != nil {
 		return err
 	}
 	for _, db := range []string{primary, plain} {
@@ -44,7 +44,7 @@ func (b *bench) reads(ctx context.Context) error {
 			return err
 		}
 		defer writer.Kill()
-		if err := reported(ctx, writer, func(r app.Report) bool { return r.Count > 100 }); err != nil {
+		if err := waitReport(ctx, writer, func(r app.Report) bool { return r.Count > 100 }); err != nil {
 			return err
 		}
 	}
@@ -52,21 +52,21 @@ func (b *bench) reads(ctx context.Context) error {
 	dbs := []string{plain, c.Nodes[1].DB(testcluster.DatabaseName), still}
 	rates := make([][]float64, len(dbs))
 	err = b.shortRounds(len(dbs), func(round, i int) error {
-		r, err := b.do("lookup", "--db", dbs[i], "--for", (2 * b.Time / shorter).String())
+		r, err := b.runApp("lookup", "--db", dbs[i], "--for", (2 * b.Time / shortRoundsFactor).String())
 		if err != nil {
 			return err
 		}
 		rate, err := perSecond(r)
 		rates[i] = append(rates[i], rate)
-		note("reads: round %d, %s: %.0f/s", round+1, names[i], rate)
+		logf("reads: round %d, %s: %.0f/s", round+1, names[i], rate)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	b.add(typical("reads of a plain database under 1,000 commits/s", "/s", rates[0]))
-	b.add(compared("reads of a follower under 1,000 commits/s ÷ of a plain database under as many", rates[1], rates[0],
+	b.add(medianFigure("reads of a plain database under 1,000 commits/s", "/s", rates[0]))
+	b.add(ratioFigure("reads of a follower under 1,000 commits/s ÷ of a plain database under as many", rates[1], rates[0],
 		atLeast("ratio", 0.95)))
-	b.add(compared("reads of a follower under 1,000 commits/s ÷ of a plain database at rest", rates[1], rates[2]))
+	b.add(ratioFigure("reads of a follower under 1,000 commits/s ÷ of a plain database at rest", rates[1], rates[2]))
 	return nil
 }

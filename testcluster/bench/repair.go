@@ -26,7 +26,7 @@ func (b *bench) repair(ctx context.Context) error {
 		return err
 	}
 	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
-	if err := b.fill(first(c), b.SizeMB*mega); err != nil {
+	if err := b.fill(firstDB(c), b.SizeMB*mega); err != nil {
 		return err
 	}
 	limited, cancel := context.WithTimeout(ctx, 10*time.Minute)
@@ -34,9 +34,9 @@ func (b *bench) repair(ctx context.Context) error {
 	if err := c.Start(limited); err != nil {
 		return err
 	}
-	files := []string{first(c), c.Nodes[1].DB(testcluster.DatabaseName)}
+	files := []string{firstDB(c), c.Nodes[1].DB(testcluster.DatabaseName)}
 	seed := uint64(time.Now().UnixNano())
-	note("repair: seed %d", seed)
+	logf("repair: seed %d", seed)
 	rng := newRand(seed)
 	var took [2][]float64
 	err = b.rounds(2, func(round, i int) error {
@@ -48,14 +48,14 @@ func (b *bench) repair(ctx context.Context) error {
 			err = fmt.Errorf("seed %d: %w", seed, err)
 		}
 		took[i] = append(took[i], seconds)
-		note("repair: round %d, %s: %.2f s", round+1, []string{"reading", "repair"}[i], seconds)
+		logf("repair: round %d, %s: %.2f s", round+1, []string{"reading", "repair"}[i], seconds)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	b.add(typical(fmt.Sprintf("reading two files of %d MB", b.SizeMB), "s", took[0]))
-	b.add(compared(fmt.Sprintf("finding and repairing 1%% of %d MB ÷ reading both files", b.SizeMB), took[1], took[0],
+	b.add(medianFigure(fmt.Sprintf("reading two files of %d MB", b.SizeMB), "s", took[0]))
+	b.add(ratioFigure(fmt.Sprintf("finding and repairing 1%% of %d MB ÷ reading both files", b.SizeMB), took[1], took[0],
 		atMost("ratio", 1.3)))
 	return nil
 }
@@ -66,23 +66,23 @@ func repairOnce(ctx context.Context, c *testcluster.Cluster, files []string, rng
 	if err != nil {
 		return 0, err
 	}
-	if err := forget(files); err != nil {
+	if err := dropCaches(files); err != nil {
 		return 0, err
 	}
 	begun := time.Now()
 	// verify exits with an error if it finds damage, even if it repairs it.
 	out, err := c.Nodes[0].Run(ctx, "verify", "--deep", "--json", testcluster.DatabaseName)
 	took := time.Since(begun).Seconds()
-	var said []struct {
+	var results []struct {
 		Nodes []struct {
 			Damaged  int  `json:"damaged"`
 			Repaired bool `json:"repaired"`
 		} `json:"nodes"`
 	}
-	if jsonErr := json.Unmarshal([]byte(out), &said); jsonErr != nil || len(said) != 1 {
+	if jsonErr := json.Unmarshal([]byte(out), &results); jsonErr != nil || len(results) != 1 {
 		return 0, errors.Join(fmt.Errorf("read what verify says: %q", out), jsonErr, err)
 	}
-	for _, n := range said[0].Nodes {
+	for _, n := range results[0].Nodes {
 		if n.Damaged >= damaged*9/10 && n.Repaired {
 			return took, nil
 		}
@@ -119,7 +119,7 @@ func damage(path string, rng *rand.Rand) (int, error) {
 
 // readCold returns the seconds it takes to read files with a cold page cache.
 func readCold(files []string) (float64, error) {
-	if err := forget(files); err != nil {
+	if err := dropCaches(files); err != nil {
 		return 0, err
 	}
 	begun := time.Now()
@@ -137,7 +137,7 @@ func readCold(files []string) (float64, error) {
 }
 
 // dropCaches evicts files from the kernel's page cache.
-func forget(files []string) error {
+func dropCaches(files []string) error {
 	for _, path := range files {
 		f, err := os.OpenFile(path, os.O_RDWR, 0)
 		if err != nil {

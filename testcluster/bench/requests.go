@@ -18,7 +18,7 @@ const requestsRate = 100
 const quietFor = 5 * time.Second
 
 // archivedDB is a database that is archived to the S3 server through a proxy that counts requests.
-type archiving struct {
+type archivedDB struct {
 	name  string
 	db    string
 	proxy *s3server.Proxy
@@ -28,14 +28,14 @@ type archiving struct {
 // same time under the same commit load.
 func (b *bench) requests(ctx context.Context) error {
 	if why := b.lacks("run", "--archive"); why != "" {
-		return &unfit{why}
+		return &skipError{why}
 	}
 	endpoint, stop, err := b.s3(ctx)
 	if err != nil {
 		return err
 	}
 	defer stop()
-	var all [2]archiving
+	var all [2]archivedDB
 	for i, name := range []string{"lsnode", "litestream"} {
 		all[i].name = name
 		if all[i].proxy, err = s3server.StartProxy(endpoint, 1, nil); err != nil {
@@ -50,7 +50,7 @@ func (b *bench) requests(ctx context.Context) error {
 	}
 	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
 	c.Nodes[0].Env = awsEnv
-	all[0].db = first(c)
+	all[0].db = firstDB(c)
 	if err := b.startFirst(ctx, c); err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func (b *bench) requests(ctx context.Context) error {
 	}
 	defer end()
 	for _, a := range all { // wait for the initial upload
-		if err := a.quiet(ctx, 1); err != nil {
+		if err := a.waitQuiet(ctx, 1); err != nil {
 			return err
 		}
 	}
@@ -76,8 +76,8 @@ func litestreamURL(endpoint string) string {
 }
 
 // countRequests counts requests while the databases are idle, and then under load.
-func (b *bench) countRequests(ctx context.Context, all [2]archiving) error {
-	note("requests: %s without a commit", b.Span)
+func (b *bench) countRequests(ctx context.Context, all [2]archivedDB) error {
+	logf("requests: %s without a commit", b.Span)
 	for _, a := range all {
 		a.proxy.Reset()
 	}
@@ -88,15 +88,15 @@ func (b *bench) countRequests(ctx context.Context, all [2]archiving) error {
 	}
 	for _, a := range all {
 		counts := a.proxy.Counts()
-		f := asked(fmt.Sprintf("requests in %s without a commit, %s", b.Span, a.name), counts)
+		f := requestsFigure(fmt.Sprintf("requests in %s without a commit, %s", b.Span, a.name), counts)
 		if a.name == "lsnode" {
 			f.Aims = []aim{atMost("PUT", 0), atMost("LIST", 0)}
 		}
 		b.add(f)
-		b.add(uploaded(fmt.Sprintf("uploaded in %s without a commit, %s", b.Span, a.name), counts))
+		b.add(uploadFigure(fmt.Sprintf("uploaded in %s without a commit, %s", b.Span, a.name), counts))
 		a.proxy.Reset()
 	}
-	note("requests: %s at %d commits/s", b.Span, requestsRate)
+	logf("requests: %s at %d commits/s", b.Span, requestsRate)
 	var children [2]*app.Child
 	for i, a := range all {
 		child, err := b.apps.Start("bank", "--db", a.db, "--worker", "2", "--rate", fmt.Sprint(requestsRate),
@@ -112,26 +112,26 @@ func (b *bench) countRequests(ctx context.Context, all [2]archiving) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", a.name, err)
 		}
-		if err := a.quiet(ctx, 1); err != nil { // wait for the final uploads
+		if err := a.waitQuiet(ctx, 1); err != nil { // wait for the final uploads
 			return err
 		}
-		note("requests: %d commits, %s", r.Count, a.name)
+		logf("requests: %d commits, %s", r.Count, a.name)
 	}
 	var puts, bytes [2][]float64
 	for i, a := range all {
 		counts := a.proxy.Counts()
-		b.add(asked(fmt.Sprintf("requests in %s at %d commits/s, %s", b.Span, requestsRate, a.name), counts))
+		b.add(requestsFigure(fmt.Sprintf("requests in %s at %d commits/s, %s", b.Span, requestsRate, a.name), counts))
 		puts[i] = []float64{float64(writes(counts).Requests)}
 		bytes[i] = []float64{float64(writes(counts).In)}
-		b.add(uploaded(fmt.Sprintf("uploaded in %s at %d commits/s, %s", b.Span, requestsRate, a.name), counts))
+		b.add(uploadFigure(fmt.Sprintf("uploaded in %s at %d commits/s, %s", b.Span, requestsRate, a.name), counts))
 	}
-	b.add(compared("PUT requests under load, lsnode ÷ litestream", puts[0], puts[1], atMost("ratio", 1)))
-	b.add(compared("bytes uploaded under load, lsnode ÷ litestream", bytes[0], bytes[1], atMost("ratio", 1)))
+	b.add(ratioFigure("PUT requests under load, lsnode ÷ litestream", puts[0], puts[1], atMost("ratio", 1)))
+	b.add(ratioFigure("bytes uploaded under load, lsnode ÷ litestream", bytes[0], bytes[1], atMost("ratio", 1)))
 	return nil
 }
 
 // requestsFigure returns a figure of request counts by method.
-func asked(name string, counts map[string]s3server.Count) figure {
+func requestsFigure(name string, counts map[string]s3server.Count) figure {
 	f := figure{Name: name, Unit: "requests", Values: values{"PUT": float64(writes(counts).Requests), "LIST": 0, "GET": 0,
 		"HEAD": 0, "DELETE": 0}, Count: 1}
 	for _, kind := range []string{"LIST", "GET", "HEAD", "DELETE"} {
@@ -141,8 +141,8 @@ func asked(name string, counts map[string]s3server.Count) figure {
 }
 
 // uploadFigure returns a figure of the megabytes uploaded.
-func uploaded(name string, counts map[string]s3server.Count) figure {
-	return typical(name, "MB", []float64{float64(writes(counts).In) / mega})
+func uploadFigure(name string, counts map[string]s3server.Count) figure {
+	return medianFigure(name, "MB", []float64{float64(writes(counts).In) / mega})
 }
 
 // writes returns the sum of PUT and POST requests. A POST starts or completes a multipart upload, or
@@ -154,14 +154,14 @@ func writes(counts map[string]s3server.Count) s3server.Count {
 
 // waitQuiet waits until at least minWrites write requests have been made and none has followed for
 // quietFor.
-func (a archiving) quiet(ctx context.Context, least int64) error {
+func (a archivedDB) waitQuiet(ctx context.Context, minWrites int64) error {
 	last, since := int64(-1), time.Now()
 	for limit := time.Now().Add(2 * time.Minute); ; {
 		n := writes(a.proxy.Counts()).Requests
 		if n != last {
 			last, since = n, time.Now()
 		}
-		if n >= least && time.Since(since) > quietFor {
+		if n >= minWrites && time.Since(since) > quietFor {
 			return nil
 		}
 		select {

@@ -26,10 +26,10 @@ var awsEnv = append(s3server.Env(), "AWS_CA_BUNDLE=",
 // later segments, from a real S3 server.
 func (b *bench) restore(ctx context.Context) error {
 	if why := b.lacks("restore", "-o"); why != "" {
-		return &unfit{why}
+		return &skipError{why}
 	}
 	if why := b.lacks("run", "--archive"); why != "" {
-		return &unfit{why}
+		return &skipError{why}
 	}
 	endpoint, stop, err := b.s3(ctx)
 	if err != nil {
@@ -43,7 +43,7 @@ func (b *bench) restore(ctx context.Context) error {
 	}
 	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
 	c.Nodes[0].Env = awsEnv
-	if err := b.fill(first(c), b.SizeMB*mega); err != nil {
+	if err := b.fill(firstDB(c), b.SizeMB*mega); err != nil {
 		return err
 	}
 	if err := b.startFirst(ctx, c); err != nil {
@@ -62,10 +62,10 @@ func (b *bench) restore(ctx context.Context) error {
 	}
 	names := []string{"litestream", "lsnode", "cp", "cp and sync"}
 	commands := [][]string{
-		{program, "restore", "-o", b.place("restored.db"), litestreamed},
-		{b.binary, "restore", s3server.URL(endpoint, "lsnode/"+testcluster.DatabaseName), "-o", b.place("restored.db")},
-		{"cp", b.place("litestream/bank.db"), b.place("restored.db")},
-		{"sh", "-c", `cp "$0" "$1" && sync "$1"`, b.place("litestream/bank.db"), b.place("restored.db")},
+		{program, "restore", "-o", b.partPath("restored.db"), litestreamed},
+		{b.binary, "restore", s3server.URL(endpoint, "lsnode/"+testcluster.DatabaseName), "-o", b.partPath("restored.db")},
+		{"cp", b.partPath("litestream/bank.db"), b.partPath("restored.db")},
+		{"sh", "-c", `cp "$0" "$1" && sync "$1"`, b.partPath("litestream/bank.db"), b.partPath("restored.db")},
 	}
 	var took, peaks [5][]float64
 	err = b.rounds(len(took), func(round, i int) error {
@@ -76,7 +76,7 @@ func (b *bench) restore(ctx context.Context) error {
 		}
 		seconds, peak, err := b.restoreOnce(ctx, commands[i])
 		took[i], peaks[i] = append(took[i], seconds), append(peaks[i], float64(peak)/mega)
-		note("restore: round %d, %s: %.2f s, %d MB of memory", round+1, names[i], seconds, peak/mega)
+		logf("restore: round %d, %s: %.2f s, %d MB of memory", round+1, names[i], seconds, peak/mega)
 		return err
 	})
 	if err != nil {
@@ -90,15 +90,15 @@ func (b *bench) restore(ctx context.Context) error {
 // and download only.
 func (b *bench) addRestores(took, peaks [5][]float64) {
 	restore := fmt.Sprintf("restore of %d MB from S3", b.SizeMB)
-	b.add(typical("litestream "+restore, "s", took[0]))
-	b.add(typical("lsnode "+restore, "s", took[1]))
-	b.add(compared(restore+", lsnode ÷ litestream", took[1], took[0], atMost("ratio", 0.45)))
-	b.add(compared(restore+", lsnode ÷ cp", took[1], took[2], atMost("ratio", 5)))
-	b.add(typical("cp of the database", "s", took[2]))
-	b.add(typical("the disk alone: cp and sync", "s", took[3]))
-	b.add(typical("the network alone: download of the archive", "s", took[4]))
-	b.add(typical("memory of litestream restore", "MB", peaks[0]))
-	b.add(typical("memory of lsnode restore", "MB", peaks[1], atMost("max", 128)))
+	b.add(medianFigure("litestream "+restore, "s", took[0]))
+	b.add(medianFigure("lsnode "+restore, "s", took[1]))
+	b.add(ratioFigure(restore+", lsnode ÷ litestream", took[1], took[0], atMost("ratio", 0.45)))
+	b.add(ratioFigure(restore+", lsnode ÷ cp", took[1], took[2], atMost("ratio", 5)))
+	b.add(medianFigure("cp of the database", "s", took[2]))
+	b.add(medianFigure("the disk alone: cp and sync", "s", took[3]))
+	b.add(medianFigure("the network alone: download of the archive", "s", took[4]))
+	b.add(medianFigure("memory of litestream restore", "MB", peaks[0]))
+	b.add(medianFigure("memory of lsnode restore", "MB", peaks[1], atMost("max", 128)))
 }
 
 // download returns the seconds it takes to read and discard every object in the store at url.
@@ -140,7 +140,7 @@ func (b *bench) archive(ctx context.Context, c *testcluster.Cluster) error {
 	if _, err := n.Run(ctx, "snapshot", testcluster.DatabaseName); err != nil {
 		return err
 	}
-	if err := b.tail(first(c)); err != nil {
+	if err := b.commitTail(firstDB(c)); err != nil {
 		return err
 	}
 	s, err := n.Status(ctx)
@@ -155,8 +155,8 @@ func (b *bench) archive(ctx context.Context, c *testcluster.Cluster) error {
 }
 
 // commitTail commits for a few seconds, so that a restore has segments to apply after the snapshot.
-func (b *bench) tail(db string) error {
-	_, err := b.do("insert", "--db", db, "--rate", "200", "--for", (2 * b.Time).String())
+func (b *bench) commitTail(db string) error {
+	_, err := b.runApp("insert", "--db", db, "--rate", "200", "--for", (2 * b.Time).String())
 	return err
 }
 
@@ -175,7 +175,7 @@ func (b *bench) archiveWithLitestream(ctx context.Context, endpoint string) (str
 		return "", err
 	}
 	defer stop()
-	if err := b.tail(db); err != nil {
+	if err := b.commitTail(db); err != nil {
 		return "", err
 	}
 	// Litestream does not report when it has caught up, so restore repeatedly until the last row is there.
@@ -188,14 +188,14 @@ func (b *bench) archiveWithLitestream(ctx context.Context, endpoint string) (str
 		return "", err
 	}
 	for limit := time.Now().Add(15 * time.Minute); ; time.Sleep(time.Second) {
-		_, _, err := b.restoreWith(ctx, []string{program, "restore", "-o", b.place("restored.db"), url})
+		_, _, err := b.restoreWith(ctx, []string{program, "restore", "-o", b.partPath("restored.db"), url})
 		if err == nil {
-			got, rowErr := b.lastRow(b.place("restored.db"))
+			got, rowErr := b.lastRow(b.partPath("restored.db"))
 			if err = rowErr; err == nil && got == want {
-				return url, removeDatabase(b.place("restored.db"))
+				return url, removeDatabase(b.partPath("restored.db"))
 			}
 		}
-		if err := removeDatabase(b.place("restored.db")); err != nil {
+		if err := removeDatabase(b.partPath("restored.db")); err != nil {
 			return "", err
 		}
 		if ctx.Err() != nil || time.Now().After(limit) {
@@ -210,10 +210,10 @@ func (b *bench) restoreOnce(ctx context.Context, argv []string) (seconds float64
 	if seconds, peak, err = b.restoreWith(ctx, argv); err != nil {
 		return 0, 0, err
 	}
-	if _, err := b.lastRow(b.place("restored.db")); err != nil {
+	if _, err := b.lastRow(b.partPath("restored.db")); err != nil {
 		return 0, 0, err
 	}
-	return seconds, peak, removeDatabase(b.place("restored.db"))
+	return seconds, peak, removeDatabase(b.partPath("restored.db"))
 }
 
 // restoreWith runs argv and returns its duration in seconds and its peak memory in bytes. It samples memory
@@ -239,7 +239,7 @@ func (b *bench) restoreWith(ctx context.Context, argv []string) (seconds float64
 			}
 			return seconds, peak, nil
 		case <-tick.C:
-			peak = max(peak, use(cmd.Process.Pid).peak)
+			peak = max(peak, readUsage(cmd.Process.Pid).peak)
 		}
 	}
 }
@@ -260,10 +260,10 @@ func (b *bench) s3(ctx context.Context) (endpoint string, stop func(), err error
 	if err != nil {
 		return "", nil, err
 	}
-	if err := os.MkdirAll(b.place("s3"), 0o755); err != nil {
+	if err := os.MkdirAll(b.partPath("s3"), 0o755); err != nil {
 		return "", nil, fmt.Errorf("make directory: %w", err)
 	}
-	s, err := s3server.Start(ctx, program, b.place("s3"))
+	s, err := s3server.Start(ctx, program, b.partPath("s3"))
 	if err != nil {
 		return "", nil, err
 	}

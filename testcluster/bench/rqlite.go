@@ -32,7 +32,7 @@ func (b *bench) startRqlite(ctx context.Context) (*rqlite, error) {
 		r.nodes = append(r.nodes, s)
 		// Wait until each node is ready before starting the next, which joins the first.
 		err = s.until(ctx, "a node of rqlite", func() bool {
-			_, ok := answer(http.Get("http://" + addresses[i] + "/readyz"))
+			_, ok := readResponse(http.Get("http://" + addresses[i] + "/readyz"))
 			return ok
 		})
 		if err != nil {
@@ -58,7 +58,7 @@ func (r *rqlite) findLeader(ctx context.Context, addresses []string) error {
 	return r.nodes[0].until(ctx, "a leader of rqlite", func() bool {
 		for _, address := range addresses {
 			body := strings.NewReader(`[["CREATE TABLE IF NOT EXISTS load(id INTEGER PRIMARY KEY, payload BLOB)"]]`)
-			text, ok := answer(http.Post("http://"+address+"/db/execute", "application/json", body))
+			text, ok := readResponse(http.Post("http://"+address+"/db/execute", "application/json", body))
 			if ok && !strings.Contains(text, `"error"`) { // rqlite also returns status 200 with an error while starting
 				r.url = "http://" + address
 				return true
@@ -69,7 +69,7 @@ func (r *rqlite) findLeader(ctx context.Context, addresses []string) error {
 }
 
 // readResponse returns the response body and reports whether the request succeeded with status 200.
-func answer(res *http.Response, err error) (text string, ok bool) {
+func readResponse(res *http.Response, err error) (text string, ok bool) {
 	if err != nil {
 		return "", false
 	}
@@ -87,7 +87,7 @@ func (b *bench) startRqlited(i int, addresses []string) (*server, error) {
 	if i > 0 {
 		argv = append(argv, "-join", addresses[3])
 	}
-	return b.serve(fmt.Sprint("rqlited-", i+1), nil, append(argv, b.place(fmt.Sprint("rqlite-", i+1)))...)
+	return b.serve(fmt.Sprint("rqlited-", i+1), nil, append(argv, b.partPath(fmt.Sprint("rqlite-", i+1)))...)
 }
 
 // freeAddresses returns n loopback addresses that are currently unused.

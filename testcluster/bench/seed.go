@@ -26,7 +26,7 @@ func (b *bench) seed(ctx context.Context) error {
 		return err
 	}
 	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
-	if err := b.fill(first(c), b.SizeMB*mega); err != nil {
+	if err := b.fill(firstDB(c), b.SizeMB*mega); err != nil {
 		return err
 	}
 	if err := b.startFirst(ctx, c); err != nil {
@@ -37,19 +37,19 @@ func (b *bench) seed(ctx context.Context) error {
 		var seconds float64
 		var err error
 		if i == 0 {
-			seconds, err = copyOverTLS(ctx, first(c), b.place("copied.db"))
+			seconds, err = copyOverTLS(ctx, firstDB(c), b.partPath("copied.db"))
 		} else {
 			seconds, err = join(ctx, c, c.Nodes[1+round])
 		}
 		took[i] = append(took[i], seconds)
-		note("seed: round %d, %s: %.2f s", round+1, []string{"TLS", "lsnode"}[i], seconds)
+		logf("seed: round %d, %s: %.2f s", round+1, []string{"TLS", "lsnode"}[i], seconds)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	b.add(typical(fmt.Sprintf("copy of %d MB over TLS", b.SizeMB), "s", took[0]))
-	b.add(compared(fmt.Sprintf("seeding a node with %d MB ÷ copying over TLS", b.SizeMB), took[1], took[0],
+	b.add(medianFigure(fmt.Sprintf("copy of %d MB over TLS", b.SizeMB), "s", took[0]))
+	b.add(ratioFigure(fmt.Sprintf("seeding a node with %d MB ÷ copying over TLS", b.SizeMB), took[1], took[0],
 		atMost("ratio", 1.5)))
 	return nil
 }

@@ -25,9 +25,9 @@ const remoteReaders = 16
 // readers slow down the primary's application.
 func (b *bench) sql(ctx context.Context) error {
 	if why := b.lacks("sql", "--csv"); why != "" {
-		return &unfit{why}
+		return &skipError{why}
 	}
-	c, err := b.started(ctx, "cluster", testcluster.Options{})
+	c, err := b.startCluster(ctx, "cluster", testcluster.Options{})
 	if err != nil {
 		return err
 	}
@@ -36,14 +36,14 @@ func (b *bench) sql(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	kept := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: remoteReaders}}
-	defer kept.CloseIdleConnections()
-	primary := &api.Client{Address: c.Nodes[0].HTTP, Token: token, HTTP: kept}
-	follower := &api.Client{Address: c.Nodes[1].HTTP, Token: token, HTTP: kept}
+	httpClient := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: remoteReaders}}
+	defer httpClient.CloseIdleConnections()
+	primary := &api.Client{Address: c.Nodes[0].HTTP, Token: token, HTTP: httpClient}
+	follower := &api.Client{Address: c.Nodes[1].HTTP, Token: token, HTTP: httpClient}
 	if err := b.sqlWrites(ctx, primary, follower); err != nil {
 		return err
 	}
-	return b.besideReaders(ctx, primary, first(c))
+	return b.withReaders(ctx, primary, firstDB(c))
 }
 
 // sqlWrites compares the latency of quorum-durable writes sent to the primary and to a follower.
@@ -58,21 +58,21 @@ func (b *bench) sqlWrites(ctx context.Context, primary, follower *api.Client) er
 			}
 			took = append(took, app.Clock()-begun)
 		}
-		p50[i] = append(p50[i], spread(took, time.Millisecond)["p50"])
+		p50[i] = append(p50[i], percentiles(took, time.Millisecond)["p50"])
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	b.add(typical("median write sent to the primary", "ms", p50[0]))
-	b.add(typical("median write sent to a follower", "ms", p50[1]))
-	b.add(compared("median write, sent to a follower ÷ to the primary", p50[1], p50[0]))
+	b.add(medianFigure("median write sent to the primary", "ms", p50[0]))
+	b.add(medianFigure("median write sent to a follower", "ms", p50[1]))
+	b.add(ratioFigure("median write, sent to a follower ÷ to the primary", p50[1], p50[0]))
 	return nil
 }
 
 // withReaders compares an application's commit rate in three cases: without remote readers on its node,
 // with readers that pause between queries, and with readers that never pause.
-func (b *bench) besideReaders(ctx context.Context, node *api.Client, db string) error {
+func (b *bench) withReaders(ctx context.Context, node *api.Client, db string) error {
 	kinds := []struct {
 		name    string
 		readers int
@@ -81,7 +81,7 @@ func (b *bench) besideReaders(ctx context.Context, node *api.Client, db string) 
 	commits, reads := make([][]float64, len(kinds)), make([][]float64, len(kinds))
 	err := b.rounds(len(kinds), func(_, i int) error {
 		stop := startReaders(ctx, node, kinds[i].readers, kinds[i].pause)
-		r, err := b.do("insert", "--db", db, "--for", b.Time.String())
+		r, err := b.runApp("insert", "--db", db, "--for", b.Time.String())
 		read, readErr := stop()
 		if err := errors.Join(err, readErr); err != nil {
 			return err
@@ -95,8 +95,8 @@ func (b *bench) besideReaders(ctx context.Context, node *api.Client, db string) 
 	}
 	for i := 1; i < len(kinds); i++ {
 		name := fmt.Sprintf("%d remote readers %s", remoteReaders, kinds[i].name)
-		b.add(compared("commits beside "+name+" ÷ without", commits[i], commits[0]))
-		b.add(typical("reads of "+name, "/s", reads[i]))
+		b.add(ratioFigure("commits beside "+name+" ÷ without", commits[i], commits[0]))
+		b.add(medianFigure("reads of "+name, "/s", reads[i]))
 	}
 	return nil
 }
@@ -135,14 +135,14 @@ func execute(ctx context.Context, node *api.Client, statement string) error {
 	if err != nil {
 		return err
 	}
-	var answer struct {
+	var response struct {
 		Results []struct{ Error *hrana.Error }
 	}
 	body, err := node.SQL(ctx, testcluster.DatabaseName, pipeline, "majority", 0)
 	if err == nil {
-		err = json.Unmarshal(body, &answer)
+		err = json.Unmarshal(body, &response)
 	}
-	if err == nil && (len(answer.Results) == 0 || answer.Results[0].Error != nil) {
+	if err == nil && (len(response.Results) == 0 || response.Results[0].Error != nil) {
 		err = fmt.Errorf("the answer is %s", body)
 	}
 	if err != nil {

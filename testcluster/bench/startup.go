@@ -19,7 +19,7 @@ func (b *bench) start(ctx context.Context) error {
 			return err
 		}
 		defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
-		if err := b.fill(first(c), mb*mega); err != nil {
+		if err := b.fill(firstDB(c), mb*mega); err != nil {
 			return err
 		}
 		if err := b.startFirst(ctx, c); err != nil {
@@ -37,7 +37,7 @@ func (b *bench) start(ctx context.Context) error {
 			return err
 		}
 		took[i] = append(took[i], time.Since(begun).Seconds())
-		note("start: round %d, %d MB: %.3f s", round+1, sizes[i], took[i][round])
+		logf("start: round %d, %d MB: %.3f s", round+1, sizes[i], took[i][round])
 		return clusters[i].Nodes[0].Terminate(time.Minute)
 	})
 	if err != nil {
@@ -47,8 +47,8 @@ func (b *bench) start(ctx context.Context) error {
 	for i := range took[1] {
 		more = append(more, took[1][i]-took[0][i])
 	}
-	b.add(typical("start to primary with 1 MB", "s", took[0]))
-	b.add(typical(fmt.Sprintf("start to primary with %d MB", b.SizeMB), "s", took[1]))
-	b.add(typical(fmt.Sprintf("more with %d MB than with 1 MB", b.SizeMB), "s", more, atMost("median", 0.3)))
+	b.add(medianFigure("start to primary with 1 MB", "s", took[0]))
+	b.add(medianFigure(fmt.Sprintf("start to primary with %d MB", b.SizeMB), "s", took[1]))
+	b.add(medianFigure(fmt.Sprintf("more with %d MB than with 1 MB", b.SizeMB), "s", more, atMost("median", 0.3)))
 	return nil
 }

@@ -26,12 +26,12 @@ const (
 // A client of lsnode either commits and then requests a sync over HTTP, or has loaded lsnode.so, which syncs each
 // commit. If -rqlited is set, rqlite's writes are measured too.
 func (b *bench) syncs(ctx context.Context) error {
-	c, err := b.started(ctx, "cluster", testcluster.Options{Args: []string{"--extension"}})
+	c, err := b.startCluster(ctx, "cluster", testcluster.Options{Args: []string{"--extension"}})
 	if err != nil {
 		return err
 	}
 	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
-	library := b.place("lsnode.so")
+	library := b.partPath("lsnode.so")
 	if built, err := native.Load(ctx); err != nil {
 		return err
 	} else if err := os.WriteFile(library, built, 0o644); err != nil {
@@ -68,7 +68,7 @@ func (b *bench) syncs(ctx context.Context) error {
 func (b *bench) compareSyncs(writers []syncWriter, clients int, aim float64) error {
 	rates, p50 := make([][]float64, len(writers)), make([][]float64, len(writers))
 	err := b.rounds(len(writers), func(round, i int) error {
-		r, err := b.do("requests", append(writers[i].args, "--clients", fmt.Sprint(clients), "--for", b.Time.String())...)
+		r, err := b.runApp("requests", append(writers[i].args, "--clients", fmt.Sprint(clients), "--for", b.Time.String())...)
 		if err != nil {
 			return err
 		}
@@ -76,23 +76,23 @@ func (b *bench) compareSyncs(writers []syncWriter, clients int, aim float64) err
 		if err != nil {
 			return err
 		}
-		latency := spread(r.Values, 1e6)["p50"]
+		latency := percentiles(r.Values, 1e6)["p50"]
 		rates[i], p50[i] = append(rates[i], rate), append(p50[i], latency)
-		note("sync: round %d, %d clients, %s: %.0f/s, p50 %.2f ms", round+1, clients, writers[i].name, rate, latency)
+		logf("sync: round %d, %d clients, %s: %.0f/s, p50 %.2f ms", round+1, clients, writers[i].name, rate, latency)
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	b.add(typical(fmt.Sprintf("commit and sync, %d clients, lsnode", clients), "/s", rates[viaHTTP]))
-	b.add(typical(fmt.Sprintf("commit and sync, %d clients, lsnode, median", clients), "ms", p50[viaHTTP]))
-	b.add(typical(fmt.Sprintf("commit, %d clients, lsnode.so", clients), "/s", rates[viaExtension]))
-	b.add(typical(fmt.Sprintf("commit, %d clients, lsnode.so, median", clients), "ms", p50[viaExtension]))
-	b.add(compared(fmt.Sprintf("commits on a majority, %d clients, lsnode.so ÷ sync by HTTP", clients),
+	b.add(medianFigure(fmt.Sprintf("commit and sync, %d clients, lsnode", clients), "/s", rates[viaHTTP]))
+	b.add(medianFigure(fmt.Sprintf("commit and sync, %d clients, lsnode, median", clients), "ms", p50[viaHTTP]))
+	b.add(medianFigure(fmt.Sprintf("commit, %d clients, lsnode.so", clients), "/s", rates[viaExtension]))
+	b.add(medianFigure(fmt.Sprintf("commit, %d clients, lsnode.so, median", clients), "ms", p50[viaExtension]))
+	b.add(ratioFigure(fmt.Sprintf("commits on a majority, %d clients, lsnode.so ÷ sync by HTTP", clients),
 		rates[viaExtension], rates[viaHTTP]))
 	if len(writers) > viaRqlite {
-		b.add(typical(fmt.Sprintf("writes on a majority, %d clients, rqlite", clients), "/s", rates[viaRqlite]))
-		b.add(compared(fmt.Sprintf("writes on a majority, %d clients, lsnode ÷ rqlite", clients), rates[viaHTTP],
+		b.add(medianFigure(fmt.Sprintf("writes on a majority, %d clients, rqlite", clients), "/s", rates[viaRqlite]))
+		b.add(ratioFigure(fmt.Sprintf("writes on a majority, %d clients, lsnode ÷ rqlite", clients), rates[viaHTTP],
 			rates[viaRqlite], atLeast("ratio", aim)))
 	}
 	return nil

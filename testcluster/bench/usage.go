@@ -22,7 +22,7 @@ type usage struct {
 const clockTick = 10 * time.Millisecond
 
 // readUsage returns the total resource use of the processes. A process that has exited contributes nothing.
-func use(pids ...int) (u usage) {
+func readUsage(pids ...int) (u usage) {
 	for _, pid := range pids {
 		dir := "/proc/" + strconv.Itoa(pid)
 		u.cpu += cpuTime(read(dir + "/stat"))
@@ -59,8 +59,8 @@ func kilobytes(text string) (n int64) {
 }
 
 // percent returns the CPU use between two samples, in percent of one core.
-func percent(before, after usage, in time.Duration) float64 {
-	return 100 * float64(after.cpu-before.cpu) / float64(in)
+func percent(before, after usage, elapsed time.Duration) float64 {
+	return 100 * float64(after.cpu-before.cpu) / float64(elapsed)
 }
 
 const mega = 1 << 20

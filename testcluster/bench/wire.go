@@ -17,13 +17,13 @@ func (b *bench) wire(ctx context.Context, rates ...int) error {
 	err := b.rounds(len(rates), func(_, i int) error {
 		got, err := b.wireOnce(ctx, rates[i])
 		samples[i] = append(samples[i], got...)
-		medians[i] = append(medians[i], spread(got, time.Millisecond)["p50"])
+		medians[i] = append(medians[i], percentiles(got, time.Millisecond)["p50"])
 		return err
 	})
 	for i, rate := range rates {
 		b.add(figure{
 			Name: fmt.Sprintf("the wire alone at %d pages/s: file, notification, TCP, file, notification", rate), Unit: "ms",
-			Rounds: medians[i], Values: spread(samples[i], time.Millisecond), Count: len(samples[i]),
+			Rounds: medians[i], Values: percentiles(samples[i], time.Millisecond), Count: len(samples[i]),
 		})
 	}
 	return err
@@ -34,7 +34,7 @@ func (b *bench) wireOnce(ctx context.Context, rate int) ([]int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	from, to := b.place("wire-from"), b.place("wire-to")
+	from, to := b.partPath("wire-from"), b.partPath("wire-to")
 	for _, path := range []string{from, to} {
 		if err := os.WriteFile(path, make([]byte, 4096), 0o644); err != nil {
 			return nil, fmt.Errorf("measure the wire: %w", err)
@@ -50,14 +50,14 @@ func (b *bench) wireOnce(ctx context.Context, rate int) ([]int64, error) {
 			return nil, err
 		}
 		defer child.Kill()
-		if err := reported(ctx, child, func(r app.Report) bool { return r.Count > 0 }); err != nil {
+		if err := waitReport(ctx, child, func(r app.Report) bool { return r.Count > 0 }); err != nil {
 			return nil, err
 		}
 		watch = child
 	}
-	done, err := b.do("mark", "--db", from, "--rate", fmt.Sprint(rate), "--for", b.Time.String())
+	done, err := b.runApp("mark", "--db", from, "--rate", fmt.Sprint(rate), "--for", b.Time.String())
 	if err != nil {
 		return nil, err
 	}
-	return whenSeen(ctx, watch, done)
+	return collectLags(ctx, watch, done)
 }

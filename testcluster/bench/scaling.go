@@ -12,7 +12,7 @@ import (
 )
 
 // loadResult holds the replication lags and resource use measured during one run under load.
-type loaded struct {
+type loadResult struct {
 	lags               []int64
 	primary, followers float64 // CPU use in percent of a core; followers is their total
 	memory             float64 // the primary's memory, in MB
@@ -20,18 +20,18 @@ type loaded struct {
 
 // underLoad writes to the first node at the given rate, and measures resource use and the lag on the nodes
 // whose indexes are in on.
-func (b *bench) underLoad(ctx context.Context, c *testcluster.Cluster, rate int, on []int) (l loaded, err error) {
+func (b *bench) underLoad(ctx context.Context, c *testcluster.Cluster, rate int, on []int) (l loadResult, err error) {
 	var pids []int
 	for _, n := range c.Nodes[1:] {
 		pids = append(pids, n.PID())
 	}
 	primary := processes(c.Nodes[0])
-	before, others, begun := use(primary...), use(pids...), time.Now()
+	before, others, begun := readUsage(primary...), readUsage(pids...), time.Now()
 	// Poll only once per millisecond, so that polling does not outweigh the work being measured.
 	l.lags, err = b.lagOn(ctx, c, rate, on, time.Millisecond)
 	took := time.Since(begun)
-	after := use(primary...)
-	l.primary, l.followers = percent(before, after, took), percent(others, use(pids...), took)
+	after := readUsage(primary...)
+	l.primary, l.followers = percent(before, after, took), percent(others, readUsage(pids...), took)
 	l.memory = float64(after.rss) / mega
 	return l, err
 }
@@ -40,7 +40,7 @@ func (b *bench) underLoad(ctx context.Context, c *testcluster.Cluster, rate int,
 func (b *bench) lagOn(ctx context.Context, c *testcluster.Cluster, rate int, on []int,
 	pause time.Duration) (all []int64, err error) {
 	for _, i := range on {
-		got, err := b.lagOnce(ctx, lagged{first(c), c.Nodes[i].DB(testcluster.DatabaseName), rate, "normal", pause})
+		got, err := b.lagOnce(ctx, lagConfig{firstDB(c), c.Nodes[i].DB(testcluster.DatabaseName), rate, "normal", pause})
 		if err != nil {
 			return nil, err
 		}
@@ -50,15 +50,15 @@ func (b *bench) lagOn(ctx context.Context, c *testcluster.Cluster, rate int, on 
 }
 
 // addLoadResults reports the results of all rounds of one configuration.
-func (b *bench) addLoaded(name string, all []loaded, aims ...aim) {
+func (b *bench) addLoadResults(name string, all []loadResult, aims ...aim) {
 	var lags []int64
 	for _, l := range all {
 		lags = append(lags, l.lags...)
 	}
-	b.add(figure{Name: name + ": lag", Unit: "ms", Values: spread(lags, time.Millisecond), Count: len(lags), Aims: aims})
-	b.add(typical(name+": CPU of the primary", "% of a core", each(all, func(l loaded) float64 { return l.primary })))
-	b.add(typical(name+": CPU of all followers", "% of a core", each(all, func(l loaded) float64 { return l.followers })))
-	b.add(typical(name+": memory of the primary", "MB", each(all, func(l loaded) float64 { return l.memory })))
+	b.add(figure{Name: name + ": lag", Unit: "ms", Values: percentiles(lags, time.Millisecond), Count: len(lags), Aims: aims})
+	b.add(medianFigure(name+": CPU of the primary", "% of a core", each(all, func(l loadResult) float64 { return l.primary })))
+	b.add(medianFigure(name+": CPU of all followers", "% of a core", each(all, func(l loadResult) float64 { return l.followers })))
+	b.add(medianFigure(name+": memory of the primary", "MB", each(all, func(l loadResult) float64 { return l.memory })))
 }
 
 // busyDatabases is the maximum number of databases that receive background writes.
@@ -88,13 +88,13 @@ func (b *bench) withDatabases(ctx context.Context, n int) error {
 	if err := b.warm(ctx, c); err != nil {
 		return err
 	}
-	spread, err := b.apps.Start("spread", "--db", filepath.Dir(first(c)), "--rate", "100", "--among",
+	spread, err := b.apps.Start("spread", "--db", filepath.Dir(firstDB(c)), "--rate", "100", "--among",
 		fmt.Sprint(busyDatabases))
 	if err != nil {
 		return err
 	}
 	defer spread.Kill()
-	var all []loaded
+	var all []loadResult
 	for round := range b.Rounds {
 		l, err := b.underLoad(ctx, c, 50, []int{1 + round%2})
 		if err != nil {
@@ -105,7 +105,7 @@ func (b *bench) withDatabases(ctx context.Context, n int) error {
 	if _, err := spread.Finish(); err != nil {
 		return err
 	}
-	b.addLoaded(fmt.Sprintf("%d databases, two followers, 150 commits/s", n), all)
+	b.addLoadResults(fmt.Sprintf("%d databases, two followers, 150 commits/s", n), all)
 	return nil
 }
 
@@ -126,8 +126,8 @@ func (b *bench) growFollowers(ctx context.Context) error {
 		if n == 50 {
 			aims = []aim{atMost("p99", 50)}
 		}
-		b.addLoaded(fmt.Sprintf("%d followers, 100 commits/s", n), all, aims...)
-		perFollower[n] = median(each(all, func(l loaded) float64 { return l.primary })) / float64(n)
+		b.addLoadResults(fmt.Sprintf("%d followers, 100 commits/s", n), all, aims...)
+		perFollower[n] = median(each(all, func(l loadResult) float64 { return l.primary })) / float64(n)
 	}
 	if few, many := perFollower[4], perFollower[50]; few > 0 && many > 0 {
 		b.add(figure{Name: "CPU of the primary for each follower, of 50 ÷ of 4", Unit: "ratio",
@@ -137,7 +137,7 @@ func (b *bench) growFollowers(ctx context.Context) error {
 	return nil
 }
 
-func (b *bench) withFollowers(ctx context.Context, n int) ([]loaded, error) {
+func (b *bench) withFollowers(ctx context.Context, n int) ([]loadResult, error) {
 	c, err := b.cluster(fmt.Sprintf("followers-%d", n), testcluster.Options{Size: 1 + n, Nonvoters: true})
 	if err != nil {
 		return nil, err
@@ -151,7 +151,7 @@ func (b *bench) withFollowers(ctx context.Context, n int) ([]loaded, error) {
 	if err := b.warm(ctx, c); err != nil {
 		return nil, err
 	}
-	var all []loaded
+	var all []loadResult
 	for range b.Rounds {
 		l, err := b.underLoad(ctx, c, 100, slices.Compact([]int{1, 1 + n/2, n}))
 		if err != nil {
@@ -159,11 +159,11 @@ func (b *bench) withFollowers(ctx context.Context, n int) ([]loaded, error) {
 		}
 		all = append(all, l)
 	}
-	return all, b.allStream(ctx, c)
+	return all, b.checkStreaming(ctx, c)
 }
 
 // checkStreaming queries all followers concurrently and returns an error if any is not streaming.
-func (b *bench) allStream(ctx context.Context, c *testcluster.Cluster) error {
+func (b *bench) checkStreaming(ctx context.Context, c *testcluster.Cluster) error {
 	errs := make([]error, len(c.Nodes)-1)
 	var wg sync.WaitGroup
 	for i, n := range c.Nodes[1:] {
@@ -203,7 +203,7 @@ func (b *bench) withSize(ctx context.Context, mb int64) error {
 		return err
 	}
 	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
-	if err := b.fill(first(c), mb*mega); err != nil {
+	if err := b.fill(firstDB(c), mb*mega); err != nil {
 		return err
 	}
 	limited, cancel := context.WithTimeout(ctx, 15*time.Minute)
@@ -214,7 +214,7 @@ func (b *bench) withSize(ctx context.Context, mb int64) error {
 	if err := b.warm(ctx, c); err != nil {
 		return err
 	}
-	var all []loaded
+	var all []loadResult
 	for round := range b.Rounds {
 		l, err := b.underLoad(ctx, c, 500, []int{1 + round%2})
 		if err != nil {
@@ -222,6 +222,6 @@ func (b *bench) withSize(ctx context.Context, mb int64) error {
 		}
 		all = append(all, l)
 	}
-	b.addLoaded(fmt.Sprintf("%d MB, two followers, 500 commits/s", mb), all)
+	b.addLoadResults(fmt.Sprintf("%d MB, two followers, 500 commits/s", mb), all)
 	return nil
 }

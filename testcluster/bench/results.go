@@ -58,7 +58,7 @@ func (a aim) String() string {
 }
 
 // evaluate sets f.Met if the figure has any targets.
-func (f *figure) judge() {
+func (f *figure) evaluate() {
 	if len(f.Aims) == 0 {
 		return
 	}
@@ -91,7 +91,7 @@ func sortedKeys(v values) []string {
 
 // percentiles returns the p50, p99 and maximum of samples, divided by unit. It includes p99.99 only if
 // there are at least 10,000 samples.
-func spread(samples []int64, unit time.Duration) values {
+func percentiles(samples []int64, unit time.Duration) values {
 	s := slices.Sorted(slices.Values(samples))
 	v := values{
 		"p50": quantile(s, 0.50) / float64(unit),
@@ -142,7 +142,7 @@ func each[T any](all []T, f func(T) float64) []float64 {
 }
 
 // ratioFigure returns a figure with the median, minimum and maximum of the per-round ratios of[i]/by[i].
-func compared(name string, of, by []float64, aims ...aim) figure {
+func ratioFigure(name string, of, by []float64, aims ...aim) figure {
 	r := ratios(of, by)
 	if len(r) == 0 {
 		return figure{Name: name, Aims: aims, Values: values{}}
@@ -154,7 +154,7 @@ func compared(name string, of, by []float64, aims ...aim) figure {
 }
 
 // medianFigure returns a figure with the median, minimum and maximum of rounds.
-func typical(name, unit string, rounds []float64, aims ...aim) figure {
+func medianFigure(name, unit string, rounds []float64, aims ...aim) figure {
 	if len(rounds) == 0 {
 		return figure{Name: name, Unit: unit, Aims: aims, Values: values{}}
 	}

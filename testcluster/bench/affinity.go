@@ -10,13 +10,13 @@ import (
 
 // isolateCPUs pins the processes in isolated to the last CPU and those in rest to all other CPUs, until
 // restore is called. Child processes inherit the affinity.
-func apart(rest, some []int) (together func(), err error) {
+func isolateCPUs(rest, isolated []int) (restore func(), err error) {
 	var all, last unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &all); err != nil {
 		return nil, fmt.Errorf("ask for the processors: %w", err)
 	}
 	if all.Count() < 2 {
-		return nil, &unfit{"it needs two processors"}
+		return nil, &skipError{"it needs two processors"}
 	}
 	others := all
 	for cpu := 1023; last.Count() == 0; cpu-- {
@@ -25,13 +25,13 @@ func apart(rest, some []int) (together func(), err error) {
 			others.Clear(cpu)
 		}
 	}
-	confine(&others, rest...)
-	confine(&last, some...)
-	return func() { confine(&all, append(rest, some...)...) }, nil
+	setAffinity(&others, rest...)
+	setAffinity(&last, isolated...)
+	return func() { setAffinity(&all, append(rest, isolated...)...) }, nil
 }
 
 // setAffinity pins all threads of the given processes to cpus. It ignores processes that have exited.
-func confine(cpus *unix.CPUSet, pids ...int) {
+func setAffinity(cpus *unix.CPUSet, pids ...int) {
 	for _, pid := range pids {
 		threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
 		for _, thread := range threads {

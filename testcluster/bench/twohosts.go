@@ -12,7 +12,7 @@ import (
 )
 
 // storeLatencies are the object store latencies at which two-host clusters are measured.
-var storeAnswers = []time.Duration{20 * time.Millisecond, 100 * time.Millisecond, 500 * time.Millisecond}
+var storeLatencies = []time.Duration{20 * time.Millisecond, 100 * time.Millisecond, 500 * time.Millisecond}
 
 // pair is a cluster of two hosts and a voting archive, which they reach through a proxy.
 type pair struct {
@@ -24,23 +24,23 @@ type pair struct {
 // and the number of requests to the store.
 func (b *bench) two(ctx context.Context) error {
 	if why := b.lacks("run", "--archive-votes"); why != "" {
-		return &unfit{why}
+		return &skipError{why}
 	}
 	endpoint, stop, err := b.s3(ctx)
 	if err != nil {
 		return err
 	}
 	defer stop()
-	for i, answer := range storeAnswers {
-		if err := b.twoWith(ctx, endpoint, answer, i == 0); err != nil {
-			return fmt.Errorf("with a store that answers in %v: %w", answer, err)
+	for i, latency := range storeLatencies {
+		if err := b.twoWith(ctx, endpoint, latency, i == 0); err != nil {
+			return fmt.Errorf("with a store that answers in %v: %w", latency, err)
 		}
 	}
 	return nil
 }
 
-func (b *bench) twoWith(ctx context.Context, endpoint string, answer time.Duration, count bool) error {
-	p, err := b.pair(ctx, endpoint, answer)
+func (b *bench) twoWith(ctx context.Context, endpoint string, latency time.Duration, count bool) error {
+	p, err := b.pair(ctx, endpoint, latency)
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (b *bench) twoWith(ctx context.Context, endpoint string, answer time.Durati
 		f.undo = func(g *group, n *testcluster.Node) error { return g.StartNode(n) }
 		var took []int64
 		for i := range b.Runs {
-			if _, err := p.rest(ctx); err != nil {
+			if _, err := p.waitHealthy(ctx); err != nil {
 				return err
 			}
 			one, err := f.once(ctx, p.group)
@@ -63,17 +63,17 @@ func (b *bench) twoWith(ctx context.Context, endpoint string, answer time.Durati
 				return fmt.Errorf("run %d: %w", i+1, err)
 			}
 			took = append(took, one)
-			note("two: %v, %s, run %d: %d ms", answer, f.name, i+1, one/1e6)
+			logf("two: %v, %s, run %d: %d ms", latency, f.name, i+1, one/1e6)
 		}
-		b.add(figure{Name: fmt.Sprintf("store of %v: first commit on the other host after %s", answer, f.name), Unit: "ms",
-			Values: spread(took, time.Millisecond), Count: len(took)})
+		b.add(figure{Name: fmt.Sprintf("store of %v: first commit on the other host after %s", latency, f.name), Unit: "ms",
+			Values: percentiles(took, time.Millisecond), Count: len(took)})
 	}
 	v, err := p.verify(ctx)
 	if err != nil {
 		return err
 	}
-	note("two: %d commits, %d of them in quarantine, none lost", v.Committed, v.Quarantined)
-	primary, err := p.rest(ctx)
+	logf("two: %d commits, %d of them in quarantine, none lost", v.Committed, v.Quarantined)
+	primary, err := p.waitHealthy(ctx)
 	if err != nil {
 		return err
 	}
@@ -90,24 +90,24 @@ func (b *bench) twoWith(ctx context.Context, endpoint string, answer time.Durati
 	if _, err := primary.WaitFor(ctx, "an archive that is needed", vote("needed")); err != nil {
 		return err
 	}
-	if err := goesOn(ctx, primary); err != nil {
+	if err := waitSyncable(ctx, primary); err != nil {
 		return err
 	}
-	if err := b.aloneSyncs(primary, answer); err != nil || !count {
+	if err := b.singleHostSyncs(primary, latency); err != nil || !count {
 		return err
 	}
 	return b.countStore(ctx, p, "one host left")
 }
 
 // pair starts two hosts whose voting archive is behind a proxy with the given latency.
-func (b *bench) pair(ctx context.Context, endpoint string, answer time.Duration) (*pair, error) {
+func (b *bench) pair(ctx context.Context, endpoint string, latency time.Duration) (*pair, error) {
 	proxy, err := s3server.StartProxy(endpoint, 1, nil)
 	if err != nil {
 		return nil, err
 	}
-	proxy.Set(s3server.Faults{Delay: answer})
-	args := []string{"--archive-votes", "--archive", s3server.URL(proxy.Endpoint(), "two-"+answer.String())}
-	g, err := b.group(ctx, testcluster.Options{Size: 2, Args: args, Env: awsEnv}, "two-"+answer.String())
+	proxy.Set(s3server.Faults{Delay: latency})
+	args := []string{"--archive-votes", "--archive", s3server.URL(proxy.Endpoint(), "two-"+latency.String())}
+	g, err := b.group(ctx, testcluster.Options{Size: 2, Args: args, Env: awsEnv}, "two-"+latency.String())
 	if err != nil {
 		return nil, errors.Join(err, proxy.Close())
 	}
@@ -120,7 +120,7 @@ func vote(state string) func(testcluster.Status) bool {
 
 // waitHealthy waits until both hosts are up and the archive's vote is ready but not needed, and returns the
 // primary.
-func (p *pair) rest(ctx context.Context) (*testcluster.Node, error) {
+func (p *pair) waitHealthy(ctx context.Context) (*testcluster.Node, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	if err := p.WaitSettled(ctx); err != nil {
@@ -137,7 +137,7 @@ func (p *pair) rest(ctx context.Context) (*testcluster.Node, error) {
 
 // waitSyncable retries for up to a minute until a sync succeeds with only one host and the store. With a
 // slow store, the lease can expire before it is written there, and the host must be elected again.
-func goesOn(ctx context.Context, n *testcluster.Node) error {
+func waitSyncable(ctx context.Context, n *testcluster.Node) error {
 	for end := time.Now().Add(time.Minute); ; {
 		_, err := n.Run(ctx, "sync", testcluster.DatabaseName, "--timeout", "10s")
 		if err == nil || ctx.Err() != nil || time.Now().After(end) {
@@ -148,13 +148,13 @@ func goesOn(ctx context.Context, n *testcluster.Node) error {
 }
 
 // singleHostSyncs measures the sync rate when the quorum consists of one host and the store.
-func (b *bench) aloneSyncs(n *testcluster.Node, answer time.Duration) error {
+func (b *bench) singleHostSyncs(n *testcluster.Node, latency time.Duration) error {
 	for _, clients := range []int{1, 16} {
 		var rates []float64
 		for range b.Rounds {
-			r, err := b.do("requests", "--db", n.DB(testcluster.DatabaseName), "--client", "lsnode", "--url",
+			r, err := b.runApp("requests", "--db", n.DB(testcluster.DatabaseName), "--client", "lsnode", "--url",
 				"http://"+n.HTTP+"/"+testcluster.DatabaseName,
-				"--clients", fmt.Sprint(clients), "--for", max(b.Time, 20*answer).String())
+				"--clients", fmt.Sprint(clients), "--for", max(b.Time, 20*latency).String())
 			if err != nil {
 				return err
 			}
@@ -164,7 +164,7 @@ func (b *bench) aloneSyncs(n *testcluster.Node, answer time.Duration) error {
 			}
 			rates = append(rates, rate)
 		}
-		b.add(typical(fmt.Sprintf("store of %v: commit and sync with one host left, %d clients", answer, clients), "/s",
+		b.add(medianFigure(fmt.Sprintf("store of %v: commit and sync with one host left, %d clients", latency, clients), "/s",
 			rates))
 	}
 	return nil
@@ -201,7 +201,7 @@ func (b *bench) countStore(ctx context.Context, p *pair, hosts string) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		f := asked(fmt.Sprintf("requests to the store in an hour, %s, %d commits/s", hosts, rate), p.proxy.Counts())
+		f := requestsFigure(fmt.Sprintf("requests to the store in an hour, %s, %d commits/s", hosts, rate), p.proxy.Counts())
 		for kind := range f.Values {
 			f.Values[kind] *= float64(time.Hour) / float64(b.Span)
 		}
