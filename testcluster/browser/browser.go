@@ -20,21 +20,21 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// ErrMissing says that there is no browser here.
+// ErrMissing is returned by [Open] if Chromium is not installed.
 var ErrMissing = errors.New("there is no program called chromium: install it, on Debian with apt-get install chromium")
 
-// Page is one tab of a browser of its own. One goroutine uses it.
+// Page is a tab in a dedicated browser process. It is not safe for concurrent use.
 type Page struct {
 	ctx    context.Context
 	end    []context.CancelFunc
 	origin string
-	shots  string // directory; empty: no pictures are made
+	shots  string // screenshot directory; empty disables screenshots
 
 	mu    sync.Mutex
-	wrong []string // what the page has done that it should not have; guarded by mu
+	wrong []string // external requests and page errors; guarded by mu
 }
 
-// Open opens a browser at a node's page.
+// Open starts a browser and loads the web page of the node at address.
 func Open(ctx context.Context, address string) (*Page, error) {
 	program, err := exec.LookPath("chromium")
 	if err != nil {
@@ -60,7 +60,7 @@ func Open(ctx context.Context, address string) (*Page, error) {
 	return p, nil
 }
 
-// call makes an action of one of the browser's own commands.
+// call wraps a DevTools protocol command in an action.
 func call[P, R any](command cdp.Command[P, R], params P) chromedp.Action[chromedp.Void] {
 	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
 		_, err := cdp.Call(ctx, t, command, params)
@@ -68,14 +68,14 @@ func call[P, R any](command cdp.Command[P, R], params P) chromedp.Action[chromed
 	})
 }
 
-// Close ends the browser.
+// Close shuts down the browser.
 func (p *Page) Close() {
 	for i := len(p.end) - 1; i >= 0; i-- {
 		p.end[i]()
 	}
 }
 
-// watch notes requests to elsewhere, and errors of the script or of its policy.
+// watch records requests to other origins, script errors and security policy violations.
 func (p *Page) watch(event any) {
 	what := ""
 	switch e := event.(type) {
@@ -86,7 +86,7 @@ func (p *Page) watch(event any) {
 	case *runtime.EventExceptionThrown:
 		what = "exception: " + e.ExceptionDetails.Text
 	case *log.EventEntryAdded:
-		// An answer of 401 to a wrong token is reported here too.
+		// Ignore other sources, which also log expected failures such as a 401 for a wrong token.
 		if e.Entry.Source == log.EntrySourceSecurity || e.Entry.Source == log.EntrySourceJavascript {
 			what = "error: " + e.Entry.Text
 		}
@@ -98,7 +98,7 @@ func (p *Page) watch(event any) {
 	}
 }
 
-// Wrong returns what the page has done that it should not have.
+// Problems returns the external requests, script errors and policy violations seen so far.
 func (p *Page) Wrong() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -110,10 +110,10 @@ func (p *Page) Do(actions ...chromedp.Action[chromedp.Void]) error {
 	return chromedp.Do(p.ctx, actions...)
 }
 
-// Press presses keys, one after the other.
+// Press sends the given keystrokes in order.
 func (p *Page) Press(keys string) error { return p.Do(chromedp.KeyEvent(keys)) }
 
-// Text returns the text of an element as it is shown.
+// Text returns the rendered text of the element with the given ID.
 func (p *Page) Text(id string) (string, error) {
 	return Eval[string](p, fmt.Sprintf("document.getElementById(%q).innerText", id))
 }
@@ -127,7 +127,7 @@ func Eval[T any](p *Page, expression string) (T, error) {
 	return v, nil
 }
 
-// WaitText waits until an element shows text that is as wanted, and returns it.
+// WaitText polls the text of an element until it satisfies ok, and returns it.
 func (p *Page) WaitText(ctx context.Context, id, what string, ok func(string) bool) (string, error) {
 	for {
 		text, err := p.Text(id)
@@ -142,17 +142,17 @@ func (p *Page) WaitText(ctx context.Context, id, what string, ok func(string) bo
 	}
 }
 
-// Theme shows the page "light" or "dark", Size in a window of so many pixels.
+// Theme emulates the color scheme "light" or "dark".
 func (p *Page) Theme(name string) error {
 	return p.Do(call(emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
 		Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: name}},
 	}))
 }
 
-// Size shows the page in a window of another size.
+// Size sets the viewport size in pixels.
 func (p *Page) Size(width, height int64) error { return p.Do(chromedp.EmulateViewport(width, height)) }
 
-// Shot makes a picture of the whole page, if that is wanted.
+// Shot saves a full-page screenshot if LSNODE_SCREENSHOTS is set.
 func (p *Page) Shot(name string) error {
 	if p.shots == "" {
 		return nil
@@ -164,7 +164,7 @@ func (p *Page) Shot(name string) error {
 	return os.WriteFile(filepath.Join(p.shots, name+".png"), picture, 0o644)
 }
 
-// Picture makes a small picture of the page's first so many pixels, in WebP.
+// Picture resizes the viewport and saves it to path as a compact WebP image.
 func (p *Page) Picture(path string, width, height int64) error {
 	if err := p.Size(width, height); err != nil {
 		return err

@@ -15,10 +15,10 @@ import (
 	"github.com/lsnode/lsnode/node/web"
 )
 
-// rows is a node with one database, in which is a table with text that a page could take for markup.
+// sqlBackend is a fake node with one database, whose table contains text that looks like HTML.
 type rows struct {
 	quiet
-	written []string // statements that were allowed to write
+	written []string // statements sent with write permission
 }
 
 func (r *rows) Overview(ctx context.Context) api.Overview {
@@ -51,7 +51,7 @@ func (r *rows) Do(_ context.Context, q api.SQLRequest) (api.SQLAnswer, error) {
 	return api.SQLAnswer{Body: body}, err
 }
 
-// The page shows tables, their rows and what a query gives, as text, and asks to read only.
+// The page renders tables, rows and query results as plain text, and sends only read-only requests.
 func TestPageShowsRows(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

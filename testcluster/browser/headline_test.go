@@ -13,7 +13,7 @@ import (
 	"github.com/lsnode/lsnode/node/web"
 )
 
-// scripted is a node whose overview the test sets.
+// scripted is a fake node whose overview the test sets.
 type scripted struct {
 	quiet
 	overview atomic.Pointer[api.Overview]

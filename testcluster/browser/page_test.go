@@ -28,8 +28,8 @@ func TestMain(m *testing.M) {
 //go:embed audit.js
 var audit string
 
-// scene is a cluster with an archive, a writer on each node, and a browser that
-// looks at it through its last node.
+// fixture is a cluster with an archive and a writer on each node, and a browser that shows the last node's
+// page. Tests with a fake node use only the browser.
 type scene struct {
 	*testcluster.Cluster
 	t     *testing.T
@@ -74,7 +74,7 @@ func newScene(t *testing.T, nodes int, args ...string) *scene {
 	return s
 }
 
-// open opens the page of a node, until the test ends.
+// open loads the page of the node at address, and closes the browser when the test ends.
 func (s *scene) open(address string) {
 	s.t.Helper()
 	var err error
@@ -85,7 +85,7 @@ func (s *scene) open(address string) {
 	s.t.Cleanup(s.page.Close)
 }
 
-// enter types a text into a field, in place of what it has, and ends it with Enter.
+// enter replaces the content of an input field with text and presses Enter.
 func (s *scene) enter(id, text string) {
 	s.t.Helper()
 	eval[bool](s, `document.getElementById("`+id+`").value = ""; document.getElementById("`+id+`").focus(); true`)
@@ -107,7 +107,7 @@ func eval[T any](s *scene, expression string) T {
 	return v
 }
 
-// wait waits until an element's text has all the parts, and returns it.
+// wait waits until an element's text contains all of parts, and returns the text.
 func (s *scene) wait(id string, parts ...string) string {
 	s.t.Helper()
 	text, err := s.page.WaitText(s.ctx, id, strings.Join(parts, ", "), func(text string) bool {
@@ -122,8 +122,8 @@ func (s *scene) wait(id string, parts ...string) string {
 	return text
 }
 
-// looks audits the page and makes a picture of it in both themes and at the width
-// of a phone.
+// auditViews runs the accessibility audit and takes a screenshot in both themes, at desktop and phone
+// widths.
 func (s *scene) looks(name string) {
 	s.t.Helper()
 	for _, view := range []struct {
@@ -143,7 +143,7 @@ func (s *scene) looks(name string) {
 	s.must(s.page.Theme("light"))
 }
 
-// The page shows the cluster, a failover as it happens, and does a switchover.
+// The page shows the cluster, updates live during a failover, and can start a switchover.
 func TestPage(t *testing.T) {
 	s := newScene(t, 3)
 	first := s.Nodes[0]
@@ -179,8 +179,8 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// The page shows the archive as the third voter of two hosts, whether it is needed, and
-// that no host may fail once it can't be reached.
+// With two hosts, the page shows the archive as the third voter and whether its vote is needed. It warns
+// that no host may fail when the archive is unreachable.
 func TestPageWithArchiveVote(t *testing.T) {
 	s := newScene(t, 2, "--archive-votes")
 	s.wait("vote", "third voter and not needed now: one host may fail")
@@ -197,7 +197,7 @@ func TestPageWithArchiveVote(t *testing.T) {
 
 	archive := filepath.Join(s.Dir, "archive")
 	s.must(os.Rename(archive, archive+"-away"))
-	s.must(os.WriteFile(archive, nil, 0o600)) // no directory can be made there
+	s.must(os.WriteFile(archive, nil, 0o600)) // a regular file prevents recreating the directory
 	s.wait("vote", "can't be reached", "No host may fail now")
 	s.wait("nodes", "archive\tthird voter\tyes\tno")
 	s.wait("summary", "no host may fail now")
@@ -206,8 +206,8 @@ func TestPageWithArchiveVote(t *testing.T) {
 	}
 }
 
-// drawn waits until the plot has a line for each follower, and the table beside
-// it the same figures.
+// waitPlot waits until the lag plot has a line and the topology diagram a link for each follower. It then
+// checks that the lag table has data.
 func (s *scene) drawn(followers int) {
 	s.t.Helper()
 	for {
@@ -228,7 +228,8 @@ func (s *scene) drawn(followers int) {
 	}
 }
 
-// switchover hands over to a node by the form, after a wrong token was refused.
+// switchover submits the switchover form, first with a wrong token, which must be rejected, and then with
+// the right one.
 func (s *scene) switchover(to *testcluster.Node) {
 	s.t.Helper()
 	token, err := os.ReadFile(filepath.Join(s.Nodes[0].DataDir, "cluster.token"))
@@ -248,7 +249,7 @@ func (s *scene) switchover(to *testcluster.Node) {
 	s.wait("failovers", to.Name+" after", "keeps writers out")
 }
 
-// escapes fails the test if what a node says can become markup.
+// checkEscaping fails the test if the page renders text from a node as HTML.
 func (s *scene) escapes() {
 	s.t.Helper()
 	images := eval[int](s, `(() => {
@@ -268,8 +269,8 @@ func (s *scene) escapes() {
 	eval[bool](s, "refresh(); true")
 }
 
-// keyboard goes through the page by the tab key: everything that can be used is
-// reached, and can be seen to be.
+// checkKeyboard tabs through the page and checks that every control is reachable and has a visible focus
+// outline.
 func (s *scene) keyboard() {
 	s.t.Helper()
 	eval[bool](s, `document.activeElement.blur(); scrollTo(0, 0); true`)

@@ -6,14 +6,15 @@ import (
 	"time"
 )
 
-// alone leaves the cards of the page that tell of a failover, and returns how high they are.
+// showFailoverCards is a script that hides all cards except nodes and failovers, and returns the resulting
+// height.
 const alone = `(() => {
 	for (const s of document.querySelectorAll("section")) s.hidden ||= !s.querySelector("#nodes, #failovers");
 	document.querySelector("footer").hidden = true;
 	return Math.ceil(document.querySelector("main").getBoundingClientRect().bottom);
 })()`
 
-// The README's picture is made of the real page, a moment after a failover:
+// TestPicture generates the README's screenshot from the real page, just after a failover:
 //
 //	LSNODE_PICTURE=../../docs/failover.webp go test -run TestPicture .
 func TestPicture(t *testing.T) {
@@ -23,7 +24,7 @@ func TestPicture(t *testing.T) {
 	}
 	s := newScene(t, 3)
 	s.wait("summary", "all 3 nodes are alive")
-	time.Sleep(5 * time.Second) // the browser's own start is over
+	time.Sleep(5 * time.Second) // let the browser's startup load subside
 	first, err := s.WaitPrimary(s.ctx)
 	s.must(err)
 	first.Kill()

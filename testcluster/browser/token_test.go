@@ -16,7 +16,7 @@ import (
 	"github.com/lsnode/lsnode/node/web"
 )
 
-// quiet is a node that only says how it is, and hands over when told to.
+// fakeNode is a backend that reports a fixed status and counts switchover requests.
 type quiet struct {
 	api.Backend
 	switched atomic.Int64
@@ -44,9 +44,8 @@ const (
 	readToken    = "lsh1-a-token-for-those-who-read"
 )
 
-// The page of a node that has read tokens shows nothing before it was given one,
-// follows events with it, and lets no token into an address or a cookie. A read
-// token doesn't hand over.
+// If a node has read tokens, its page shows no data until the user enters one. The page uses the token for
+// the event stream and never puts it in a URL or cookie. A read token cannot start a switchover.
 func TestPageAsksForAToken(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -73,7 +72,7 @@ func TestPageAsksForAToken(t *testing.T) {
 	server.Config.BaseContext = func(net.Listener) context.Context { return base }
 	server.Start()
 	defer server.Close()
-	defer end() // streams first
+	defer end() // end the event streams first, or Close blocks
 	s := &scene{t: t, ctx: ctx}
 	s.open(strings.TrimPrefix(server.URL, "http://"))
 	s.wait("summary", "This node answers only with a token.")
@@ -109,7 +108,7 @@ func TestPageAsksForAToken(t *testing.T) {
 		t.Errorf("%d switchovers with the cluster's token", n)
 	}
 
-	// A stream that breaks is taken up after the last event.
+	// A broken event stream resumes after the last event received.
 	server.CloseClientConnections()
 	log.Add(events.Event{Type: events.Database, Database: "bills", Change: "state", State: "streaming"})
 	s.wait("events", "bills")

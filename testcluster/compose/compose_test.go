@@ -18,10 +18,10 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// limit bounds each wait, on a machine that has a lot else to do.
+// waitTimeout is the timeout for each wait. It is generous, to allow for a busy machine.
 const limit = 5 * time.Minute
 
-// The Compose file does what the README says of it.
+// The Compose file behaves as the README describes.
 func TestCompose(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real containers take their time")
@@ -40,7 +40,7 @@ func TestCompose(t *testing.T) {
 	p.healthy("n1", "n2", "n3", "app1", "app2", "app3")
 	said("three nodes are up and healthy")
 
-	p.note("app3", "first") // wherever it is asked, it goes to the primary
+	p.note("app3", "first") // any application forwards the write to the primary
 	p.shown("first", "app1", "app2", "app3")
 	said("written on one node, read on all")
 
@@ -61,7 +61,8 @@ func TestCompose(t *testing.T) {
 	said("restored from the S3 container")
 }
 
-// partition cuts the primary off from everything.
+// partition disconnects the primary from the network, checks that it fences its database and that another
+// node takes over, and then reconnects it.
 func (p *project) partition(said func(string)) {
 	p.t.Helper()
 	cut := p.primary("n1", "n2", "n3")
@@ -91,8 +92,8 @@ func (p *project) partition(said func(string)) {
 	said(cut + " is connected again, with what it had missed")
 }
 
-// restore compares what the archive holds with what the primary has, once the
-// applications are stopped.
+// restore stops the applications, restores from the archive, and compares the result with the primary's
+// database.
 func (p *project) restore() {
 	p.t.Helper()
 	p.compose("stop", "--timeout", "3", "app1", "app2", "app3")
@@ -121,7 +122,7 @@ func (p *project) restore() {
 	}
 }
 
-// rows returns all notes of a database whose integrity it checks.
+// rows checks the integrity of the database at path and returns all its notes.
 func rows(t *testing.T, path string) (all []string) {
 	t.Helper()
 	db, err := sql.Open("sqlite3", "file:"+path)
@@ -151,14 +152,14 @@ func rows(t *testing.T, path string) (all []string) {
 	return all
 }
 
-// app is the application beside a node.
+// app returns the name of the application service that belongs to node.
 func app(node string) string { return "app" + strings.TrimPrefix(node, "n") }
 
 func without(all []string, one string) []string {
 	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return s == one })
 }
 
-// wait tries until it works.
+// wait retries try with backoff until it succeeds, and fails the test after waitTimeout.
 func (p *project) wait(what string, try func() error) {
 	p.t.Helper()
 	end := time.Now().Add(limit)
@@ -178,15 +179,15 @@ func (p *project) wait(what string, try func() error) {
 	}
 }
 
-// status asks a node from outside, where its port is published.
+// status requests a node's status through its published port.
 func (p *project) status(node string) (api.Status, error) {
 	ctx, cancel := context.WithTimeout(p.ctx, 3*time.Second)
 	defer cancel()
 	return (&api.Client{Address: fmt.Sprintf("127.0.0.1:%d", p.ports[node])}).Status(ctx)
 }
 
-// settled waits until those nodes serve, with one of them as primary and
-// each of them a voter.
+// waitSettled waits until each of the nodes serves the database, sees the others as live voters, and
+// reports one of them as primary.
 func (p *project) settled(nodes ...string) {
 	p.t.Helper()
 	p.wait(fmt.Sprintf("%v to settle", nodes), func() error {
@@ -213,7 +214,7 @@ func (p *project) settled(nodes ...string) {
 	})
 }
 
-// primary returns which of the nodes is primary.
+// primary waits until one of the nodes is primary and returns its name.
 func (p *project) primary(nodes ...string) (name string) {
 	p.t.Helper()
 	p.wait("a primary", func() error {
@@ -228,7 +229,7 @@ func (p *project) primary(nodes ...string) (name string) {
 	return name
 }
 
-// healthy waits until the engine's own checks say so.
+// waitHealthy waits until Docker's health checks pass for all the services.
 func (p *project) healthy(services ...string) {
 	p.t.Helper()
 	argv := []string{"inspect", "--format", "{{.State.Health.Status}}"}
@@ -244,8 +245,7 @@ func (p *project) healthy(services ...string) {
 	})
 }
 
-// note adds a note through an application. In the moment of a failover nobody
-// can take it: then it is tried again.
+// addNote posts a note to an application. It retries, because no node accepts writes during a failover.
 func (p *project) note(app, text string) {
 	p.t.Helper()
 	client := &http.Client{Timeout: 10 * time.Second, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
@@ -262,7 +262,7 @@ func (p *project) note(app, text string) {
 	})
 }
 
-// shown waits until the applications show a note, each from the copy beside it.
+// waitForNote waits until each of the applications returns the note from its local database.
 func (p *project) shown(text string, apps ...string) {
 	p.t.Helper()
 	client := &http.Client{Timeout: 5 * time.Second}

@@ -1,12 +1,10 @@
-// Package compose tests the container images and docker-compose.yml: it brings
-// the file up as it is on a real Docker engine, kills and cuts off containers, and
-// restores from the archive in the S3 container.
+// Package compose tests the container images and docker-compose.yml. It runs the unmodified Compose file on
+// a real Docker engine, kills and partitions containers, and restores from the archive in the S3 container.
 //
-// No image is pulled. The stages of the Dockerfile that compile are replaced by the
-// programs as this machine builds them; all that makes the images is the file's
-// own. By default the programs are linked dynamically, since those are built
-// anyway, and lie on a base image with the C library of this machine; with
-// LSNODE_LONG=1 they are built by deploy/build-static.sh, on nothing.
+// No image is pulled. The Dockerfile's compile stages are replaced with binaries built on this machine, and
+// its other stages are used as they are. By default the test reuses the dynamically linked binaries that
+// other tests build, on a base image with this machine's C library. With LSNODE_LONG=1 it builds static
+// binaries with deploy/build-static.sh and uses the scratch image.
 //
-// It is skipped where there is no engine that this user may use.
+// The test is skipped if the user has no access to a Docker engine.
 package compose

@@ -14,7 +14,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/ports"
 )
 
-// missing says why containers can't be run here, or nothing.
+// skipReason returns why containers cannot run on this machine, or "" if they can.
 func missing(ctx context.Context) string {
 	if out, err := exec.CommandContext(ctx, "docker", "info", "--format", "{{.ServerVersion}}").CombinedOutput(); err != nil {
 		return fmt.Sprintf("no Docker engine answers: %v: %s", err, bytes.TrimSpace(out))
@@ -25,7 +25,8 @@ func missing(ctx context.Context) string {
 	return ""
 }
 
-// composeTool returns the command that is there, the plugin or the program.
+// composeTool returns the available Compose command, either the Docker plugin or docker-compose, or nil if
+// there is none.
 func composeTool(ctx context.Context) []string {
 	for _, tool := range [][]string{{"docker", "compose"}, {"docker-compose"}} {
 		if exec.CommandContext(ctx, tool[0], append(tool[1:], "version")...).Run() == nil {
@@ -35,7 +36,7 @@ func composeTool(ctx context.Context) []string {
 	return nil
 }
 
-// run runs a command and returns what it says.
+// run runs a command and returns its standard output.
 func run(ctx context.Context, env []string, argv ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env = append(os.Environ(), env...)
@@ -47,20 +48,20 @@ func run(ctx context.Context, env []string, argv ...string) (string, error) {
 	return stdout.String(), nil
 }
 
-// project is the Compose file, up under a name of its own.
+// project is an instance of the Compose file under a unique project name.
 type project struct {
 	t     *testing.T
 	ctx   context.Context
 	name  string
 	tool  []string
 	env   []string
-	ports map[string]int // of service on 127.0.0.1
+	ports map[string]int // published port on 127.0.0.1, by service
 
-	containers map[string]string // IDs by service, as far as they were asked for
+	containers map[string]string // cached container IDs, by service
 }
 
-// newProject prepares the file with images and free ports; whatever it brings up
-// is gone when the test ends.
+// newProject configures a project with the given images and free ports. Everything it starts is removed
+// when the test ends.
 func newProject(t *testing.T, ctx context.Context, i images) *project {
 	t.Helper()
 	p := &project{t: t, ctx: ctx, name: fmt.Sprintf("lsnodetest%d", os.Getpid()), tool: composeTool(ctx), ports: map[string]int{}, containers: map[string]string{}}
@@ -94,14 +95,14 @@ func (p *project) composeIn(ctx context.Context, args ...string) (string, error)
 		return "", err
 	}
 	file := filepath.Join(root, "docker-compose.yml")
-	if _, err := os.Stat(file); err != nil { // and so the result of a test is not taken from before the file changed
+	if _, err := os.Stat(file); err != nil { // the Stat makes the file an input of the go test cache
 		return "", err
 	}
 	argv := append(append([]string{}, p.tool...), "--project-name", p.name, "--project-directory", root, "--file", file)
 	return run(ctx, p.env, append(argv, args...)...)
 }
 
-// docker runs a command of the engine.
+// docker runs a docker command and returns its output.
 func (p *project) docker(args ...string) string {
 	p.t.Helper()
 	out, err := run(p.ctx, nil, append([]string{"docker"}, args...)...)
@@ -111,9 +112,8 @@ func (p *project) docker(args ...string) string {
 	return out
 }
 
-// container returns the ID of a service's container, which it keeps when it is killed
-// and started again. The engine is asked, not the Compose tool, which takes ten times as
-// long to start.
+// container returns the ID of a service's container, which stays the same when it is killed and restarted.
+// It queries docker directly, because the Compose tool takes ten times as long to start.
 func (p *project) container(service string) string {
 	p.t.Helper()
 	if p.containers[service] == "" {
@@ -128,8 +128,8 @@ func (p *project) container(service string) string {
 	return p.containers[service]
 }
 
-// down takes everything away that the project has made, and first shows what the
-// containers have logged if the test has failed.
+// down removes the project's containers, networks and volumes. If the test failed, it first prints the
+// containers' logs.
 func (p *project) down() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

@@ -14,25 +14,24 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// images are the names of those that the test has made.
+// images holds the names of the images that the test has built.
 type images struct{ lsnode, app, s3 string }
 
 func (i images) env() []string {
 	return []string{"LSNODE_IMAGE=" + i.lsnode, "LSNODE_APP_IMAGE=" + i.app, "LSNODE_S3_IMAGE=" + i.s3}
 }
 
-// compiles is a stage of the Dockerfile that compiles.
+// compileStage matches a Dockerfile stage that compiles code.
 var compiles = regexp.MustCompile(`(?m)^FROM \$\{BUILDER\} AS (\S+)\n(?:.*\n)*?(\n)`)
 
-// prebuilt is the Dockerfile with each stage that compiles replaced by one that
-// takes what was compiled before.
+// prebuilt replaces each compile stage in dockerfile with one that copies prebuilt files. It returns the
+// new text and the number of stages replaced.
 func prebuilt(dockerfile string) (text string, stages int) {
 	stages = len(compiles.FindAllString(dockerfile, -1))
 	return compiles.ReplaceAllString(dockerfile, "FROM scratch AS $1\nCOPY $1/ /out/\n$2"), stages
 }
 
-// buildImages makes the images of the Dockerfile. They are gone when the test
-// ends.
+// buildImages builds the Dockerfile's images, and removes them when the test ends.
 func buildImages(t *testing.T, ctx context.Context) images {
 	t.Helper()
 	root, err := filepath.Abs(filepath.Join("..", ".."))
@@ -52,7 +51,7 @@ func buildImages(t *testing.T, ctx context.Context) images {
 	writeFile(t, filepath.Join(dir, "Dockerfile"), text)
 	tag := fmt.Sprintf("lsnode-test-%d", os.Getpid())
 	i := images{lsnode: tag + ":node", app: tag + ":app", s3: tag + ":s3"}
-	// The stages with the programs have names too, or they would stay.
+	// Tag the intermediate stages too, so that they can be removed afterwards.
 	for _, one := range []struct{ target, name string }{
 		{"build", tag + ":build"}, {"lsnode", i.lsnode}, {"demo-app", i.app}, {"build-s3", tag + ":build-s3"}, {"s3", i.s3},
 	} {
@@ -64,15 +63,15 @@ func buildImages(t *testing.T, ctx context.Context) images {
 	return i
 }
 
-// remove removes an image, which nothing uses any more.
+// remove deletes an image.
 func remove(t *testing.T, image string) {
 	if _, err := run(context.Background(), nil, "docker", "rmi", "--force", image); err != nil {
 		t.Errorf("clean up: %v", err)
 	}
 }
 
-// programs puts what the compiling stages would have made into dir, and returns
-// the base image for it.
+// buildBinaries fills dir with the files that the compile stages would produce, and returns the base image
+// that they need.
 func programs(t *testing.T, ctx context.Context, root, dir string) (base string) {
 	t.Helper()
 	out, s3 := filepath.Join(dir, "build"), filepath.Join(dir, "build-s3")
@@ -105,7 +104,7 @@ func programs(t *testing.T, ctx context.Context, root, dir string) (base string)
 	return importBase(t, ctx, lsnode, app, server)
 }
 
-// build runs a command that builds something.
+// build runs a build command in dir and fails the test on error.
 func build(t *testing.T, ctx context.Context, dir string, env []string, argv ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
@@ -115,8 +114,8 @@ func build(t *testing.T, ctx context.Context, dir string, env []string, argv ...
 	}
 }
 
-// importBase makes an image that holds what programs are linked with, where they
-// look for it.
+// importBase creates an image with the shared libraries that programs need, at their original paths, and
+// returns its name.
 func importBase(t *testing.T, ctx context.Context, programs ...string) string {
 	t.Helper()
 	libraries := map[string]bool{}

@@ -13,22 +13,22 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// Options say how the demonstration is run.
+// Options configures the demo.
 type Options struct {
-	Binary   string    // the lsnode program; required
-	Out      io.Writer // what is shown; required
-	Terminal bool      // Out is a terminal: a table is kept up to date there; false: plain lines
-	Keep     bool      // keep the files, also after success; false
-	Two      bool      // show two hosts whose archive is the third voter; three nodes
-	Dir      string    // where files go, a directory that is not there yet; a temporary one
+	Binary   string    // path of the lsnode binary; required
+	Out      io.Writer // receives the demo's output; required
+	Terminal bool      // Out is a terminal: show a live table instead of plain lines
+	Keep     bool      // keep the files even after success
+	Two      bool      // use two hosts and a voting archive instead of three nodes
+	Dir      string    // directory to create for the files; if empty, a temporary one
 }
 
-// limit ends a demonstration that hangs. It takes most of a minute, and longer where the
-// machine has much else to do.
+// demoTimeout stops a demo that hangs. A run normally takes just under a minute, and longer on a busy
+// machine.
 const limit = 10 * time.Minute
 
-// App runs one of the demonstration's applications, in a process of its own.
-// The error says what did not hold; it was printed to stderr already.
+// App runs one of the demo's applications in the current process, which the demo has started for it. It
+// returns an error if the application fails; the details have then been printed to stderr.
 func App(args []string) error {
 	if status := app.Main(args, os.Stdout, os.Stderr); status != 0 {
 		return fmt.Errorf("application ended with status %d", status)
@@ -36,8 +36,8 @@ func App(args []string) error {
 	return nil
 }
 
-// Run runs the demonstration and returns when all its processes are gone. The
-// error says which check failed. Files stay if Keep says so or it failed.
+// Run runs the demo and returns once all its processes have exited. The error describes the step or check
+// that failed. The files are kept if o.Keep is set or the demo fails.
 func Run(ctx context.Context, o Options) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

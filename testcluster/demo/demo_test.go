@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// The demonstrations end by themselves, and show each thing that they promise.
+// The demo runs to completion and reports every step.
 func TestDemo(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs for most of a minute")

@@ -1,14 +1,15 @@
-// Package demo is what `lsnode demo` shows: three nodes on this machine, as real
-// processes, a small bank that writes on the primary and readers that check it
-// on the followers; the primary is killed, another takes over, the dead one
-// comes back, and all three databases are compared. Then everything is deleted but
-// the archive and the token, and comes back from these. `lsnode demo --two` shows the same
-// with two hosts whose archive is the third voter, up to the first check.
+// Package demo implements `lsnode demo`. It starts three nodes as real processes on the local machine, with
+// a small bank application that writes on the primary and readers that check every node. It kills the
+// primary, waits for failover, restarts the killed node and compares all three databases. It then deletes
+// everything except the archive and the token, and recovers the cluster from them.
 //
-//	start ─▶ work ─▶ kill ─▶ takeover ─▶ work ─▶ rejoin ─▶ check ─▶ beginFromArchive ─▶ check
-//	                        view: positions and lag, all the time ─▶ screen
+// `lsnode demo --two` runs the same steps, up to the first check, with two hosts and the archive as the
+// third voter.
 //
-// It asserts what it shows: the sum of money in every snapshot that any reader
-// saw, every commit that the bank saw succeed, equal pages and rows on all
-// nodes. If one check fails, Run returns an error.
+//	start ─▶ work ─▶ kill ─▶ takeover ─▶ work ─▶ rejoin ─▶ check ─▶ recoverFromArchive ─▶ check
+//	                        view: positions and lag, continuously ─▶ screen
+//
+// The demo verifies what it shows: the total balance in every snapshot that a reader saw, that no
+// successful commit was lost, and that pages and rows are equal on all nodes. If any check fails, Run
+// returns an error.
 package demo

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// beginFromArchive deletes everything but the archive and the token, starts the nodes again
-// and compares them with what there was.
+// recoverFromArchive deletes everything except the archive and the token, restarts the nodes, and checks
+// that they recover the same database.
 func (s *story) beginFromArchive(ctx context.Context) error {
 	token, err := s.keep(ctx)
 	if err != nil {
@@ -60,8 +60,8 @@ func (s *story) beginFromArchive(ctx context.Context) error {
 	return nil
 }
 
-// keep waits until the archive has everything, and copies the token to where it is
-// not deleted.
+// saveToken waits until the archive has caught up, copies the cluster token out of the data directory, and
+// returns the path of the copy.
 func (s *story) keep(ctx context.Context) (token string, err error) {
 	primary, err := s.WaitPrimary(ctx)
 	if err != nil {
@@ -84,7 +84,7 @@ func (s *story) keep(ctx context.Context) (token string, err error) {
 	return token, nil
 }
 
-// lose kills all nodes and deletes what they have.
+// destroyNodes kills all nodes and their guards, and deletes their data directories and databases.
 func (s *story) lose() error {
 	for _, n := range s.Nodes {
 		n.Kill()
@@ -102,7 +102,7 @@ func (s *story) lose() error {
 	return nil
 }
 
-// size counts the files of a directory and their bytes.
+// size returns the number of files under dir and their total size in bytes.
 func size(dir string) (files int, bytes int64, err error) {
 	err = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {

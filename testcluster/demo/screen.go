@@ -8,22 +8,22 @@ import (
 	"time"
 )
 
-// screen shows what happens, as lines that stay, and below them, on a terminal,
-// a table that is drawn anew. Its methods may be called at once.
+// screen prints progress messages and, on a terminal, a status table below them that is redrawn in place.
+// It is safe for concurrent use.
 type screen struct {
 	terminal bool
 	begun    time.Time
 
 	mu    sync.Mutex
 	out   io.Writer // guarded by mu
-	drawn []string  // the table as it stands on the terminal; guarded by mu
+	drawn []string  // the table currently on the terminal; guarded by mu
 }
 
 func newScreen(out io.Writer, terminal bool) *screen {
 	return &screen{terminal: terminal, begun: time.Now(), out: out}
 }
 
-// say shows a line that stays.
+// logf prints a timestamped message above the table.
 func (s *screen) say(format string, args ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -34,7 +34,8 @@ func (s *screen) say(format string, args ...any) {
 	s.writeLocked(append([]string{line}, s.drawn...))
 }
 
-// draw replaces the table; nil removes it. Off a terminal it is just printed.
+// draw replaces the table, or removes it if table is nil. If the output is not a terminal, draw simply
+// prints the lines.
 func (s *screen) draw(table []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -44,8 +45,8 @@ func (s *screen) draw(table []string) {
 	}
 }
 
-// writeLocked writes lines over the table. Who only looks on must not stop the
-// demonstration, so errors of the terminal are not looked at.
+// writeLocked erases the current table and writes lines in its place. It ignores write errors, so that a
+// broken terminal does not stop the demo.
 func (s *screen) writeLocked(lines []string) {
 	var b strings.Builder
 	if len(s.drawn) > 0 {

@@ -13,23 +13,24 @@ import (
 )
 
 const (
-	rate      = 200                    // commits a second that the bank makes
-	workTime  = 5 * time.Second        // of each part of the work
-	afterlife = 300 * time.Millisecond // how long the bank outlives lsnode on its host
+	rate      = 200                    // the bank's commits per second
+	workTime  = 5 * time.Second        // duration of each work phase
+	afterlife = 300 * time.Millisecond // how long the bank keeps running after its lsnode is killed
 )
 
-// story is one run. Its own goroutine uses it, the view reads it.
+// scenario holds the state of one demo run. One goroutine runs the steps. The view reads writers and
+// readers concurrently, under screen.mu.
 type story struct {
 	*testcluster.Cluster
-	two     bool   // hosts, and the archive votes
-	archive string // directory
+	two     bool   // two hosts and a voting archive
+	archive string // the archive's directory
 	screen  *screen
-	writers map[string]*app.Child // the bank on each node, by name
+	writers map[string]*app.Child // the bank on each node, by node name
 	readers map[string]*app.Child
-	digest  app.Digest // of the database when the work was done
+	digest  app.Digest // digest of the database after the last work phase
 }
 
-// tell does and shows everything, one step after the other.
+// run performs the demo's steps in order.
 func (s *story) tell(ctx context.Context) error {
 	if err := s.start(ctx); err != nil {
 		return err
@@ -74,8 +75,8 @@ func (s *story) tell(ctx context.Context) error {
 	return s.beginFromArchive(ctx)
 }
 
-// start makes the cluster and starts a bank and a reader on every node. The
-// banks on the followers are refused, and wait until they are not.
+// start starts the cluster, and a bank and a reader on every node. The banks on followers get read-only
+// errors and retry until their node becomes primary.
 func (s *story) start(ctx context.Context) error {
 	s.screen.say(s.words("Three nodes", "Two hosts and an archive")+" on this machine, files in %s", s.Dir)
 	begun := time.Now()
@@ -104,20 +105,21 @@ func (s *story) apps(n *testcluster.Node) (err error) {
 			worker = fmt.Sprint(i + 1)
 		}
 	}
-	s.screen.mu.Lock() // the view reads the maps
+	s.screen.mu.Lock() // the view reads these maps concurrently
 	defer s.screen.mu.Unlock()
 	s.writers[n.Name], err = s.Apps.Start("bank", "--db", db, "--reopen", "--worker", worker, "--oracle", s.record(n),
 		"--rate", fmt.Sprint(rate), "--every", "20ms", "--seed", fmt.Sprint(time.Now().UnixNano()))
 	if err != nil {
 		return err
 	}
-	// At a failover commits that no majority had may vanish: there, and only
-	// there, a reader may see less than before.
+	// A failover may discard commits that had not reached a quorum, so a reader can legitimately see an older
+	// state then. Disable the check for monotonic reads.
 	s.readers[n.Name], err = s.Apps.Start("reader", "--db", db, "--rate", "500", "--forward=false")
 	return err
 }
 
-// work lets everything run for a while and checks that it does.
+// work lets the applications run for workTime, and checks that none exits and that the primary's bank
+// commits.
 func (s *story) work(ctx context.Context, format string) error {
 	primary, err := s.WaitPrimary(ctx)
 	if err != nil {
@@ -143,7 +145,7 @@ func (s *story) work(ctx context.Context, format string) error {
 	}
 }
 
-// healthy returns the error of any application that has ended by itself.
+// healthy returns an error if any application has exited unexpectedly.
 func (s *story) healthy() error {
 	for _, apps := range []map[string]*app.Child{s.writers, s.readers} {
 		for name, c := range apps {
@@ -158,8 +160,8 @@ func (s *story) healthy() error {
 	return nil
 }
 
-// kill kills the primary's lsnode, and a moment later what else runs on its
-// host, and waits until the bank writes elsewhere.
+// kill kills the primary's lsnode and, shortly afterwards, its applications. It waits until the bank
+// commits on the new primary, and returns the killed node.
 func (s *story) kill(ctx context.Context) (*testcluster.Node, error) {
 	dead, err := s.WaitPrimary(ctx)
 	if err != nil {
@@ -189,7 +191,7 @@ func (s *story) kill(ctx context.Context) (*testcluster.Node, error) {
 	return dead, nil
 }
 
-// drop kills the applications of a node.
+// killApps kills the applications on the named node.
 func (s *story) drop(name string) {
 	s.writers[name].Kill()
 	s.readers[name].Kill()
@@ -199,7 +201,7 @@ func (s *story) drop(name string) {
 	delete(s.readers, name)
 }
 
-// rejoin starts the dead node again and says what it had that nobody else has.
+// rejoin restarts the killed node and reports how many of its commits were never replicated.
 func (s *story) rejoin(ctx context.Context, dead *testcluster.Node) error {
 	begun := time.Now()
 	if err := s.StartNode(dead); err != nil {
@@ -218,8 +220,8 @@ func (s *story) rejoin(ctx context.Context, dead *testcluster.Node) error {
 	return s.apps(dead)
 }
 
-// unshipped counts the commits of a dead node's bank that the cluster lacks, and
-// looks for each in quarantine.
+// unshipped returns the number of commits by the killed node's bank that the cluster lacks. It returns an
+// error unless all of them are in that node's quarantine.
 func (s *story) unshipped(ctx context.Context, dead *testcluster.Node) (int, error) {
 	record, err := oracle.Read(s.record(dead))
 	if err != nil {
@@ -241,7 +243,8 @@ func (s *story) unshipped(ctx context.Context, dead *testcluster.Node) (int, err
 	return len(found.Missing), err
 }
 
-// check ends the applications and compares everything.
+// check stops the applications, compares the databases on all nodes, and verifies them against the banks'
+// commit logs.
 func (s *story) check(ctx context.Context, v *view) (err error) {
 	reads := int64(0)
 	for _, apps := range []map[string]*app.Child{s.writers, s.readers} {
@@ -281,7 +284,7 @@ func (s *story) check(ctx context.Context, v *view) (err error) {
 	return nil
 }
 
-// end kills what still runs.
+// shutdown kills the remaining applications and nodes.
 func (s *story) end() error {
 	for _, apps := range []map[string]*app.Child{s.writers, s.readers} {
 		for _, c := range apps {

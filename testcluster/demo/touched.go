@@ -12,11 +12,11 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// touchedWait bounds how long a node is listened to.
+// commitEventTimeout is how long to wait for a commit event.
 const touchedWait = 20 * time.Second
 
-// touched shows what a follower tells a program of the bank's commits, which are made on another node by a process that
-// knows nothing of it.
+// showChangedTables subscribes to a follower's events and shows which tables a commit changed. The bank
+// made that commit on another node, without any knowledge of lsnode.
 func (s *story) touched(ctx context.Context) error {
 	primary, err := s.WaitPrimary(ctx)
 	if err != nil {

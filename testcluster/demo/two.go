@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// words returns what is said of three nodes, or of two hosts.
+// words returns the text for the current mode: three nodes or two hosts.
 func (s *story) words(three, two string) string {
 	if s.two {
 		return two
@@ -18,7 +18,8 @@ func (s *story) words(three, two string) string {
 	return three
 }
 
-// voting waits, with two hosts, until the archive is the third voter and one of them may fail.
+// waitArchiveVote waits until the archive is the third voter, so that one host may fail. It does nothing
+// with three nodes.
 func (s *story) voting(ctx context.Context) error {
 	if !s.two {
 		return nil
@@ -36,7 +37,8 @@ func (s *story) voting(ctx context.Context) error {
 	return nil
 }
 
-// synced checks, where one of two hosts is left, that its sync means this host and the archive.
+// checkSync checks that, with one of two hosts left, a sync stores the latest commit in two locations: that
+// host and the archive. It does nothing with three nodes.
 func (s *story) synced(ctx context.Context) error {
 	if !s.two {
 		return nil
@@ -59,11 +61,12 @@ func (s *story) synced(ctx context.Context) error {
 	}
 }
 
-// syncTries is how often that is tried: a machine that has much else to do may cost the primary
-// its lease meanwhile.
+// syncTries is the number of attempts in checkSync. On a busy machine the primary may lose its lease during
+// one.
 const syncTries = 5
 
-// places syncs and returns where the newest commit is then.
+// syncLocations runs a sync and returns the voters that have the latest commit. It returns an error if
+// there are fewer than two.
 func places(ctx context.Context, primary *testcluster.Node) ([]string, error) {
 	out, err := primary.Run(ctx, "sync", testcluster.DatabaseName, "--json", "--timeout", "30s")
 	if err != nil {

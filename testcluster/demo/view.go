@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// view shows where every node stands, from its creation until stop.
+// view periodically displays each node's role, position and lag until it is stopped.
 type view struct {
 	story  *story
 	cancel context.CancelFunc
@@ -25,8 +25,7 @@ func newView(s *story) *view {
 	return v
 }
 
-// stop removes the table and returns when nothing draws any more. It may be
-// called more than once.
+// stop removes the table and waits for the drawing goroutine to exit. It may be called more than once.
 func (v *view) stop() {
 	v.cancel()
 	v.done.Wait()
@@ -50,7 +49,8 @@ func (v *view) run(ctx context.Context) {
 	}
 }
 
-// table is one line for each node, under a title on a terminal.
+// table returns the status lines: on a terminal, a header and one line per node; otherwise a single summary
+// line.
 func (v *view) table(ctx context.Context) []string {
 	var lines []string
 	const format = "         %-4s  %-10s %6s %8s %10s %12s %12s %14s"
@@ -97,7 +97,7 @@ func (v *view) count(apps map[string]*app.Child, n *testcluster.Node) string {
 	return fmt.Sprint(c.Last().Count)
 }
 
-// number is a TXID for people.
+// number converts a hexadecimal TXID to decimal, or returns "-" if it is invalid.
 func number(txid string) string {
 	var n uint64
 	if _, err := fmt.Sscanf(txid, "%x", &n); err != nil {

@@ -1,12 +1,12 @@
-// Command visit uses a page as somebody in a browser does: it opens the page, sends its form, and sees
-// on the next page what it wrote, again and again. It reloads an error page after a second, and a page
-// that hangs after ten.
+// Command visit simulates a user in a browser. It repeatedly opens a page, submits its form, and checks
+// that the next page shows the submitted text. It retries one second after an error page, and gives up on a
+// hung page after ten seconds.
 //
 //	visit URL DURATION
 //
-// It prints "begun" after the first good page. From SIGUSR1 on it counts, for DURATION. In the end it
-// prints how many visits there were, how many ended in an error page or hung, and the longest time without
-// a good one.
+// It prints "begun" after the first successful visit. On SIGUSR1 it resets its counters and runs for
+// DURATION. It then prints the number of visits, error pages and hung pages, and the longest time without a
+// successful visit.
 package main
 
 import (
@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	patience = 10 * time.Second // for how long somebody looks at a page that is loading
-	prelude  = 5 * time.Minute  // for how long the browser's start is waited for, and then the signal
+	patience = 10 * time.Second // how long the user waits for one visit
+	prelude  = 5 * time.Minute  // how long to wait for the browser to start, and then for SIGUSR1
 )
 
 var errHangs = errors.New("the page hangs")
@@ -57,9 +57,9 @@ func run(args []string) error {
 	return nil
 }
 
-// tally is what the user has seen since a moment.
+// tally counts the outcomes of the visits since begin.
 type tally struct {
-	begin, good           time.Time // good: when the last good page came
+	begin, good           time.Time // good is the time of the last successful visit
 	visits, errors, hangs int
 	longest               time.Duration
 }
@@ -69,7 +69,8 @@ func (t tally) String() string {
 		max(t.longest, time.Since(t.good)).Seconds())
 }
 
-// watch uses the page for some time.
+// visitLoop visits url repeatedly until length has passed since SIGUSR1, or until startTimeout expires
+// without the signal.
 func watch(ctx context.Context, url string, length time.Duration) tally {
 	anew := make(chan os.Signal, 1)
 	signal.Notify(anew, syscall.SIGUSR1)
@@ -104,7 +105,7 @@ func watch(ctx context.Context, url string, length time.Duration) tally {
 	return t
 }
 
-// use opens the page and writes a text there.
+// visitOnce opens the page, submits text in its form, and waits for a page that shows the text.
 func use(ctx context.Context, url, text string) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -116,7 +117,7 @@ func use(ctx context.Context, url, text string) (err error) {
 	if err := chromedp.Do(ctx, chromedp.Navigate(url)); err != nil {
 		return fmt.Errorf("open the page: %w", err)
 	}
-	// Whatever page follows the one with this mark is the answer.
+	// Mark the form's page, so that any page without the mark can be recognized as the response.
 	const sentMark = "form-was-sent"
 	const submit = `document.forms.length ? (document.forms[0].elements[0].value = %q, document.body.append(%q),
 		document.forms[0].submit(), "") : "no form: " + document.body.innerText`
@@ -130,7 +131,7 @@ func use(ctx context.Context, url, text string) (err error) {
 		switch {
 		case ctx.Err() != nil:
 			return errors.New("write: no answer")
-		case err != nil: // the page changes
+		case err != nil: // navigation is in progress
 		case strings.HasPrefix(shown, "complete") && strings.Contains(shown, text):
 			return nil
 		case strings.HasPrefix(shown, "complete") && !strings.Contains(shown, sentMark):
