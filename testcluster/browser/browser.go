@@ -25,13 +25,13 @@ var ErrMissing = errors.New("there is no program called chromium: install it, on
 
 // Page is a tab in a dedicated browser process. It is not safe for concurrent use.
 type Page struct {
-	ctx    context.Context
-	end    []context.CancelFunc
-	origin string
-	shots  string // screenshot directory; empty disables screenshots
+	ctx     context.Context
+	cancels []context.CancelFunc
+	origin  string
+	shots   string // screenshot directory; empty disables screenshots
 
-	mu    sync.Mutex
-	wrong []string // external requests and page errors; guarded by mu
+	mu       sync.Mutex
+	problems []string // external requests and page errors; guarded by mu
 }
 
 // Open starts a browser and loads the web page of the node at address.
@@ -44,9 +44,9 @@ func Open(ctx context.Context, address string) (*Page, error) {
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program), chromedp.NoSandbox,
 		chromedp.WindowSize(1280, 1000))
 	ctx, end := chromedp.NewExecAllocator(ctx, options...)
-	p.end = append(p.end, end)
+	p.cancels = append(p.cancels, end)
 	p.ctx, end = chromedp.NewContext(ctx)
-	p.end = append(p.end, end)
+	p.cancels = append(p.cancels, end)
 	err = chromedp.Listen(p.ctx, p.watch)
 	if err == nil {
 		err = p.Do(call(network.Enable, network.EnableParams{}), call(log.Enable, cdp.Empty{}),
@@ -70,8 +70,8 @@ func call[P, R any](command cdp.Command[P, R], params P) chromedp.Action[chromed
 
 // Close shuts down the browser.
 func (p *Page) Close() {
-	for i := len(p.end) - 1; i >= 0; i-- {
-		p.end[i]()
+	for i := len(p.cancels) - 1; i >= 0; i-- {
+		p.cancels[i]()
 	}
 }
 
@@ -94,15 +94,15 @@ func (p *Page) watch(event any) {
 	if what != "" {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.wrong = append(p.wrong, what)
+		p.problems = append(p.problems, what)
 	}
 }
 
 // Problems returns the external requests, script errors and policy violations seen so far.
-func (p *Page) Wrong() []string {
+func (p *Page) Problems() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.wrong
+	return p.problems
 }
 
 // Do runs actions.

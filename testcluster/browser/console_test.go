@@ -16,18 +16,18 @@ import (
 )
 
 // sqlBackend is a fake node with one database, whose table contains text that looks like HTML.
-type rows struct {
-	quiet
+type sqlBackend struct {
+	fakeNode
 	written []string // statements sent with write permission
 }
 
-func (r *rows) Overview(ctx context.Context) api.Overview {
-	o := r.quiet.Overview(ctx)
+func (r *sqlBackend) Overview(ctx context.Context) api.Overview {
+	o := r.fakeNode.Overview(ctx)
 	o.Status.Databases = []api.Database{{Name: "app", State: api.StatePrimary}}
 	return o
 }
 
-func (r *rows) Do(_ context.Context, q api.SQLRequest) (api.SQLAnswer, error) {
+func (r *sqlBackend) Do(_ context.Context, q api.SQLRequest) (api.SQLAnswer, error) {
 	var p hrana.Pipeline
 	if err := json.Unmarshal(q.Pipeline, &p); err != nil {
 		return api.SQLAnswer{}, err
@@ -59,12 +59,12 @@ func TestPageShowsRows(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	backend := new(rows)
+	backend := new(sqlBackend)
 	server := httptest.NewServer(api.New(api.Config{
 		Backend: backend, SQL: backend, Page: web.Handler(), Tokens: func() []string { return []string{clusterToken} }, Events: log, Logger: slog.New(slog.DiscardHandler),
 	}).Handler())
 	defer server.CloseClientConnections()
-	s := &scene{t: t, ctx: ctx}
+	s := &fixture{t: t, ctx: ctx}
 	s.open(strings.TrimPrefix(server.URL, "http://"))
 	s.wait("summary", "n1 is primary")
 	s.enter("rows-token", "lsn1-another-token-of-nobody")
@@ -76,7 +76,7 @@ func TestPageShowsRows(t *testing.T) {
 	for _, want := range []string{"1152921504606846976", "<b>bold</b>", "blob, 1,000 bytes", "NULL", "0.5"} {
 		s.wait("rows-body", want)
 	}
-	s.looks("rows")
+	s.auditViews("rows")
 	s.enter("rows-sql", "SELEKT")
 	s.wait("rows-outcome", "SQLite error: near: SELEKT")
 	if len(backend.written) > 0 {

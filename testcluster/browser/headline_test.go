@@ -15,7 +15,7 @@ import (
 
 // scripted is a fake node whose overview the test sets.
 type scripted struct {
-	quiet
+	fakeNode
 	overview atomic.Pointer[api.Overview]
 }
 
@@ -46,7 +46,7 @@ func TestHeadlineNeedsEvidence(t *testing.T) {
 	backend.overview.Store(healthy())
 	server := httptest.NewServer(api.New(api.Config{Backend: backend, Page: web.Handler(), Logger: slog.New(slog.DiscardHandler)}).Handler())
 	defer server.Close()
-	s := &scene{t: t, ctx: ctx}
+	s := &fixture{t: t, ctx: ctx}
 	s.open(strings.TrimPrefix(server.URL, "http://"))
 	shows := func(text, mark string) {
 		t.Helper()

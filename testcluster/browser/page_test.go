@@ -30,7 +30,7 @@ var audit string
 
 // fixture is a cluster with an archive and a writer on each node, and a browser that shows the last node's
 // page. Tests with a fake node use only the browser.
-type scene struct {
+type fixture struct {
 	*testcluster.Cluster
 	t     *testing.T
 	ctx   context.Context
@@ -38,14 +38,14 @@ type scene struct {
 	banks map[*testcluster.Node]*app.Child
 }
 
-func newScene(t *testing.T, nodes int, args ...string) *scene {
+func newFixture(t *testing.T, nodes int, args ...string) *fixture {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("real processes take their time")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Second)
 	t.Cleanup(cancel)
-	s := &scene{t: t, ctx: ctx, banks: map[*testcluster.Node]*app.Child{}}
+	s := &fixture{t: t, ctx: ctx, banks: map[*testcluster.Node]*app.Child{}}
 	binary, err := testcluster.Build(ctx, filepath.Join("..", ".."))
 	s.must(err)
 	apps, err := app.Self()
@@ -75,7 +75,7 @@ func newScene(t *testing.T, nodes int, args ...string) *scene {
 }
 
 // open loads the page of the node at address, and closes the browser when the test ends.
-func (s *scene) open(address string) {
+func (s *fixture) open(address string) {
 	s.t.Helper()
 	var err error
 	if s.page, err = Open(s.ctx, address); errors.Is(err, ErrMissing) {
@@ -86,13 +86,13 @@ func (s *scene) open(address string) {
 }
 
 // enter replaces the content of an input field with text and presses Enter.
-func (s *scene) enter(id, text string) {
+func (s *fixture) enter(id, text string) {
 	s.t.Helper()
 	eval[bool](s, `document.getElementById("`+id+`").value = ""; document.getElementById("`+id+`").focus(); true`)
 	s.must(s.page.Press(text + kb.Enter))
 }
 
-func (s *scene) must(err error) {
+func (s *fixture) must(err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatal(err)
@@ -100,7 +100,7 @@ func (s *scene) must(err error) {
 }
 
 // eval evaluates an expression in the page.
-func eval[T any](s *scene, expression string) T {
+func eval[T any](s *fixture, expression string) T {
 	s.t.Helper()
 	v, err := Eval[T](s.page, expression)
 	s.must(err)
@@ -108,7 +108,7 @@ func eval[T any](s *scene, expression string) T {
 }
 
 // wait waits until an element's text contains all of parts, and returns the text.
-func (s *scene) wait(id string, parts ...string) string {
+func (s *fixture) wait(id string, parts ...string) string {
 	s.t.Helper()
 	text, err := s.page.WaitText(s.ctx, id, strings.Join(parts, ", "), func(text string) bool {
 		for _, part := range parts {
@@ -124,7 +124,7 @@ func (s *scene) wait(id string, parts ...string) string {
 
 // auditViews runs the accessibility audit and takes a screenshot in both themes, at desktop and phone
 // widths.
-func (s *scene) looks(name string) {
+func (s *fixture) auditViews(name string) {
 	s.t.Helper()
 	for _, view := range []struct {
 		name          string
@@ -145,7 +145,7 @@ func (s *scene) looks(name string) {
 
 // The page shows the cluster, updates live during a failover, and can start a switchover.
 func TestPage(t *testing.T) {
-	s := newScene(t, 3)
+	s := newFixture(t, 3)
 	first := s.Nodes[0]
 	s.wait("summary", "n1 is primary", "all 3 nodes are alive")
 	s.wait("live", "live")
@@ -156,8 +156,8 @@ func TestPage(t *testing.T) {
 	s.wait("failovers", "n1")
 	s.wait("events", "n1 is primary")
 	s.wait("legend", "n2 ", "n3 ")
-	s.drawn(2)
-	s.looks("whole")
+	s.waitPlot(2)
+	s.auditViews("whole")
 
 	first.Kill()
 	heir, err := s.WaitPrimary(s.ctx, first)
@@ -166,15 +166,15 @@ func TestPage(t *testing.T) {
 	s.wait("failovers", heir.Name+" after n1", "out for", "last sign of life of n1", "open for writing", "first commit")
 	s.wait("events", heir.Name+" is primary after n1", "n1: dead")
 	s.wait("nodes", "n1\t–\tyes\tno")
-	s.looks("failover")
+	s.auditViews("failover")
 
 	s.must(s.StartNode(first))
 	s.must(s.WaitSettled(s.ctx))
 	s.wait("summary", "all 3 nodes are alive")
 	s.switchover(first)
-	s.escapes()
-	s.keyboard()
-	for _, wrong := range s.page.Wrong() {
+	s.checkEscaping()
+	s.checkKeyboard()
+	for _, wrong := range s.page.Problems() {
 		t.Error(wrong)
 	}
 }
@@ -182,16 +182,16 @@ func TestPage(t *testing.T) {
 // With two hosts, the page shows the archive as the third voter and whether its vote is needed. It warns
 // that no host may fail when the archive is unreachable.
 func TestPageWithArchiveVote(t *testing.T) {
-	s := newScene(t, 2, "--archive-votes")
+	s := newFixture(t, 2, "--archive-votes")
 	s.wait("vote", "third voter and not needed now: one host may fail")
 	s.wait("nodes", "archive\tthird voter\tyes\tyes")
-	s.looks("archive-votes")
+	s.auditViews("archive-votes")
 	first := s.Nodes[0]
 	first.Kill()
 	s.wait("vote", "needed now", "No host may fail now")
 	s.wait("nodes", "archive\tneeded now\tyes\tyes")
 	s.wait("summary", "n2 is primary", "no host may fail now")
-	s.looks("archive-needed")
+	s.auditViews("archive-needed")
 	s.must(s.StartNode(first))
 	s.wait("vote", "one host may fail")
 
@@ -201,14 +201,14 @@ func TestPageWithArchiveVote(t *testing.T) {
 	s.wait("vote", "can't be reached", "No host may fail now")
 	s.wait("nodes", "archive\tthird voter\tyes\tno")
 	s.wait("summary", "no host may fail now")
-	for _, wrong := range s.page.Wrong() {
+	for _, wrong := range s.page.Problems() {
 		t.Error(wrong)
 	}
 }
 
 // waitPlot waits until the lag plot has a line and the topology diagram a link for each follower. It then
 // checks that the lag table has data.
-func (s *scene) drawn(followers int) {
+func (s *fixture) waitPlot(followers int) {
 	s.t.Helper()
 	for {
 		lines := eval[int](s, `[...document.querySelectorAll("#plot .series")].filter((p) => p.getAttribute("d").includes("L")).length`)
@@ -230,7 +230,7 @@ func (s *scene) drawn(followers int) {
 
 // switchover submits the switchover form, first with a wrong token, which must be rejected, and then with
 // the right one.
-func (s *scene) switchover(to *testcluster.Node) {
+func (s *fixture) switchover(to *testcluster.Node) {
 	s.t.Helper()
 	token, err := os.ReadFile(filepath.Join(s.Nodes[0].DataDir, "cluster.token"))
 	s.must(err)
@@ -250,7 +250,7 @@ func (s *scene) switchover(to *testcluster.Node) {
 }
 
 // checkEscaping fails the test if the page renders text from a node as HTML.
-func (s *scene) escapes() {
+func (s *fixture) checkEscaping() {
 	s.t.Helper()
 	images := eval[int](s, `(() => {
 		const evil = "<img src=x onerror=alert(1)>";
@@ -271,7 +271,7 @@ func (s *scene) escapes() {
 
 // checkKeyboard tabs through the page and checks that every control is reachable and has a visible focus
 // outline.
-func (s *scene) keyboard() {
+func (s *fixture) checkKeyboard() {
 	s.t.Helper()
 	eval[bool](s, `document.activeElement.blur(); scrollTo(0, 0); true`)
 	reached := map[string]bool{}

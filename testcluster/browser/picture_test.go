@@ -8,7 +8,7 @@ import (
 
 // showFailoverCards is a script that hides all cards except nodes and failovers, and returns the resulting
 // height.
-const alone = `(() => {
+const showFailoverCards = `(() => {
 	for (const s of document.querySelectorAll("section")) s.hidden ||= !s.querySelector("#nodes, #failovers");
 	document.querySelector("footer").hidden = true;
 	return Math.ceil(document.querySelector("main").getBoundingClientRect().bottom);
@@ -22,7 +22,7 @@ func TestPicture(t *testing.T) {
 	if path == "" {
 		t.Skip("LSNODE_PICTURE names no file for it")
 	}
-	s := newScene(t, 3)
+	s := newFixture(t, 3)
 	s.wait("summary", "all 3 nodes are alive")
 	time.Sleep(5 * time.Second) // let the browser's startup load subside
 	first, err := s.WaitPrimary(s.ctx)
@@ -33,5 +33,5 @@ func TestPicture(t *testing.T) {
 	s.wait("failovers", heir.Name+" after "+first.Name, "first commit")
 	s.wait("nodes", first.Name+"\t–\tyes\tno")
 	s.must(s.page.Size(1100, 600))
-	s.must(s.page.Picture(path, 1100, eval[int64](s, alone)))
+	s.must(s.page.Picture(path, 1100, eval[int64](s, showFailoverCards)))
 }

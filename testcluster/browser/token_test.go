@@ -17,24 +17,26 @@ import (
 )
 
 // fakeNode is a backend that reports a fixed status and counts switchover requests.
-type quiet struct {
+type fakeNode struct {
 	api.Backend
 	switched atomic.Int64
 }
 
-func (q *quiet) Status(context.Context) api.Status {
+func (q *fakeNode) Status(context.Context) api.Status {
 	return api.Status{Cluster: "c1c1c1c1c1", Node: "n1", Role: api.RolePrimary, Epoch: 1, Primary: "n1", Nodes: []api.Node{
 		{Name: "n1", Address: "10.0.0.1:7400", Role: api.RolePrimary, Voter: true, Alive: true},
 	}}
 }
 
-func (q *quiet) Overview(ctx context.Context) api.Overview {
+func (q *fakeNode) Overview(ctx context.Context) api.Overview {
 	return api.Overview{Status: q.Status(ctx), Nodes: []api.NodeOverview{{Name: "n1", Role: api.RolePrimary}}}
 }
 
-func (q *quiet) History(context.Context) api.History { return api.History{Failovers: []api.Failover{}} }
+func (q *fakeNode) History(context.Context) api.History {
+	return api.History{Failovers: []api.Failover{}}
+}
 
-func (q *quiet) Switchover(context.Context, string) error {
+func (q *fakeNode) Switchover(context.Context, string) error {
 	q.switched.Add(1)
 	return nil
 }
@@ -53,7 +55,7 @@ func TestPageAsksForAToken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	access, backend := new(api.Access), new(quiet)
+	access, backend := new(api.Access), new(fakeNode)
 	access.Set(api.Tokens{Read: []string{readToken}})
 	handler := api.New(api.Config{
 		Backend: backend, Page: web.Handler(), Tokens: func() []string { return []string{clusterToken} }, Access: access, Events: log, Logger: slog.New(slog.DiscardHandler),
@@ -73,7 +75,7 @@ func TestPageAsksForAToken(t *testing.T) {
 	server.Start()
 	defer server.Close()
 	defer end() // end the event streams first, or Close blocks
-	s := &scene{t: t, ctx: ctx}
+	s := &fixture{t: t, ctx: ctx}
 	s.open(strings.TrimPrefix(server.URL, "http://"))
 	s.wait("summary", "This node answers only with a token.")
 	if text := s.wait("nodes"); strings.Contains(text, "n1") {
@@ -91,7 +93,7 @@ func TestPageAsksForAToken(t *testing.T) {
 		t.Error("the form is still there, or links that would be refused")
 	}
 	eval[bool](s, `document.getElementById("signin-card").hidden = false; true`)
-	s.looks("token")
+	s.auditViews("token")
 	eval[bool](s, `document.getElementById("signin-card").hidden = true; true`)
 	if streams.Load() == 0 {
 		t.Error("no stream of events had the token")
@@ -121,7 +123,7 @@ func TestPageAsksForAToken(t *testing.T) {
 	if n := leaks.Load(); n != 0 {
 		t.Errorf("%d requests had a token in their address or a cookie", n)
 	}
-	for _, wrong := range s.page.Wrong() {
+	for _, wrong := range s.page.Problems() {
 		t.Error(wrong)
 	}
 }

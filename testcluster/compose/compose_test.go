@@ -19,7 +19,7 @@ import (
 )
 
 // waitTimeout is the timeout for each wait. It is generous, to allow for a busy machine.
-const limit = 5 * time.Minute
+const waitTimeout = 5 * time.Minute
 
 // The Compose file behaves as the README describes.
 func TestCompose(t *testing.T) {
@@ -28,47 +28,47 @@ func TestCompose(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 25*time.Minute)
 	defer cancel()
-	if why := missing(ctx); why != "" {
+	if why := skipReason(ctx); why != "" {
 		t.Skip(why)
 	}
 	begin := time.Now()
-	said := func(what string) { t.Logf("%5.1f s: %s", time.Since(begin).Seconds(), what) }
+	logStep := func(what string) { t.Logf("%5.1f s: %s", time.Since(begin).Seconds(), what) }
 	p := newProject(t, ctx, buildImages(t, ctx))
-	said("images are built")
+	logStep("images are built")
 	p.compose("up", "--detach", "--no-build")
-	p.settled("n1", "n2", "n3")
-	p.healthy("n1", "n2", "n3", "app1", "app2", "app3")
-	said("three nodes are up and healthy")
+	p.waitSettled("n1", "n2", "n3")
+	p.waitHealthy("n1", "n2", "n3", "app1", "app2", "app3")
+	logStep("three nodes are up and healthy")
 
-	p.note("app3", "first") // any application forwards the write to the primary
-	p.shown("first", "app1", "app2", "app3")
-	said("written on one node, read on all")
+	p.addNote("app3", "first") // any application forwards the write to the primary
+	p.waitForNote("first", "app1", "app2", "app3")
+	logStep("written on one node, read on all")
 
 	killed := p.primary("n1", "n2", "n3")
 	rest := without([]string{"n1", "n2", "n3"}, killed)
 	p.docker("kill", p.container(killed))
-	p.settled(rest...)
-	p.note(app(rest[0]), "killed")
-	p.shown("killed", app(rest[0]), app(rest[1]))
-	said("failed over after docker kill of " + killed)
+	p.waitSettled(rest...)
+	p.addNote(app(rest[0]), "killed")
+	p.waitForNote("killed", app(rest[0]), app(rest[1]))
+	logStep("failed over after docker kill of " + killed)
 	p.docker("start", p.container(killed))
-	p.shown("killed", app(killed))
-	p.settled("n1", "n2", "n3")
-	said(killed + " is back with what it had missed")
+	p.waitForNote("killed", app(killed))
+	p.waitSettled("n1", "n2", "n3")
+	logStep(killed + " is back with what it had missed")
 
-	p.partition(said)
+	p.partition(logStep)
 	p.restore()
-	said("restored from the S3 container")
+	logStep("restored from the S3 container")
 }
 
 // partition disconnects the primary from the network, checks that it fences its database and that another
 // node takes over, and then reconnects it.
-func (p *project) partition(said func(string)) {
+func (p *project) partition(logStep func(string)) {
 	p.t.Helper()
 	cut := p.primary("n1", "n2", "n3")
 	rest := without([]string{"n1", "n2", "n3"}, cut)
 	p.docker("network", "disconnect", p.name+"_cluster", p.container(cut))
-	p.settled(rest...)
+	p.waitSettled(rest...)
 	p.wait("the node that is cut off to close its database", func() error {
 		out, err := run(p.ctx, nil, "docker", "exec", p.container(cut), "/usr/local/bin/lsnode", "status", "--json")
 		if err != nil {
@@ -83,13 +83,13 @@ func (p *project) partition(said func(string)) {
 		}
 		return nil
 	})
-	p.note(app(rest[0]), "partitioned")
-	p.shown("partitioned", app(rest[0]), app(rest[1]))
-	said("failed over after docker network disconnect of " + cut)
+	p.addNote(app(rest[0]), "partitioned")
+	p.waitForNote("partitioned", app(rest[0]), app(rest[1]))
+	logStep("failed over after docker network disconnect of " + cut)
 	p.docker("network", "connect", "--alias", cut, p.name+"_cluster", p.container(cut))
-	p.shown("partitioned", app(cut))
-	p.settled("n1", "n2", "n3")
-	said(cut + " is connected again, with what it had missed")
+	p.waitForNote("partitioned", app(cut))
+	p.waitSettled("n1", "n2", "n3")
+	logStep(cut + " is connected again, with what it had missed")
 }
 
 // restore stops the applications, restores from the archive, and compares the result with the primary's
@@ -162,14 +162,14 @@ func without(all []string, one string) []string {
 // wait retries try with backoff until it succeeds, and fails the test after waitTimeout.
 func (p *project) wait(what string, try func() error) {
 	p.t.Helper()
-	end := time.Now().Add(limit)
+	end := time.Now().Add(waitTimeout)
 	for pause := 100 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		err := try()
 		if err == nil {
 			return
 		}
 		if time.Now().After(end) {
-			p.t.Fatalf("waited %s for %s: %v", limit, what, err)
+			p.t.Fatalf("waited %s for %s: %v", waitTimeout, what, err)
 		}
 		select {
 		case <-time.After(pause):
@@ -188,7 +188,7 @@ func (p *project) status(node string) (api.Status, error) {
 
 // waitSettled waits until each of the nodes serves the database, sees the others as live voters, and
 // reports one of them as primary.
-func (p *project) settled(nodes ...string) {
+func (p *project) waitSettled(nodes ...string) {
 	p.t.Helper()
 	p.wait(fmt.Sprintf("%v to settle", nodes), func() error {
 		for _, node := range nodes {
@@ -230,7 +230,7 @@ func (p *project) primary(nodes ...string) (name string) {
 }
 
 // waitHealthy waits until Docker's health checks pass for all the services.
-func (p *project) healthy(services ...string) {
+func (p *project) waitHealthy(services ...string) {
 	p.t.Helper()
 	argv := []string{"inspect", "--format", "{{.State.Health.Status}}"}
 	for _, service := range services {
@@ -246,7 +246,7 @@ func (p *project) healthy(services ...string) {
 }
 
 // addNote posts a note to an application. It retries, because no node accepts writes during a failover.
-func (p *project) note(app, text string) {
+func (p *project) addNote(app, text string) {
 	p.t.Helper()
 	client := &http.Client{Timeout: 10 * time.Second, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	p.wait("a note to be taken", func() error {
@@ -263,7 +263,7 @@ func (p *project) note(app, text string) {
 }
 
 // waitForNote waits until each of the applications returns the note from its local database.
-func (p *project) shown(text string, apps ...string) {
+func (p *project) waitForNote(text string, apps ...string) {
 	p.t.Helper()
 	client := &http.Client{Timeout: 5 * time.Second}
 	for _, app := range apps {

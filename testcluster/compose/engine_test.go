@@ -15,7 +15,7 @@ import (
 )
 
 // skipReason returns why containers cannot run on this machine, or "" if they can.
-func missing(ctx context.Context) string {
+func skipReason(ctx context.Context) string {
 	if out, err := exec.CommandContext(ctx, "docker", "info", "--format", "{{.ServerVersion}}").CombinedOutput(); err != nil {
 		return fmt.Sprintf("no Docker engine answers: %v: %s", err, bytes.TrimSpace(out))
 	}

@@ -22,13 +22,13 @@ func (i images) env() []string {
 }
 
 // compileStage matches a Dockerfile stage that compiles code.
-var compiles = regexp.MustCompile(`(?m)^FROM \$\{BUILDER\} AS (\S+)\n(?:.*\n)*?(\n)`)
+var compileStage = regexp.MustCompile(`(?m)^FROM \$\{BUILDER\} AS (\S+)\n(?:.*\n)*?(\n)`)
 
 // prebuilt replaces each compile stage in dockerfile with one that copies prebuilt files. It returns the
 // new text and the number of stages replaced.
 func prebuilt(dockerfile string) (text string, stages int) {
-	stages = len(compiles.FindAllString(dockerfile, -1))
-	return compiles.ReplaceAllString(dockerfile, "FROM scratch AS $1\nCOPY $1/ /out/\n$2"), stages
+	stages = len(compileStage.FindAllString(dockerfile, -1))
+	return compileStage.ReplaceAllString(dockerfile, "FROM scratch AS $1\nCOPY $1/ /out/\n$2"), stages
 }
 
 // buildImages builds the Dockerfile's images, and removes them when the test ends.
@@ -39,7 +39,7 @@ func buildImages(t *testing.T, ctx context.Context) images {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	base := programs(t, ctx, root, dir)
+	base := buildBinaries(t, ctx, root, dir)
 	dockerfile, err := os.ReadFile(filepath.Join(root, "Dockerfile"))
 	if err != nil {
 		t.Fatal(err)
@@ -72,7 +72,7 @@ func remove(t *testing.T, image string) {
 
 // buildBinaries fills dir with the files that the compile stages would produce, and returns the base image
 // that they need.
-func programs(t *testing.T, ctx context.Context, root, dir string) (base string) {
+func buildBinaries(t *testing.T, ctx context.Context, root, dir string) (base string) {
 	t.Helper()
 	out, s3 := filepath.Join(dir, "build"), filepath.Join(dir, "build-s3")
 	for _, d := range []string{"build/empty", "build/etc", "build-s3/data/objects/archive", "build-s3/data/metadata"} {

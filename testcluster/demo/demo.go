@@ -25,7 +25,7 @@ type Options struct {
 
 // demoTimeout stops a demo that hangs. A run normally takes just under a minute, and longer on a busy
 // machine.
-const limit = 10 * time.Minute
+const demoTimeout = 10 * time.Minute
 
 // App runs one of the demo's applications in the current process, which the demo has started for it. It
 // returns an error if the application fails; the details have then been printed to stderr.
@@ -39,7 +39,7 @@ func App(args []string) error {
 // Run runs the demo and returns once all its processes have exited. The error describes the step or check
 // that failed. The files are kept if o.Keep is set or the demo fails.
 func Run(ctx context.Context, o Options) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, demoTimeout)
 	defer cancel()
 	if o.Dir == "" {
 		if o.Dir, err = os.MkdirTemp("", "lsnode-demo-"); err != nil {
@@ -62,15 +62,15 @@ func Run(ctx context.Context, o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	s := &story{two: o.Two, archive: archive, Cluster: cluster, screen: newScreen(o.Out, o.Terminal),
+	s := &scenario{two: o.Two, archive: archive, Cluster: cluster, screen: newScreen(o.Out, o.Terminal),
 		writers: map[string]*app.Child{}, readers: map[string]*app.Child{}}
-	err = s.tell(ctx)
-	err = errors.Join(err, s.end())
+	err = s.run(ctx)
+	err = errors.Join(err, s.shutdown())
 	switch {
 	case err != nil:
-		s.screen.say("FAILED. Logs and databases are in %s", o.Dir)
+		s.screen.logf("FAILED. Logs and databases are in %s", o.Dir)
 	case o.Keep:
-		s.screen.say("Files are kept in %s", o.Dir)
+		s.screen.logf("Files are kept in %s", o.Dir)
 	default:
 		err = os.RemoveAll(o.Dir)
 	}

@@ -17,7 +17,7 @@ func TestDemo(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs for most of a minute")
 	}
-	tells(t, Options{}, "n2 and n3 joined", "lag", "which tables the commits touch: account, ", "SIGKILL", "took over", "not been shipped: ", "back as a follower", "Equal on all three", "0 lost",
+	checkDemoOutput(t, Options{}, "n2 and n3 joined", "lag", "which tables the commits touch: account, ", "SIGKILL", "took over", "not been shipped: ", "back as a follower", "Equal on all three", "0 lost",
 		"Left: the archive", "has restored the database", "have again what they had", "All checks passed")
 }
 
@@ -25,13 +25,13 @@ func TestDemoOfTwo(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") == "" {
 		t.Skip("it is the same story, and runs for half a minute more: LSNODE_LONG=1 runs it")
 	}
-	tells(t, Options{Two: true}, "n2 joined", "one of the two hosts may fail", "lag", "SIGKILL", "took over", "in two places", "archive", "back as a follower",
+	checkDemoOutput(t, Options{Two: true}, "n2 joined", "one of the two hosts may fail", "lag", "SIGKILL", "took over", "in two places", "archive", "back as a follower",
 		"Equal on both hosts", "0 lost", "All checks passed")
 }
 
 var build = sync.OnceValues(func() (string, error) { return testcluster.Build(context.Background(), "../..") })
 
-func tells(t *testing.T, o Options, all ...string) {
+func checkDemoOutput(t *testing.T, o Options, all ...string) {
 	t.Helper()
 	binary, err := build()
 	if err != nil {
@@ -62,7 +62,7 @@ func TestScreen(t *testing.T) {
 		var out bytes.Buffer
 		s := newScreen(&out, test.terminal)
 		s.draw([]string{"a", "b"})
-		s.say("X")
+		s.logf("X")
 		s.draw([]string{"c"})
 		s.draw(nil)
 		got := out.String()

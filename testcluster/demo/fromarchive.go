@@ -13,19 +13,19 @@ import (
 
 // recoverFromArchive deletes everything except the archive and the token, restarts the nodes, and checks
 // that they recover the same database.
-func (s *story) beginFromArchive(ctx context.Context) error {
-	token, err := s.keep(ctx)
+func (s *scenario) recoverFromArchive(ctx context.Context) error {
+	token, err := s.saveToken(ctx)
 	if err != nil {
 		return err
 	}
-	if err := s.lose(); err != nil {
+	if err := s.destroyNodes(); err != nil {
 		return err
 	}
 	objects, bytes, err := size(s.archive)
 	if err != nil {
 		return err
 	}
-	s.screen.say("Killed all three nodes and deleted their databases, logs, all they had. Left: the archive (%d files, %d KB) and the token",
+	s.screen.logf("Killed all three nodes and deleted their databases, logs, all they had. Left: the archive (%d files, %d KB) and the token",
 		objects, bytes>>10)
 	begun := time.Now()
 	for i, n := range s.Nodes {
@@ -42,7 +42,7 @@ func (s *story) beginFromArchive(ctx context.Context) error {
 		if _, err := n.WaitFor(ctx, "a primary", testcluster.IsPrimary); err != nil {
 			return err
 		}
-		s.screen.say("%s has restored the database and is primary of the same cluster, after %s", n.Name, since(begun))
+		s.screen.logf("%s has restored the database and is primary of the same cluster, after %s", n.Name, since(begun))
 	}
 	if err := s.WaitSettled(ctx); err != nil {
 		return err
@@ -55,14 +55,14 @@ func (s *story) beginFromArchive(ctx context.Context) error {
 		return fmt.Errorf("compare with what was deleted: %s, %v; it was %s, %v", digest.Checksum, digest.Rows,
 			s.digest.Checksum, s.digest.Rows)
 	}
-	s.screen.say("All three nodes have again what they had, after %s: checksum %s, %d rows in the register. All checks passed",
+	s.screen.logf("All three nodes have again what they had, after %s: checksum %s, %d rows in the register. All checks passed",
 		since(begun), digest.Checksum, digest.Rows["register"])
 	return nil
 }
 
 // saveToken waits until the archive has caught up, copies the cluster token out of the data directory, and
 // returns the path of the copy.
-func (s *story) keep(ctx context.Context) (token string, err error) {
+func (s *scenario) saveToken(ctx context.Context) (token string, err error) {
 	primary, err := s.WaitPrimary(ctx)
 	if err != nil {
 		return "", err
@@ -85,7 +85,7 @@ func (s *story) keep(ctx context.Context) (token string, err error) {
 }
 
 // destroyNodes kills all nodes and their guards, and deletes their data directories and databases.
-func (s *story) lose() error {
+func (s *scenario) destroyNodes() error {
 	for _, n := range s.Nodes {
 		n.Kill()
 		if err := n.KillGuards(); err != nil {

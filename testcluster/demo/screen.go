@@ -11,8 +11,8 @@ import (
 // screen prints progress messages and, on a terminal, a status table below them that is redrawn in place.
 // It is safe for concurrent use.
 type screen struct {
-	terminal bool
-	begun    time.Time
+	terminal  bool
+	startedAt time.Time
 
 	mu    sync.Mutex
 	out   io.Writer // guarded by mu
@@ -20,14 +20,14 @@ type screen struct {
 }
 
 func newScreen(out io.Writer, terminal bool) *screen {
-	return &screen{terminal: terminal, begun: time.Now(), out: out}
+	return &screen{terminal: terminal, startedAt: time.Now(), out: out}
 }
 
 // logf prints a timestamped message above the table.
-func (s *screen) say(format string, args ...any) {
+func (s *screen) logf(format string, args ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	line := fmt.Sprintf("%6.1fs  ", time.Since(s.begun).Seconds()) + fmt.Sprintf(format, args...)
+	line := fmt.Sprintf("%6.1fs  ", time.Since(s.startedAt).Seconds()) + fmt.Sprintf(format, args...)
 	if s.terminal {
 		line = "\x1b[1m" + line + "\x1b[0m"
 	}

@@ -13,14 +13,14 @@ import (
 
 // view periodically displays each node's role, position and lag until it is stopped.
 type view struct {
-	story  *story
-	cancel context.CancelFunc
-	done   sync.WaitGroup
+	scenario *scenario
+	cancel   context.CancelFunc
+	done     sync.WaitGroup
 }
 
-func newView(s *story) *view {
+func newView(s *scenario) *view {
 	ctx, cancel := context.WithCancel(context.Background())
-	v := &view{story: s, cancel: cancel}
+	v := &view{scenario: s, cancel: cancel}
 	v.done.Go(func() { v.run(ctx) })
 	return v
 }
@@ -33,9 +33,9 @@ func (v *view) stop() {
 
 func (v *view) run(ctx context.Context) {
 	every := 2 * time.Second
-	if v.story.screen.terminal {
+	if v.scenario.screen.terminal {
 		every = 200 * time.Millisecond
-		defer v.story.screen.draw(nil)
+		defer v.scenario.screen.draw(nil)
 	}
 	tick := time.NewTicker(every)
 	defer tick.Stop()
@@ -44,7 +44,7 @@ func (v *view) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			v.story.screen.draw(v.table(ctx))
+			v.scenario.screen.draw(v.table(ctx))
 		}
 	}
 }
@@ -54,17 +54,17 @@ func (v *view) run(ctx context.Context) {
 func (v *view) table(ctx context.Context) []string {
 	var lines []string
 	const format = "         %-4s  %-10s %6s %8s %10s %12s %12s %14s"
-	if v.story.screen.terminal {
+	if v.scenario.screen.terminal {
 		lines = append(lines, "", fmt.Sprintf(format, "node", "role", "epoch", "commit", "lag", "behind", "bank wrote",
 			"reader checked"))
 	}
 	var plain []string
-	for _, n := range v.story.Nodes {
+	for _, n := range v.scenario.Nodes {
 		row := v.row(ctx, n)
 		lines = append(lines, strings.TrimRight(fmt.Sprintf(format, row...), " "))
 		plain = append(plain, fmt.Sprintf("%s %s %s lag %s", row[0], row[1], row[3], row[4]))
 	}
-	if !v.story.screen.terminal {
+	if !v.scenario.screen.terminal {
 		return []string{"         " + strings.Join(plain, " | ")}
 	}
 	return lines
@@ -83,14 +83,14 @@ func (v *view) row(ctx context.Context, n *testcluster.Node) []any {
 	if s.Role == "primary" {
 		lag, behind = "-", ""
 	}
-	return []any{n.Name, s.Role, fmt.Sprint(s.Epoch), number(d.TXID), lag, behind, v.count(v.story.writers, n),
-		v.count(v.story.readers, n)}
+	return []any{n.Name, s.Role, fmt.Sprint(s.Epoch), number(d.TXID), lag, behind, v.count(v.scenario.writers, n),
+		v.count(v.scenario.readers, n)}
 }
 
 func (v *view) count(apps map[string]*app.Child, n *testcluster.Node) string {
-	v.story.screen.mu.Lock()
+	v.scenario.screen.mu.Lock()
 	c := apps[n.Name]
-	v.story.screen.mu.Unlock()
+	v.scenario.screen.mu.Unlock()
 	if c == nil {
 		return "-"
 	}

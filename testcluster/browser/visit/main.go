@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	patience = 10 * time.Second // how long the user waits for one visit
-	prelude  = 5 * time.Minute  // how long to wait for the browser to start, and then for SIGUSR1
+	visitTimeout = 10 * time.Second // how long the user waits for one visit
+	startTimeout = 5 * time.Minute  // how long to wait for the browser to start, and then for SIGUSR1
 )
 
 var errHangs = errors.New("the page hangs")
@@ -45,7 +45,7 @@ func run(args []string) error {
 		return err
 	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath("/usr/bin/chromium"), chromedp.NoSandbox,
-		chromedp.Flag("ignore-certificate-errors", true), chromedp.WSURLReadTimeout(prelude))
+		chromedp.Flag("ignore-certificate-errors", true), chromedp.WSURLReadTimeout(startTimeout))
 	ctx, end := chromedp.NewExecAllocator(context.Background(), options...)
 	defer end()
 	ctx, end = chromedp.NewContext(ctx)
@@ -53,7 +53,7 @@ func run(args []string) error {
 	if err := chromedp.Do(ctx, chromedp.Navigate("about:blank")); err != nil {
 		return fmt.Errorf("start the browser: %w", err)
 	}
-	fmt.Println(watch(ctx, args[0], length))
+	fmt.Println(visitLoop(ctx, args[0], length))
 	return nil
 }
 
@@ -71,19 +71,19 @@ func (t tally) String() string {
 
 // visitLoop visits url repeatedly until length has passed since SIGUSR1, or until startTimeout expires
 // without the signal.
-func watch(ctx context.Context, url string, length time.Duration) tally {
-	anew := make(chan os.Signal, 1)
-	signal.Notify(anew, syscall.SIGUSR1)
+func visitLoop(ctx context.Context, url string, length time.Duration) tally {
+	reset := make(chan os.Signal, 1)
+	signal.Notify(reset, syscall.SIGUSR1)
 	t, begun := tally{begin: time.Now(), good: time.Now()}, false
-	for visit, end := 0, time.Now().Add(prelude); time.Now().Before(end); visit++ {
+	for visit, end := 0, time.Now().Add(startTimeout); time.Now().Before(end); visit++ {
 		select {
-		case <-anew:
+		case <-reset:
 			t, end = tally{begin: time.Now(), good: time.Now()}, time.Now().Add(length)
 			fmt.Println("counting")
 		default:
 		}
 		t.visits++
-		err := use(ctx, url, fmt.Sprintf("visit %d of %d.", visit, os.Getpid()))
+		err := visitOnce(ctx, url, fmt.Sprintf("visit %d of %d.", visit, os.Getpid()))
 		if err != nil {
 			fmt.Printf("after %.1f s: %v\n", time.Since(t.begin).Seconds(), err)
 		}
@@ -106,8 +106,8 @@ func watch(ctx context.Context, url string, length time.Duration) tally {
 }
 
 // visitOnce opens the page, submits text in its form, and waits for a page that shows the text.
-func use(ctx context.Context, url, text string) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func visitOnce(ctx context.Context, url, text string) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, visitTimeout)
 	defer cancel()
 	defer func() {
 		if err != nil && ctx.Err() != nil {

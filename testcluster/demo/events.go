@@ -13,11 +13,11 @@ import (
 )
 
 // commitEventTimeout is how long to wait for a commit event.
-const touchedWait = 20 * time.Second
+const commitEventTimeout = 20 * time.Second
 
 // showChangedTables subscribes to a follower's events and shows which tables a commit changed. The bank
 // made that commit on another node, without any knowledge of lsnode.
-func (s *story) touched(ctx context.Context) error {
+func (s *scenario) showChangedTables(ctx context.Context) error {
 	primary, err := s.WaitPrimary(ctx)
 	if err != nil {
 		return err
@@ -28,23 +28,23 @@ func (s *story) touched(ctx context.Context) error {
 			node = n
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, touchedWait)
+	ctx, cancel := context.WithTimeout(ctx, commitEventTimeout)
 	defer cancel()
 	var tables []string
-	heard := errors.New("heard")
+	errReceived := errors.New("heard")
 	err = (&api.Client{Address: node.HTTP}).Events(ctx, -1, func(e events.Event) error {
 		if e.Type == events.Commit && e.Tables != events.AnyTable && e.Commits > 0 {
 			tables = e.Tables.Names()
-			return heard
+			return errReceived
 		}
 		return nil
 	})
-	if err != heard {
+	if err != errReceived {
 		return fmt.Errorf("listen to the commits that readers on %s see: %w", node.Name, err)
 	}
 	if len(tables) == 0 {
 		return fmt.Errorf("listen to the commits that readers on %s see: they have touched no table", node.Name)
 	}
-	s.screen.say("%s tells whoever listens which tables the commits touch: %s", node.Name, strings.Join(tables, ", "))
+	s.screen.logf("%s tells whoever listens which tables the commits touch: %s", node.Name, strings.Join(tables, ", "))
 	return nil
 }

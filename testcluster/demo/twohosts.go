@@ -11,7 +11,7 @@ import (
 )
 
 // words returns the text for the current mode: three nodes or two hosts.
-func (s *story) words(three, two string) string {
+func (s *scenario) words(three, two string) string {
 	if s.two {
 		return two
 	}
@@ -20,7 +20,7 @@ func (s *story) words(three, two string) string {
 
 // waitArchiveVote waits until the archive is the third voter, so that one host may fail. It does nothing
 // with three nodes.
-func (s *story) voting(ctx context.Context) error {
+func (s *scenario) waitArchiveVote(ctx context.Context) error {
 	if !s.two {
 		return nil
 	}
@@ -33,13 +33,13 @@ func (s *story) voting(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.screen.say("The archive is the third voter: one of the two hosts may fail")
+	s.screen.logf("The archive is the third voter: one of the two hosts may fail")
 	return nil
 }
 
 // checkSync checks that, with one of two hosts left, a sync stores the latest commit in two locations: that
 // host and the archive. It does nothing with three nodes.
-func (s *story) synced(ctx context.Context) error {
+func (s *scenario) checkSync(ctx context.Context) error {
 	if !s.two {
 		return nil
 	}
@@ -49,10 +49,10 @@ func (s *story) synced(ctx context.Context) error {
 			return err
 		}
 		begun := time.Now()
-		places, err := places(ctx, primary)
+		locations, err := syncLocations(ctx, primary)
 		if err == nil {
-			s.screen.say("lsnode sync on %s, after %s: what the bank wrote there is in two places, %s", primary.Name,
-				since(begun), strings.Join(places, " and "))
+			s.screen.logf("lsnode sync on %s, after %s: what the bank wrote there is in two places, %s", primary.Name,
+				since(begun), strings.Join(locations, " and "))
 			return nil
 		}
 		if try == syncTries || ctx.Err() != nil {
@@ -67,19 +67,19 @@ const syncTries = 5
 
 // syncLocations runs a sync and returns the voters that have the latest commit. It returns an error if
 // there are fewer than two.
-func places(ctx context.Context, primary *testcluster.Node) ([]string, error) {
+func syncLocations(ctx context.Context, primary *testcluster.Node) ([]string, error) {
 	out, err := primary.Run(ctx, "sync", testcluster.DatabaseName, "--json", "--timeout", "30s")
 	if err != nil {
 		return nil, err
 	}
-	var answer struct {
+	var response struct {
 		Nodes []string `json:"nodes"`
 	}
-	if err := json.Unmarshal([]byte(out), &answer); err != nil {
+	if err := json.Unmarshal([]byte(out), &response); err != nil {
 		return nil, fmt.Errorf("read what sync says on %s: %w", primary.Name, err)
 	}
-	if len(answer.Nodes) < 2 {
-		return nil, fmt.Errorf("sync on %s: the newest commit is on %v only", primary.Name, answer.Nodes)
+	if len(response.Nodes) < 2 {
+		return nil, fmt.Errorf("sync on %s: the newest commit is on %v only", primary.Name, response.Nodes)
 	}
-	return answer.Nodes, nil
+	return response.Nodes, nil
 }

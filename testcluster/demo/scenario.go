@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	rate      = 200                    // the bank's commits per second
-	workTime  = 5 * time.Second        // duration of each work phase
-	afterlife = 300 * time.Millisecond // how long the bank keeps running after its lsnode is killed
+	rate         = 200                    // the bank's commits per second
+	workTime     = 5 * time.Second        // duration of each work phase
+	appKillDelay = 300 * time.Millisecond // how long the bank keeps running after its lsnode is killed
 )
 
 // scenario holds the state of one demo run. One goroutine runs the steps. The view reads writers and
 // readers concurrently, under screen.mu.
-type story struct {
+type scenario struct {
 	*testcluster.Cluster
 	two     bool   // two hosts and a voting archive
 	archive string // the archive's directory
@@ -31,26 +31,26 @@ type story struct {
 }
 
 // run performs the demo's steps in order.
-func (s *story) tell(ctx context.Context) error {
+func (s *scenario) run(ctx context.Context) error {
 	if err := s.start(ctx); err != nil {
 		return err
 	}
 	v := newView(s)
 	defer v.stop()
-	if err := s.voting(ctx); err != nil {
+	if err := s.waitArchiveVote(ctx); err != nil {
 		return err
 	}
 	if err := s.work(ctx, "The bank writes on %s; readers check every copy"); err != nil {
 		return err
 	}
-	if err := s.touched(ctx); err != nil {
+	if err := s.showChangedTables(ctx); err != nil {
 		return err
 	}
 	dead, err := s.kill(ctx)
 	if err != nil {
 		return err
 	}
-	if err := s.synced(ctx); err != nil {
+	if err := s.checkSync(ctx); err != nil {
 		return err
 	}
 	if err := s.work(ctx, "The bank goes on, on %s"); err != nil {
@@ -59,7 +59,7 @@ func (s *story) tell(ctx context.Context) error {
 	if err := s.rejoin(ctx, dead); err != nil {
 		return err
 	}
-	if err := s.voting(ctx); err != nil {
+	if err := s.waitArchiveVote(ctx); err != nil {
 		return err
 	}
 	if err := s.work(ctx, s.words("All three nodes", "Both hosts")+" are there again; %s is primary"); err != nil {
@@ -69,35 +69,35 @@ func (s *story) tell(ctx context.Context) error {
 		return err
 	}
 	if s.two {
-		s.screen.say("All checks passed")
+		s.screen.logf("All checks passed")
 		return nil
 	}
-	return s.beginFromArchive(ctx)
+	return s.recoverFromArchive(ctx)
 }
 
 // start starts the cluster, and a bank and a reader on every node. The banks on followers get read-only
 // errors and retry until their node becomes primary.
-func (s *story) start(ctx context.Context) error {
-	s.screen.say(s.words("Three nodes", "Two hosts and an archive")+" on this machine, files in %s", s.Dir)
+func (s *scenario) start(ctx context.Context) error {
+	s.screen.logf(s.words("Three nodes", "Two hosts and an archive")+" on this machine, files in %s", s.Dir)
 	begun := time.Now()
 	if err := s.Cluster.Start(ctx); err != nil {
 		return err
 	}
-	s.screen.say("n1 began a cluster around the bank's file; "+s.words("n2 and n3 joined and have copies",
+	s.screen.logf("n1 began a cluster around the bank's file; "+s.words("n2 and n3 joined and have copies",
 		"n2 joined and has a copy")+", after %s", since(begun))
 	for _, n := range s.Nodes {
-		if err := s.apps(n); err != nil {
+		if err := s.startApps(n); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *story) record(n *testcluster.Node) string {
+func (s *scenario) record(n *testcluster.Node) string {
 	return filepath.Join(filepath.Dir(n.LogFile), "commits")
 }
 
-func (s *story) apps(n *testcluster.Node) (err error) {
+func (s *scenario) startApps(n *testcluster.Node) (err error) {
 	db := n.DB(testcluster.DatabaseName)
 	worker := "1"
 	for i, m := range s.Nodes {
@@ -120,12 +120,12 @@ func (s *story) apps(n *testcluster.Node) (err error) {
 
 // work lets the applications run for workTime, and checks that none exits and that the primary's bank
 // commits.
-func (s *story) work(ctx context.Context, format string) error {
+func (s *scenario) work(ctx context.Context, format string) error {
 	primary, err := s.WaitPrimary(ctx)
 	if err != nil {
 		return err
 	}
-	s.screen.say(format, primary.Name)
+	s.screen.logf(format, primary.Name)
 	before := s.writers[primary.Name].Last().Count
 	until := time.After(workTime)
 	for {
@@ -146,7 +146,7 @@ func (s *story) work(ctx context.Context, format string) error {
 }
 
 // healthy returns an error if any application has exited unexpectedly.
-func (s *story) healthy() error {
+func (s *scenario) healthy() error {
 	for _, apps := range []map[string]*app.Child{s.writers, s.readers} {
 		for name, c := range apps {
 			select {
@@ -162,16 +162,16 @@ func (s *story) healthy() error {
 
 // kill kills the primary's lsnode and, shortly afterwards, its applications. It waits until the bank
 // commits on the new primary, and returns the killed node.
-func (s *story) kill(ctx context.Context) (*testcluster.Node, error) {
+func (s *scenario) kill(ctx context.Context) (*testcluster.Node, error) {
 	dead, err := s.WaitPrimary(ctx)
 	if err != nil {
 		return nil, err
 	}
 	killed := app.Clock()
 	dead.Kill()
-	s.screen.say("Killed lsnode on %s (SIGKILL). Its bank knows nothing of it and goes on trying for a moment", dead.Name)
-	time.Sleep(afterlife)
-	s.drop(dead.Name)
+	s.screen.logf("Killed lsnode on %s (SIGKILL). Its bank knows nothing of it and goes on trying for a moment", dead.Name)
+	time.Sleep(appKillDelay)
+	s.killApps(dead.Name)
 	heir, err := s.WaitPrimary(ctx, dead)
 	if err != nil {
 		return nil, err
@@ -186,13 +186,13 @@ func (s *story) kill(ctx context.Context) (*testcluster.Node, error) {
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
-	s.screen.say("%s took over: its bank's first commit came %d ms after the kill", heir.Name,
+	s.screen.logf("%s took over: its bank's first commit came %d ms after the kill", heir.Name,
 		(bank.Last().First-killed)/1e6)
 	return dead, nil
 }
 
 // killApps kills the applications on the named node.
-func (s *story) drop(name string) {
+func (s *scenario) killApps(name string) {
 	s.writers[name].Kill()
 	s.readers[name].Kill()
 	s.screen.mu.Lock()
@@ -202,7 +202,7 @@ func (s *story) drop(name string) {
 }
 
 // rejoin restarts the killed node and reports how many of its commits were never replicated.
-func (s *story) rejoin(ctx context.Context, dead *testcluster.Node) error {
+func (s *scenario) rejoin(ctx context.Context, dead *testcluster.Node) error {
 	begun := time.Now()
 	if err := s.StartNode(dead); err != nil {
 		return err
@@ -215,14 +215,14 @@ func (s *story) rejoin(ctx context.Context, dead *testcluster.Node) error {
 	if err != nil {
 		return err
 	}
-	s.screen.say("%s is back as a follower after %s. Commits that had not been shipped: %d, each found in its quarantine (it reports at least %d)",
+	s.screen.logf("%s is back as a follower after %s. Commits that had not been shipped: %d, each found in its quarantine (it reports at least %d)",
 		dead.Name, since(begun), unshipped, status.Database(testcluster.DatabaseName).Quarantined)
-	return s.apps(dead)
+	return s.startApps(dead)
 }
 
 // unshipped returns the number of commits by the killed node's bank that the cluster lacks. It returns an
 // error unless all of them are in that node's quarantine.
-func (s *story) unshipped(ctx context.Context, dead *testcluster.Node) (int, error) {
+func (s *scenario) unshipped(ctx context.Context, dead *testcluster.Node) (int, error) {
 	record, err := oracle.Read(s.record(dead))
 	if err != nil {
 		return 0, err
@@ -245,7 +245,7 @@ func (s *story) unshipped(ctx context.Context, dead *testcluster.Node) (int, err
 
 // check stops the applications, compares the databases on all nodes, and verifies them against the banks'
 // commit logs.
-func (s *story) check(ctx context.Context, v *view) (err error) {
+func (s *scenario) check(ctx context.Context, v *view) (err error) {
 	reads := int64(0)
 	for _, apps := range []map[string]*app.Child{s.writers, s.readers} {
 		for name, c := range apps {
@@ -275,17 +275,17 @@ func (s *story) check(ctx context.Context, v *view) (err error) {
 		return err
 	}
 	commits := verdict.Committed
-	s.screen.say("Equal on "+s.words("all three nodes",
+	s.screen.logf("Equal on "+s.words("all three nodes",
 		"both hosts")+": checksum %s, %d pages, %d accounts, %d rows in the register",
 		s.digest.Checksum, s.digest.PageCount, s.digest.Rows["account"], s.digest.Rows["register"])
-	s.screen.say("Of %d commits that the bank saw succeed %d are on every node, %d in quarantine, 0 lost",
+	s.screen.logf("Of %d commits that the bank saw succeed %d are on every node, %d in quarantine, 0 lost",
 		commits, commits-verdict.Quarantined, verdict.Quarantined)
-	s.screen.say("The sum of all money was right in each of %d snapshots that readers saw", reads)
+	s.screen.logf("The sum of all money was right in each of %d snapshots that readers saw", reads)
 	return nil
 }
 
 // shutdown kills the remaining applications and nodes.
-func (s *story) end() error {
+func (s *scenario) shutdown() error {
 	for _, apps := range []map[string]*app.Child{s.writers, s.readers} {
 		for _, c := range apps {
 			c.Kill()
