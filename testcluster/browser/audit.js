@@ -1,5 +1,5 @@
-// What is wrong with the page for who reads it by keyboard, by screen reader, or
-// with weak eyes; an array of texts.
+// Audits the page for keyboard, screen reader and low-vision accessibility.
+// Evaluates to an array of strings, one for each problem found.
 (() => {
   const wrong = [];
   const name = (e) => e.tagName.toLowerCase() + (e.id ? "#" + e.id : "") + (e.className && typeof e.className === "string" ? "." + e.className : "");
