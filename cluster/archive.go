@@ -11,7 +11,7 @@ import (
 // SetArchiveVotes sets whether the archive is the third voter when two hosts vote. The change is committed
 // on return. Every member must run a version that supports the archive voter.
 func (c *Cluster) SetArchiveVotes(ctx context.Context, wanted bool) error {
-	return c.Ask(ctx, state.Command{SetArchiveVote: &state.SetArchiveVote{Wanted: wanted}})
+	return c.Propose(ctx, state.Command{SetArchiveVote: &state.SetArchiveVote{Wanted: wanted}})
 }
 
 // Held returns the commits that the archive voter holds, while this node is the Raft leader. The targets

@@ -16,43 +16,43 @@ import (
 // and any commits from earlier terms, on nodes that did not respond during the promotion, are off the
 // timeline. The error wraps ErrStaleEpoch if the term has ended.
 func (c *Cluster) AddDatabase(ctx context.Context, name string, epoch uint64) error {
-	return c.Ask(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, Epoch: epoch}})
+	return c.Propose(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, Epoch: epoch}})
 }
 
 // BeginDatabase is like [Cluster.AddDatabase] in this node's term, and also records the file name that the
 // database has on every node.
 func (c *Cluster) BeginDatabase(ctx context.Context, name, file string, epoch uint64) error {
-	return c.Ask(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, Epoch: epoch, File: file}})
+	return c.Propose(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, Epoch: epoch, File: file}})
 }
 
 // NameFile records the file name that a database has on every node, without registering the database. The
 // change is committed on return. A leader that runs an older version discards the file name.
 func (c *Cluster) NameFile(ctx context.Context, name, file string) error {
-	return c.Ask(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, File: file}})
+	return c.Propose(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, File: file}})
 }
 
 // RemoveDatabase unregisters a database through the leader. The change is committed on return.
 func (c *Cluster) RemoveDatabase(ctx context.Context, name string) error {
-	return c.Ask(ctx, state.Command{RemoveDatabase: &state.RemoveDatabase{Name: name}})
+	return c.Propose(ctx, state.Command{RemoveDatabase: &state.RemoveDatabase{Name: name}})
 }
 
 // SetArchive records a database's approximate archiving progress. The change is committed on return.
 func (c *Cluster) SetArchive(ctx context.Context, database string, progress json.RawMessage) error {
-	return c.Ask(ctx, state.Command{Archive: &state.Archive{Database: database, Progress: progress}})
+	return c.Propose(ctx, state.Command{Archive: &state.Archive{Database: database, Progress: progress}})
 }
 
 // RecordOpened adds to a failover record when the new primary unfenced its databases and first wrote. The
 // change is committed on return.
 func (c *Cluster) RecordOpened(ctx context.Context, o state.Opened) error {
 	o.Opened, o.Wrote = state.Wall(o.Opened), state.Wall(o.Wrote)
-	return c.Ask(ctx, state.Command{Opened: &o})
+	return c.Propose(ctx, state.Command{Opened: &o})
 }
 
 // RecordQuarantined adds this node's quarantined commits to the record of the failover that discarded them.
 // The change is committed on return, and the call is idempotent.
 func (c *Cluster) RecordQuarantined(ctx context.Context, q state.Quarantined) error {
 	q.Node, q.Name, q.Found = c.Self(), c.Name(), state.Wall(q.Found)
-	return c.Ask(ctx, state.Command{Quarantined: &q})
+	return c.Propose(ctx, state.Command{Quarantined: &q})
 }
 
 // BeginTask records the start of an attempt at a task in this node's term. The change is committed on
@@ -63,13 +63,13 @@ func (c *Cluster) BeginTask(ctx context.Context, t state.Task) error {
 		return fmt.Errorf("begin task %s: %w", t.ID, err)
 	}
 	t.Node, t.Began = c.Self(), time.Now().UTC()
-	return c.Ask(ctx, state.Command{BeginTask: &state.BeginTask{Task: t}})
+	return c.Propose(ctx, state.Command{BeginTask: &state.BeginTask{Task: t}})
 }
 
 // EndTask records the end of an attempt at a task. The change is committed on return.
 func (c *Cluster) EndTask(ctx context.Context, e state.EndTask) error {
 	e.At = time.Now().UTC()
-	return c.Ask(ctx, state.Command{EndTask: &e})
+	return c.Propose(ctx, state.Command{EndTask: &e})
 }
 
 // NoteSent records how far this node has delivered changed rows to sinks in its term. On return the change
@@ -81,7 +81,7 @@ func (c *Cluster) NoteSent(ctx context.Context, sent state.Sent) error {
 			return fmt.Errorf("note how far changed rows were sent: %w", err)
 		}
 	}
-	if err := c.Ask(ctx, state.Command{Sent: &sent}); err != nil {
+	if err := c.Propose(ctx, state.Command{Sent: &sent}); err != nil {
 		return err
 	}
 	if err := c.Await(ctx, func(s *state.State) bool { return s.Knows(sent) }); err != nil {

@@ -28,7 +28,7 @@ func (c *Cluster) Resume(ctx context.Context) error { return c.setPause(ctx, nil
 // setPause commits a pause, or its end if p is nil, through the leader, which need not be primary. It
 // returns once the local state reflects the change.
 func (c *Cluster) setPause(ctx context.Context, p *state.Pause) error {
-	if err := c.Ask(ctx, state.Command{SetPause: &state.SetPause{Pause: p}}); err != nil {
+	if err := c.Propose(ctx, state.Command{SetPause: &state.SetPause{Pause: p}}); err != nil {
 		return fmt.Errorf("set pause: %w", err)
 	}
 	if err := c.Await(ctx, func(s *state.State) bool { return (s.Paused != nil) == (p != nil) }); err != nil {

@@ -25,7 +25,7 @@ func (c *Cluster) ResumeDatabase(ctx context.Context, name string, epoch uint64,
 		return ctx.Err()
 	}
 	resume := &state.ResumeDatabase{Name: name, Epoch: epoch, From: from}
-	if err := c.Ask(ctx, state.Command{ResumeDatabase: resume}); err != nil {
+	if err := c.Propose(ctx, state.Command{ResumeDatabase: resume}); err != nil {
 		return fmt.Errorf("record where database %s continues: %w", name, err)
 	}
 	return nil

@@ -53,7 +53,7 @@ func (n *Node) reload(next Config) {
 		n.archives.SetPolicy(next.ArchivePolicy)
 	}
 	n.feeds.SetReceivers(next.ChangesTo)
-	for _, name := range config.Fixed(n.cfg, next) {
+	for _, name := range config.NeedRestart(n.cfg, next) {
 		n.log.Warn("a setting can't change while the node runs: it takes effect at the next start", "setting", name)
 	}
 	n.log.Info("read the configuration again", "databases_added", added, "archive_policy_changed", archive)

@@ -46,7 +46,7 @@ func TestRunningClusterIsNotBootstrappedAgain(t *testing.T) {
 	k.wantPrimary(third, "app", third.Databases[0].Path, "1")
 	token, err := secure.LoadToken(filepath.Join(first.DataDir, secure.TokenFile))
 	dbtest.Must(t, err)
-	if err := owner.Keep(t.Context(), k.store, living.Cluster, 2, 2, nil, owner.Expect{}, token.ArchiveKey()); !errors.Is(err, owner.ErrOutlived) {
+	if err := owner.ClaimForEpoch(t.Context(), k.store, living.Cluster, 2, 2, nil, owner.Expect{}, token.ArchiveKey()); !errors.Is(err, owner.ErrOutlived) {
 		t.Errorf("the former life goes on: %v", err)
 	}
 }

@@ -95,7 +95,7 @@ func (l *live) file(name string) string { return filepath.Join(l.dir, name) }
 // exists is false if the file is missing, empty or a placeholder.
 func (l *live) checkPath(ctx context.Context) (exists bool, err error) {
 	st, err := os.Stat(l.path)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && (st.Size() == 0 || apply.Held(l.path)) {
+	if errors.Is(err, fs.ErrNotExist) || err == nil && (st.Size() == 0 || apply.IsPlaceholder(l.path)) {
 		return false, nil
 	}
 	if err != nil {
@@ -280,7 +280,7 @@ func (l *live) clear(ctx context.Context) error {
 			return err
 		}
 	}
-	return errors.Join(apply.HoldLike(l.path, old), l.replica.Retire(), l.closeReplica(ctx))
+	return errors.Join(apply.CreatePlaceholderLike(l.path, old), l.replica.Retire(), l.closeReplica(ctx))
 }
 
 // closeReplica records the replica's position and closes it. The replica stays read-only.

@@ -25,19 +25,19 @@ type Expect struct {
 	Recovery Recovery
 }
 
-// Keep is [Claim] for the primary of the given epoch. began is the epoch of the oldest term that the
+// ClaimForEpoch is [Claim] for the primary of the given epoch. began is the epoch of the oldest term that the
 // cluster knows. It identifies the incarnation, which the current epoch cannot do because a recovery may
 // have raised it above any floor.
 //
-// Keep also records the members' addresses, so that a node can contact them before it bootstraps from the
+// ClaimForEpoch also records the members' addresses, so that a node can contact them before it bootstraps from the
 // archive. It records each new epoch too, which makes a concurrent [Owner.Renew] with an outdated floor
 // fail.
 //
 // The error wraps [ErrOutlived] if the cluster has been superseded. It wraps [ErrNone], and nothing is
 // written, if the archive unexpectedly has no owner. A [*BeyondError] means that the cluster owns the
 // archive but may write only in a later epoch.
-func Keep(ctx context.Context, s store.Store, cluster string, began, epoch uint64, members []Member, expect Expect,
-	keys ...[]byte) error {
+func ClaimForEpoch(ctx context.Context, s store.Store, cluster string, began, epoch uint64, members []Member,
+	expect Expect, keys ...[]byte) error {
 	var err error
 	for range renewTries {
 		o, rerr := Read(ctx, s)

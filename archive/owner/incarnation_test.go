@@ -24,7 +24,7 @@ func TestOneLife(t *testing.T) {
 		return o
 	}
 	for _, members := range [][]owner.Member{first, append(first, second...)} {
-		if err := owner.Keep(t.Context(), s, "c", 7, 7, members, owner.Expect{}, keyA); err != nil {
+		if err := owner.ClaimForEpoch(t.Context(), s, "c", 7, 7, members, owner.Expect{}, keyA); err != nil {
 			t.Fatal(err)
 		}
 		names(members)
@@ -43,16 +43,16 @@ func TestOneLife(t *testing.T) {
 	if err := names(nil).Renew(t.Context(), s, floor); err == nil {
 		t.Error("two begin it anew with the same epochs")
 	}
-	if err := owner.Keep(t.Context(), s, "c", floor+1, floor+1, second, owner.Expect{}, keyB); err != nil {
+	if err := owner.ClaimForEpoch(t.Context(), s, "c", floor+1, floor+1, second, owner.Expect{}, keyB); err != nil {
 		t.Fatal(err)
 	}
-	if err := owner.Keep(t.Context(), s, "c", 7, floor+9, first, owner.Expect{}, keyA); !errors.Is(err, owner.ErrOutlived) {
+	if err := owner.ClaimForEpoch(t.Context(), s, "c", 7, floor+9, first, owner.Expect{}, keyA); !errors.Is(err, owner.ErrOutlived) {
 		t.Errorf("a primary of the former life: %v", err)
 	}
 	if err := owner.Share(t.Context(), s, "c", 7, keyA, []byte("third"), yes); !errors.Is(err, owner.ErrOutlived) {
 		t.Errorf("the former life changes its token: %v", err)
 	}
-	if err := owner.Keep(t.Context(), s, "other", floor+2, floor+2, first, owner.Expect{}, keyA); !errors.Is(err, owner.ErrForeign) {
+	if err := owner.ClaimForEpoch(t.Context(), s, "other", floor+2, floor+2, first, owner.Expect{}, keyA); !errors.Is(err, owner.ErrForeign) {
 		t.Errorf("another cluster: %v", err)
 	}
 	names(second)
@@ -63,7 +63,7 @@ func TestFresh(t *testing.T) {
 	s, members := store.NewMemory(nil), []owner.Member{{Name: "n1", Address: "10.0.0.1:7400"}}
 	keep := func(fresh time.Duration) owner.Owner {
 		t.Helper()
-		if err := owner.Keep(t.Context(), s, "c", 1, 3, members, owner.Expect{Fresh: fresh}, keyA); err != nil {
+		if err := owner.ClaimForEpoch(t.Context(), s, "c", 1, 3, members, owner.Expect{Fresh: fresh}, keyA); err != nil {
 			t.Fatal(err)
 		}
 		o, err := owner.Read(t.Context(), s)
@@ -81,10 +81,10 @@ func TestFresh(t *testing.T) {
 	}
 }
 
-// Keep does not claim an unowned archive if it expects an owner.
+// ClaimForEpoch does not claim an unowned archive if it expects an owner.
 func TestExpected(t *testing.T) {
 	s := store.NewMemory(nil)
-	if err := owner.Keep(t.Context(), s, "c", 1, 3, nil, owner.Expect{There: true}, keyA); !errors.Is(err, owner.ErrNone) || len(s.Keys()) > 0 {
+	if err := owner.ClaimForEpoch(t.Context(), s, "c", 1, 3, nil, owner.Expect{There: true}, keyA); !errors.Is(err, owner.ErrNone) || len(s.Keys()) > 0 {
 		t.Errorf("%v, and there is %v", err, s.Keys())
 	}
 }
@@ -97,7 +97,7 @@ func TestOneOfTwoParts(t *testing.T) {
 	for _, lived := range []bool{true, false} {
 		s := store.NewMemory(nil)
 		keep := func(epoch uint64, r owner.Recovery) error {
-			return owner.Keep(t.Context(), s, "c", 1, epoch, nil, owner.Expect{Recovery: r}, keyA)
+			return owner.ClaimForEpoch(t.Context(), s, "c", 1, epoch, nil, owner.Expect{Recovery: r}, keyA)
 		}
 		majority := owner.Recovery{Lived: func(when time.Time) bool { return lived && when.Equal(at) }}
 		recovered := owner.Recovery{Epoch: alone, At: at}
@@ -139,7 +139,7 @@ func TestOneOfTwoRecoveries(t *testing.T) {
 			}
 			archiving := func() (who []int) {
 				for i, r := range parts {
-					err := owner.Keep(t.Context(), s, "c", 1, epochs[i]+1, nil, owner.Expect{Recovery: r}, keyA)
+					err := owner.ClaimForEpoch(t.Context(), s, "c", 1, epochs[i]+1, nil, owner.Expect{Recovery: r}, keyA)
 					if beyond := new(owner.BeyondError); errors.As(err, &beyond) { // it may archive in the next epoch
 						epochs[i] = beyond.Epoch + 1
 						err = nil

@@ -204,7 +204,7 @@ func Claim(ctx context.Context, s store.Store, cluster string, keys ...[]byte) e
 }
 
 // Share durably adds a proof for the key next alongside the proof for old. It does nothing if the archive
-// has no owner or next already matches, so it never revives a retired token. began is as in [Keep], and an
+// has no owner or next already matches, so it never revives a retired token. began is as in [ClaimForEpoch], and an
 // earlier incarnation of the cluster cannot change the proofs. still is called just before each write, and
 // an error from it aborts the change.
 func Share(ctx context.Context, s store.Store, cluster string, began uint64, old, next []byte,

@@ -25,8 +25,8 @@ var (
 	// ErrBetween means that the archive has restore points before and after the target, but not the target
 	// itself.
 	ErrBetween = errors.New("the archive has not got just that moment")
-	// ErrUnread means that the store failed to return an object, possibly temporarily.
-	ErrUnread = errors.New("read")
+	// ErrReadFailed means that the store failed to return an object, possibly temporarily.
+	ErrReadFailed = errors.New("read")
 	// ErrDamaged means that an object differs from what was uploaded.
 	ErrDamaged = errors.New("damaged in the archive")
 )

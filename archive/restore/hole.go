@@ -30,7 +30,7 @@ func (h *Hole) Gone() bool { return errors.Is(h.Err, ErrMissing) }
 // IsManifest reports whether the hole is a folder's manifest.
 func (h *Hole) IsManifest() bool { return h.Max == 0 }
 
-// objectError adds the object's key to err and classifies it as [ErrDamaged], [ErrMissing] or [ErrUnread].
+// objectError adds the object's key to err and classifies it as [ErrDamaged], [ErrMissing] or [ErrReadFailed].
 func objectError(step Step, err error) error {
 	for _, damage := range []error{ltxfile.ErrTruncated, ltxfile.ErrCorrupt, ltxfile.ErrNotLTX, ltxfile.ErrVersion,
 		layout.ErrManifest, store.ErrChanged, store.ErrDamaged} {
@@ -41,7 +41,7 @@ func objectError(step Step, err error) error {
 	if errors.Is(err, store.ErrNotFound) {
 		return &Hole{step, fmt.Errorf("%w: %s", ErrMissing, step.Key())}
 	}
-	return fmt.Errorf("%w %s: %w", ErrUnread, step.Key(), err)
+	return fmt.Errorf("%w %s: %w", ErrReadFailed, step.Key(), err)
 }
 
 // ReadStep opens an object and passes it to consume, which must read it to the end. It verifies the object

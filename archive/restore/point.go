@@ -31,7 +31,7 @@ type Point struct {
 func (p *Point) Use(ctx context.Context, onFallback func(why error), read func(*Point) error) error {
 	for {
 		err := read(p)
-		unserved := errors.Is(err, ErrDamaged) || errors.Is(err, ErrMissing) || errors.Is(err, ErrUnread)
+		unserved := errors.Is(err, ErrDamaged) || errors.Is(err, ErrMissing) || errors.Is(err, ErrReadFailed)
 		if !unserved || len(p.others) == 0 || ctx.Err() != nil {
 			return err
 		}

@@ -24,9 +24,9 @@ var (
 	ErrDenied = errors.New("the store denies access")
 	// ErrNoBucket means that the bucket or container does not exist.
 	ErrNoBucket = errors.New("bucket does not exist")
-	// ErrAway means that the directory is not the one that holds the archive, for example because its disk is
+	// ErrNotMounted means that the directory is not the one that holds the archive, for example because its disk is
 	// not mounted. Objects that appear to be missing may still exist.
-	ErrAway = errors.New("the archive's directory is empty or not there: is its disk mounted?")
+	ErrNotMounted = errors.New("the archive's directory is empty or not there: is its disk mounted?")
 	// ErrUnconditional means that the store accepts conditional writes but ignores the condition. Such a store
 	// must not be used.
 	ErrUnconditional = errors.New("the store ignores conditions on writes (If-None-Match, If-Match)")

@@ -34,10 +34,10 @@ func (m *Member) Apply(ctx context.Context, command state.Command) (uint64, erro
 	return a.epoch, a.Err
 }
 
-// Ask proposes a command through the leader, retrying until it is committed or rejected, or ctx is done. If
-// the command registers a database, Ask also waits until the local state lists it. Other commands may not
-// be applied locally yet when Ask returns.
-func (m *Member) Ask(ctx context.Context, command state.Command) error {
+// Propose submits a command to the leader, retrying until it is committed or rejected, or ctx is done. If
+// the command registers a database, Propose also waits until the local state lists it. Other commands may not
+// be applied locally yet when Propose returns.
+func (m *Member) Propose(ctx context.Context, command state.Command) error {
 	command.Version = state.CommandVersion
 	_, err := Lead(ctx, m, methodPropose, command, m.propose)
 	if err != nil || command.AddDatabase == nil || command.AddDatabase.Epoch == 0 && command.AddDatabase.File != "" {
@@ -50,7 +50,7 @@ func (m *Member) Ask(ctx context.Context, command state.Command) error {
 	return nil
 }
 
-// propose applies a command from Ask on the leader. It accepts only the commands that any node may request,
+// propose applies a command from Propose on the leader. It accepts only the commands that any node may request,
 // which excludes those that promote a primary or change the membership.
 func (m *Member) propose(ctx context.Context, command state.Command) (proposeResponse, error) {
 	if command.AddDatabase == nil && command.RemoveDatabase == nil && command.Archive == nil &&

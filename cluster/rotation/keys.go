@@ -170,7 +170,7 @@ func (k *Keys) followTokens(ctx context.Context) error {
 	}
 	confirming, cancel := context.WithTimeout(ctx, k.member.Patience())
 	defer cancel()
-	return k.member.Ask(confirming, state.Command{ConfirmRotation: &state.ConfirmRotation{To: r.To, Phase: r.Phase,
+	return k.member.Propose(confirming, state.Command{ConfirmRotation: &state.ConfirmRotation{To: r.To, Phase: r.Phase,
 		Node: k.member.Self()}})
 }
 

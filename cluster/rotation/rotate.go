@@ -59,7 +59,7 @@ func (k *Keys) beginRotation(ctx context.Context, next secure.Token) (to string,
 		return "", err
 	}
 	begin := state.BeginRotation{From: old.KeyID(), To: to, Sealed: sealed, At: time.Now().UTC(), By: k.member.Name()}
-	if err := k.member.Ask(ctx, state.Command{BeginRotation: &begin}); err != nil {
+	if err := k.member.Propose(ctx, state.Command{BeginRotation: &begin}); err != nil {
 		return "", err
 	}
 	k.logger.Info("the cluster's token is being changed", "from", old, "to", next)
@@ -94,7 +94,7 @@ func (k *Keys) leaveBehind(ctx context.Context, to string) error {
 			"node", k.member.NameOf(id))
 	}
 	slices.Sort(gone)
-	return k.member.Ask(ctx, state.Command{LeaveBehind: &state.LeaveBehind{To: to, Nodes: gone}})
+	return k.member.Propose(ctx, state.Command{LeaveBehind: &state.LeaveBehind{To: to, Nodes: gone}})
 }
 
 // awaitRotation blocks until the rotation is complete, on this node too. It fails if the rotation is
@@ -150,12 +150,12 @@ func (k *Keys) CancelRotation(ctx context.Context) error {
 	if r == nil {
 		return fmt.Errorf("cancel change of token: %w: none is under way", member.ErrInvalid)
 	}
-	return k.member.Ask(ctx, state.Command{CancelRotation: &state.CancelRotation{To: r.To}})
+	return k.member.Propose(ctx, state.Command{CancelRotation: &state.CancelRotation{To: r.To}})
 }
 
 // ConfirmArchive confirms that the archive's ownership proof is updated for the rotation's current phase,
 // or that there is no archive. The primary calls it. The change is committed on return.
 func (k *Keys) ConfirmArchive(ctx context.Context, r *state.Rotation) error {
-	return k.member.Ask(ctx, state.Command{ConfirmRotation: &state.ConfirmRotation{To: r.To, Phase: r.Phase,
+	return k.member.Propose(ctx, state.Command{ConfirmRotation: &state.ConfirmRotation{To: r.To, Phase: r.Phase,
 		Archive: true}})
 }

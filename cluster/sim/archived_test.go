@@ -106,7 +106,7 @@ func (a *archiveWorld) checkOwnership(l *life) error {
 	if a.rules.newest {
 		began = epoch
 	}
-	err := owner.Keep(a.ctx, a.store, clusterID, began, epoch, members, owner.Expect{}, l.key)
+	err := owner.ClaimForEpoch(a.ctx, a.store, clusterID, began, epoch, members, owner.Expect{}, l.key)
 	if a.rules.noFloor {
 		err = owner.Claim(a.ctx, a.store, clusterID, l.key)
 	}

@@ -252,7 +252,7 @@ func (s *split) archive(x *side) {
 		members = append(members, owner.Member{Name: n.Name, Address: n.Address})
 	}
 	before, epoch := s.owner(), x.state.Primary.Epoch
-	err := owner.Keep(s.ctx, s.store, clusterID, x.state.Began(), epoch, members,
+	err := owner.ClaimForEpoch(s.ctx, s.store, clusterID, x.state.Began(), epoch, members,
 		owner.Expect{Recovery: s.recoveryOf(x)}, []byte("key"))
 	s.tracef("the %s side archives in epoch %d: %v", x.name, epoch, err)
 	if s.owner().Refused > before.Refused {

@@ -17,16 +17,16 @@ import (
 // archive/livecopy maintains replicas outside any node. walstream implements these functions and is exempt.
 var allowedCallers = map[string][]string{
 	// archiving opens a file to reject a fenced one as a new cluster's initial state
-	"sqlitedb.Open":        {"node/internal/database/dbfile", "archive/livecopy", "node/internal/archiving"},
-	"sqlitefile.NewWriter": {"node/internal/database/dbfile"},
-	"apply.Open":           {"node/internal/database/dbfile", "archive/livecopy"},
-	"apply.Create":         {"node/internal/database"},
-	"apply.CreateWith":     {"node/internal/database", "archive/livecopy"},
-	"apply.Hold":           {"node/internal/database/dbfile"},
-	"apply.HoldLike":       {"node/internal/database/dbfile", "archive/livecopy"},
+	"sqlitedb.Open":               {"node/internal/database/dbfile", "archive/livecopy", "node/internal/archiving"},
+	"sqlitefile.NewWriter":        {"node/internal/database/dbfile"},
+	"apply.Open":                  {"node/internal/database/dbfile", "archive/livecopy"},
+	"apply.Create":                {"node/internal/database"},
+	"apply.CreateWith":            {"node/internal/database", "archive/livecopy"},
+	"apply.CreatePlaceholder":     {"node/internal/database/dbfile"},
+	"apply.CreatePlaceholderLike": {"node/internal/database/dbfile", "archive/livecopy"},
 	// catalog removes its placeholders if the node has not become a member
-	"apply.GiveBack": {"node/internal/database/dbfile", "node/internal/database/catalog"},
-	"apply.Release":  {"node/cli", "archive/livecopy"},
+	"apply.RemovePlaceholder": {"node/internal/database/dbfile", "node/internal/database/catalog"},
+	"apply.Release":           {"node/cli", "archive/livecopy"},
 }
 
 // forbiddenCalls returns the restricted functions that file uses although its directory, dir, is not

@@ -86,12 +86,12 @@ func (c Config) Check() error {
 	if err != nil || cluster != "" || len(c.Peers) > 0 {
 		return err
 	}
-	return c.Begins(c.Archive != "")
+	return c.CheckBootstrap(c.Archive != "")
 }
 
-// Begins returns an error if bootstrapping would create a cluster with no databases and no watched
+// CheckBootstrap returns an error if bootstrapping would create a cluster with no databases and no watched
 // directory. restored indicates that the archive provides databases.
-func (c Config) Begins(restored bool) error {
+func (c Config) CheckBootstrap(restored bool) error {
 	if len(c.Databases) > 0 || c.DBDir != "" || restored {
 		return nil
 	}

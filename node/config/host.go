@@ -63,7 +63,7 @@ func (c Config) checkHost() (errs []error) {
 			err = fmt.Errorf("%w: name an address of this host, or 0.0.0.0 for all of them", err)
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("%s %s: %w", l.flag, l.address, Denied(err)))
+			errs = append(errs, fmt.Errorf("%s %s: %w", l.flag, l.address, WithPortHint(err)))
 		}
 	}
 	for _, db := range c.Databases {
@@ -80,9 +80,9 @@ func (c Config) checkHost() (errs []error) {
 	return errs
 }
 
-// Denied adds a hint about privileged ports to a permission error from listening. It returns other errors
+// WithPortHint adds a hint about privileged ports to a permission error from listening. It returns other errors
 // unchanged.
-func Denied(err error) error {
+func WithPortHint(err error) error {
 	if errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("%w: a port below 1024 takes root or the capability CAP_NET_BIND_SERVICE, which the unit lsnode.service has",
 			err)

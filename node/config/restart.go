@@ -11,9 +11,9 @@ import (
 var changeable = []string{"Databases", "ArchivePolicy", "Peers", "Adopt", "OrJoin", "Replace", "Guard", "Worker",
 	"Logger", "Version", "Reload", "HTTPAdminTokenFile", "HTTPReadTokenFile", "HTTPSQLTokenFile", "Embedded", "ChangesTo"}
 
-// Fixed returns the flag names of the settings that differ between two configurations and cannot change
+// NeedRestart returns the flag names of the settings that differ between two configurations and cannot change
 // without a restart. Both configurations must have their defaults applied.
-func Fixed(have, next Config) (names []string) {
+func NeedRestart(have, next Config) (names []string) {
 	a, b := reflect.ValueOf(have), reflect.ValueOf(next)
 	for i := range a.NumField() {
 		field := a.Type().Field(i)

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Each Config field is either listed in changeable or reported by Fixed under its flag name.
+// Each Config field is either listed in changeable or reported by NeedRestart under its flag name.
 func TestFixed(t *testing.T) {
 	var have Config
 	for i := range reflect.TypeFor[Config]().NumField() {
@@ -34,7 +34,7 @@ func TestFixed(t *testing.T) {
 		if !slices.Contains(changeable, field.Name) {
 			want = []string{flagOf(field.Name)}
 		}
-		if got := Fixed(have, next); !slices.Equal(got, want) {
+		if got := NeedRestart(have, next); !slices.Equal(got, want) {
 			t.Errorf("%s: %q, want %q", field.Name, got, want)
 		}
 	}

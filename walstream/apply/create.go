@@ -48,7 +48,7 @@ type CreateOptions struct {
 // pages is zero. The file is built under a temporary name, verified against h.Post.Checksum, synced, and
 // atomically moved to path.
 //
-// Create replaces only a placeholder (see [Hold]) or an unused empty file, which many clients create when
+// Create replaces only a placeholder (see [CreatePlaceholder]) or an unused empty file, which many clients create when
 // they open a database that does not exist yet. Errors wrap [ErrExists], [ErrChecksum] or [ErrMalformed].
 func Create(ctx context.Context, path string, h *walstream.Header, pages walstream.Pages, o CreateOptions) error {
 	return CreateWith(ctx, path, o, func(w io.WriterAt) (*walstream.Header, *pagesum.Table, error) {
@@ -130,10 +130,10 @@ func install(name, path string) error {
 	if err := checkNoConflict(path); err != nil {
 		return err
 	}
-	if err := Hold(path, 0); err != nil {
+	if err := CreatePlaceholder(path, 0); err != nil {
 		return err
 	}
-	if Held(path) {
+	if IsPlaceholder(path) {
 		return replacePlaceholder(name, path)
 	}
 	return replaceEmpty(name, path)
@@ -195,7 +195,7 @@ func replaceLocked(f *os.File, name, path string) error {
 func checkNoConflict(path string) error {
 	for _, suffix := range []string{"", "-wal", "-journal"} {
 		st, err := os.Lstat(path + suffix)
-		if err == nil && suffix == "" && (st.Mode().IsRegular() && st.Size() == 0 || Held(path)) {
+		if err == nil && suffix == "" && (st.Mode().IsRegular() && st.Size() == 0 || IsPlaceholder(path)) {
 			continue
 		}
 		if err == nil {

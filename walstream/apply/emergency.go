@@ -199,7 +199,7 @@ func (e *EmergencyFence) lockOut(ctx context.Context, cause error) (err error) {
 	case "", sqlitedb.NotFound, sqlitedb.NotRegular, sqlitedb.Exclusive:
 		return cause
 	}
-	if Held(e.path) {
+	if IsPlaceholder(e.path) {
 		return nil // the placeholder is read-only
 	}
 	if e.lockout == nil || !e.lockout.Effective() {

@@ -15,19 +15,20 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Hold creates a placeholder at the path of a future replica: an empty database that SQLite treats as
-// read-only. Without it, an application that starts early would create its own database there. Hold does
+// CreatePlaceholder creates a placeholder at the path of a future replica: an empty database that SQLite treats as
+// read-only. Without it, an application that starts early would create its own database there. CreatePlaceholder does
 // nothing if a file already exists. [Create] replaces the placeholder with the replica.
-func Hold(path string, mode os.FileMode) error {
+func CreatePlaceholder(path string, mode os.FileMode) error {
 	return createPlaceholder(path, func(f *os.File) error { return f.Chmod(cmp.Or(mode, defaultMode)) })
 }
 
 // defaultMode is the default file mode of replicas.
 const defaultMode os.FileMode = 0o644
 
-// HoldLike is like [Hold] for a replica that replaces an application's file. The placeholder gets the
-// owner, group and mode of old, and the replica inherits them unless [CreateOptions] overrides them.
-func HoldLike(path string, old os.FileInfo) error {
+// CreatePlaceholderLike is like [CreatePlaceholder] for a replica that replaces an application's file. The
+// placeholder gets the owner, group and mode of old, and the replica inherits them unless [CreateOptions]
+// overrides them.
+func CreatePlaceholderLike(path string, old os.FileInfo) error {
 	return createPlaceholder(path, func(f *os.File) error { return durable.TakeOver(f, old) })
 }
 
@@ -58,8 +59,8 @@ func createPlaceholder(path string, own func(*os.File) error) error {
 	return nil
 }
 
-// Held reports whether the file at path is a placeholder created by [Hold].
-func Held(path string) bool {
+// IsPlaceholder reports whether the file at path is a placeholder created by [CreatePlaceholder].
+func IsPlaceholder(path string) bool {
 	st, err := os.Lstat(path)
 	if err != nil || !st.Mode().IsRegular() || st.Size() != sqlitefile.MinPageSize {
 		return false
@@ -68,10 +69,10 @@ func Held(path string) bool {
 	return err == nil && bytes.Equal(text, sqlitefile.ReadonlyPage())
 }
 
-// GiveBack removes the placeholder at path, if there is one, so that applications can create a database
+// RemovePlaceholder removes the placeholder at path, if there is one, so that applications can create a database
 // there.
-func GiveBack(path string) error {
-	if !Held(path) {
+func RemovePlaceholder(path string) error {
+	if !IsPlaceholder(path) {
 		return nil
 	}
 	f, err := os.OpenFile(path, os.O_RDWR|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)

@@ -20,8 +20,8 @@ var ErrInUse = errors.New("a process holds its write lock")
 // are reopened. The content of an unfenced database is not changed. The calling process must not have the
 // database open.
 func Release(ctx context.Context, path string) (err error) {
-	if Held(path) { // the replica was never created
-		return GiveBack(path)
+	if IsPlaceholder(path) { // the replica was never created
+		return RemovePlaceholder(path)
 	}
 	db, err := sqlitedb.Open(ctx, path, sqlitedb.Options{})
 	if err != nil {
@@ -58,7 +58,7 @@ func Release(ctx context.Context, path string) (err error) {
 // replica. released reports whether it is a former replica that was released. shared is as in
 // [sqlitedb.Options].
 func Ordinary(ctx context.Context, path string, shared bool) (ordinary, released bool) {
-	if st, err := os.Stat(path); err != nil || st.Size() == 0 || Held(path) {
+	if st, err := os.Stat(path); err != nil || st.Size() == 0 || IsPlaceholder(path) {
 		return false, false
 	}
 	_, err := unix.Getxattr(path, releasedAttr, nil)

@@ -34,7 +34,7 @@ func TestCreateLikeTheFileBefore(t *testing.T) {
 		}
 		if aside {
 			old, err := os.Stat(path)
-			if err := errors.Join(err, os.Remove(path), apply.HoldLike(path, old)); err != nil {
+			if err := errors.Join(err, os.Remove(path), apply.CreatePlaceholderLike(path, old)); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -172,7 +172,7 @@ func TestRecover(t *testing.T) {
 	}
 }
 
-// Look always sees a consistent commit, despite concurrent commits, checkpoints and WAL restarts.
+// RecentSnapshot always sees a consistent commit, despite concurrent commits, checkpoints and WAL restarts.
 func TestLookIsWhole(t *testing.T) {
 	path := newDatabase(t, "create table u(v)", "insert into t values(1,0)", "insert into u values(0)")
 	db := open(t, path)
@@ -198,7 +198,7 @@ func TestLookIsWhole(t *testing.T) {
 	}()
 	last := 0
 	for range 60 {
-		s, err := db.Look(t.Context())
+		s, err := db.RecentSnapshot(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

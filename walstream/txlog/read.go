@@ -89,9 +89,9 @@ func (l *Log) Floor(db string, limit walstream.Position) (walstream.Position, bo
 	return l.floor(db, func(p walstream.Position) bool { return p.Compare(limit) <= 0 })
 }
 
-// Stood returns the last position at which db had the checksum sum, or zero if the log has no such
+// FindChecksum returns the last position at which db had the checksum sum, or zero if the log has no such
 // position.
-func (l *Log) Stood(db string, sum walstream.Checksum) (at walstream.Position, err error) {
+func (l *Log) FindChecksum(db string, sum walstream.Checksum) (at walstream.Position, err error) {
 	first := l.First(db)
 	if first.Checksum == sum {
 		at = first

@@ -38,25 +38,25 @@ func New(path string, observer store.Observer) (*Store, error) {
 }
 
 // Anchored returns a store for the same directory that is available only while the object key exists.
-// Without that object, operations on any other key fail with [store.ErrAway].
+// Without that object, operations on any other key fail with [store.ErrNotMounted].
 func (s *Store) Anchored(key string) *Store {
 	return &Store{path: s.path, observer: s.observer, anchor: key}
 }
 
-// openRoot opens the directory for an operation on key. It returns [store.ErrAway] if the anchor is
+// openRoot opens the directory for an operation on key. It returns [store.ErrNotMounted] if the anchor is
 // required and missing.
 func (s *Store) openRoot(key string) (*os.Root, error) {
 	anchored := s.anchor != "" && key != s.anchor
 	root, err := os.OpenRoot(s.path)
 	if err != nil || !anchored {
 		if anchored && files.Absent(err) {
-			return nil, store.ErrAway
+			return nil, store.ErrNotMounted
 		}
 		return root, err
 	}
 	if _, err := root.Lstat(s.anchor); err != nil {
 		if files.Absent(err) {
-			err = store.ErrAway
+			err = store.ErrNotMounted
 		}
 		return nil, errors.Join(err, root.Close())
 	}

@@ -21,8 +21,8 @@ var (
 	ErrRecipient = errors.New("not a recipient")
 	// ErrIdentity means that a private key file cannot be used.
 	ErrIdentity = errors.New("not a file of private keys that can be used here")
-	// ErrUnfit means that none of the private keys can decrypt data encrypted for the recipients.
-	ErrUnfit = errors.New("none of the private keys belongs to a recipient")
+	// ErrKeyMismatch means that none of the private keys can decrypt data encrypted for the recipients.
+	ErrKeyMismatch = errors.New("none of the private keys belongs to a recipient")
 )
 
 // KeygenCommand is the command that generates a key, for use in messages.
@@ -45,7 +45,7 @@ type Keys struct {
 
 // LoadKeys parses the recipients, each an age1… or SSH public key, and reads the private keys in files.
 // Without recipients, the result can only decrypt. With recipients, one of the private keys must match one
-// of them, or the error wraps [ErrUnfit].
+// of them, or the error wraps [ErrKeyMismatch].
 func LoadKeys(recipients, files []string) (*Keys, error) {
 	k := &Keys{files: files}
 	var err error
@@ -70,7 +70,7 @@ func LoadKeys(recipients, files []string) (*Keys, error) {
 	if _, err := openHeader(h.raw, "", k.identities); err != nil {
 		return nil,
 			fmt.Errorf("%w: %s can't read what this archive gets: name the file with the private key of one of the recipients; "+
-				"%s makes a key and shows its recipient", ErrUnfit, strings.Join(files, ", "), KeygenCommand)
+				"%s makes a key and shows its recipient", ErrKeyMismatch, strings.Join(files, ", "), KeygenCommand)
 	}
 	return k, nil
 }

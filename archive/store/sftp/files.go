@@ -37,14 +37,14 @@ func (c *session) exists(name string) (bool, error) {
 	return true, nil
 }
 
-// checkAnchor returns [store.ErrAway] if an operation on key requires the anchor object and it is missing.
+// checkAnchor returns [store.ErrNotMounted] if an operation on key requires the anchor object and it is missing.
 func (s *Store) checkAnchor(c *session, key string) error {
 	if s.options.Anchor == "" || key == s.options.Anchor {
 		return nil
 	}
 	exists, err := c.exists(s.path(s.options.Anchor))
 	if err == nil && !exists {
-		err = store.ErrAway
+		err = store.ErrNotMounted
 	}
 	return err
 }

@@ -43,7 +43,7 @@ type Options struct {
 	Patience time.Duration
 
 	// Anchor is the key of an object that identifies the directory as the archive. While it is missing, writes
-	// to other keys and failed lookups return [store.ErrAway]. If Anchor is empty, there is no check.
+	// to other keys and failed lookups return [store.ErrNotMounted]. If Anchor is empty, there is no check.
 	Anchor string
 
 	Observer store.Observer // may be nil

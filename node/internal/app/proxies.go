@@ -54,7 +54,8 @@ func (p *Proxies) Open(ctx context.Context) (serve []func(context.Context) error
 	for i, route := range p.Config.Proxies {
 		listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", route.Listen)
 		if err != nil {
-			return nil, fmt.Errorf("listen for the clients of %s on %s: %w", route.Target, route.Listen, config.Denied(err))
+			return nil, fmt.Errorf("listen for the clients of %s on %s: %w", route.Target, route.Listen,
+				config.WithPortHint(err))
 		}
 		listeners = append(listeners, listener)
 		one := proxy.New(proxy.Config{

@@ -41,7 +41,7 @@ func (b *Bootstrap) createCluster(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("begin a cluster in %s: %w", b.Config.DataDir, err)
 	}
-	if err := b.Config.Begins(len(origin.Databases) > 0); err != nil {
+	if err := b.Config.CheckBootstrap(len(origin.Databases) > 0); err != nil {
 		return err
 	}
 	for name, path := range b.Databases.Registry.Local() {

@@ -54,7 +54,8 @@ func (s *destination) writableStore(ctx context.Context) (_ store.Store, err err
 	if time.Since(s.ownerCheckedAt) > ownershipTTL || epoch != s.epoch || !slices.Equal(s.members, members) {
 		marker := s.findMarker(s.store)
 		expect := owner.Expect{There: marker != "", Fresh: s.archives.Policy().Retention / 2, Recovery: s.archives.recovery()}
-		err := owner.Keep(ctx, s.store, s.archives.Cluster.ID(), now.Began(), epoch, members, expect, s.archives.Keys()...)
+		err := owner.ClaimForEpoch(ctx, s.store, s.archives.Cluster.ID(), now.Began(), epoch, members, expect,
+			s.archives.Keys()...)
 		if beyond := new(owner.BeyondError); errors.As(err, &beyond) {
 			return nil, errors.Join(err, s.archives.Cluster.GoBeyond(ctx, beyond.Epoch))
 		}

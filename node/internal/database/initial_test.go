@@ -90,7 +90,7 @@ func TestFollowerWithInitialFile(t *testing.T) {
 		dbtest.SQLite(t, primary.path, "INSERT INTO t VALUES(2)")
 		goal := primary.reach(2)
 		stood := func(_ context.Context, db string, sum walstream.Checksum) (walstream.Position, error) {
-			return primary.d.TXLog.Stood(db, sum)
+			return primary.d.TXLog.FindChecksum(db, sum)
 		}
 		for _, tt := range []struct {
 			name                      string

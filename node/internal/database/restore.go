@@ -110,7 +110,7 @@ func (d *Database) prepareForReplica() error {
 // includes a -wal beside a placeholder, which must have arrived later, for example as the second file of a
 // backup.
 func (d *Database) clearStrayWAL() error {
-	if _, err := os.Lstat(d.Path); !errors.Is(err, fs.ErrNotExist) && !apply.Held(d.Path) {
+	if _, err := os.Lstat(d.Path); !errors.Is(err, fs.ErrNotExist) && !apply.IsPlaceholder(d.Path) {
 		return err
 	}
 	wal := d.Path + "-wal"
@@ -145,7 +145,7 @@ const (
 
 // PathOccupant returns what is at the path of a database that is to be restored and has no log yet.
 func (d *Database) PathOccupant(ctx context.Context) (Occupant, error) {
-	if _, err := os.Lstat(d.Path); errors.Is(err, fs.ErrNotExist) || apply.Held(d.Path) {
+	if _, err := os.Lstat(d.Path); errors.Is(err, fs.ErrNotExist) || apply.IsPlaceholder(d.Path) {
 		return free, nil
 	}
 	if _, err := os.Stat(d.AppliedPath()); err != nil {

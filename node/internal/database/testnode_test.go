@@ -231,7 +231,7 @@ func (s *testNode) following(primary *testNode, epoch walstream.Epoch, line stat
 		Dial:    func(string) pull.Dialer { return primary.dial() },
 		Sources: func() []string { return []string{"n2"} },
 		LookupChecksum: func(_ context.Context, db string, sum walstream.Checksum) (walstream.Position, error) {
-			return primary.d.TXLog.Stood(db, sum)
+			return primary.d.TXLog.FindChecksum(db, sum)
 		},
 	})
 	ctx, cancel := context.WithCancel(context.Background())

@@ -30,7 +30,7 @@ func (r *Follower) HandleLookupChecksum(_ context.Context, _ string, body []byte
 	if r.Shared.TXLog.Last(request.Database).IsZero() { // "not found" would make the caller discard an identical file
 		return nil, fmt.Errorf("look up a checksum of %s: this node has not received the database yet", request.Database)
 	}
-	at, err := r.Shared.TXLog.Stood(request.Database, request.Checksum)
+	at, err := r.Shared.TXLog.FindChecksum(request.Database, request.Checksum)
 	return lookupChecksumResponse{At: at}, err
 }
 

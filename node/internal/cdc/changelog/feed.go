@@ -288,7 +288,7 @@ func (f *Feed) replay(c *privateCopy, from, to walstream.Position) error {
 			}
 			if txn.Kind == walstream.KindPages {
 				if int(txn.PageSize) != c.size {
-					return rows.ErrAnew
+					return rows.ErrReplaced
 				}
 				n, err := c.stage(txn)
 				if err != nil {

@@ -28,7 +28,7 @@ func (f *Feed) ingest(ctx context.Context, committed walstream.Position) error {
 		return nil
 	case errors.Is(err, txlog.ErrTruncated), errors.Is(err, txlog.ErrNotOnLine):
 		return f.catchUpByDiff(ctx)
-	case errors.Is(err, rows.ErrAnew):
+	case errors.Is(err, rows.ErrReplaced):
 		return f.reset(ctx, f.store, f.at, "the database has pages of another size")
 	case errors.Is(err, rows.ErrCorrupt), errors.Is(err, rows.ErrMany), errors.Is(err, errLarge),
 		errors.Is(err, rows.ErrDefault):
@@ -70,7 +70,7 @@ func (f *Feed) ingestTxn(txn *walstream.Txn, merged bool) error {
 		return nil
 	}
 	if int(txn.PageSize) != f.copy.size {
-		return rows.ErrAnew
+		return rows.ErrReplaced
 	}
 	after, err := f.copy.stage(txn)
 	if err != nil {

@@ -67,7 +67,7 @@ func (s *Set) CreatePlaceholders() {
 // RemovePlaceholders undoes [Set.CreatePlaceholders] on a node that is not a cluster member.
 func (s *Set) RemovePlaceholders() {
 	for _, d := range s.All() {
-		if err := apply.GiveBack(d.Path); err != nil {
+		if err := apply.RemovePlaceholder(d.Path); err != nil {
 			s.Shared.Logger.Warn("applications can't make a database here", "database", d.Name, "path", d.Path, "error", err)
 		}
 	}

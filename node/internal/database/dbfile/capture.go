@@ -170,7 +170,7 @@ func (d *Database) ObserveCaptureError(ended error) reconcile.Observation {
 		o.Path = reconcile.OtherFile
 	case errors.As(ended, &wrong):
 		o.ExtraCommits = wrong.Built
-		stood, err := d.TXLog.Stood(d.Name, wrong.Sum)
+		stood, err := d.TXLog.FindChecksum(d.Name, wrong.Sum)
 		switch {
 		case err == nil && !stood.IsZero() && !wrong.Built:
 			o.Content = reconcile.EarlierState

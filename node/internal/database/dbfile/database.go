@@ -141,9 +141,9 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 		return err
 	}
 	st, err := os.Stat(d.Path)
-	if err == nil && apply.Held(d.Path) {
+	if err == nil && apply.IsPlaceholder(d.Path) {
 		if convert {
-			err = apply.GiveBack(d.Path)
+			err = apply.RemovePlaceholder(d.Path)
 		}
 		return errors.Join(fmt.Errorf("open %s: %w", d.Path, ErrAbsent), err)
 	}
@@ -428,7 +428,7 @@ func (d *Database) renameAside(aside string) error {
 	}
 	d.Logger.Warn("put a file aside that was in the way of a copy", "database", d.Name, "path", d.Path, "aside", aside)
 	if old != nil {
-		if err := apply.HoldLike(d.Path, old); err != nil {
+		if err := apply.CreatePlaceholderLike(d.Path, old); err != nil {
 			return err
 		}
 	}

@@ -52,7 +52,7 @@ func (d *Database) observe(ctx context.Context, q *settleRequest) (s observation
 	if !d.IsOpen() {
 		switch {
 		case d.Missing():
-			if s.Path = reconcile.NoFile; apply.Held(d.Path) {
+			if s.Path = reconcile.NoFile; apply.IsPlaceholder(d.Path) {
 				s.Path = reconcile.Placeholder
 			}
 			return s, nil
@@ -254,7 +254,7 @@ func (d *Database) compareWithLog(ctx context.Context, s *observation, known boo
 		}
 		return err
 	}
-	s.matched, err = d.TXLog.Stood(d.Name, sum)
+	s.matched, err = d.TXLog.FindChecksum(d.Name, sum)
 	switch {
 	case err != nil && !logUnusable(err):
 		return fmt.Errorf("look where in the log the file stands: %w", err)

@@ -201,18 +201,18 @@ func (d *Database) Rowless(ctx context.Context) (rowless bool, err error) {
 }
 
 // CreatePlaceholder prevents applications from creating their own database at the replica's path. See
-// [apply.Hold].
+// [apply.CreatePlaceholder].
 func (d *Database) CreatePlaceholder() error {
 	if err := os.MkdirAll(filepath.Dir(d.Path), 0o755); err != nil {
 		return fmt.Errorf("make directory of the copy: %w", err)
 	}
-	return apply.Hold(d.Path, d.Create.FileMode)
+	return apply.CreatePlaceholder(d.Path, d.Create.FileMode)
 }
 
 // Missing reports whether the path has no file, an empty file or a placeholder.
 func (d *Database) Missing() bool {
 	st, err := os.Stat(d.Path)
-	return errors.Is(err, fs.ErrNotExist) || err == nil && st.Size() == 0 || apply.Held(d.Path)
+	return errors.Is(err, fs.ErrNotExist) || err == nil && st.Size() == 0 || apply.IsPlaceholder(d.Path)
 }
 
 // Unadopted reports whether the file has rows but the database has no log yet.

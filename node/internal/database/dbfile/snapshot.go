@@ -56,7 +56,7 @@ func (d *Database) View(ctx context.Context) (*sqlitedb.Snapshot, func() error, 
 	d.borrowers.Add(1) // keep the file open until the snapshot is closed
 	file := d.File
 	d.content.Unlock()
-	s, err := file.Look(ctx)
+	s, err := file.RecentSnapshot(ctx)
 	if err != nil {
 		d.borrowers.Done()
 		return nil, nil, err

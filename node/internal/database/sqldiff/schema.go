@@ -29,7 +29,9 @@ func (o object) virtual() bool {
 func withoutShadows(all []object) []object {
 	virtual := slices.DeleteFunc(slices.Clone(all), func(o object) bool { return !o.virtual() })
 	return slices.DeleteFunc(slices.Clone(all), func(o object) bool {
-		return !o.virtual() && slices.ContainsFunc(virtual, func(v object) bool { return rows.Keeps(v.name, v.sql, o.table) })
+		return !o.virtual() && slices.ContainsFunc(virtual, func(v object) bool {
+			return rows.IsShadowTable(v.name, v.sql, o.table)
+		})
 	})
 }
 

@@ -1,0 +1,6 @@
+package restore
+
+// ErrUnread is the former name of [ErrReadFailed].
+//
+// Deprecated: Use [ErrReadFailed].
+var ErrUnread = ErrReadFailed
