@@ -15,7 +15,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// natsEnv in the environment has this program serve NATS at its first argument.
+// natsEnv is the environment variable that makes the test binary serve NATS at the address in its first
+// argument.
 const natsEnv = "LSNODE_CHAOS_TEST_NATS"
 
 func TestMain(m *testing.M) {
@@ -34,11 +35,10 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// shortRuns are made by every run of the tests: each kind of fault once, and
-// each workload.
+// shortRuns is the sample of workloads and faults that TestChaos runs by default.
 var shortRuns = []string{"bank/kill-host", "sync/cut-primary", "databases/stop-primary", "checkpoints/full-follower", "register/several", "sql/terminate"}
 
-// A short selection; LSNODE_LONG=1 makes every combination.
+// TestChaos runs shortRuns, or every combination if LSNODE_LONG=1.
 func TestChaos(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real processes take their time")
@@ -97,7 +97,7 @@ func TestChaos(t *testing.T) {
 	t.Logf("\n%s", &table)
 }
 
-// logs returns the ends of all nodes' logs in a run's directory.
+// logs returns the tail of each node's log in a run's directory.
 func logs(dir string) string {
 	var b strings.Builder
 	for i := 1; i <= 3; i++ {

@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// collect ends the load, waits until all copies are equal, and takes into the
-// history all that is needed to check it.
+// collect stops the load, waits until all replicas are equal, and adds the data that the checker needs to
+// the history.
 func (s *scene) collect(ctx context.Context) error {
 	s.endWriters()
 	ctx, cancel := context.WithTimeout(ctx, endLimit)
@@ -46,7 +46,7 @@ func (s *scene) collect(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// exceptions reads back which were noted.
+// exceptions reads the exceptions recorded so far from the history file.
 func (s *scene) exceptions() ([]history.Exception, error) {
 	h, err := history.Read(filepath.Join(s.dir, historyName))
 	if err != nil {
@@ -82,8 +82,8 @@ func (s *scene) collectReads(n *testcluster.Node, database, client, failed strin
 	return err
 }
 
-// collectCopies notes what was committed to a database, and what each node has
-// of it, in quarantine too.
+// collectCopies records a database's commits and the rows that each node holds in its replica, in
+// quarantine and in replaced files.
 func (s *scene) collectCopies(ctx context.Context, database string, digests map[*testcluster.Node]app.Digest) error {
 	notes, noted, err := s.noted(database)
 	if err != nil {
@@ -108,8 +108,8 @@ func (s *scene) collectCopies(ctx context.Context, database string, digests map[
 	return nil
 }
 
-// noted returns what writers have noted of a database, and the content of each
-// row that they meant to write.
+// recordedCommits returns the writers' records for a database, and the CRC of each row that they tried to
+// write.
 func (s *scene) noted(database string) ([]oracle.Note, map[oracle.Key]uint32, error) {
 	records, err := filepath.Glob(filepath.Join(s.dir, "commits-"+database+"-*"))
 	if err != nil {
@@ -126,10 +126,11 @@ func (s *scene) noted(database string) ([]oracle.Note, map[oracle.Key]uint32, er
 	return record.Notes(), noted, nil
 }
 
-// collectKept notes what a node has of a database in quarantine.
+// collectQuarantined records the rows in a node's quarantine entries for a database.
 func (s *scene) collectKept(ctx context.Context, n *testcluster.Node, database string,
 	noted map[oracle.Key]uint32) error {
-	entries, err := filepath.Glob(filepath.Join(n.DataDir+"*", "quarantine", "*", "entry.json")) // of those taken away too
+	// includes data directories that a fault renamed
+	entries, err := filepath.Glob(filepath.Join(n.DataDir+"*", "quarantine", "*", "entry.json"))
 	if err != nil {
 		return err
 	}
@@ -152,7 +153,7 @@ func (s *scene) collectKept(ctx context.Context, n *testcluster.Node, database s
 		}
 		rows, err := oracle.Rows(ctx, filepath.Join(filepath.Dir(path), e.File))
 		if err != nil {
-			continue // it was kept as it was, and what it alone had is missed
+			continue // unreadable: commits found only here will be reported as missing
 		}
 		c := history.Copy{Node: n.Name, Database: database, Entry: e.ID, Commits: e.Logged + e.Uncaptured, Exact: e.Exact}
 		c.SetRows(rows, noted)
@@ -161,7 +162,7 @@ func (s *scene) collectKept(ctx context.Context, n *testcluster.Node, database s
 	return nil
 }
 
-// collectAside notes what is in files that were in the way of a node's copies of a database.
+// collectReplaced records the rows in files that a node renamed to make room for its replica.
 func (s *scene) collectAside(ctx context.Context, n *testcluster.Node, database string,
 	noted map[oracle.Key]uint32) error {
 	files, err := filepath.Glob(n.DB(database) + ".replaced-*[0-9]")
@@ -171,7 +172,7 @@ func (s *scene) collectAside(ctx context.Context, n *testcluster.Node, database 
 	for _, path := range files {
 		rows, err := oracle.Rows(ctx, path)
 		if err != nil {
-			continue // nobody can read it: that is why it is there
+			continue // a replaced file need not be a valid database
 		}
 		c := history.Copy{Node: n.Name, Database: database, Entry: filepath.Base(path)}
 		c.SetRows(rows, noted)

@@ -13,8 +13,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// diskBytes is the size of a small disk: more than a run needs, and quickly
-// filled.
+// diskBytes is the size of a small disk: large enough for a run, but quick to fill.
 const diskBytes = 192 << 20
 
 // withDisks gives each node a small disk of its own.
@@ -39,7 +38,7 @@ func (a *act) fullFollower() error {
 	return a.full(n)
 }
 
-// full takes all room on a node's disk for a while. The node has to say so.
+// fillDisk fills a node's disk for a while, and fails if the node does not report the condition.
 func (a *act) full(n *testcluster.Node) error {
 	a.fault("its disk is full", n, false)
 	before := int64(len(n.LogTail(1 << 30)))
@@ -51,8 +50,8 @@ func (a *act) full(n *testcluster.Node) error {
 			for _, d := range s.Databases {
 				says = says || strings.Contains(d.Error, "no space left")
 			}
-			// An application that meets it first commits nothing more, and nothing is
-			// to be written then by the node, which shows it nevertheless.
+			// If the application runs out of space first, it stops committing and the node has no write that could
+			// fail. After 10 s, accept a status that shows the disk as full.
 			for _, d := range s.Disks {
 				says = says || d.FreeBytes < 1<<20 && time.Until(end) < 10*time.Second
 			}
@@ -72,9 +71,8 @@ func (a *act) full(n *testcluster.Node) error {
 	return a.FreeDisk(n)
 }
 
-// strayWrite has root take the mark away from a follower's copy and write to it:
-// while lsnode runs, whose lock is in the way, or while it is dead. All that gets
-// in must end in quarantine.
+// strayWrite removes the fence mark from a follower's replica and writes to it, either while lsnode is
+// running and holds its lock or while lsnode is down. Every write that succeeds must end up in quarantine.
 func (a *act) strayWrite() error {
 	n, err := a.follower()
 	if err != nil {
@@ -109,8 +107,8 @@ func (a *act) strayWrite() error {
 	return err
 }
 
-// unmark brings all of a copy's WAL into its file and changes byte 18 there, as
-// somebody with an editor would.
+// removeFenceMark checkpoints a replica and resets byte 18 of its header, the write version, as a user with
+// a hex editor could.
 func unmark(path string) error {
 	out, err := exec.Command("sqlite3", "-cmd", ".timeout 2000", path, "PRAGMA wal_checkpoint(PASSIVE)").CombinedOutput()
 	if err != nil {
@@ -124,15 +122,16 @@ func unmark(path string) error {
 	return errors.Join(err, f.Close())
 }
 
-// empty takes away all that is on a dead host's disk, with those that used it.
-// Others begin to use it again before there is anything.
+// wipeHost kills a host's processes and removes its data directory and replicas. It then restarts the
+// applications, before the replicas exist again.
 func (a *act) empty(n *testcluster.Node) error {
 	a.killHost(n)
 	a.exceptReads(n, app.Clock(), "the copy was removed")
 	for _, c := range a.hosts[n].readers {
 		c.Kill()
 	}
-	// What earlier terms have left in quarantine dies with a disk; here it can still be counted.
+	// Rename the data directory instead of deleting it, so that the checker can still count its quarantined
+	// commits.
 	gone := os.Rename(n.DataDir, fmt.Sprintf("%s%s%d", n.DataDir, goneInfix, app.Clock()))
 	if err := errors.Join(gone, os.RemoveAll(filepath.Dir(n.DB(testcluster.DatabaseName)))); err != nil {
 		return err
@@ -140,7 +139,7 @@ func (a *act) empty(n *testcluster.Node) error {
 	return errors.Join(a.startWriters(n), a.startProbers(n), a.startReaders(n))
 }
 
-// emptied has a node come back without its disk, as a new one of its name.
+// wipeFollower restarts a follower with an empty disk, as a new node with the same name.
 func (a *act) emptied() error {
 	n, err := a.follower()
 	if err != nil {
@@ -153,13 +152,13 @@ func (a *act) emptied() error {
 	return a.start(n)
 }
 
-// bulkBytes is the size of a database of which a copy takes a while.
+// bulkBytes is a total database size at which seeding a replica takes noticeable time.
 const bulkBytes = 40 << 20
 
 // withBulk makes the databases large.
 func (u *setup) withBulk(Options) { u.bytes = bulkBytes / int64(len(u.Databases)) }
 
-// seeding kills a node again and again while it receives its first copy.
+// killWhileSeeding kills a node repeatedly while it receives its initial replica.
 func (a *act) seeding() error {
 	n, err := a.follower()
 	if err != nil {

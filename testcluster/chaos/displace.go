@@ -17,29 +17,29 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// displacement is something that people do to a database past SQLite. Nothing of what they put
-// in its place may ever be the cluster's.
+// displacement is a way of removing or replacing a database's files without going through SQLite. The
+// replacement's content must never enter the cluster.
 type displacement struct {
 	what   string
-	idle   bool // while no application runs on the host
-	down   bool // while nothing does
-	busy   bool // while applications keep their connections
-	copies bool // to a follower's file only: on the primary an application commits to what it finds
-	// mixed: the WAL of the file before goes with it, or an application has one of the two open and
-	// writes to the other's WAL. Whatever SQLite reads then is neither, so that what the file had of
-	// its own can't be asked for.
+	idle   bool // stop the host's applications first
+	down   bool // stop the applications and lsnode first
+	busy   bool // applications keep their connections open
+	copies bool // not on the primary, whose application would commit to the replacement
+	// mixed means that the replacement is combined with the old file's WAL, or that an application has one file
+	// open and writes to the other's WAL. SQLite then reads a mixture of both, so the replacement's own commits
+	// need not be recoverable.
 	mixed bool
-	over  bool                         // it is written into the file that is there: a follower's node goes on with that one's WAL
-	make  func(*act, *displaced) error // what is to be put in its place; nil: nothing
+	over  bool                         // overwrites the existing file, whose WAL a follower continues to use
+	make  func(*act, *displaced) error // creates the replacement; nil if there is none
 	do    func(*act, displaced) error
 }
 
-// displaced is what it is done to.
+// displacementTarget identifies the database file that a displacement affects.
 type displaced struct {
 	primary, node *testcluster.Node
-	name          string // the database's
-	path          string // where it is on the node
-	other         string // what is put there
+	name          string // database name
+	path          string // path of the database on node
+	other         string // path of the replacement file
 }
 
 var (
@@ -72,7 +72,7 @@ var (
 		if err == nil {
 			err = app.Prepare(d.path, a.Accounts)
 		}
-		if app.IsReadonly(err) || app.IsBusy(err) { // the node was quicker
+		if app.IsReadonly(err) || app.IsBusy(err) { // the node restored the file first
 			return nil
 		}
 		return errors.Join(err, a.strangeCommits(d, d.path))
@@ -82,7 +82,8 @@ var (
 			return errors.Join(removeSuffixed(d.path, "-wal", "-shm"), command("cp", d.other, d.path))
 		}}
 	fileRestoredWAL = displacement{what: "restored from a backup with its WAL", idle: true, make: (*act).makeHotBackup,
-		do: func(_ *act, d displaced) error { // by one command: whoever opens the one without the other makes a mixture
+		// a single cp, because opening the file without its WAL would create a mixture
+		do: func(_ *act, d displaced) error {
 			return errors.Join(removeSuffixed(d.path, "-wal", "-shm"),
 				command("cp", d.other, d.other+"-wal", filepath.Dir(d.path)))
 		}}
@@ -94,23 +95,24 @@ var (
 		do: func(_ *act, d displaced) error { return removeDatabase(d.path) }}
 	dataGone = displacement{what: "there at a start, the data dir is gone", down: true,
 		do: func(a *act, d displaced) error {
-			if !slices.Contains(d.node.Args, "--replace") { // what an operator is told to start it with
+			if !slices.Contains(d.node.Args, "--replace") { // the flag that an operator is told to add
 				d.node.Args = append(d.node.Args, "--replace")
 			}
-			// Out of sight of lsnode, but what is in quarantine can still be counted.
+			// Rename the directory: lsnode no longer sees it, but the checker can still count its quarantined commits.
 			return os.Rename(d.node.DataDir, fmt.Sprintf("%s%s%d", d.node.DataDir, goneInfix, app.Clock()))
 		}}
 )
 
-// goneInfix is in the names of data dirs that were taken away.
+// goneInfix marks the names of data directories that a fault has renamed.
 const goneInfix = ".gone-"
 
-// withSupervisor has applications begin anew after any error: what they find may be no database.
+// withSupervisor makes the applications restart after any error, because the file they open may not be a
+// database.
 func (u *setup) withSupervisor(Options) { u.writers = append(u.writers, "--supervised") }
 
-// displace returns the fault that does one of several things to a database: on the primary, on a
-// follower, or on one of them while the one takes over from the other. Applications go on
-// meanwhile, or are ended before and started afterwards.
+// displace returns a fault that applies one of the displacements, chosen at random, on the primary, on a
+// follower, or on either during a switchover. Applications either keep running or are stopped before and
+// restarted afterwards.
 func displace(hows ...displacement) func(*act) error {
 	once := displaceOnce(hows)
 	return func(a *act) error {
@@ -122,7 +124,7 @@ func displace(hows ...displacement) func(*act) error {
 	}
 }
 
-// errMoved says that another node is primary by now than was chosen.
+// errPrimaryChanged reports that the primary changed while a displacement was being prepared.
 var errMoved = errors.New("the primary has changed")
 
 func displaceOnce(hows []displacement) func(*act) error {
@@ -162,7 +164,7 @@ func displaceOnce(hows []displacement) func(*act) error {
 			return err
 		}
 		switched := make(chan struct{})
-		go func() { // received below
+		go func() { // closes switched, which is awaited below
 			defer close(switched)
 			if role == "a node during a switchover" {
 				primary.Run(a.ctx, "switchover", "--to", follower.Name) //nolint:errcheck // it may well be refused
@@ -172,15 +174,15 @@ func displaceOnce(hows []displacement) func(*act) error {
 		if err == nil && role == "the primary" {
 			old := d.node
 			if how.down {
-				old = nil // it may be back, with a copy from the others, before one of them is elected
+				old = nil // the old primary may return, seeded by the others, before they elect a new one
 			}
 			err = a.takenOver(old, at)
 		}
-		if err == nil && how.mixed { // the WAL makes it look like the copy until the node looks at its place
+		if err == nil && how.mixed { // the WAL makes the file look like the replica until the node next checks the path
 			err = a.pause(3*time.Second, 3*time.Second)
 		}
 		if err == nil && (how.down || how.mixed) {
-			err = a.started(d.node) // its file may have that row, and have to give way
+			err = a.started(d.node) // the file may contain the marker row and still have to be replaced
 		}
 		if err == nil {
 			err = a.await(row, d.path)
@@ -197,8 +199,8 @@ func displaceOnce(hows []displacement) func(*act) error {
 	}
 }
 
-// displaceNow does it, and returns when it began. Who only looks on is sent away, since nobody
-// knows what he would see.
+// displaceNow applies a displacement and returns its start time. It first kills the node's probers and
+// readers, because what they would observe is undefined.
 func (a *act) displaceNow(how *displacement, d displaced, role string) (int64, error) {
 	h := a.hosts[d.node]
 	for _, c := range slices.Concat(slices.Collect(maps.Values(h.probers)), slices.Collect(maps.Values(h.readers))) {
@@ -217,7 +219,7 @@ func (a *act) displaceNow(how *displacement, d displaced, role string) (int64, e
 		}
 	}
 	if how.down {
-		if err := a.shipped(d); err != nil { // or the file would be all that has its last commits
+		if err := a.shipped(d); err != nil { // otherwise the last commits would exist only in this file
 			return at, err
 		}
 		d.node.Crash()
@@ -231,8 +233,8 @@ func (a *act) displaceNow(how *displacement, d displaced, role string) (int64, e
 	return at, nil
 }
 
-// makeBackup makes a backup of a database. (The shell's .backup begins anew with every commit, and so
-// never ends while somebody writes much.)
+// makeBackup copies the primary's database and WAL under the write lock. The shell's .backup is unsuitable:
+// it restarts after every commit and never finishes under heavy writes.
 func (a *act) makeBackup(d *displaced) error {
 	path := d.primary.DB(d.name)
 	d.other = filepath.Join(a.dir, fmt.Sprintf("backup-%s-%d.db", d.name, app.Clock()))
@@ -242,13 +244,13 @@ func (a *act) makeBackup(d *displaced) error {
 		command("sqlite3", d.other, "PRAGMA wal_checkpoint(TRUNCATE)"))
 }
 
-// makeOther makes a backup with which an application has gone on.
+// makeDivergedBackup creates a backup and adds foreign commits to it.
 func (a *act) makeOther(d *displaced) error {
 	return errors.Join(a.makeBackup(d), a.strangeCommits(*d, d.other))
 }
 
-// makeHotBackup makes the same as files that were copied while it was in use: its newest commits
-// are in the WAL.
+// makeHotBackup is like makeDivergedBackup, but copies the files while they are in use, so that the newest
+// commits are in the WAL.
 func (a *act) makeHotBackup(d *displaced) error {
 	if err := a.makeBackup(d); err != nil {
 		return err
@@ -264,13 +266,13 @@ func (a *act) makeHotBackup(d *displaced) error {
 	return err
 }
 
-// strangeWorker is the number of those who write to files that are none of the cluster's: the
-// last one that a node's database can have.
+// foreignWorker is the writer index used for files that do not belong to the cluster. It is the highest
+// index available for one database on one node.
 const strangeWorker = 98
 
 func strange(worker int64) bool { return worker%100 == strangeWorker+1 }
 
-// strangeCommits has an application commit to a file that is none of the cluster's.
+// writeForeignCommits runs an application that commits to a file that does not belong to the cluster.
 func (a *act) strangeCommits(d displaced, path string) error {
 	worker := a.worker(d.node, slices.Index(a.Databases, d.name), strangeWorker)
 	c, err := a.Apps.Start("bank", "--db", path, "--reopen", "--supervised", "--for", "600ms", "--count", "20",
@@ -282,8 +284,8 @@ func (a *act) strangeCommits(d displaced, path string) error {
 	return err
 }
 
-// landmark waits for a commit that every node has and no backup of before has, and returns it. One that a
-// failover leaves behind is none: then a later one is taken.
+// awaitMarkerCommit waits for a commit that is on every node and newer than any existing backup, and
+// returns its key. If a failover discards the candidate, it tries a later commit.
 func (a *act) landmark(d displaced) (row oracle.Key, err error) {
 	path := a.Nodes[0].DB(d.name)
 	before, err := newestCommit(path)
@@ -298,7 +300,7 @@ func (a *act) landmark(d displaced) (row oracle.Key, err error) {
 	return row, err
 }
 
-// everywhere tells whether all nodes have a commit soon.
+// reachesAllNodes reports whether all nodes have a commit within five seconds.
 func (a *act) everywhere(database string, row oracle.Key) bool {
 	began := time.Now()
 	for _, n := range a.Nodes {
@@ -311,7 +313,7 @@ func (a *act) everywhere(database string, row oracle.Key) bool {
 	return true
 }
 
-// await waits until a file has a commit.
+// awaitCommit waits until the database at path contains a commit.
 func (a *act) await(row oracle.Key, path string) error {
 	for !hasCommit(path, row) {
 		if err := a.pause(20*time.Millisecond, 20*time.Millisecond); err != nil {
@@ -321,8 +323,8 @@ func (a *act) await(row oracle.Key, path string) error {
 	return nil
 }
 
-// started waits until a node has all databases in hand, however often it has to be started for
-// that: one that joins while there is no leader ends.
+// awaitStarted waits until a node serves all databases. It restarts the node as often as needed, because a
+// node that joins while there is no leader exits.
 func (a *act) started(n *testcluster.Node) error {
 	for {
 		if err := a.settle(a.ctx); err != nil {
@@ -334,7 +336,7 @@ func (a *act) started(n *testcluster.Node) error {
 	}
 }
 
-// shipped waits until another node has what was committed last on this one.
+// awaitShipped waits until another node has the target's latest commit.
 func (a *act) shipped(d displaced) error {
 	row, err := newestCommit(d.path)
 	if err != nil {
@@ -343,13 +345,13 @@ func (a *act) shipped(d displaced) error {
 	return a.await(row, a.Nodes[(a.index(d.node)+1)%len(a.Nodes)].DB(d.name))
 }
 
-// newestCommit returns the row that was added to a file last.
+// newestCommit returns the key of the row most recently added to the database at path.
 func newestCommit(path string) (row oracle.Key, err error) {
 	err = ask(path, "SELECT worker, seq FROM register ORDER BY rowid DESC LIMIT 1", &row.Worker, &row.Seq)
 	return row, err
 }
 
-// hasCommit tells whether a row can be read from what is at a path.
+// hasCommit reports whether a row can be read from the database at path.
 func hasCommit(path string, row oracle.Key) bool {
 	var n int
 	err := ask(path, fmt.Sprintf("SELECT count(*) FROM register WHERE worker=%d AND seq=%d", row.Worker, row.Seq), &n)

@@ -1,29 +1,27 @@
-// Package chaos runs lsnode under load, does to it what the world does, keeps
-// what happened in a file, and checks the file afterwards.
+// Package chaos runs lsnode under load, injects faults, records the run in a history file, and checks that
+// file afterwards.
 //
-//	Plans ─▶ Run: cluster in namespaces ─┬─ writers on every node, one can write ─┐
-//	 (seed)                              ├─ a prober on every node: who can write │
-//	                                     ├─ a reader on every node                ├─▶ history ─▶ Check ─▶ Summary
-//	                                     ├─ a fault, again and again ─────────────┤
-//	                                     └─ status of every node: epochs          │
-//	                                        heal, end, compare all copies ────────┘
+//	Plans ─▶ Run: cluster in namespaces ─┬─ writers on every node ───────────┐
+//	(seed)                               ├─ probers: which node is writable  │
+//	                                     ├─ readers on every node            ├─▶ history ─▶ Check ─▶ Summary
+//	                                     ├─ one fault, injected repeatedly ──┤
+//	                                     └─ status of every node: epochs     │
+//	                                        recover, stop, compare replicas ─┘
 //
-// Where there is an archive a copy follows it, with a reader to whom it must never go back, and which has
-// all commits in the end.
+// If the cluster has an archive on its network, a standby replica follows the archive. Its reader must
+// never see it go back, and it must have every commit at the end.
 //
-// A combination is one workload and one fault. Which instants and nodes a fault
-// takes is random, from the seed that is printed; what the processes then do is
-// theirs, so that a seed repeats a plan, not a run. A history that was kept can
-// be checked again.
+// A run combines one workload with one fault. The printed seed determines when a fault strikes and which
+// nodes it affects. It does not control process scheduling, so a seed reproduces the plan but not the exact
+// run. A saved history can be checked again.
 //
-// The whole, every combination once:
+// By default this command runs every combination once:
 //
 //	go run ./testcluster/chaos/run [-seed N] [-runs N] [-only WORKLOAD/FAULT] [-seconds N] [-dir DIR] [-check DIR]
 //
-// Nothing in a run waits for a person: what has ended is started again, as a
-// supervisor does, and the rest has to come right by itself.
+// A run needs no operator. Nodes that exit are restarted, as a supervisor would do, and everything else
+// must recover automatically.
 //
-// A fault is a function and one line in a table; it may ask for a cluster of its
-// own kind: small disks, more flags, a service that nodes use and that can be
-// killed. So a new one costs one entry.
+// To add a fault, write a function and add an entry to the faults table. The entry may request a special
+// cluster, for example with small disks, extra flags, or an external service that can be killed.
 package chaos

@@ -12,18 +12,18 @@ import (
 	"github.com/lsnode/lsnode/testcluster/chaos/history"
 )
 
-// fault is something that the world does to a cluster.
+// fault describes one kind of failure that can be injected into a cluster.
 type fault struct {
-	part    string // the title of this fault and those below it, up to the next title
+	part    string // heading for this fault and the following ones, up to the next heading
 	name    string
-	does    string                // in words, for people
-	prepare func(*setup, Options) // what cluster it needs; nil: an ordinary one
-	inject  func(*act) error      // does it and ends it; what has to come right by itself is waited for afterwards
+	does    string                // human-readable description
+	prepare func(*setup, Options) // adjusts the cluster's setup; nil for the default
+	inject  func(*act) error      // injects the fault and ends it; the caller waits for recovery
 }
 
 func (f fault) label() string { return f.name }
 
-// faults are all there are.
+// faults lists all faults.
 var faults = []fault{
 	{part: "Killed", name: "kill-primary",
 		does:   "lsnode on the primary's host is killed; its guard and the application live",
@@ -146,16 +146,15 @@ var faults = []fault{
 		prepare: (*setup).withTwo, inject: two((*act).replaceHost)},
 }
 
-// act is one fault being made.
+// injector holds the state of one injection of a fault.
 type act struct {
 	*scene
 	ctx     context.Context
 	rng     *rand.Rand
-	excused []history.Exception // that last until the cluster is whole
+	excused []history.Exception // exceptions that last until the cluster has recovered
 }
 
-// pause waits for a random time, so that what comes next comes at a random
-// instant.
+// pause sleeps for a random duration between least and most, or until the context is done.
 func (a *act) pause(least, most time.Duration) error {
 	select {
 	case <-a.ctx.Done():
@@ -165,8 +164,8 @@ func (a *act) pause(least, most time.Duration) error {
 	}
 }
 
-// fault notes what is done to a node, and returns when. Of a primary that has to
-// be taken over from, takeover is true.
+// recordFault adds a fault on node n to the history and returns its time. takeover is true if n is the
+// primary and another node must take over.
 func (a *act) fault(what string, n *testcluster.Node, takeover bool) int64 {
 	f := history.Fault{What: what, At: app.Clock()}
 	if n != nil {
@@ -179,19 +178,18 @@ func (a *act) fault(what string, n *testcluster.Node, takeover bool) int64 {
 	return f.At
 }
 
-// except notes that a node can't be asked about something from a moment until
-// now.
+// recordException exempts a node from the write checks, the read checks or both, between from and now.
 func (a *act) except(n *testcluster.Node, from int64, writes, reads bool, why string) {
 	a.file.Exception(history.Exception{Node: n.Name, From: from, Until: app.Clock(), Writes: writes, Reads: reads,
 		Why: why})
 }
 
-// exceptReads is the same of reads, until the cluster is whole.
+// exceptReads exempts a node from the read checks until the cluster has recovered.
 func (a *act) exceptReads(n *testcluster.Node, from int64, why string) {
 	a.excused = append(a.excused, history.Exception{Node: n.Name, From: from, Reads: true, Why: why})
 }
 
-// excuse notes the exceptions that end now.
+// closeExceptions ends the open exceptions and adds them to the history.
 func (a *act) excuse() {
 	for _, x := range a.excused {
 		x.Until = app.Clock()
@@ -200,7 +198,7 @@ func (a *act) excuse() {
 	a.excused = nil
 }
 
-// primary waits for a primary whose application writes.
+// primary waits until an application commits, and returns the primary.
 func (a *act) primary() (*testcluster.Node, error) {
 	if err := a.goesOn(a.ctx); err != nil {
 		return nil, err
@@ -208,7 +206,7 @@ func (a *act) primary() (*testcluster.Node, error) {
 	return a.WaitPrimary(a.ctx)
 }
 
-// follower waits for a primary and returns one of the others.
+// follower waits for a primary and returns a random other node.
 func (a *act) follower() (*testcluster.Node, error) {
 	primary, err := a.WaitPrimary(a.ctx)
 	if err != nil {
@@ -218,7 +216,7 @@ func (a *act) follower() (*testcluster.Node, error) {
 	return a.Nodes[i%len(a.Nodes)], nil
 }
 
-// others returns the numbers of all other hosts.
+// otherHosts returns the host numbers of all nodes except n.
 func (a *act) others(n *testcluster.Node) (all []int) {
 	for _, m := range a.Nodes {
 		if m != n {
@@ -228,7 +226,8 @@ func (a *act) others(n *testcluster.Node) (all []int) {
 	return all
 }
 
-// takenOver waits until another node's application writes, or with nil any node's, and a while longer.
+// awaitTakeover waits until an application commits on a node other than old, or on any node if old is nil.
+// It then pauses briefly.
 func (a *act) takenOver(old *testcluster.Node, since int64) error {
 	if _, _, err := testcluster.Heir(a.ctx, a.leading(), old, since); err != nil {
 		return err
@@ -236,8 +235,7 @@ func (a *act) takenOver(old *testcluster.Node, since int64) error {
 	return a.pause(0, 700*time.Millisecond)
 }
 
-// resume lets a stopped node go on, or starts it again if its guard has killed
-// it meanwhile.
+// resume continues a suspended node, or restarts it if its guard has killed it in the meantime.
 func (a *act) resume(n *testcluster.Node) error {
 	if err := n.Cont(); err == nil {
 		return nil
@@ -245,7 +243,7 @@ func (a *act) resume(n *testcluster.Node) error {
 	return a.StartNode(n)
 }
 
-// start starts nodes again that are not running.
+// start restarts those of the given nodes that are not running.
 func (a *act) start(nodes ...*testcluster.Node) error {
 	var errs []error
 	for _, n := range nodes {
@@ -256,7 +254,7 @@ func (a *act) start(nodes ...*testcluster.Node) error {
 	return errors.Join(errs...)
 }
 
-// several makes the network bad and kills or stops something meanwhile.
+// several injects a network fault and a process fault concurrently.
 func (a *act) several() error {
 	networks := []func(*act) error{(*act).lossy, (*act).slow, (*act).flapping}
 	processes := []func(*act) error{(*act).killPrimaryHost, (*act).killFollower, (*act).killAll, (*act).stopFollower,
@@ -264,7 +262,7 @@ func (a *act) several() error {
 	one, other := networks[a.rng.IntN(len(networks))], processes[a.rng.IntN(len(processes))]
 	beside := &act{scene: a.scene, ctx: a.ctx, rng: rand.New(rand.NewPCG(a.rng.Uint64(), 3))}
 	ended := make(chan error, 1)
-	go func() { ended <- one(beside) }() // received below
+	go func() { ended <- one(beside) }() // the result is received below
 	err := other(a)
 	if err != nil {
 		err = fmt.Errorf("while the network was bad: %w", err)

@@ -13,22 +13,20 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// idleDatabases is how many databases there are beside those that are written to, where
-// there are many.
+// idleDatabases is the number of unused databases that withIdleDatabases adds.
 const idleDatabases = 150
 
-// withMany has every node replicate many databases that nobody writes to.
+// withIdleDatabases makes every node replicate many databases that are never written.
 func (u *setup) withMany(Options) {
 	for i := range idleDatabases {
 		u.idle = append(u.idle, fmt.Sprintf("idle%d", i))
 	}
 }
 
-// withSpare gives the network one host more than there are nodes.
+// withSpare adds a host without a node to the network.
 func (u *setup) withSpare(Options) { u.Spare = 1 }
 
-// terminateSeveral asks two nodes or all to end at the same time, as a restart of several
-// hosts does.
+// terminateSeveral sends SIGTERM to two or more nodes concurrently, as when several hosts reboot.
 func (a *act) terminateSeveral() error {
 	nodes := a.rng.Perm(len(a.Nodes))[:2+a.rng.IntN(len(a.Nodes)-1)]
 	var ends errgroup.Group
@@ -42,14 +40,14 @@ func (a *act) terminateSeveral() error {
 			if errors.Is(err, testcluster.ErrKilled) {
 				return err
 			}
-			return nil // that something could not be handed over is said by another status
+			return nil // a nonzero exit status is expected if the handover fails
 		})
 	}
 	err := errors.Join(ends.Wait(), a.pause(0, 2*time.Second))
 	return errors.Join(err, a.start(ended...))
 }
 
-// readdress stops the hosts of all nodes and starts them with one another's addresses.
+// readdress kills all hosts and restarts them with their addresses rotated.
 func (a *act) readdress() error {
 	type place struct {
 		space  testcluster.Namespace
@@ -72,8 +70,8 @@ func (a *act) readdress() error {
 	return starts.Wait()
 }
 
-// clone copies a member's host and runs the copy beside it, while the primary may die. The copy
-// must never take writes: nothing of it is asked for afterwards.
+// clone copies a follower's host and runs the clone alongside the original, possibly while the primary is
+// killed. The clone must never become primary. Its data is not checked afterwards.
 func (a *act) clone() (err error) {
 	n, err := a.follower()
 	if err != nil {
@@ -104,7 +102,7 @@ func (a *act) clone() (err error) {
 	}()
 	watching, stop := context.WithCancel(a.ctx)
 	wasPrimary := make(chan bool, 1)
-	go func() { // received below
+	go func() { // the result is received below
 		_, err := body.WaitFor(watching, "what must not be", testcluster.IsPrimary)
 		wasPrimary <- err == nil
 	}()
@@ -120,7 +118,7 @@ func (a *act) clone() (err error) {
 	return err
 }
 
-// bodyOf returns the node that a copy of a node's files is on the spare host.
+// cloneNode returns a node that runs on the spare host from dir, a copy of n's files.
 func (a *act) bodyOf(n *testcluster.Node, dir string) *testcluster.Node {
 	c := n.NodeConfig
 	host := len(a.Nodes) + 1
@@ -130,15 +128,15 @@ func (a *act) bodyOf(n *testcluster.Node, dir string) *testcluster.Node {
 	for _, name := range a.Databases {
 		rel, err := filepath.Rel(filepath.Dir(n.DataDir), n.DB(name))
 		if err != nil {
-			panic(err) // both are below the node's directory
+			panic(err) // unreachable: both paths are in the node's directory
 		}
 		c.Databases = append(c.Databases, name+"="+filepath.Join(dir, rel))
 	}
 	return testcluster.NewNode(c)
 }
 
-// replaceHost has a host that is lost for good removed from the cluster, and another one take
-// its place, with its name.
+// replaceHost kills a follower's host, removes it from the cluster, and joins an empty host under the same
+// name.
 func (a *act) replaceHost() error {
 	n, err := a.follower()
 	if err != nil {
@@ -146,7 +144,7 @@ func (a *act) replaceHost() error {
 	}
 	a.fault("its host is lost, it is removed, and a new host joins", n, false)
 	a.killHost(n)
-	for removed := false; !removed; { // the primary may change meanwhile
+	for removed := false; !removed; { // retry, because the primary may change
 		primary, err := a.WaitPrimary(a.ctx)
 		if err != nil {
 			return err

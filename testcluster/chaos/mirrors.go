@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// mirrors read which rows change in the first database, two of them, beginning at different nodes. Each moves on to
-// another node when its own is gone.
+// mirrors holds two consumers of the first database's change stream. They start at different nodes, and
+// each switches to another node when its own fails.
 type mirrors struct {
 	of   map[string][2]*mirror.Mirror
 	stop context.CancelFunc
@@ -24,7 +24,7 @@ type mirrors struct {
 func (s *scene) startMirrors(ctx context.Context) *mirrors {
 	ctx, cancel := context.WithCancel(ctx)
 	all := &mirrors{of: map[string][2]*mirror.Mirror{}, stop: cancel}
-	for _, name := range s.Databases[:1] { // the machine is small
+	for _, name := range s.Databases[:1] { // only the first database, to limit the load
 		pair := [2]*mirror.Mirror{mirror.New(name), mirror.New(name)}
 		all.of[name] = pair
 		for i, m := range pair {
@@ -43,14 +43,14 @@ func (m *mirrors) note(err error) {
 	m.wrong = append(m.wrong, err.Error())
 }
 
-// end stops reading.
+// end stops the mirrors and waits for them.
 func (m *mirrors) end() {
 	m.stop()
 	m.wg.Wait()
 }
 
-// collectMirrors has the mirrors read what they lack, and compares them with a copy and with each other. Nobody writes
-// any more.
+// collectMirrors lets the mirrors catch up, then compares them with the primary's database and with each
+// other. The writers must have stopped.
 func (s *scene) collectMirrors(ctx context.Context) error {
 	s.mirrors.end()
 	for name, pair := range s.mirrors.of {

@@ -10,8 +10,8 @@ import (
 	natsserver "github.com/nats-io/nats-server/v2/server"
 )
 
-// ServeNATS serves NATS at an address until ctx ends. It is for a process of its
-// own, that can be killed.
+// ServeNATS runs a NATS server at address until ctx is done. It is meant to run in a separate process that
+// a fault can kill.
 func ServeNATS(ctx context.Context, address string) error {
 	host, text, err := net.SplitHostPort(address)
 	if err != nil {

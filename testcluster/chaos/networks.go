@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// cutOff separates the primary with cut until another has taken over, and a
-// while longer.
+// isolatePrimary calls cut on the primary's host, and heals the network shortly after another node has
+// taken over.
 func (a *act) cutOff(what string, cut func(host int) error) error {
 	old, err := a.primary()
 	if err != nil {
@@ -29,7 +29,8 @@ func (a *act) cutPrimary() error { return a.cutOff("all its packets are dropped"
 
 func (a *act) unplug() error { return a.cutOff("its link is down", a.Network.Unplug) }
 
-// oneWay lets the primary only send, or only receive.
+// oneWay drops either all of the primary's incoming packets from other nodes or all of its outgoing packets
+// to them.
 func (a *act) oneWay() error {
 	if a.rng.IntN(2) == 0 {
 		return a.cutOff("it can only send", func(host int) error {
@@ -64,8 +65,7 @@ func (a *act) cutFollower() error {
 	return a.Network.Heal()
 }
 
-// flapping cuts one node off, and another, each for less than it takes to be
-// sure of anything.
+// flapping repeatedly isolates a node, usually the primary, for 50 to 800 ms at a time.
 func (a *act) flapping() error {
 	for range 4 + a.rng.IntN(6) {
 		n := a.Nodes[a.rng.IntN(len(a.Nodes))]
@@ -89,7 +89,7 @@ func (a *act) flapping() error {
 	return nil
 }
 
-// lossy loses packets on every link.
+// lossy drops a random share of the packets on every link for a few seconds.
 func (a *act) lossy() error {
 	percent := 5 + a.rng.IntN(30)
 	a.fault(fmt.Sprintf("%d %% of all packets are dropped", percent), nil, false)
@@ -109,7 +109,7 @@ func (a *act) lossy() error {
 	return a.Network.Heal()
 }
 
-// slow lets every packet take its time.
+// slow delays every packet for a few seconds.
 func (a *act) slow() error {
 	delay := time.Duration(5+a.rng.IntN(75)) * time.Millisecond
 	a.fault(fmt.Sprintf("all packets take %v", delay), nil, false)
@@ -125,15 +125,14 @@ func (a *act) slow() error {
 // natsAddress is where the cluster's NATS server listens.
 const natsAddress = testcluster.HubAddress + ":4222"
 
-// withNATS has the cluster use a NATS server of its own, in a process that can
-// be killed.
+// withNATS makes the cluster use an external NATS server, in a process that can be killed.
 func (u *setup) withNATS(o Options) {
 	u.Args = append(u.Args, "--nats", "nats://"+natsAddress)
 	u.services = append(u.services, testcluster.Service{Name: "NATS",
 		Argv: append(append([]string{}, o.NATS...), natsAddress)})
 }
 
-// natsDown takes the NATS server away while all goes on: followers pull.
+// natsDown kills the NATS server and checks that writes continue. Followers pull commits in the meantime.
 func (a *act) natsDown() error {
 	nats := a.services[0]
 	a.fault("SIGKILL of the NATS server", nil, false)

@@ -10,31 +10,31 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// Options say how plans are run.
+// Options configures how plans are run.
 type Options struct {
-	Binary string        // the lsnode program
-	Apps   app.Launcher  // how applications are started
-	NATS   []string      // program and arguments that serve NATS at the address given to it as one more
-	S3     string        // the S3 server's program, for the faults that need one: see NeedsS3
-	Dir    string        // where files and histories go; must be there
-	Span   time.Duration // how long faults are made in a run; 6 s
-	Ease   int           // how many times less often applications read and write than in a run that measures; 1
-	Keep   bool          // keep all files of runs, not only their histories; those of runs that failed are kept anyway
+	Binary string        // path of the lsnode binary
+	Apps   app.Launcher  // starts the test applications
+	NATS   []string      // command that serves NATS; the address is appended
+	S3     string        // path of the S3 server binary; see NeedsS3
+	Dir    string        // existing directory for run files and histories
+	Span   time.Duration // how long a run keeps injecting faults; default 6 s
+	Ease   int           // divisor for the applications' read and write rates; default 1
+	Keep   bool          // keep all files of passing runs, not only the history; failed runs always keep theirs
 }
 
-// Plan is one run to be made.
+// Plan specifies one run.
 type Plan struct {
 	Seed     uint64
 	Workload string
 	Fault    string
 }
 
-// String names the plan as -only takes it.
+// String returns the plan's name in the syntax of the -only flag.
 func (p Plan) String() string { return p.Workload + "/" + p.Fault }
 
-// Described is a fault or a workload in words.
+// Description describes a fault or a workload for the documentation.
 type Described struct {
-	Part string // the title of this one and those after it, up to the next title; empty: none begins here
+	Part string // heading of the section that starts with this entry, if any
 	Name string
 	Does string
 }
@@ -55,10 +55,10 @@ func Workloads() (all []Described) {
 	return all
 }
 
-// Plans lists so many runs in random order: every combination of a workload and
-// a fault that only allows, each once before any comes again. If runs is 0, each
-// once. Only is "WORKLOAD/FAULT", either of them several, separated by commas,
-// or empty for all.
+// Plans returns the given number of plans in random order. Every selected combination of workload and fault
+// occurs once before any is repeated. If runs is 0, each occurs exactly once.
+//
+// only selects the combinations as "WORKLOAD/FAULT". Each side is a comma-separated list, or empty for all.
 func Plans(seed uint64, runs int, only string) ([]Plan, error) {
 	wantWorkloads, wantFaults, _ := strings.Cut(only, "/")
 	var all []Plan
@@ -88,7 +88,7 @@ func Plans(seed uint64, runs int, only string) ([]Plan, error) {
 	return plans, nil
 }
 
-// NeedsS3 tells whether any of the plans is of a cluster with an archive.
+// NeedsS3 reports whether any of the plans needs an S3 server.
 func NeedsS3(plans []Plan) bool {
 	return slices.ContainsFunc(plans, func(p Plan) bool { return p.Fault == s3Down || isTwo(p.Fault) })
 }
@@ -102,7 +102,7 @@ func wanted(list, name string) bool {
 	return false
 }
 
-// named is an entry of a table.
+// named is an entry in the table of faults or workloads.
 type named interface{ label() string }
 
 func names[T named](table []T) string {

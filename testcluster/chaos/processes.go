@@ -36,8 +36,8 @@ func (a *act) killPrimaryHost() error {
 	if a.rng.IntN(2) == 0 {
 		return a.startHost(a.ctx, old)
 	}
-	// Without an order the application may be ahead of lsnode and commit: that must
-	// be in quarantine, and nothing else.
+	// Without a start order, the application may commit before lsnode is running. Those commits, and no others,
+	// must end up in quarantine.
 	if err := errors.Join(a.startWriters(old), a.startProbers(old), a.start(old)); err != nil {
 		return err
 	}
@@ -46,9 +46,8 @@ func (a *act) killPrimaryHost() error {
 	return err
 }
 
-// killUnguarded takes away all that could close the database to its
-// application: what that commits until lsnode is started again only has to end
-// in quarantine.
+// killUnguarded kills both lsnode and its guard, so that nothing can fence the database. The application's
+// commits until lsnode restarts only have to end up in quarantine.
 func (a *act) killUnguarded() error {
 	old, err := a.primary()
 	if err != nil {
@@ -67,7 +66,7 @@ func (a *act) killUnguarded() error {
 	return err
 }
 
-// killGuard kills the guard of every node, which is replaced, and then the
+// killGuard kills every node's guard, waits until the primary has replaced its guard, and then kills the
 // primary.
 func (a *act) killGuard() error {
 	var killed []int
@@ -117,7 +116,7 @@ func (a *act) killMajority() error {
 	return a.start(killed...)
 }
 
-// killAll kills lsnode everywhere, or whole hosts.
+// killAll kills either lsnode on every host or all hosts entirely.
 func (a *act) killAll() error {
 	hosts := a.rng.IntN(2) == 0
 	for _, i := range a.rng.Perm(len(a.Nodes)) {
@@ -140,7 +139,7 @@ func (a *act) killAll() error {
 	return starts.Wait()
 }
 
-// terminate ends the primary as an operator does: it hands over.
+// terminate stops the primary with SIGTERM, which makes it hand over its role.
 func (a *act) terminate() error {
 	old, err := a.primary()
 	if err != nil {
@@ -188,9 +187,9 @@ func (a *act) stopApplication() error {
 	return a.resume(old)
 }
 
-// stopHost stops all that runs on the primary's host but its readers, as a
-// suspended machine does. Resumed, the application may commit before lsnode or
-// guard are on a processor: that must be in quarantine, and nothing else.
+// stopHost suspends everything on the primary's host except its readers, like a suspended machine. On
+// resuming, the application may commit before lsnode or the guard is scheduled. Those commits, and no
+// others, must end up in quarantine.
 func (a *act) stopHost() error {
 	old, err := a.primary()
 	if err != nil {

@@ -15,29 +15,29 @@ import (
 	"github.com/lsnode/lsnode/testcluster/chaos/history"
 )
 
-// historyName is the file of a run's history in its directory.
+// historyName is the name of the history file in a run's directory.
 const historyName = "history.jsonl"
 
-// Limits end a run that hangs. How long things take on a busy machine is not theirs to
-// judge.
+// These timeouts only abort a run that hangs. They are generous so that a busy machine does not cause
+// failures.
 const (
-	startLimit = 5 * time.Minute // for a cluster to come up
-	faultLimit = 5 * time.Minute // for a fault, which waits for what it must cause
-	healLimit  = 5 * time.Minute // for the cluster to be whole again
-	endLimit   = 5 * time.Minute // for all copies to be equal once nobody writes
+	startLimit = 5 * time.Minute // for the cluster to start
+	faultLimit = 5 * time.Minute // for one injection, including the wait for its effects
+	healLimit  = 5 * time.Minute // for the cluster to recover
+	endLimit   = 5 * time.Minute // for the replicas to converge after writes stop
 )
 
-// Result is what came of a plan.
+// Result is the outcome of running a plan.
 type Result struct {
 	Plan     Plan            `json:"plan"`
-	Dir      string          `json:"dir"` // where the history is
+	Dir      string          `json:"dir"` // directory that contains the history
 	Took     time.Duration   `json:"took"`
 	Problems []string        `json:"problems"`
 	Figures  history.Figures `json:"figures"`
 }
 
-// Run makes one run, checks its history, and returns what was found. The error
-// says why there is nothing to check. Root only.
+// Run executes a plan and checks its history. Violations are reported in the result; an error means that
+// the run could not be set up, checked or cleaned up. Run requires root.
 func Run(ctx context.Context, o Options, p Plan) (result Result, err error) {
 	if o.Span == 0 {
 		o.Span = 6 * time.Second
@@ -66,7 +66,7 @@ func Run(ctx context.Context, o Options, p Plan) (result Result, err error) {
 	return result, err
 }
 
-// Check checks the history in a file, adds the verdict to it, and returns it.
+// Check checks the history file at path, appends the verdict to the file, and returns the verdict.
 func Check(path string) (history.Verdict, error) {
 	h, err := history.Read(path)
 	if err != nil {
@@ -76,8 +76,7 @@ func Check(path string) (history.Verdict, error) {
 	return v, history.Append(path, v)
 }
 
-// CheckAll checks all histories below a directory again, and returns what was
-// found, as the runs did.
+// CheckAll rechecks the history in every subdirectory of dir and returns the results.
 func CheckAll(dir string) (results []Result, err error) {
 	paths, err := filepath.Glob(filepath.Join(dir, "*", historyName))
 	if err != nil {
@@ -100,7 +99,7 @@ func CheckAll(dir string) (results []Result, err error) {
 	return results, nil
 }
 
-// newScene makes what a run needs, without starting it.
+// newScenario sets up the cluster and history file for a run, without starting any node.
 func newScene(o Options, p Plan, dir string) (*scene, fault, error) {
 	work, err := find(workloads, p.Workload)
 	if err != nil {
@@ -134,11 +133,11 @@ func newScene(o Options, p Plan, dir string) (*scene, fault, error) {
 	if s.Cluster, err = testcluster.New(up.Options); err != nil {
 		return nil, f, err
 	}
-	s.Databases = work.databases // that are looked at
+	s.Databases = work.databases // only these are checked, not the idle ones
 	for _, n := range s.Nodes {
 		run.Nodes = append(run.Nodes, n.Name)
 		if work.sends() {
-			n.HTTP = "0.0.0.0:7480" // other hosts' applications ask it too
+			n.HTTP = "0.0.0.0:7480" // applications on other hosts connect too
 		}
 	}
 	for i, service := range up.services {
@@ -158,7 +157,7 @@ func newScene(o Options, p Plan, dir string) (*scene, fault, error) {
 	return s, f, nil
 }
 
-// grow makes the databases so large, before anything runs.
+// grow adds about the given number of bytes to each database before the cluster starts.
 func (s *scene) grow(bytes int64) error {
 	for _, name := range s.Databases {
 		if bytes == 0 {
@@ -177,8 +176,8 @@ func (s *scene) grow(bytes int64) error {
 	return nil
 }
 
-// play is the run: start, faults under load, an end in peace, and all that is
-// needed to check it.
+// run starts the cluster and the load, injects the fault repeatedly, and then collects the data for the
+// checker.
 func (s *scene) play(ctx context.Context, f fault) error {
 	up, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
@@ -215,8 +214,8 @@ func (s *scene) play(ctx context.Context, f fault) error {
 	return s.collect(ctx)
 }
 
-// introduce has every node know all others and the token, wherever it has to be
-// started from: also the first one, and where it is without its disk.
+// configurePeers gives every node the cluster token and the addresses of all other nodes, so that any node,
+// including the first, can rejoin after losing its disk.
 func (s *scene) introduce() error {
 	token, err := os.ReadFile(filepath.Join(s.Nodes[0].DataDir, "cluster.token"))
 	if err != nil {
@@ -236,8 +235,7 @@ func (s *scene) introduce() error {
 	return nil
 }
 
-// once makes the fault once, ends it, and waits until the cluster is whole and
-// somebody writes.
+// injectOnce injects the fault once, then waits until the cluster has recovered and an application commits.
 func (s *scene) once(ctx context.Context, f fault, rng *rand.Rand) error {
 	part, cancel := context.WithTimeout(ctx, faultLimit)
 	defer cancel()

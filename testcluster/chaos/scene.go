@@ -16,48 +16,48 @@ import (
 	"github.com/lsnode/lsnode/testcluster/chaos/history"
 )
 
-// scene is a cluster under load. Its methods may be called at once, but only one
-// goroutine does things to one node.
+// scenario is a cluster under load. Its methods may be called concurrently, provided that only one
+// goroutine operates on each node.
 type scene struct {
 	*testcluster.Cluster
 	opts     Options
 	plan     Plan
-	dir      string // of this run's files
+	dir      string // directory for this run's files
 	work     workload
 	file     *history.File
 	hosts    map[*testcluster.Node]*host
 	services []*testcluster.Service
-	store    *store   // nil: there is no archive
-	standby  *standby // nil: none follows that
+	store    *store   // nil if there is no archive
+	standby  *standby // nil if no replica follows the archive
 	watched  *watch
 	mirrors  *mirrors
-	bare     map[string]*app.Child // readers of a database without lsnode, by client, to compare with
-	beside   *app.Child            // its writer
-	more     []string              // flags of the applications that write
+	bare     map[string]*app.Child // baseline readers of a database without lsnode, by client
+	beside   *app.Child            // writer of the baseline database
+	more     []string              // extra flags for the writers
 }
 
-// host is what runs beside one node.
+// host holds the applications that run alongside one node.
 type host struct {
 	writers []*app.Child          // in the order of the databases
-	more    []*app.Child          // applications without a record
+	more    []*app.Child          // applications whose commits are not recorded
 	probers map[string]*app.Child // by database
 	readers map[string]*app.Child // by database
-	strays  int                   // writers that got in past the mark
+	strays  int                   // number of writers that strayWrite has started
 }
 
-// setup is what a fault may ask for before the cluster is made.
+// setup holds the settings that a fault may adjust before the cluster is created.
 type setup struct {
 	testcluster.Options
-	dir      string                // of the run's files
-	err      error                 // why that can't be had
-	services []testcluster.Service // in the hub
-	store    *store                // the one that archives
-	writers  []string              // more flags for the applications that write
-	bytes    int64                 // that the databases hold at least, so that a copy takes a while
+	dir      string                // directory for the run's files
+	err      error                 // set if the requested setup failed
+	services []testcluster.Service // external services, such as NATS or S3
+	store    *store                // the archive's S3 server, if any
+	writers  []string              // extra flags for the writers
+	bytes    int64                 // initial size of each database, to make seeding slow
 	idle     []string              // databases that no application uses
 }
 
-// worker numbers the writers of a run.
+// worker returns the unique ID of writer k of a database on node n.
 func (s *scene) worker(n *testcluster.Node, database, k int) int64 {
 	return int64(s.index(n)+1)*1000 + int64(database)*100 + int64(k) + 1
 }
@@ -65,7 +65,7 @@ func (s *scene) worker(n *testcluster.Node, database, k int) int64 {
 // nodeOf returns the node on which a worker writes.
 func (s *scene) nodeOf(worker int64) *testcluster.Node { return s.Nodes[worker/1000-1] }
 
-// host returns the number of a node's host in the network.
+// hostNumber returns the number of a node's host in the network.
 func (s *scene) number(n *testcluster.Node) int { return s.index(n) + 1 }
 
 func (s *scene) index(n *testcluster.Node) int {
@@ -77,17 +77,17 @@ func (s *scene) index(n *testcluster.Node) int {
 	return -1
 }
 
-// sent tells whether a worker's commits are sent as SQL.
+// sendsSQL reports whether a worker sends its SQL to the cluster instead of writing to the local file.
 func (s *scene) sent(worker int64) bool {
 	k := int(worker%100) - 1
 	return k < len(s.work.writers) && s.work.writers[k].sent
 }
 
-// library is lsnode.so, and tokenFile the file of the cluster's token.
+// library returns the path of lsnode.so.
 func (s *scene) library() string   { return filepath.Join(s.dir, "lsnode.so") }
 func (s *scene) tokenFile() string { return filepath.Join(s.dir, "cluster.token") }
 
-// everyHTTP lists where the applications of other hosts reach all nodes.
+// httpAddresses returns the comma-separated HTTP addresses of all nodes, as reachable from other hosts.
 func (s *scene) everyHTTP() string {
 	var all []string
 	for _, n := range s.Nodes {
@@ -107,8 +107,7 @@ func (s *scene) notes(kind, database string, n *testcluster.Node) string {
 	return filepath.Join(s.dir, fmt.Sprintf("%s-%s-%s", kind, database, n.Name))
 }
 
-// startLoad starts all applications and waits until the primary's writer writes
-// and all readers read.
+// startLoad starts all applications and waits until every reader has read and a writer has committed.
 func (s *scene) startLoad(ctx context.Context) error {
 	s.hosts = map[*testcluster.Node]*host{}
 	if s.work.sends() {
@@ -136,10 +135,11 @@ func (s *scene) startLoad(ctx context.Context) error {
 	return s.goesOn(ctx)
 }
 
-// rate is how often a second an application does something in this run.
+// rate returns most, in operations per second, divided by the run's RateDivisor and formatted as a flag
+// value.
 func (s *scene) rate(most int) string { return fmt.Sprint(max(1, most/max(1, s.opts.Ease))) }
 
-// startWriters starts the writers of a node, for the first time or again.
+// startWriters starts or restarts a node's writers.
 func (s *scene) startWriters(n *testcluster.Node) error {
 	h := s.hosts[n]
 	h.writers, h.more = nil, nil
@@ -175,7 +175,7 @@ func (s *scene) startWriters(n *testcluster.Node) error {
 	return nil
 }
 
-// startProbers starts the probers of a node, for the first time or again.
+// startProbers starts or restarts a node's probers, which record when the node accepts writes.
 func (s *scene) startProbers(n *testcluster.Node) error {
 	for _, name := range s.Databases {
 		c, err := s.Apps.Start("prober", "--db", n.DB(name), "--intervals", s.notes("windows", name, n),
@@ -188,8 +188,7 @@ func (s *scene) startProbers(n *testcluster.Node) error {
 	return nil
 }
 
-// startReaders starts the readers of a node. Where there is no copy they wait
-// for it.
+// startReaders starts a node's readers. If a replica does not exist yet, its reader waits for it.
 func (s *scene) startReaders(n *testcluster.Node) error {
 	for _, name := range s.Databases {
 		c, err := s.Apps.Start("reader", "--db", n.DB(name), "--looks", s.notes("looks", name, n), "--forward=false",
@@ -202,14 +201,14 @@ func (s *scene) startReaders(n *testcluster.Node) error {
 	return nil
 }
 
-// clients are how readers read.
+// clients lists the SQLite clients that readers use.
 var clients = []string{"go", "shell", "python"}
 
-// client is how readers read on a node: on each one otherwise.
+// client returns the SQLite client for a node's readers. Nodes are assigned the clients in turn.
 func (s *scene) client(n *testcluster.Node) string { return clients[s.index(n)%len(clients)] }
 
-// startBare starts the same readers on a database that lsnode knows nothing of,
-// and somebody who writes there: what they wait for is the machine's doing.
+// startBaseline starts readers and a writer on a database that lsnode does not manage. Their delays show
+// how much latency the machine itself causes.
 func (s *scene) startBare() (err error) {
 	s.bare = map[string]*app.Child{}
 	path := filepath.Join(s.dir, "bare.db")
@@ -229,7 +228,7 @@ func (s *scene) startBare() (err error) {
 	return nil
 }
 
-// leading are the writers whose commits tell that a node has taken over.
+// firstWriters returns each node's first writer, whose commits show that the node has become primary.
 func (s *scene) leading() map[*testcluster.Node]*app.Child {
 	all := map[*testcluster.Node]*app.Child{}
 	for n, h := range s.hosts {
@@ -238,8 +237,8 @@ func (s *scene) leading() map[*testcluster.Node]*app.Child {
 	return all
 }
 
-// goesOn waits until some node's writer has made a few more commits. On a crowded machine
-// a guard may have killed its node meanwhile: then the cluster is made whole before.
+// awaitWrites waits until a writer on any node makes new commits. On a busy machine a guard may have killed
+// its node, so every five seconds it restarts exited nodes and waits for the cluster to settle.
 func (s *scene) goesOn(ctx context.Context) error {
 	since := app.Clock()
 	for {
@@ -255,8 +254,8 @@ func (s *scene) goesOn(ctx context.Context) error {
 	}
 }
 
-// killHost kills all that runs on a node's host, as when it loses power, but its
-// readers, who go on reading what is on its disk.
+// killHost kills everything on a node's host, as a power failure would, except the readers, which keep
+// reading its files.
 func (s *scene) killHost(n *testcluster.Node) {
 	n.Crash()
 	h := s.hosts[n]
@@ -265,8 +264,8 @@ func (s *scene) killHost(n *testcluster.Node) {
 	}
 }
 
-// startHost starts lsnode again, and the rest once that has all databases in
-// hand, as a supervisor with an order of start does.
+// startHost restarts lsnode, and starts the writers and probers once it serves all databases, like a
+// supervisor with ordered startup.
 func (s *scene) startHost(ctx context.Context, n *testcluster.Node) error {
 	if err := s.StartNode(n); err != nil {
 		return err
@@ -277,7 +276,7 @@ func (s *scene) startHost(ctx context.Context, n *testcluster.Node) error {
 	return errors.Join(s.startWriters(n), s.startProbers(n))
 }
 
-// inHand waits until a node has all databases in hand.
+// awaitServing waits until every database on a node is in state primary or streaming.
 func (s *scene) inHand(ctx context.Context, n *testcluster.Node) error {
 	_, err := n.WaitFor(ctx, "its databases in hand", func(st testcluster.Status) bool {
 		for _, name := range s.Databases {
@@ -290,8 +289,7 @@ func (s *scene) inHand(ctx context.Context, n *testcluster.Node) error {
 	return err
 }
 
-// pauseWriters stops the writers of a node (SIGSTOP), resumeWriters lets them go
-// on.
+// pauseWriters suspends a node's writers with SIGSTOP until resumeWriters is called.
 func (s *scene) pauseWriters(n *testcluster.Node) {
 	for _, c := range append(s.hosts[n].writers, s.hosts[n].more...) {
 		c.Pause()
@@ -304,8 +302,8 @@ func (s *scene) resumeWriters(n *testcluster.Node) {
 	}
 }
 
-// refused waits until a node's probers have been refused from now on, and
-// returns when that was known.
+// awaitFenced waits until each of a node's probers has another write rejected, and returns the time after
+// that.
 func (s *scene) refused(ctx context.Context, n *testcluster.Node) (int64, error) {
 	for name, p := range s.hosts[n].probers {
 		before := p.Last().Refused
@@ -317,8 +315,7 @@ func (s *scene) refused(ctx context.Context, n *testcluster.Node) (int64, error)
 	return app.Clock(), nil
 }
 
-// settle waits until the cluster is whole. What has ended by itself is started
-// again, as a supervisor does.
+// settle waits until the cluster has settled. It restarts nodes that have exited, as a supervisor would.
 func (s *scene) settle(ctx context.Context) error {
 	for {
 		for _, n := range s.Nodes {
@@ -345,8 +342,7 @@ func lastLine(text string) string {
 	return lines[len(lines)-1]
 }
 
-// endWriters asks all writers to end. One that has ended before, or found
-// something broken, is a problem.
+// stopWriters stops all writers. It records a problem for each that had already exited or found an error.
 func (s *scene) endWriters() {
 	for n, h := range s.hosts {
 		for _, c := range append(h.writers, h.more...) {
@@ -358,8 +354,8 @@ func (s *scene) endWriters() {
 	}
 }
 
-// endWatchers ends probers and readers, and returns what readers found broken,
-// by node and database; by client for those beside.
+// stopObservers stops the probers and readers. It returns the readers' errors by node and database; those
+// of the baseline readers are under the nil node, by client.
 func (s *scene) endWatchers() map[*testcluster.Node]map[string]string {
 	said := map[*testcluster.Node]map[string]string{nil: {}}
 	for client, c := range s.bare {
@@ -384,7 +380,7 @@ func (s *scene) endWatchers() map[*testcluster.Node]map[string]string {
 	return said
 }
 
-// close ends all that is left of the scene.
+// close stops all remaining processes and proxies.
 func (s *scene) close() error {
 	for _, h := range s.hosts {
 		for _, c := range slices.Concat(h.writers, h.more, slices.Collect(maps.Values(h.probers)),
@@ -411,7 +407,7 @@ func (s *scene) close() error {
 	return err
 }
 
-// remove removes all of the run's files but its history.
+// remove deletes all of the run's files except its history.
 func (s *scene) remove() error {
 	entries, err := os.ReadDir(s.dir)
 	for _, e := range entries {

@@ -14,16 +14,16 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// standby is a copy of the first database that follows the archive alone, and its reader, to whom it
-// never goes back.
+// standby is a replica of the first database that follows only the archive, with a reader that checks that
+// it never goes back.
 type standby struct {
 	path   string
 	copy   *testcluster.Service
 	reader *app.Child
 }
 
-// startStandby starts it, if there is an archive on the nodes' network, and waits until the copy is there. As long
-// as the archive has nothing the command ends, and is started again.
+// startStandby starts the standby, if there is an archive on the nodes' network, and waits until its file
+// exists. "lsnode restore" exits while the archive is empty, so it is restarted until then.
 func (s *scene) startStandby(ctx context.Context) (err error) {
 	if s.store == nil || s.store.here {
 		return nil
@@ -55,7 +55,7 @@ func (s *scene) startStandby(ctx context.Context) (err error) {
 	return err
 }
 
-// await waits until something is true, and tells whether it is.
+// await polls until holds returns true or ctx is done, and reports whether the condition was met.
 func await(ctx context.Context, holds func() bool) bool {
 	for !holds() {
 		select {
@@ -67,7 +67,8 @@ func await(ctx context.Context, holds func() bool) bool {
 	return true
 }
 
-// endStandby waits, once nobody writes any more, until the copy has what a node has, and ends both.
+// finishStandby waits until the standby has the same rows as the first node, then stops it and its reader.
+// The writers must have stopped.
 func (s *scene) endStandby(ctx context.Context) error {
 	if s.standby == nil {
 		return nil
@@ -90,7 +91,7 @@ func (s *scene) endStandby(ctx context.Context) error {
 	return nil
 }
 
-// killStandby ends what is left of it.
+// killStandby kills the standby and its reader, if they exist.
 func (s *scene) killStandby() {
 	if s.standby == nil {
 		return

@@ -14,7 +14,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// s3Down is the fault that takes the archive's store away.
+// s3Down is the name of the fault that makes the S3 server unavailable.
 const s3Down = "s3-down"
 
 // storeAddress is where the S3 server listens.
@@ -22,13 +22,13 @@ const storeAddress = testcluster.HubAddress + ":9000"
 
 // store is the S3 server that the cluster archives to.
 type store struct {
-	service int               // its number among the services
-	address string            // where it listens
-	here    bool              // on this host, not where the nodes are joined at
-	fronts  []*s3server.Proxy // by which nodes come to one that is here, in their order
+	service int               // index in scenario.services
+	address string            // listen address
+	here    bool              // runs on the test host's loopback instead of in the network hub
+	fronts  []*s3server.Proxy // one per node, in node order; only if onLoopback
 }
 
-// url is the archive's, or that of one of its databases.
+// url returns the archive URL of a database, or of the whole archive if database is empty.
 func (s *store) url(database string) string {
 	endpoint := "http://" + s.address
 	if s.here {
@@ -37,8 +37,7 @@ func (s *store) url(database string) string {
 	return s3server.URL(endpoint, filepath.Join("cluster", database))
 }
 
-// withArchive has the cluster archive to an S3 server of its own, in a process
-// that can be killed.
+// withArchive makes the cluster archive to its own S3 server, in a process that can be killed.
 func (u *setup) withArchive(o Options) {
 	dir := filepath.Join(u.dir, "store")
 	u.err = s3server.MakeBucket(dir)
@@ -50,7 +49,7 @@ func (u *setup) withArchive(o Options) {
 	u.Env = append(u.Env, s3server.Env()...)
 }
 
-// awaitStore waits until the store answers, if there is one.
+// awaitStore waits until the S3 server, if any, is reachable.
 func (s *scene) awaitStore(ctx context.Context) error {
 	if s.store == nil {
 		return nil
@@ -58,9 +57,8 @@ func (s *scene) awaitStore(ctx context.Context) error {
 	return s.services[s.store.service].Await(ctx, s.store.address)
 }
 
-// storeDown takes the store away while all goes on: it is dead, or answers
-// nothing any more, and meanwhile the primary or a follower may be killed. Back
-// again it gets all that it has missed.
+// storeDown kills or suspends the S3 server while writes continue, and may also kill the primary or a
+// follower. Once the server is back, the archive must catch up.
 func (a *act) storeDown() error {
 	server := a.services[a.store.service]
 	dead := a.rng.IntN(3) > 0
@@ -110,7 +108,7 @@ func (a *act) whileStoreIsDown() error {
 	return nil
 }
 
-// archived waits until the archive has all that the primary has at this moment.
+// awaitArchived waits until the archive has every commit that the primary has now.
 func (s *scene) archived(ctx context.Context, database string) error {
 	n, err := s.WaitPrimary(ctx)
 	if err != nil {
@@ -138,9 +136,9 @@ func (s *scene) archived(ctx context.Context, database string) error {
 	}
 }
 
-// compared returns what all copies of a database are, once they are equal and, if there is an
-// archive, what can be restored from it was taken of that: a failover in between, as on a busy
-// machine, counts something up in the first page.
+// compareAndRestore waits until all replicas of a database are equal and returns their digests. If there is
+// an archive, it also restores the database. It starts over if the checksum changes in the meantime,
+// because a failover, as on a busy machine, increments a counter in the first page.
 func (s *scene) compared(ctx context.Context, database string) (map[*testcluster.Node]app.Digest, error) {
 	for {
 		found, err := s.CompareDatabase(ctx, database)
@@ -157,12 +155,12 @@ func (s *scene) compared(ctx context.Context, database string) (map[*testcluster
 	}
 }
 
-// restored is where a database goes that is restored.
+// restoredPath returns the path that a database is restored to.
 func (s *scene) restored(database string) string {
 	return filepath.Join(s.dir, "restored-"+database+".db")
 }
 
-// restore restores a database once all is archived.
+// restore waits for the archive to catch up and then restores a database.
 func (s *scene) restore(ctx context.Context, database string) error {
 	if err := s.archived(ctx, database); err != nil {
 		return err
@@ -171,7 +169,7 @@ func (s *scene) restore(ctx context.Context, database string) error {
 	return err
 }
 
-// collectRestored notes what was restored of a database.
+// collectRestored records the content of a restored database.
 func (s *scene) collectRestored(ctx context.Context, database string) error {
 	if s.store == nil {
 		return nil

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Row is what all runs of one fault, or all runs together, came to.
+// Row aggregates the runs of one fault, or all runs.
 type Row struct {
 	Fault       string          `json:"fault"`
 	Runs        int             `json:"runs"`
@@ -17,9 +17,9 @@ type Row struct {
 	Faults      int             `json:"faults"`
 	Commits     int             `json:"commits"`
 	Synced      int             `json:"synced"`
-	Lost        int             `json:"lost"`     // and found in quarantine
-	Excepted    int             `json:"excepted"` // of those, made where nothing was promised
-	AtLeast     int             `json:"at_least"` // entries of quarantine that are not counted exactly
+	Lost        int             `json:"lost"`     // commits missing from the cluster; see history.Figures
+	Excepted    int             `json:"excepted"` // lost commits made during an exception
+	AtLeast     int             `json:"at_least"` // quarantine entries whose commit count is a lower bound
 	Restarts    int             `json:"restarts"`
 	Unwritten   time.Duration   `json:"unwritten"`
 	Reads       int             `json:"reads"`
@@ -29,15 +29,15 @@ type Row struct {
 	Failovers   []time.Duration `json:"failovers"`
 }
 
-// Summary is what many runs came to.
+// Summary aggregates the results of many runs.
 type Summary struct {
 	Seed    uint64        `json:"seed"`
 	Took    time.Duration `json:"took"`
-	Rows    []Row         `json:"rows"` // by fault, and the last one of all
+	Rows    []Row         `json:"rows"` // one per fault, followed by the total
 	Results []Result      `json:"results"`
 }
 
-// Summarise adds results up.
+// Summarise aggregates results by fault.
 func Summarise(seed uint64, took time.Duration, results []Result) Summary {
 	s := Summary{Seed: seed, Took: took, Results: results}
 	all := Row{Fault: "all"}
@@ -78,8 +78,7 @@ func (r *Row) add(x Result) {
 	r.Failovers = append(r.Failovers, f.Failovers...)
 }
 
-// quantile returns the smallest of all that at least the share q does not
-// exceed; 0 if there is none.
+// quantile returns the q-quantile of all by the nearest-rank method, or 0 if all is empty.
 func quantile(all []time.Duration, q float64) time.Duration {
 	if len(all) == 0 {
 		return 0
@@ -89,10 +88,10 @@ func quantile(all []time.Duration, q float64) time.Duration {
 	return sorted[min(max(i, 0), len(sorted)-1)]
 }
 
-// Failed counts the runs in which something did not hold.
+// Failed returns the number of runs that had a problem.
 func (s Summary) Failed() int { return s.Rows[len(s.Rows)-1].Failed }
 
-// Print prints the table, and below it what did not hold.
+// Print writes the summary table to w, followed by the problems.
 func (s Summary) Print(w io.Writer) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t,

@@ -14,11 +14,11 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// twoPrefix begins the names of faults of two hosts and an archive that votes.
+// twoPrefix is the name prefix of faults for a cluster of two hosts and a voting archive.
 const twoPrefix = "two-"
 
-// withTwo makes the cluster one of two hosts and an archive that votes, to which each host
-// comes by a proxy of its own. The store is on this host's loopback, where the proxies find it.
+// withTwo sets up two hosts and a voting archive. Each host reaches the S3 server through its own proxy.
+// The server listens on the test host's loopback, where the proxies can reach it.
 func (u *setup) withTwo(o Options) {
 	free, err := ports.Free(1)
 	if err != nil {
@@ -41,7 +41,7 @@ func (u *setup) withTwoDisks(o Options) {
 	u.withDisks(o)
 }
 
-// front starts the proxies, and has each node use its own.
+// startProxies starts one S3 proxy per node and configures the node to archive through it.
 func (s *scene) front() error {
 	if s.store == nil || !s.store.here {
 		return nil
@@ -61,7 +61,7 @@ func (s *scene) front() error {
 	return nil
 }
 
-// trouble has the requests of some hosts to the store fail in a way; of all if none is named.
+// setStoreFaults applies f to the S3 requests of the given nodes, or of all nodes if none is given.
 func (a *act) trouble(f s3server.Faults, nodes ...*testcluster.Node) {
 	if len(nodes) == 0 {
 		nodes = a.Nodes
@@ -71,8 +71,8 @@ func (a *act) trouble(f s3server.Faults, nodes ...*testcluster.Node) {
 	}
 }
 
-// two is a fault that needs one of two hosts to be enough: both are there, and the archive
-// votes. Half of all times it is also at rest, as it is some seconds after a host came back.
+// two wraps a fault so that it is injected only when both hosts are up and the archive votes. Half of the
+// time it also waits for the vote to reach state ready, which takes a few seconds after a host returns.
 func two(inject func(*act) error) func(*act) error {
 	return func(a *act) error {
 		rest := a.rng.IntN(2) == 0
@@ -99,7 +99,7 @@ func two(inject func(*act) error) func(*act) error {
 	}
 }
 
-// cutTwo cuts the primary off from the other host and from the store.
+// cutTwo isolates the primary from both the other host and the store.
 func (a *act) cutTwo() error {
 	defer a.trouble(s3server.Faults{})
 	return a.cutOff("all its packets are dropped, and those to the store", func(host int) error {
@@ -108,8 +108,8 @@ func (a *act) cutTwo() error {
 	})
 }
 
-// apart has the hosts lose each other: the primary goes on with the archive. Then it may lose
-// that too, and the other one takes over.
+// partitionHosts separates the two hosts; writes must continue with the archive's vote. Half of the time
+// the primary then loses the store too, and the other host must take over.
 func (a *act) apart() error {
 	old, err := a.primary()
 	if err != nil {
@@ -138,7 +138,7 @@ func (a *act) apart() error {
 	return a.Network.Heal()
 }
 
-// goesOnApart is goesOn where the cluster can't be whole.
+// awaitWritesDegraded is like awaitWrites, but does not require the cluster to settle.
 func (a *act) goesOnApart() error {
 	if _, _, err := testcluster.Heir(a.ctx, a.leading(), nil, app.Clock()); err != nil {
 		return fmt.Errorf("nobody can write: %w", err)
@@ -146,11 +146,11 @@ func (a *act) goesOnApart() error {
 	return nil
 }
 
-// storeCut has one host or both lose the store. All goes on; if a host dies meanwhile the
-// other one writes again when the store is back, without it.
+// storeCut makes the store unreachable from both hosts; writes must continue. If a node is killed in the
+// meantime, the other must resume writing alone once the store is back.
 func (a *act) storeCut() error { return a.storeFails("can't be reached", s3server.Faults{Hang: true}) }
 
-// storeFull has the store take nothing.
+// storeFull makes the store reject all writes.
 func (a *act) storeFull() error {
 	return a.storeFails("is full", s3server.Faults{Answers: []s3server.Answer{s3server.Full}, Rate: 1, OnlyWrites: true})
 }
@@ -183,14 +183,14 @@ func (a *act) storeFails(how string, f s3server.Faults) error {
 	return a.start(dead)
 }
 
-// storeSlow has each answer of the store take its time, while a host dies or stands still.
+// storeSlow delays every response of the store while a node is killed or suspended.
 func (a *act) storeSlow() error {
 	delay := time.Duration(20+a.rng.IntN(780)) * time.Millisecond
 	a.fault(fmt.Sprintf("the store takes %v to answer", delay), nil, false)
 	return a.during(s3server.Faults{Delay: delay})
 }
 
-// storeFailing has the store refuse many requests, and lose answers to what it has done.
+// storeFailing makes the store reject many requests and lose the responses to some that it has executed.
 func (a *act) storeFailing() error {
 	a.fault("the store refuses and loses requests", nil, false)
 	return a.during(s3server.Faults{
@@ -206,8 +206,8 @@ func (a *act) during(f s3server.Faults) error {
 		(*act).killPrimaryHost}[a.rng.IntN(4)](a)
 }
 
-// oneAfterTheOther kills one host, and once the other one writes, that: whoever comes back first
-// goes on with the archive.
+// oneAfterTheOther kills one node, waits until the other accepts writes, and kills that one too. Whichever
+// is restarted first must resume writing with the archive's vote.
 func (a *act) oneAfterTheOther() error {
 	first := a.Nodes[a.rng.IntN(2)]
 	at := a.fault("SIGKILL of lsnode, of one host", first, false)
@@ -228,5 +228,5 @@ func (a *act) oneAfterTheOther() error {
 	return a.start(a.Nodes...)
 }
 
-// isTwo tells whether a fault is one of two hosts.
+// isTwo reports whether a fault needs the two-host cluster.
 func isTwo(fault string) bool { return strings.HasPrefix(fault, twoPrefix) }

@@ -10,11 +10,11 @@ import (
 	"github.com/lsnode/lsnode/testcluster/chaos/history"
 )
 
-// watchInterval is how often a node is asked for its status.
+// watchInterval is how often each node's status is polled.
 const watchInterval = 40 * time.Millisecond
 
-// watch asks all nodes for their status, all the time, and notes when a copy
-// comes to another epoch and when a node becomes primary.
+// watch polls the status of all nodes and records epoch changes, newly quarantined commits and promotions
+// in the history.
 type watch struct {
 	stop context.CancelFunc
 	wg   sync.WaitGroup
@@ -41,19 +41,19 @@ func startWatch(ctx context.Context, c *testcluster.Cluster, file *history.File)
 	return w
 }
 
-// end stops asking.
+// end stops polling and waits for the goroutines to exit.
 func (w *watch) end() {
 	w.stop()
 	w.wg.Wait()
 }
 
-// seen is what one node has said so far.
+// nodeObserver holds the state that one node last reported.
 type seen struct {
 	node     *testcluster.Node
 	file     *history.File
-	at       int64             // when it was asked last
+	at       int64             // when the last successful status request was sent
 	epochs   map[string]uint64 // by database
-	kept     map[string]int64  // commits in quarantine, by database
+	kept     map[string]int64  // number of quarantined commits, by database
 	promoted uint64
 }
 

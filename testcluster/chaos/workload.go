@@ -2,33 +2,32 @@ package chaos
 
 import "slices"
 
-// workload is what applications do on every node. Only where it may write one
-// can.
+// workload describes the applications that run on every node. Local writes succeed only on the primary.
 type workload struct {
 	name      string
-	does      string // in words, for people
+	does      string // human-readable description
 	databases []string
-	writers   []writer // for each database
-	more      []writer // for each database as well, without a record of commits
+	writers   []writer // started for each database
+	more      []writer // also started for each database, but their commits are not recorded
 }
 
-// writer is one application.
+// writer configures one writing application.
 type writer struct {
 	app  string
-	rate int // a second
+	rate int // operations per second
 	args []string
-	sync bool // ask for a sync after every commit
-	sent bool // to the cluster as SQL: it writes on every node
+	sync bool // request a sync after every commit
+	sent bool // sends SQL to the cluster, so it can write from any node
 }
 
 func (w workload) label() string { return w.name }
 
-// sends tells whether any of its writers sends SQL to the cluster.
+// sendsSQL reports whether any of the workload's writers sends SQL to the cluster.
 func (w workload) sends() bool {
 	return slices.ContainsFunc(w.writers, func(w writer) bool { return w.sent })
 }
 
-// workloads are all there are.
+// workloads lists all workloads.
 var workloads = []workload{
 	{
 		name: "bank", does: "transfers between accounts, whose sum stays 0",

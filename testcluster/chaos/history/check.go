@@ -10,36 +10,36 @@ import (
 )
 
 const (
-	// MaxReadGap is how much longer a reader may get no answer than those of bare
-	// SQLite beside it at about that time, who wait for the machine only.
+	// MaxReadGap is how much longer a reader may wait between two results than the baseline readers, which use
+	// SQLite without lsnode, waited at about the same time.
 	MaxReadGap = time.Second
-	// maxCrowdedGap is that on a machine with other things to do, where one reader may be kept
-	// waiting and its neighbour not.
+	// maxCrowdedGap replaces MaxReadGap on a busy machine, where the scheduler may delay one reader but not
+	// another.
 	maxCrowdedGap = 20 * time.Second
-	// about is what "at about that time" means.
+	// baselineWindow is how far before and after a reader's gap to search for gaps of the baseline readers.
 	about = 5 * time.Second
-	// slack is by how much the moment at which a status was asked may be off the
-	// moment at which a reader saw the same.
+	// slack is the tolerated difference between the times at which a status poll and a reader observe the same
+	// change.
 	slack = time.Second
-	// givenUp bounds how long after it was kept something is given up.
+	// maxDiscardDelay is how long after being quarantined commits may disappear from the replica.
 	givenUp = 30 * time.Second
 )
 
-// Check returns what does not hold in a run, in words; nothing if all does:
+// Check returns a description of each violation in a run, or nothing if there is none. It checks that:
 //
-//   - a commit of which a sync was answered is in every copy;
-//   - any other commit is there too, or in quarantine, and quarantine counts its
-//     commits exactly (at least so many, where it says so); or it was made where somebody
-//     had taken the database away or put another file in its place;
-//   - nothing of such a file is in a copy;
-//   - nothing is in a copy that nobody committed, or with other content, or that
-//     was begun on a node while another took writes;
-//   - the copies of a database are equal to the last byte, and so is what can be
-//     restored from the archive, if there is one;
-//   - no two nodes took writes to a database at one instant;
-//   - readers never failed, never waited longer than bare SQLite's, and never saw anything go back but at
-//     a change of epoch;
-//   - the cluster was whole again by itself.
+//   - every commit with an acknowledged sync is in every replica;
+//   - every other commit is in the replicas or in quarantine, unless it was made while the database file
+//     was removed or replaced;
+//   - quarantine entries count their commits exactly, or give a lower bound if they say so;
+//   - no replica contains commits from a replacement file;
+//   - no replica contains a row that was never committed, has the wrong content, or was begun on one node
+//     while another accepted writes;
+//   - all replicas of a database are identical, and so is the database restored from the archive, if there
+//     is one;
+//   - no two nodes accepted writes to a database at the same time;
+//   - readers never failed, never waited much longer than the baseline readers, and never saw data go back
+//     except at an epoch change or after commits were quarantined;
+//   - the cluster recovered automatically.
 func Check(h *History) []string {
 	c := &checker{History: h}
 	c.problems = slices.Clone(h.Problems)
@@ -65,7 +65,7 @@ func (c *checker) found(format string, args ...any) {
 	c.problems = append(c.problems, fmt.Sprintf(format, args...))
 }
 
-// exclusive looks for an instant at which two nodes took writes.
+// checkSingleWriter reports periods in which two nodes accepted writes to a database.
 func (c *checker) exclusive(database string) {
 	windows := c.windows(database)
 	for i, a := range windows {
@@ -87,8 +87,7 @@ func (c *checker) windows(database string) (all []Window) {
 	return all
 }
 
-// copies compares what the nodes hold at the end with each other and with what
-// was committed.
+// checkCopies compares the final replicas of a database with each other and with the recorded commits.
 func (c *checker) copies(database string) {
 	var live, kept, restored []Copy
 	for _, f := range c.Copies {
@@ -137,7 +136,7 @@ func (c *checker) copies(database string) {
 	}
 }
 
-// content looks for rows that nobody committed.
+// checkContent reports rows that were never committed or have the wrong content.
 func (c *checker) content(f Copy, noted map[oracle.Key]Commit) {
 	if len(f.Wrong) > 0 {
 		c.found("%s: %s%s holds %d rows with other content than was committed: %v", f.Database, f.Node, in(f), len(f.Wrong),
@@ -154,7 +153,8 @@ func (c *checker) content(f Copy, noted map[oracle.Key]Commit) {
 	}
 }
 
-// losses looks for commits that a copy lacks.
+// checkLosses reports commits missing from a replica that were synced, or that are neither quarantined nor
+// excused by a displacement.
 func (c *checker) losses(f Copy, noted map[oracle.Key]Commit, quarantined map[oracle.Key]bool) {
 	held := f.keys()
 	var synced, silent []oracle.Key
@@ -179,8 +179,7 @@ func (c *checker) losses(f Copy, noted map[oracle.Key]Commit, quarantined map[or
 	}
 }
 
-// displaced tells whether a commit was made where another file, or none, was in the database's
-// place.
+// displaced reports whether a commit was made while the database file was missing or replaced.
 func (c *checker) displaced(commit Commit) bool {
 	return slices.ContainsFunc(c.Displacements, func(x Displacement) bool {
 		from := x.From
@@ -192,7 +191,8 @@ func (c *checker) displaced(commit Commit) bool {
 	})
 }
 
-// strange looks for commits that a copy has from a file that was never the cluster's.
+// checkForeignCommits reports commits in a replica that came from a file that never belonged to the
+// cluster.
 func (c *checker) strange(f Copy, noted map[oracle.Key]Commit) {
 	var found []oracle.Key
 	for k := range f.keys() {
@@ -206,8 +206,8 @@ func (c *checker) strange(f Copy, noted map[oracle.Key]Commit) {
 	}
 }
 
-// counts compares what quarantine says of each entry with the commits that only
-// that entry's copy has.
+// checkQuarantineCounts compares each quarantine entry's commit count with the number of its rows that the
+// cluster lacks.
 func (c *checker) counts(kept []Copy, held map[oracle.Key]bool) {
 	for _, f := range kept {
 		var only int64
@@ -227,8 +227,8 @@ func (c *checker) counts(kept []Copy, held map[oracle.Key]bool) {
 	}
 }
 
-// shipped looks for commits that were begun on a node while another took writes,
-// and are in the copies all the same.
+// checkDeposedWrites reports commits that were replicated although they began on one node while another
+// accepted writes.
 func (c *checker) shipped(f Copy, noted map[oracle.Key]Commit) {
 	held := f.keys()
 	windows := c.windows(f.Database)
@@ -246,7 +246,8 @@ func (c *checker) shipped(f Copy, noted map[oracle.Key]Commit) {
 	}
 }
 
-// reads checks what one reader saw.
+// checkReads checks one reader's observations for errors, long gaps, a missing file and data that went
+// back.
 func (c *checker) reads(r Reads) {
 	who := fmt.Sprintf("%s: the %s reader on %s", r.Database, r.Client, r.Node)
 	if r.Error != "" {
@@ -277,17 +278,19 @@ func (c *checker) reads(r Reads) {
 	}
 }
 
-// epochs are the changes of epoch of one copy that no reader has seen yet.
+// epochs holds a replica's epoch changes that have not yet been used to explain a reader seeing data go
+// back.
 type epochs []Epoch
 
-// passed tells whether the copy may have come to another epoch between two
-// moments, and if so, that this has been seen.
+// consumeChange reports whether the replica may have changed epoch or discarded quarantined commits between
+// from and until. If so, it removes that change, so that it explains only one regression.
 func (e *epochs) passed(from, until int64) bool {
 	return e.take(from, until, false) || e.take(from, until, true)
 }
 
-// take uses up a change of one kind, and what was kept by it. What was kept is
-// given up some time later: as soon as there is a primary to take the rest from.
+// consume removes one matching change and reports whether there was one. If kept is true it matches a
+// quarantine, whose commits are discarded only later, once there is a primary to repair from. Otherwise it
+// matches an epoch change and also removes the accompanying quarantine.
 func (e *epochs) take(from, until int64, kept bool) bool {
 	late := slack
 	if kept {
@@ -306,7 +309,7 @@ func (e *epochs) take(from, until int64, kept bool) bool {
 	return true
 }
 
-// bareGap returns how long readers of bare SQLite got no answer at about a time.
+// baselineGap returns the longest gap of any baseline reader within baselineWindow of the given period.
 func (c *checker) bareGap(from, until int64) (longest time.Duration) {
 	for _, r := range c.Reads {
 		for i := 1; i < len(r.Looks) && r.Node == ""; i++ {
@@ -319,8 +322,8 @@ func (c *checker) bareGap(from, until int64) (longest time.Duration) {
 	return longest
 }
 
-// epochsOf returns the changes of a copy's epoch. Who looks now and then, on a busy machine, sees
-// several as one: that counts as many.
+// epochsOf returns a replica's epoch changes. On a busy machine polling can miss epochs, so a jump of n
+// epochs counts as n changes.
 func (c *checker) epochsOf(node, database string) (all epochs) {
 	last := uint64(0)
 	for _, e := range c.Epochs {
@@ -341,10 +344,11 @@ func (c *checker) epochsOf(node, database string) (all epochs) {
 	return all
 }
 
-// mostUnseen bounds how many changes of epoch are taken for one.
+// maxMissedEpochs limits how many changes one observed jump counts as.
 const mostUnseen = 10
 
-// in says of a copy that it is one in quarantine, or restored.
+// describeOrigin returns a phrase for messages that identifies a copy as quarantined or restored. It
+// returns "" for a replica.
 func in(f Copy) string {
 	switch {
 	case f.Restored:

@@ -25,7 +25,7 @@ func synced(c Commit) Commit {
 	return c
 }
 
-// looks are what a reader saw, ten milliseconds apart, from a time on.
+// observations returns reader observations of the given values, 10 ms apart, starting at from.
 func looks(from int64, seen ...int64) (all [][2]int64) {
 	for i, seq := range seen {
 		all = append(all, [2]int64{from + int64(i)*10*ms, seq})
@@ -37,8 +37,8 @@ func whole(node string, rows ...[3]int64) Copy {
 	return Copy{Node: node, Database: "app", Rows: rows, Checksum: "c0ffee", Content: "abc"}
 }
 
-// good is a run in which n1 is killed after five commits, of which the last two
-// were not shipped, and n2 goes on.
+// validHistory returns a run without violations: n1 is killed after five commits, the last two of which
+// were not replicated, and n2 takes over.
 func good() *History {
 	return &History{
 		Run:    Run{Seed: 3, Workload: "bank", Fault: "kill-primary", Nodes: []string{"n1", "n2"}, Databases: []string{"app"}},
@@ -79,7 +79,7 @@ func TestGood(t *testing.T) {
 	}
 }
 
-// Each damage must be found, and nothing else.
+// Check must report exactly the violations that each case introduces.
 func TestDamageIsFound(t *testing.T) {
 	for _, test := range []struct {
 		name   string
@@ -213,7 +213,7 @@ func TestDamageIsFound(t *testing.T) {
 	}
 }
 
-// What was written is read back, whatever it was.
+// Every kind of record survives a round trip through the file.
 func TestFile(t *testing.T) {
 	want := good()
 	want.Exceptions = []Exception{{"n1", 1, 2, true, false, "why"}}

@@ -14,55 +14,54 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// Run says what was run.
+// Run holds the parameters of a run.
 type Run struct {
 	Seed      uint64    `json:"seed"`
 	Workload  string    `json:"workload"`
 	Fault     string    `json:"fault"`
 	Nodes     []string  `json:"nodes"`
 	Databases []string  `json:"databases"`
-	Archived  bool      `json:"archived,omitempty"` // they are restored from an archive at the end
+	Archived  bool      `json:"archived,omitempty"` // the databases are restored from an archive at the end
 	Crowded   bool      `json:"crowded,omitempty"`  // other programs may have kept the machine busy
 	Began     time.Time `json:"began"`
 }
 
-// Fault is one thing that was done to the cluster.
+// Fault records one fault injected into the cluster.
 type Fault struct {
 	What string `json:"what"`
-	Node string `json:"node,omitempty"` // to which; empty: to none in particular
-	// Primary was primary, and another node has to take over. Empty: none has to.
+	Node string `json:"node,omitempty"` // the affected node, if there is a specific one
+	// Primary names the primary that another node must take over from. It is empty if no failover is required.
 	Primary string `json:"primary,omitempty"`
 	At      int64  `json:"at"`
 }
 
-// Exception is a stretch of time in which something can't be asked of a node:
-// what lsnode promises of it rests on what the fault took away.
+// Exception is a period in which some checks do not apply to a node, because the fault removed a
+// precondition of lsnode's guarantees.
 type Exception struct {
 	Node   string `json:"node"`
 	From   int64  `json:"from"`
 	Until  int64  `json:"until"`
-	Writes bool   `json:"writes,omitempty"` // that it refuses writes
-	Reads  bool   `json:"reads,omitempty"`  // that its copy is there, and does not go back
+	Writes bool   `json:"writes,omitempty"` // the node need not reject writes
+	Reads  bool   `json:"reads,omitempty"`  // the replica may be missing, stall or go back
 	Why    string `json:"why"`
 }
 
-// Displacement is a stretch of time in which something else than the cluster's database was in
-// its place on a node, or nothing: people had done that. What was committed there then may have
-// gone with a file that has no name any more, unless a sync was answered.
+// Displacement is a period in which a node's database file was missing or replaced by another file. Commits
+// made there during that period may be lost with the unlinked file, unless their sync was acknowledged.
 type Displacement struct {
 	Node     string `json:"node"`
 	Database string `json:"database"`
 	From     int64  `json:"from"`
 	Until    int64  `json:"until"`
-	// Mixed is not 0 if the file came to lie beside another one's WAL: then what was committed
-	// to it since that time, before it was put there, can't be asked for either.
+	// Mixed is nonzero if the replacement was combined with another file's WAL. Commits made to the replacement
+	// since that time, before it was moved into place, may then be lost too.
 	Mixed int64 `json:"mixed,omitempty"`
 }
 
-// Epoch is the moment at which a node's copy came to an epoch: after the one
-// time and not later than the other. With Kept it may have stayed in the one that
-// it was in, and has given up commits, which are in quarantine: as when a node is
-// elected, and deposed before it has become primary for that database.
+// Epoch records that a node's replica entered an epoch between the times After and By.
+//
+// If Kept is set, the record means that the replica quarantined commits, possibly without changing epoch.
+// That happens when a node is elected but is deposed before it becomes primary for the database.
 type Epoch struct {
 	Node     string `json:"node"`
 	Database string `json:"database"`
@@ -79,27 +78,26 @@ type Promotion struct {
 	At    int64  `json:"at"`
 }
 
-// Restart is a node that had ended by itself and was started again.
+// Restart records that a node exited on its own and was restarted.
 type Restart struct {
 	Node string `json:"node"`
 	At   int64  `json:"at"`
 	Why  string `json:"why"`
 }
 
-// Commit is one row that an application meant to commit on a node.
+// Commit is one row that an application tried to commit on a node.
 type Commit struct {
 	Node     string      `json:"node"`
 	Database string      `json:"database"`
 	Note     oracle.Note `json:"note"`
-	// Strange: it was made in a file that was never the cluster's, so it must be on no node but
-	// in quarantine.
+	// Strange means that the commit was made in a file that never belonged to the cluster. It may appear in
+	// quarantine but not in a replica.
 	Strange bool `json:"strange,omitempty"`
-	// Sent: it was sent to the cluster as SQL, and made on whatever node was primary.
+	// Sent means that the commit was sent to the cluster as SQL and executed on whichever node was primary.
 	Sent bool `json:"sent,omitempty"`
 }
 
-// Window is a stretch of time in which somebody could begin a write transaction
-// on a node, again and again.
+// Window is a period in which a prober could repeatedly begin write transactions on a node.
 type Window struct {
 	Node     string `json:"node"`
 	Database string `json:"database"`
@@ -107,37 +105,38 @@ type Window struct {
 	Until    int64  `json:"until"`
 }
 
-// Reads is all that one reader saw.
+// Reads holds one reader's observations.
 type Reads struct {
-	Node     string     `json:"node,omitempty"` // empty: of a database without lsnode, to compare with
-	Database string     `json:"database"`
-	Client   string     `json:"client"`
-	Looks    [][2]int64 `json:"looks"`           // when, and the sum of the writers' last numbers; -1: no file
-	Error    string     `json:"error,omitempty"` // what it found broken
+	Node     string `json:"node,omitempty"` // empty for a baseline reader, which runs without lsnode
+	Database string `json:"database"`
+	Client   string `json:"client"`
+	// time, and sum of the writers' latest sequence numbers or -1 if the file is missing
+	Looks [][2]int64 `json:"looks"`
+	Error string     `json:"error,omitempty"` // the failure that the reader reported, if any
 }
 
-// Copy is what a file holds at the end: a node's copy, or one in quarantine.
+// Copy is the final content of a replica, a quarantined or replaced file, or a restored database.
 type Copy struct {
 	Node     string     `json:"node"`
 	Database string     `json:"database"`
-	Rows     [][3]int64 `json:"rows"`            // of the register: worker, first and last number without a gap
-	Wrong    [][2]int64 `json:"wrong,omitempty"` // worker and number of those with other content than was committed
+	Rows     [][3]int64 `json:"rows"`            // ranges in the register table: worker, first and last sequence number
+	Wrong    [][2]int64 `json:"wrong,omitempty"` // worker and sequence number of rows with the wrong content
 	Checksum string     `json:"checksum,omitempty"`
 	Content  string     `json:"content,omitempty"`
 
-	Restored bool `json:"restored,omitempty"` // from the archive, on the node
+	Restored bool `json:"restored,omitempty"` // the file was restored from the archive
 
-	Entry   string `json:"entry,omitempty"` // in quarantine: its ID
-	Commits int64  `json:"commits"`         // in quarantine: how many were counted
-	Exact   bool   `json:"exact,omitempty"` // in quarantine: not only at least so many
+	Entry   string `json:"entry,omitempty"` // quarantine entry ID, or name of the replaced file
+	Commits int64  `json:"commits"`         // commit count reported by the quarantine entry
+	Exact   bool   `json:"exact,omitempty"` // Commits is exact, not a lower bound
 }
 
-// Healed says that the cluster was whole again after a fault, by itself.
+// Healed records that the cluster recovered automatically after a fault.
 type Healed struct {
-	Took time.Duration `json:"took"` // since the fault was over
+	Took time.Duration `json:"took"` // measured from the end of the fault
 }
 
-// History is one run. Only what [Check] looks at is in it.
+// History is the record of one run, and the only input of [Check] and [Measure].
 type History struct {
 	Run           Run
 	Faults        []Fault
@@ -151,17 +150,17 @@ type History struct {
 	Reads         []Reads
 	Copies        []Copy
 	Healed        []Healed
-	Problems      []string // found while it ran
-	Verdict       *Verdict // nil: not checked yet
+	Problems      []string // problems detected during the run
+	Verdict       *Verdict // nil until the run has been checked
 }
 
-// Verdict is what was found when the run was checked.
+// Verdict is the result of checking a run.
 type Verdict struct {
 	Problems []string `json:"problems"`
 	Figures  Figures  `json:"figures"`
 }
 
-// line is one line of the file: one of these.
+// line is one line of the history file. Exactly one field is set.
 type line struct {
 	Run          *Run          `json:"run,omitempty"`
 	Fault        *Fault        `json:"fault,omitempty"`
@@ -179,15 +178,15 @@ type line struct {
 	Verdict      *Verdict      `json:"verdict,omitempty"`
 }
 
-// File is a history that is being written. Its methods may be called at once.
+// File is a history file open for writing. It is safe for concurrent use.
 type File struct {
 	mu   sync.Mutex
 	file *os.File
 	out  *json.Encoder // guarded by mu
-	err  error         // the first one; guarded by mu
+	err  error         // accumulated write errors; guarded by mu
 }
 
-// Create makes the file of a new history. There must be none.
+// Create creates a history file. It fails if the file exists.
 func Create(path string, run Run) (*File, error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -204,50 +203,50 @@ func (f *File) add(l line) {
 	f.err = errors.Join(f.err, f.out.Encode(l))
 }
 
-// Fault notes a fault.
+// Fault records a fault.
 func (f *File) Fault(x Fault) { f.add(line{Fault: &x}) }
 
-// Exception notes an exception.
+// Exception records an exception.
 func (f *File) Exception(x Exception) { f.add(line{Exception: &x}) }
 
-// Displacement notes that something else was in a database's place.
+// Displacement records that a database file was missing or replaced.
 func (f *File) Displacement(x Displacement) { f.add(line{Displacement: &x}) }
 
-// Epoch notes that a copy came to an epoch.
+// Epoch records that a replica changed epoch or quarantined commits.
 func (f *File) Epoch(x Epoch) { f.add(line{Epoch: &x}) }
 
-// Promotion notes a promotion.
+// Promotion records that a node became primary.
 func (f *File) Promotion(x Promotion) { f.add(line{Promotion: &x}) }
 
-// Restart notes that a node which had ended by itself was started again.
+// Restart records that a node exited on its own and was restarted.
 func (f *File) Restart(x Restart) { f.add(line{Restart: &x}) }
 
-// Commit notes what is known of a commit.
+// Commit records an attempted commit and its outcome.
 func (f *File) Commit(x Commit) { f.add(line{Commit: &x}) }
 
-// Window notes a window.
+// Window records a period in which a node accepted writes.
 func (f *File) Window(x Window) { f.add(line{Window: &x}) }
 
-// Reads notes what a reader saw.
+// Reads records a reader's observations.
 func (f *File) Reads(x Reads) { f.add(line{Reads: &x}) }
 
-// Copy notes what a file holds.
+// Copy records the final content of a database file.
 func (f *File) Copy(x Copy) { f.add(line{Copy: &x}) }
 
-// Healed notes that the cluster is whole again.
+// Healed records that the cluster has recovered.
 func (f *File) Healed(x Healed) { f.add(line{Healed: &x}) }
 
-// Problem notes something that must not be and that no check can see later.
+// Problem records a violation that Check could not derive from the other records.
 func (f *File) Problem(text string) { f.add(line{Problem: text}) }
 
-// Close closes the file and returns the first error that there was.
+// Close closes the file and returns any errors from writing or closing it.
 func (f *File) Close() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return errors.Join(f.err, f.file.Close())
 }
 
-// Append adds a verdict to the file of a history.
+// Append appends a verdict to a history file.
 func Append(path string, v Verdict) error {
 	f, err := os.OpenFile(path, os.O_APPEND|os.O_WRONLY, 0)
 	if err != nil {
@@ -256,7 +255,7 @@ func Append(path string, v Verdict) error {
 	return errors.Join(json.NewEncoder(f).Encode(line{Verdict: &v}), f.Close())
 }
 
-// Read reads the file of a history.
+// Read parses a history file.
 func Read(path string) (*History, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -307,8 +306,8 @@ func take[T any](list []T, one *T) []T {
 	return append(list, *one)
 }
 
-// SetRows says which rows a copy holds, and which of them have other content
-// than was noted. Rows that nobody noted are among those that it holds.
+// SetRows stores the keys of rows in c.Rows as ranges, including keys that no writer recorded. It lists in
+// c.Wrong the rows whose CRC differs from the recorded one.
 func (c *Copy) SetRows(rows map[oracle.Key]uint32, noted map[oracle.Key]uint32) {
 	keys := make([]oracle.Key, 0, len(rows))
 	for k := range rows {
@@ -327,7 +326,7 @@ func (c *Copy) SetRows(rows map[oracle.Key]uint32, noted map[oracle.Key]uint32) 
 	}
 }
 
-// keys lists the rows that a copy holds.
+// keys returns the set of rows in c.
 func (c *Copy) keys() map[oracle.Key]bool {
 	all := map[oracle.Key]bool{}
 	for _, r := range c.Rows {

@@ -7,23 +7,23 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// Figures are what a run came to.
+// Figures holds the statistics of a run.
 type Figures struct {
 	Faults      int             `json:"faults"`
 	Promotions  int             `json:"promotions"`
-	Commits     int             `json:"commits"`     // that applications saw succeed
-	Synced      int             `json:"synced"`      // of which a sync was answered
-	Doubtful    int             `json:"doubtful"`    // of which they never learned
-	Lost        int             `json:"lost"`        // that are not in the cluster, so in quarantine
-	Excepted    int             `json:"excepted"`    // of those, made while nothing was promised of the node
-	AtLeast     int             `json:"at_least"`    // entries of quarantine that are not counted exactly
-	Restarts    int             `json:"restarts"`    // of nodes that had ended by themselves
-	Failovers   []time.Duration `json:"failovers"`   // each from the fault to the first commit on another node
-	Unwritten   time.Duration   `json:"unwritten"`   // the longest in which nobody committed anything
-	Reads       int             `json:"reads"`       // by all readers
-	LongestRead time.Duration   `json:"longest_gap"` // between two answers to a reader
-	LongestBare time.Duration   `json:"bare_gap"`    // the same of bare SQLite's beside them
-	Healed      time.Duration   `json:"healed"`      // the longest from a fault's end until all was whole
+	Commits     int             `json:"commits"`     // commits that applications saw succeed
+	Synced      int             `json:"synced"`      // commits with an acknowledged sync
+	Doubtful    int             `json:"doubtful"`    // commits whose outcome the application never learned
+	Lost        int             `json:"lost"`        // successful commits missing from the cluster, normally quarantined
+	Excepted    int             `json:"excepted"`    // lost commits made during an exception for their node
+	AtLeast     int             `json:"at_least"`    // quarantine entries whose commit count is a lower bound
+	Restarts    int             `json:"restarts"`    // restarts of nodes that exited on their own
+	Failovers   []time.Duration `json:"failovers"`   // time from each fault to the first commit on another node
+	Unwritten   time.Duration   `json:"unwritten"`   // longest period without a commit
+	Reads       int             `json:"reads"`       // total over all readers except the baseline
+	LongestRead time.Duration   `json:"longest_gap"` // longest gap between two results of a reader
+	LongestBare time.Duration   `json:"bare_gap"`    // the same for the baseline readers
+	Healed      time.Duration   `json:"healed"`      // longest time from the end of a fault to recovery
 }
 
 // Measure computes a run's figures.
@@ -50,7 +50,7 @@ func Measure(h *History) Figures {
 	return f
 }
 
-// commits counts what became of all commits.
+// countCommits counts the commits by outcome.
 func (f *Figures) commits(h *History) {
 	held := map[string]map[oracle.Key]bool{}
 	for _, c := range h.Copies {
@@ -79,7 +79,7 @@ func (f *Figures) commits(h *History) {
 	}
 }
 
-// unwritten returns the longest time between two commits, by whomever.
+// longestWriteGap returns the longest time between two consecutive commits, across all writers.
 func (h *History) unwritten() (longest time.Duration) {
 	var done []int64
 	for _, c := range h.Commits {
@@ -94,8 +94,8 @@ func (h *History) unwritten() (longest time.Duration) {
 	return longest
 }
 
-// longestGap returns the longest time between two answers to a reader, as far as
-// it can be asked for.
+// longestGap returns the longest time between two results of a reader, ignoring gaps that overlap an
+// exception.
 func (h *History) longestGap(r Reads) (longest time.Duration) {
 	for i := 1; i < len(r.Looks); i++ {
 		if from, until := r.Looks[i-1][0], r.Looks[i][0]; !h.unread(r, from, until) {
@@ -105,15 +105,14 @@ func (h *History) longestGap(r Reads) (longest time.Duration) {
 	return longest
 }
 
-// unread tells whether a reader can't be asked about something between two
-// moments.
+// readsExcepted reports whether a read exception for the reader's node overlaps the given period.
 func (h *History) unread(r Reads, from, until int64) bool {
 	return slices.ContainsFunc(h.Exceptions, func(x Exception) bool {
 		return x.Node == r.Node && x.Reads && x.From <= until && from <= x.Until
 	})
 }
 
-// excepted counts a commit that was made in an exception of its node.
+// excepted returns 1 if a commit was made during a write exception for its node, and 0 otherwise.
 func (h *History) excepted(c Commit) int {
 	for _, x := range h.Exceptions {
 		if x.Writes && x.Node == c.Node && x.From <= c.Note.Done && c.Note.Done <= x.Until {
@@ -123,8 +122,8 @@ func (h *History) excepted(c Commit) int {
 	return 0
 }
 
-// failover returns how long it took after a fault until an application on
-// another node than the primary had committed.
+// failover returns the time from a fault to the first local commit on a node other than the old primary. It
+// returns false if the fault required no failover or there was no such commit.
 func (h *History) failover(x Fault) (time.Duration, bool) {
 	if x.Primary == "" {
 		return 0, false

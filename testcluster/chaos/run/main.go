@@ -1,9 +1,8 @@
-// Command run makes chaos runs and prints what they came to, as package chaos
-// says.
+// Command run executes chaos runs and prints a summary. See package chaos.
 //
 //	go run ./testcluster/chaos/run [-seed N] [-runs N] [-only WORKLOAD/FAULT] [-seconds N] [-dir DIR] [-check DIR]
 //
-// It exits with 1 if anything did not hold in a run. Root only: it makes network
+// It exits with status 1 if any run finds a violation. It requires root, because it creates network
 // namespaces and small disks.
 package main
 
@@ -24,7 +23,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// serveNATS is the first argument of this program where it is a NATS server.
+// serveNATS is the first argument that makes this program run as a NATS server.
 const serveNATS = "serve-nats"
 
 func main() {
@@ -75,7 +74,7 @@ func run(ctx context.Context) error {
 		}
 		r, err := chaos.Run(ctx, o, p)
 		if ctx.Err() != nil {
-			break // a run that was cut off tells nothing
+			break // discard the result of an interrupted run
 		}
 		if err != nil {
 			return err
@@ -90,7 +89,7 @@ func run(ctx context.Context) error {
 	return report(o.Dir, chaos.Summarise(*seed, time.Since(began), results))
 }
 
-// prepare makes what the runs need.
+// prepare creates the output directory and builds the binaries that the plans need.
 func prepare(ctx context.Context, o *chaos.Options, plans []chaos.Plan) (err error) {
 	if why := testcluster.NetworkMissing(); why != "" {
 		return fmt.Errorf("make chaos runs: %s", why)
@@ -116,7 +115,7 @@ func prepare(ctx context.Context, o *chaos.Options, plans []chaos.Plan) (err err
 	return err
 }
 
-// report prints the table and writes it as JSON beside the histories.
+// report prints the summary and writes it to summary.json in dir. It returns an error if any run failed.
 func report(dir string, s chaos.Summary) error {
 	if err := s.Print(os.Stdout); err != nil {
 		return err
@@ -134,7 +133,7 @@ func report(dir string, s chaos.Summary) error {
 	return nil
 }
 
-// checkAgain checks the histories that runs have left below a directory.
+// recheck checks the histories that earlier runs saved in dir.
 func checkAgain(dir string) error {
 	results, err := chaos.CheckAll(dir)
 	if err != nil {

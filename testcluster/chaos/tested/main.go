@@ -1,10 +1,10 @@
-// Command tested writes docs/tested.md: what is done to lsnode, what must hold, and what that has
-// found.
+// Command tested generates docs/tested.md, which describes the injected faults, the checked invariants and
+// the results.
 //
 //	go run ./testcluster/chaos/tested [FILE…]
 //
-// Each FILE is the summary.json of chaos runs, or what lives have printed. All of them together take
-// the place of the figures that the page had. Without any, only the words are written anew.
+// Each FILE is either the summary.json of chaos runs or the output of life/run. Their combined results
+// replace the stored figures. Without arguments, the page is regenerated from the stored figures.
 package main
 
 import (
@@ -20,7 +20,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/chaos/life"
 )
 
-// The figures and the page, from the module's directory.
+// Paths of the stored figures and the generated page, relative to the module root.
 const (
 	figuresPath = "testcluster/chaos/tested/figures.json"
 	pagePath    = "docs/tested.md"
@@ -34,7 +34,8 @@ func main() {
 	}
 }
 
-// run writes the page of the module in a directory.
+// run generates the page in the module at root. If files are given, it first replaces the stored figures
+// with their results.
 func run(root string, files []string) error {
 	path := filepath.Join(root, figuresPath)
 	if len(files) > 0 {

@@ -15,7 +15,7 @@ import (
 
 const root = "../../.."
 
-// The page says what the suite does today, each fault and act in words.
+// docs/tested.md is up to date, and every fault, workload and action has a description.
 func TestPage(t *testing.T) {
 	f, err := readFigures(filepath.Join(root, figuresPath))
 	if err != nil {
@@ -41,7 +41,8 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// What runs and lives have left is added up, and what did not hold is named with its command.
+// The results of chaos runs and lives are added up, and the page lists each violation with a command to
+// reproduce it.
 func TestCollect(t *testing.T) {
 	dir := t.TempDir()
 	plan := chaos.Plan{Workload: "bank", Fault: "kill-host"}
