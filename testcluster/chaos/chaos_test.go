@@ -63,9 +63,9 @@ func TestChaos(t *testing.T) {
 		}
 		plans = append(plans, one...)
 	}
-	o.Ease = 5
+	o.RateDivisor = 5
 	if os.Getenv("LSNODE_LONG") == "1" {
-		o.Ease = 1
+		o.RateDivisor = 1
 		if plans, err = Plans(seed, 0, ""); err != nil {
 			t.Fatal(err)
 		}

@@ -16,38 +16,38 @@ import (
 
 // collect stops the load, waits until all replicas are equal, and adds the data that the checker needs to
 // the history.
-func (s *scene) collect(ctx context.Context) error {
-	s.endWriters()
-	ctx, cancel := context.WithTimeout(ctx, endLimit)
+func (s *scenario) collect(ctx context.Context) error {
+	s.stopWriters()
+	ctx, cancel := context.WithTimeout(ctx, convergeTimeout)
 	defer cancel()
 	errs := []error{s.settle(ctx)}
 	digests := map[string]map[*testcluster.Node]app.Digest{}
 	for _, name := range s.Databases {
-		found, err := s.compared(ctx, name)
+		found, err := s.compareAndRestore(ctx, name)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("compare the copies of %s: %w", name, err))
 		}
 		digests[name] = found
 	}
-	errs = append(errs, s.collectMirrors(ctx), s.endStandby(ctx))
+	errs = append(errs, s.collectMirrors(ctx), s.finishStandby(ctx))
 	s.watched.end()
-	said := s.endWatchers()
+	readErrors := s.stopObservers()
 	exceptions, err := s.exceptions()
 	errs = append(errs, err)
-	for client := range s.bare {
-		errs = append(errs, s.collectReads(nil, client, client, said[nil][client]))
+	for client := range s.baselineReaders {
+		errs = append(errs, s.collectReads(nil, client, client, readErrors[nil][client]))
 	}
 	for _, name := range s.Databases {
 		errs = append(errs, s.collectCopies(ctx, name, digests[name]), s.collectRestored(ctx, name))
 		for _, n := range s.Nodes {
-			errs = append(errs, s.collectWindows(n, name, exceptions), s.collectReads(n, name, s.client(n), said[n][name]))
+			errs = append(errs, s.collectWindows(n, name, exceptions), s.collectReads(n, name, s.client(n), readErrors[n][name]))
 		}
 	}
 	return errors.Join(errs...)
 }
 
 // exceptions reads the exceptions recorded so far from the history file.
-func (s *scene) exceptions() ([]history.Exception, error) {
+func (s *scenario) exceptions() ([]history.Exception, error) {
 	h, err := history.Read(filepath.Join(s.dir, historyName))
 	if err != nil {
 		return nil, err
@@ -55,22 +55,22 @@ func (s *scene) exceptions() ([]history.Exception, error) {
 	return h.Exceptions, nil
 }
 
-func (s *scene) collectWindows(n *testcluster.Node, database string, exceptions []history.Exception) error {
+func (s *scenario) collectWindows(n *testcluster.Node, database string, exceptions []history.Exception) error {
 	var except []app.Window
 	for _, x := range exceptions {
 		if x.Node == n.Name && x.Writes {
 			except = append(except, app.Window{From: x.From, Until: x.Until})
 		}
 	}
-	found, err := app.Windows(s.notes("windows", database, n), except...)
+	found, err := app.Windows(s.observationsPath("windows", database, n), except...)
 	for _, w := range found {
 		s.file.Window(history.Window{Node: n.Name, Database: database, From: w.From, Until: w.Until})
 	}
 	return err
 }
 
-func (s *scene) collectReads(n *testcluster.Node, database, client, failed string) error {
-	looks, err := app.Looks(s.notes("looks", database, n))
+func (s *scenario) collectReads(n *testcluster.Node, database, client, failed string) error {
+	looks, err := app.Looks(s.observationsPath("looks", database, n))
 	r := history.Reads{Database: database, Client: client, Error: failed}
 	if n != nil {
 		r.Node = n.Name
@@ -84,14 +84,14 @@ func (s *scene) collectReads(n *testcluster.Node, database, client, failed strin
 
 // collectCopies records a database's commits and the rows that each node holds in its replica, in
 // quarantine and in replaced files.
-func (s *scene) collectCopies(ctx context.Context, database string, digests map[*testcluster.Node]app.Digest) error {
-	notes, noted, err := s.noted(database)
+func (s *scenario) collectCopies(ctx context.Context, database string, digests map[*testcluster.Node]app.Digest) error {
+	notes, crcs, err := s.recordedCommits(database)
 	if err != nil {
 		return err
 	}
 	for _, n := range notes {
-		s.file.Commit(history.Commit{Node: s.nodeOf(n.Worker).Name, Database: database, Note: n, Strange: strange(n.Worker),
-			Sent: s.sent(n.Worker)})
+		s.file.Commit(history.Commit{Node: s.nodeOf(n.Worker).Name, Database: database, Note: n, Strange: isForeignWorker(n.Worker),
+			Sent: s.sendsSQL(n.Worker)})
 	}
 	for _, n := range s.Nodes {
 		rows, err := oracle.Rows(ctx, n.DB(database))
@@ -99,9 +99,9 @@ func (s *scene) collectCopies(ctx context.Context, database string, digests map[
 			return err
 		}
 		c := history.Copy{Node: n.Name, Database: database, Checksum: digests[n].Checksum, Content: digests[n].Content}
-		c.SetRows(rows, noted)
+		c.SetRows(rows, crcs)
 		s.file.Copy(c)
-		if err := errors.Join(s.collectKept(ctx, n, database, noted), s.collectAside(ctx, n, database, noted)); err != nil {
+		if err := errors.Join(s.collectQuarantined(ctx, n, database, crcs), s.collectReplaced(ctx, n, database, crcs)); err != nil {
 			return err
 		}
 	}
@@ -110,7 +110,7 @@ func (s *scene) collectCopies(ctx context.Context, database string, digests map[
 
 // recordedCommits returns the writers' records for a database, and the CRC of each row that they tried to
 // write.
-func (s *scene) noted(database string) ([]oracle.Note, map[oracle.Key]uint32, error) {
+func (s *scenario) recordedCommits(database string) ([]oracle.Note, map[oracle.Key]uint32, error) {
 	records, err := filepath.Glob(filepath.Join(s.dir, "commits-"+database+"-*"))
 	if err != nil {
 		return nil, nil, err
@@ -119,16 +119,16 @@ func (s *scene) noted(database string) ([]oracle.Note, map[oracle.Key]uint32, er
 	if err != nil {
 		return nil, nil, err
 	}
-	noted := map[oracle.Key]uint32{}
+	crcs := map[oracle.Key]uint32{}
 	for _, n := range record.Notes() {
-		noted[n.Key] = n.CRC
+		crcs[n.Key] = n.CRC
 	}
-	return record.Notes(), noted, nil
+	return record.Notes(), crcs, nil
 }
 
 // collectQuarantined records the rows in a node's quarantine entries for a database.
-func (s *scene) collectKept(ctx context.Context, n *testcluster.Node, database string,
-	noted map[oracle.Key]uint32) error {
+func (s *scenario) collectQuarantined(ctx context.Context, n *testcluster.Node, database string,
+	crcs map[oracle.Key]uint32) error {
 	// includes data directories that a fault renamed
 	entries, err := filepath.Glob(filepath.Join(n.DataDir+"*", "quarantine", "*", "entry.json"))
 	if err != nil {
@@ -156,15 +156,15 @@ func (s *scene) collectKept(ctx context.Context, n *testcluster.Node, database s
 			continue // unreadable: commits found only here will be reported as missing
 		}
 		c := history.Copy{Node: n.Name, Database: database, Entry: e.ID, Commits: e.Logged + e.Uncaptured, Exact: e.Exact}
-		c.SetRows(rows, noted)
+		c.SetRows(rows, crcs)
 		s.file.Copy(c)
 	}
 	return nil
 }
 
 // collectReplaced records the rows in files that a node renamed to make room for its replica.
-func (s *scene) collectAside(ctx context.Context, n *testcluster.Node, database string,
-	noted map[oracle.Key]uint32) error {
+func (s *scenario) collectReplaced(ctx context.Context, n *testcluster.Node, database string,
+	crcs map[oracle.Key]uint32) error {
 	files, err := filepath.Glob(n.DB(database) + ".replaced-*[0-9]")
 	if err != nil {
 		return err
@@ -175,7 +175,7 @@ func (s *scene) collectAside(ctx context.Context, n *testcluster.Node, database 
 			continue // a replaced file need not be a valid database
 		}
 		c := history.Copy{Node: n.Name, Database: database, Entry: filepath.Base(path)}
-		c.SetRows(rows, noted)
+		c.SetRows(rows, crcs)
 		s.file.Copy(c)
 	}
 	return nil

@@ -22,42 +22,42 @@ func (u *setup) withDisks(Options) {
 	u.Args = append(u.Args, "--log-bytes", fmt.Sprint(32<<20))
 }
 
-func (a *act) fullPrimary() error {
+func (a *injector) fullPrimary() error {
 	n, err := a.primary()
 	if err != nil {
 		return err
 	}
-	return a.full(n)
+	return a.fillDisk(n)
 }
 
-func (a *act) fullFollower() error {
+func (a *injector) fullFollower() error {
 	n, err := a.follower()
 	if err != nil {
 		return err
 	}
-	return a.full(n)
+	return a.fillDisk(n)
 }
 
 // fillDisk fills a node's disk for a while, and fails if the node does not report the condition.
-func (a *act) full(n *testcluster.Node) error {
-	a.fault("its disk is full", n, false)
+func (a *injector) fillDisk(n *testcluster.Node) error {
+	a.recordFault("its disk is full", n, false)
 	before := int64(len(n.LogTail(1 << 30)))
 	if err := a.FillDisk(n); err != nil {
 		return err
 	}
-	for says, end := false, time.Now().Add(20*time.Second); !says; {
+	for reported, end := false, time.Now().Add(20*time.Second); !reported; {
 		if s, err := n.Status(a.ctx); err == nil {
 			for _, d := range s.Databases {
-				says = says || strings.Contains(d.Error, "no space left")
+				reported = reported || strings.Contains(d.Error, "no space left")
 			}
 			// If the application runs out of space first, it stops committing and the node has no write that could
 			// fail. After 10 s, accept a status that shows the disk as full.
 			for _, d := range s.Disks {
-				says = says || d.FreeBytes < 1<<20 && time.Until(end) < 10*time.Second
+				reported = reported || d.FreeBytes < 1<<20 && time.Until(end) < 10*time.Second
 			}
 		}
 		log := n.LogTail(1 << 30)
-		says = says || strings.Contains(log[min(before, int64(len(log))):], "no space left")
+		reported = reported || strings.Contains(log[min(before, int64(len(log))):], "no space left")
 		if time.Now().After(end) {
 			return fmt.Errorf("%s does not say that its disk is full", n.Name)
 		}
@@ -73,26 +73,26 @@ func (a *act) full(n *testcluster.Node) error {
 
 // strayWrite removes the fence mark from a follower's replica and writes to it, either while lsnode is
 // running and holds its lock or while lsnode is down. Every write that succeeds must end up in quarantine.
-func (a *act) strayWrite() error {
+func (a *injector) strayWrite() error {
 	n, err := a.follower()
 	if err != nil {
 		return err
 	}
-	at := a.fault("its copy is written to past the mark", n, false)
-	defer a.except(n, at, true, false, "root has taken the mark away")
+	at := a.recordFault("its copy is written to past the mark", n, false)
+	defer a.recordException(n, at, true, false, "root has taken the mark away")
 	a.exceptReads(n, at, "root has taken the mark away")
 	dead := a.rng.IntN(3) > 0
 	if dead {
 		n.Crash()
 	}
 	for d, name := range a.Databases {
-		if err := unmark(n.DB(name)); err != nil {
+		if err := removeFenceMark(n.DB(name)); err != nil {
 			return err
 		}
 		worker := a.worker(n, d, 50+a.hosts[n].strays%40)
 		a.hosts[n].strays++
 		c, err := a.Apps.Start("bank", "--db", n.DB(name), "--reopen", "--rate", "200", "--for", "600ms", "--count", "20",
-			"--worker", fmt.Sprint(worker), "--seed", fmt.Sprint(a.rng.Uint64()), "--oracle", a.record(name, worker))
+			"--worker", fmt.Sprint(worker), "--seed", fmt.Sprint(a.rng.Uint64()), "--oracle", a.recordPath(name, worker))
 		if err != nil {
 			return err
 		}
@@ -103,13 +103,13 @@ func (a *act) strayWrite() error {
 	if err := a.start(n); err != nil {
 		return err
 	}
-	_, err = a.refused(a.ctx, n)
+	_, err = a.awaitFenced(a.ctx, n)
 	return err
 }
 
 // removeFenceMark checkpoints a replica and resets byte 18 of its header, the write version, as a user with
 // a hex editor could.
-func unmark(path string) error {
+func removeFenceMark(path string) error {
 	out, err := exec.Command("sqlite3", "-cmd", ".timeout 2000", path, "PRAGMA wal_checkpoint(PASSIVE)").CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("checkpoint %s: %w: %s", path, err, out)
@@ -124,7 +124,7 @@ func unmark(path string) error {
 
 // wipeHost kills a host's processes and removes its data directory and replicas. It then restarts the
 // applications, before the replicas exist again.
-func (a *act) empty(n *testcluster.Node) error {
+func (a *injector) wipeHost(n *testcluster.Node) error {
 	a.killHost(n)
 	a.exceptReads(n, app.Clock(), "the copy was removed")
 	for _, c := range a.hosts[n].readers {
@@ -140,13 +140,13 @@ func (a *act) empty(n *testcluster.Node) error {
 }
 
 // wipeFollower restarts a follower with an empty disk, as a new node with the same name.
-func (a *act) emptied() error {
+func (a *injector) wipeFollower() error {
 	n, err := a.follower()
 	if err != nil {
 		return err
 	}
-	a.fault("its data dir and copies are removed", n, false)
-	if err := a.empty(n); err != nil {
+	a.recordFault("its data dir and copies are removed", n, false)
+	if err := a.wipeHost(n); err != nil {
 		return err
 	}
 	return a.start(n)
@@ -159,13 +159,13 @@ const bulkBytes = 40 << 20
 func (u *setup) withBulk(Options) { u.bytes = bulkBytes / int64(len(u.Databases)) }
 
 // killWhileSeeding kills a node repeatedly while it receives its initial replica.
-func (a *act) seeding() error {
+func (a *injector) killWhileSeeding() error {
 	n, err := a.follower()
 	if err != nil {
 		return err
 	}
-	a.fault("its data dir and copies are removed, and it is killed while it is seeded", n, false)
-	if err := a.empty(n); err != nil {
+	a.recordFault("its data dir and copies are removed, and it is killed while it is seeded", n, false)
+	if err := a.wipeHost(n); err != nil {
 		return err
 	}
 	for range 3 + a.rng.IntN(4) {

@@ -20,54 +20,54 @@ import (
 // displacement is a way of removing or replacing a database's files without going through SQLite. The
 // replacement's content must never enter the cluster.
 type displacement struct {
-	what   string
-	idle   bool // stop the host's applications first
-	down   bool // stop the applications and lsnode first
-	busy   bool // applications keep their connections open
-	copies bool // not on the primary, whose application would commit to the replacement
+	description  string
+	idle         bool // stop the host's applications first
+	down         bool // stop the applications and lsnode first
+	busy         bool // applications keep their connections open
+	followerOnly bool // not on the primary, whose application would commit to the replacement
 	// mixed means that the replacement is combined with the old file's WAL, or that an application has one file
 	// open and writes to the other's WAL. SQLite then reads a mixture of both, so the replacement's own commits
 	// need not be recoverable.
-	mixed bool
-	over  bool                         // overwrites the existing file, whose WAL a follower continues to use
-	make  func(*act, *displaced) error // creates the replacement; nil if there is none
-	do    func(*act, displaced) error
+	mixed   bool
+	inPlace bool                                       // overwrites the existing file, whose WAL a follower continues to use
+	prepare func(*injector, *displacementTarget) error // creates the replacement; nil if there is none
+	do      func(*injector, displacementTarget) error
 }
 
 // displacementTarget identifies the database file that a displacement affects.
-type displaced struct {
+type displacementTarget struct {
 	primary, node *testcluster.Node
 	name          string // database name
 	path          string // path of the database on node
-	other         string // path of the replacement file
+	replacement   string // path of the replacement file
 }
 
 var (
-	fileRemoved = displacement{what: "removed", do: func(_ *act, d displaced) error { return removeDatabase(d.path) }}
-	fileMoved   = displacement{what: "replaced by mv", make: (*act).makeOther, do: func(_ *act, d displaced) error {
-		return errors.Join(removeSuffixed(d.path, "-wal", "-shm"), command("mv", d.other, d.path))
+	fileRemoved = displacement{description: "removed", do: func(_ *injector, d displacementTarget) error { return removeDatabase(d.path) }}
+	fileMoved   = displacement{description: "replaced by mv", prepare: (*injector).makeDivergedBackup, do: func(_ *injector, d displacementTarget) error {
+		return errors.Join(removeSuffixed(d.path, "-wal", "-shm"), command("mv", d.replacement, d.path))
 	}}
-	fileMovedOver = displacement{what: "replaced by mv, and its WAL left", mixed: true, make: (*act).makeOther,
-		do: func(_ *act, d displaced) error {
-			return command("mv", d.other, d.path)
+	fileMovedOver = displacement{description: "replaced by mv, and its WAL left", mixed: true, prepare: (*injector).makeDivergedBackup,
+		do: func(_ *injector, d displacementTarget) error {
+			return command("mv", d.replacement, d.path)
 		}}
-	fileCopied = displacement{what: "overwritten by cp", idle: true, over: true, make: (*act).makeOther,
-		do: func(_ *act, d displaced) error {
+	fileCopied = displacement{description: "overwritten by cp", idle: true, inPlace: true, prepare: (*injector).makeDivergedBackup,
+		do: func(_ *injector, d displacementTarget) error {
 			return errors.Join(command("sqlite3", "-cmd", ".timeout 5000", d.path, "PRAGMA wal_checkpoint(TRUNCATE)"),
-				command("cp", d.other, d.path))
+				command("cp", d.replacement, d.path))
 		}}
-	fileCopiedOver = displacement{what: "overwritten by cp while its WAL is in use", copies: true, mixed: true,
-		make: (*act).makeOther, do: func(_ *act, d displaced) error {
-			return command("cp", d.other, d.path)
+	fileCopiedOver = displacement{description: "overwritten by cp while its WAL is in use", followerOnly: true, mixed: true,
+		prepare: (*injector).makeDivergedBackup, do: func(_ *injector, d displacementTarget) error {
+			return command("cp", d.replacement, d.path)
 		}}
 	// The -shm stays in use in these two, so its index lists frames that the WAL at the path lacks.
-	walRemoved = displacement{what: "left with an index whose WAL was removed", busy: true, mixed: true,
-		do: func(_ *act, d displaced) error { return removeSuffixed(d.path, "-wal") }}
-	fileCopiedSlowly = displacement{what: "overwritten slowly, as by scp", busy: true, mixed: true, make: (*act).makeOther,
-		do: func(_ *act, d displaced) error { // SQLite deletes the WAL when it opens the empty file
-			return command("sh", "-c", `{ sqlite3 "$1" .tables >&2; sleep 1.2; cat "$2"; } >"$1"`, "sh", d.path, d.other)
+	walRemoved = displacement{description: "left with an index whose WAL was removed", busy: true, mixed: true,
+		do: func(_ *injector, d displacementTarget) error { return removeSuffixed(d.path, "-wal") }}
+	fileCopiedSlowly = displacement{description: "overwritten slowly, as by scp", busy: true, mixed: true, prepare: (*injector).makeDivergedBackup,
+		do: func(_ *injector, d displacementTarget) error { // SQLite deletes the WAL when it opens the empty file
+			return command("sh", "-c", `{ sqlite3 "$1" .tables >&2; sleep 1.2; cat "$2"; } >"$1"`, "sh", d.path, d.replacement)
 		}}
-	fileAnew = displacement{what: "removed and made anew by an application", do: func(a *act, d displaced) error {
+	fileRecreated = displacement{description: "removed and made anew by an application", do: func(a *injector, d displacementTarget) error {
 		err := removeDatabase(d.path)
 		if err == nil {
 			err = app.Prepare(d.path, a.Accounts)
@@ -75,26 +75,26 @@ var (
 		if app.IsReadonly(err) || app.IsBusy(err) { // the node restored the file first
 			return nil
 		}
-		return errors.Join(err, a.strangeCommits(d, d.path))
+		return errors.Join(err, a.writeForeignCommits(d, d.path))
 	}}
-	fileRestored = displacement{what: "restored from a backup", make: (*act).makeBackup,
-		do: func(_ *act, d displaced) error {
-			return errors.Join(removeSuffixed(d.path, "-wal", "-shm"), command("cp", d.other, d.path))
+	fileRestored = displacement{description: "restored from a backup", prepare: (*injector).makeBackup,
+		do: func(_ *injector, d displacementTarget) error {
+			return errors.Join(removeSuffixed(d.path, "-wal", "-shm"), command("cp", d.replacement, d.path))
 		}}
-	fileRestoredWAL = displacement{what: "restored from a backup with its WAL", idle: true, make: (*act).makeHotBackup,
+	fileRestoredWAL = displacement{description: "restored from a backup with its WAL", idle: true, prepare: (*injector).makeHotBackup,
 		// a single cp, because opening the file without its WAL would create a mixture
-		do: func(_ *act, d displaced) error {
+		do: func(_ *injector, d displacementTarget) error {
 			return errors.Join(removeSuffixed(d.path, "-wal", "-shm"),
-				command("cp", d.other, d.other+"-wal", filepath.Dir(d.path)))
+				command("cp", d.replacement, d.replacement+"-wal", filepath.Dir(d.path)))
 		}}
-	fileCopiedDown = displacement{what: "overwritten by cp while nothing runs", down: true, make: (*act).makeOther,
-		do: func(_ *act, d displaced) error {
-			return errors.Join(removeSuffixed(d.path, "-wal", "-shm"), command("cp", d.other, d.path))
+	fileCopiedDown = displacement{description: "overwritten by cp while nothing runs", down: true, prepare: (*injector).makeDivergedBackup,
+		do: func(_ *injector, d displacementTarget) error {
+			return errors.Join(removeSuffixed(d.path, "-wal", "-shm"), command("cp", d.replacement, d.path))
 		}}
-	fileGone = displacement{what: "gone at a start, the data dir is there", down: true,
-		do: func(_ *act, d displaced) error { return removeDatabase(d.path) }}
-	dataGone = displacement{what: "there at a start, the data dir is gone", down: true,
-		do: func(a *act, d displaced) error {
+	fileGone = displacement{description: "gone at a start, the data dir is there", down: true,
+		do: func(_ *injector, d displacementTarget) error { return removeDatabase(d.path) }}
+	dataGone = displacement{description: "there at a start, the data dir is gone", down: true,
+		do: func(a *injector, d displacementTarget) error {
 			if !slices.Contains(d.node.Args, "--replace") { // the flag that an operator is told to add
 				d.node.Args = append(d.node.Args, "--replace")
 			}
@@ -108,16 +108,16 @@ const goneInfix = ".gone-"
 
 // withSupervisor makes the applications restart after any error, because the file they open may not be a
 // database.
-func (u *setup) withSupervisor(Options) { u.writers = append(u.writers, "--supervised") }
+func (u *setup) withSupervisor(Options) { u.writerFlags = append(u.writerFlags, "--supervised") }
 
 // displace returns a fault that applies one of the displacements, chosen at random, on the primary, on a
 // follower, or on either during a switchover. Applications either keep running or are stopped before and
 // restarted afterwards.
-func displace(hows ...displacement) func(*act) error {
+func displace(hows ...displacement) func(*injector) error {
 	once := displaceOnce(hows)
-	return func(a *act) error {
+	return func(a *injector) error {
 		for {
-			if err := once(a); !errors.Is(err, errMoved) {
+			if err := once(a); !errors.Is(err, errPrimaryChanged) {
 				return err
 			}
 		}
@@ -125,12 +125,12 @@ func displace(hows ...displacement) func(*act) error {
 }
 
 // errPrimaryChanged reports that the primary changed while a displacement was being prepared.
-var errMoved = errors.New("the primary has changed")
+var errPrimaryChanged = errors.New("the primary has changed")
 
-func displaceOnce(hows []displacement) func(*act) error {
-	return func(a *act) error {
+func displaceOnce(hows []displacement) func(*injector) error {
+	return func(a *injector) error {
 		how := hows[a.rng.IntN(len(hows))]
-		d := displaced{name: a.Databases[a.rng.IntN(len(a.Databases))]}
+		d := displacementTarget{name: a.Databases[a.rng.IntN(len(a.Databases))]}
 		primary, err := a.primary()
 		if err != nil {
 			return err
@@ -140,26 +140,26 @@ func displaceOnce(hows []displacement) func(*act) error {
 			return err
 		}
 		role := []string{"the primary", "a follower", "a node during a switchover"}[a.rng.IntN(3)]
-		if how.copies {
+		if how.followerOnly {
 			role = "a follower"
 		}
 		d.primary, d.node = primary, primary
 		if role == "a follower" || role != "the primary" && a.rng.IntN(2) == 0 {
 			d.node = follower
 		}
-		how.mixed = how.mixed || how.over && role != "the primary"
+		how.mixed = how.mixed || how.inPlace && role != "the primary"
 		d.path = d.node.DB(d.name)
 		made := app.Clock()
-		if how.make != nil {
-			err := how.make(a, &d)
+		if how.prepare != nil {
+			err := how.prepare(a, &d)
 			if now, perr := a.primary(); err != nil && perr == nil && now != primary {
-				return errMoved
+				return errPrimaryChanged
 			}
 			if err != nil {
 				return fmt.Errorf("make what is put in the place of %s: %w", d.path, err)
 			}
 		}
-		row, err := a.landmark(d)
+		row, err := a.awaitMarkerCommit(d)
 		if err != nil {
 			return err
 		}
@@ -176,16 +176,16 @@ func displaceOnce(hows []displacement) func(*act) error {
 			if how.down {
 				old = nil // the old primary may return, seeded by the others, before they elect a new one
 			}
-			err = a.takenOver(old, at)
+			err = a.awaitTakeover(old, at)
 		}
 		if err == nil && how.mixed { // the WAL makes the file look like the replica until the node next checks the path
 			err = a.pause(3*time.Second, 3*time.Second)
 		}
 		if err == nil && (how.down || how.mixed) {
-			err = a.started(d.node) // the file may contain the marker row and still have to be replaced
+			err = a.awaitStarted(d.node) // the file may contain the marker row and still have to be replaced
 		}
 		if err == nil {
-			err = a.await(row, d.path)
+			err = a.awaitCommit(row, d.path)
 		}
 		<-switched
 		gone := history.Displacement{Node: d.node.Name, Database: d.name, From: at, Until: app.Clock()}
@@ -193,7 +193,7 @@ func displaceOnce(hows []displacement) func(*act) error {
 			gone.Mixed = made
 		}
 		a.file.Displacement(gone)
-		a.except(d.node, at, true, false, "another file was in the database's place")
+		a.recordException(d.node, at, true, false, "another file was in the database's place")
 		a.exceptReads(d.node, at, "another file was in the database's place")
 		return errors.Join(err, a.startProbers(d.node), a.startReaders(d.node))
 	}
@@ -201,7 +201,7 @@ func displaceOnce(hows []displacement) func(*act) error {
 
 // displaceNow applies a displacement and returns its start time. It first kills the node's probers and
 // readers, because what they would observe is undefined.
-func (a *act) displaceNow(how *displacement, d displaced, role string) (int64, error) {
+func (a *injector) displaceNow(how *displacement, d displacementTarget, role string) (int64, error) {
 	h := a.hosts[d.node]
 	for _, c := range slices.Concat(slices.Collect(maps.Values(h.probers)), slices.Collect(maps.Values(h.readers))) {
 		c.Kill()
@@ -211,21 +211,21 @@ func (a *act) displaceNow(how *displacement, d displaced, role string) (int64, e
 	}
 	ended := how.down || how.idle || !how.busy && a.rng.IntN(2) == 0
 	how.mixed = how.mixed || !ended
-	at := a.fault(fmt.Sprintf("%s of %s is %s, applications running: %v", d.name, role, how.what, !ended), d.node,
+	at := a.recordFault(fmt.Sprintf("%s of %s is %s, applications running: %v", d.name, role, how.description, !ended), d.node,
 		role == "the primary")
 	if ended {
-		for _, c := range slices.Concat(h.writers, h.more) {
+		for _, c := range slices.Concat(h.writers, h.unrecorded) {
 			c.Kill()
 		}
 	}
 	if how.down {
-		if err := a.shipped(d); err != nil { // otherwise the last commits would exist only in this file
+		if err := a.awaitShipped(d); err != nil { // otherwise the last commits would exist only in this file
 			return at, err
 		}
 		d.node.Crash()
 	}
 	if err := how.do(a, d); err != nil {
-		return at, fmt.Errorf("%s is %s: %w", d.path, how.what, err)
+		return at, fmt.Errorf("%s is %s: %w", d.path, how.description, err)
 	}
 	if ended {
 		return at, errors.Join(a.start(d.node), a.startWriters(d.node))
@@ -235,48 +235,48 @@ func (a *act) displaceNow(how *displacement, d displaced, role string) (int64, e
 
 // makeBackup copies the primary's database and WAL under the write lock. The shell's .backup is unsuitable:
 // it restarts after every commit and never finishes under heavy writes.
-func (a *act) makeBackup(d *displaced) error {
+func (a *injector) makeBackup(d *displacementTarget) error {
 	path := d.primary.DB(d.name)
-	d.other = filepath.Join(a.dir, fmt.Sprintf("backup-%s-%d.db", d.name, app.Clock()))
+	d.replacement = filepath.Join(a.dir, fmt.Sprintf("backup-%s-%d.db", d.name, app.Clock()))
 	return errors.Join(
 		command("sqlite3", "-bail", "-cmd", ".timeout 5000", path, "BEGIN IMMEDIATE",
-			fmt.Sprintf(".shell cp '%s' '%s' && cp '%s-wal' '%s-wal'", path, d.other, path, d.other), "ROLLBACK"),
-		command("sqlite3", d.other, "PRAGMA wal_checkpoint(TRUNCATE)"))
+			fmt.Sprintf(".shell cp '%s' '%s' && cp '%s-wal' '%s-wal'", path, d.replacement, path, d.replacement), "ROLLBACK"),
+		command("sqlite3", d.replacement, "PRAGMA wal_checkpoint(TRUNCATE)"))
 }
 
 // makeDivergedBackup creates a backup and adds foreign commits to it.
-func (a *act) makeOther(d *displaced) error {
-	return errors.Join(a.makeBackup(d), a.strangeCommits(*d, d.other))
+func (a *injector) makeDivergedBackup(d *displacementTarget) error {
+	return errors.Join(a.makeBackup(d), a.writeForeignCommits(*d, d.replacement))
 }
 
 // makeHotBackup is like makeDivergedBackup, but copies the files while they are in use, so that the newest
 // commits are in the WAL.
-func (a *act) makeHotBackup(d *displaced) error {
+func (a *injector) makeHotBackup(d *displacementTarget) error {
 	if err := a.makeBackup(d); err != nil {
 		return err
 	}
-	c, err := app.Open(d.other, app.Settings{Busy: 5 * time.Second})
+	c, err := app.Open(d.replacement, app.Settings{Busy: 5 * time.Second})
 	if err != nil {
 		return err
 	}
-	hot := filepath.Join(d.other+"-hot", filepath.Base(d.path))
-	err = errors.Join(c.Exec("SELECT count(*) FROM last"), a.strangeCommits(*d, d.other),
-		os.Mkdir(filepath.Dir(hot), 0o755), command("cp", d.other, hot), command("cp", d.other+"-wal", hot+"-wal"), c.Close())
-	d.other = hot
+	hot := filepath.Join(d.replacement+"-hot", filepath.Base(d.path))
+	err = errors.Join(c.Exec("SELECT count(*) FROM last"), a.writeForeignCommits(*d, d.replacement),
+		os.Mkdir(filepath.Dir(hot), 0o755), command("cp", d.replacement, hot), command("cp", d.replacement+"-wal", hot+"-wal"), c.Close())
+	d.replacement = hot
 	return err
 }
 
 // foreignWorker is the writer index used for files that do not belong to the cluster. It is the highest
 // index available for one database on one node.
-const strangeWorker = 98
+const foreignWorker = 98
 
-func strange(worker int64) bool { return worker%100 == strangeWorker+1 }
+func isForeignWorker(worker int64) bool { return worker%100 == foreignWorker+1 }
 
 // writeForeignCommits runs an application that commits to a file that does not belong to the cluster.
-func (a *act) strangeCommits(d displaced, path string) error {
-	worker := a.worker(d.node, slices.Index(a.Databases, d.name), strangeWorker)
+func (a *injector) writeForeignCommits(d displacementTarget, path string) error {
+	worker := a.worker(d.node, slices.Index(a.Databases, d.name), foreignWorker)
 	c, err := a.Apps.Start("bank", "--db", path, "--reopen", "--supervised", "--for", "600ms", "--count", "20",
-		"--worker", fmt.Sprint(worker), "--seed", fmt.Sprint(a.rng.Uint64()), "--oracle", a.record(d.name, worker))
+		"--worker", fmt.Sprint(worker), "--seed", fmt.Sprint(a.rng.Uint64()), "--oracle", a.recordPath(d.name, worker))
 	if err != nil {
 		return err
 	}
@@ -286,14 +286,14 @@ func (a *act) strangeCommits(d displaced, path string) error {
 
 // awaitMarkerCommit waits for a commit that is on every node and newer than any existing backup, and
 // returns its key. If a failover discards the candidate, it tries a later commit.
-func (a *act) landmark(d displaced) (row oracle.Key, err error) {
+func (a *injector) awaitMarkerCommit(d displacementTarget) (row oracle.Key, err error) {
 	path := a.Nodes[0].DB(d.name)
 	before, err := newestCommit(path)
 	if err != nil {
 		return row, err
 	}
-	for err = a.goesOn(a.ctx); err == nil; err = a.pause(20*time.Millisecond, 20*time.Millisecond) {
-		if row, err = newestCommit(path); err != nil || row != before && a.everywhere(d.name, row) {
+	for err = a.awaitWrites(a.ctx); err == nil; err = a.pause(20*time.Millisecond, 20*time.Millisecond) {
+		if row, err = newestCommit(path); err != nil || row != before && a.reachesAllNodes(d.name, row) {
 			return row, err
 		}
 	}
@@ -301,7 +301,7 @@ func (a *act) landmark(d displaced) (row oracle.Key, err error) {
 }
 
 // reachesAllNodes reports whether all nodes have a commit within five seconds.
-func (a *act) everywhere(database string, row oracle.Key) bool {
+func (a *injector) reachesAllNodes(database string, row oracle.Key) bool {
 	began := time.Now()
 	for _, n := range a.Nodes {
 		for !hasCommit(n.DB(database), row) {
@@ -314,7 +314,7 @@ func (a *act) everywhere(database string, row oracle.Key) bool {
 }
 
 // awaitCommit waits until the database at path contains a commit.
-func (a *act) await(row oracle.Key, path string) error {
+func (a *injector) awaitCommit(row oracle.Key, path string) error {
 	for !hasCommit(path, row) {
 		if err := a.pause(20*time.Millisecond, 20*time.Millisecond); err != nil {
 			return fmt.Errorf("wait for commit %v in %s: %w", row, path, err)
@@ -325,45 +325,45 @@ func (a *act) await(row oracle.Key, path string) error {
 
 // awaitStarted waits until a node serves all databases. It restarts the node as often as needed, because a
 // node that joins while there is no leader exits.
-func (a *act) started(n *testcluster.Node) error {
+func (a *injector) awaitStarted(n *testcluster.Node) error {
 	for {
 		if err := a.settle(a.ctx); err != nil {
 			return err
 		}
-		if err := a.inHand(a.ctx, n); err == nil || a.ctx.Err() != nil {
+		if err := a.awaitServing(a.ctx, n); err == nil || a.ctx.Err() != nil {
 			return err
 		}
 	}
 }
 
 // awaitShipped waits until another node has the target's latest commit.
-func (a *act) shipped(d displaced) error {
+func (a *injector) awaitShipped(d displacementTarget) error {
 	row, err := newestCommit(d.path)
 	if err != nil {
 		return err
 	}
-	return a.await(row, a.Nodes[(a.index(d.node)+1)%len(a.Nodes)].DB(d.name))
+	return a.awaitCommit(row, a.Nodes[(a.index(d.node)+1)%len(a.Nodes)].DB(d.name))
 }
 
 // newestCommit returns the key of the row most recently added to the database at path.
 func newestCommit(path string) (row oracle.Key, err error) {
-	err = ask(path, "SELECT worker, seq FROM register ORDER BY rowid DESC LIMIT 1", &row.Worker, &row.Seq)
+	err = queryRow(path, "SELECT worker, seq FROM register ORDER BY rowid DESC LIMIT 1", &row.Worker, &row.Seq)
 	return row, err
 }
 
 // hasCommit reports whether a row can be read from the database at path.
 func hasCommit(path string, row oracle.Key) bool {
 	var n int
-	err := ask(path, fmt.Sprintf("SELECT count(*) FROM register WHERE worker=%d AND seq=%d", row.Worker, row.Seq), &n)
+	err := queryRow(path, fmt.Sprintf("SELECT count(*) FROM register WHERE worker=%d AND seq=%d", row.Worker, row.Seq), &n)
 	return err == nil && n == 1
 }
 
-func ask(path, query string, answer ...any) error {
+func queryRow(path, query string, dest ...any) error {
 	c, err := app.Open(path, app.Settings{Busy: time.Second})
 	if err != nil {
 		return err
 	}
-	return errors.Join(c.Row(query, answer...), c.Close())
+	return errors.Join(c.Row(query, dest...), c.Close())
 }
 
 func removeDatabase(path string) error { return removeSuffixed(path, "", "-wal", "-shm") }

@@ -14,148 +14,148 @@ import (
 
 // fault describes one kind of failure that can be injected into a cluster.
 type fault struct {
-	part    string // heading for this fault and the following ones, up to the next heading
-	name    string
-	does    string                // human-readable description
-	prepare func(*setup, Options) // adjusts the cluster's setup; nil for the default
-	inject  func(*act) error      // injects the fault and ends it; the caller waits for recovery
+	section     string // heading for this fault and the following ones, up to the next heading
+	name        string
+	description string                // human-readable description
+	prepare     func(*setup, Options) // adjusts the cluster's setup; nil for the default
+	inject      func(*injector) error // injects the fault and ends it; the caller waits for recovery
 }
 
 func (f fault) label() string { return f.name }
 
 // faults lists all faults.
 var faults = []fault{
-	{part: "Killed", name: "kill-primary",
-		does:   "lsnode on the primary's host is killed; its guard and the application live",
-		inject: (*act).killPrimary},
-	{name: "kill-host", does: "the primary's host dies: lsnode, guard and application",
-		inject: (*act).killPrimaryHost},
-	{name: "kill-unguarded", does: "lsnode and its guard are killed, and the application goes on writing",
-		inject: (*act).killUnguarded},
-	{name: "kill-guard", does: "every guard is killed, and then the primary's lsnode",
-		inject: (*act).killGuard},
-	{name: "kill-follower", does: "a follower is killed",
-		inject: (*act).killFollower},
-	{name: "kill-majority", does: "two of three nodes are killed",
-		inject: (*act).killMajority},
-	{name: "kill-all", does: "all nodes are killed at once, or all hosts",
-		inject: (*act).killAll},
-	{name: "kill-crowded", does: "the primary is killed while the cluster has many databases",
-		prepare: (*setup).withMany, inject: (*act).killPrimary},
-	{name: "terminate", does: "the primary is stopped in order",
-		inject: (*act).terminate},
-	{name: "terminate-several", does: "two nodes or all are stopped at the same time",
-		inject: (*act).terminateSeveral},
-	{part: "Stopped, and let go on", name: "stop-primary",
-		does:   "lsnode on the primary stands still for a while, and goes on",
-		inject: (*act).stopPrimary},
-	{name: "stop-application", does: "lsnode and application on the primary stand still, and go on",
-		inject: (*act).stopApplication},
-	{name: "stop-host", does: "everything on the primary's host stands still, as in a suspended machine, and goes on",
-		inject: (*act).stopHost},
-	{name: "stop-follower", does: "a follower stands still, and goes on",
-		inject: (*act).stopFollower},
-	{part: "Cut off", name: "cut-primary", does: "all packets of the primary are dropped",
-		inject: (*act).cutPrimary},
-	{name: "cut-follower", does: "all packets of a follower are dropped",
-		inject: (*act).cutFollower},
-	{name: "one-way", does: "the primary can only send, or only receive",
-		inject: (*act).oneWay},
-	{name: "unplug", does: "the primary's link goes down",
-		inject: (*act).unplug},
-	{name: "flapping", does: "one node after the other is cut off for moments",
-		inject: (*act).flapping},
-	{name: "lossy", does: "every link loses packets",
-		inject: (*act).lossy},
-	{name: "slow", does: "every packet is late",
-		inject: (*act).slow},
-	{name: "nats-down", does: "the NATS server that carries the commits dies",
-		prepare: (*setup).withNATS, inject: (*act).natsDown},
-	{name: s3Down, does: "the archive's store dies or hangs, and perhaps a node too",
-		prepare: (*setup).withArchive, inject: (*act).storeDown},
-	{part: "Filled and spoiled disks", name: "full-primary", does: "the primary's disk is full for a while",
-		prepare: (*setup).withDisks, inject: (*act).fullPrimary},
-	{name: "full-follower", does: "a follower's disk is full for a while",
-		prepare: (*setup).withDisks, inject: (*act).fullFollower},
-	{name: "stray-write", does: "root removes a follower's read-only mark, and writes to the copy",
-		inject: (*act).strayWrite},
-	{name: "emptied", does: "a node comes back with an empty disk",
-		inject: (*act).emptied},
-	{name: "seeding", does: "a node is killed again and again while it gets its first copy",
-		prepare: (*setup).withBulk, inject: (*act).seeding},
-	{part: "Files that people displace", name: "file-removed", does: "somebody removes a database's file",
+	{section: "Killed", name: "kill-primary",
+		description: "lsnode on the primary's host is killed; its guard and the application live",
+		inject:      (*injector).killPrimary},
+	{name: "kill-host", description: "the primary's host dies: lsnode, guard and application",
+		inject: (*injector).killPrimaryHost},
+	{name: "kill-unguarded", description: "lsnode and its guard are killed, and the application goes on writing",
+		inject: (*injector).killUnguarded},
+	{name: "kill-guard", description: "every guard is killed, and then the primary's lsnode",
+		inject: (*injector).killGuard},
+	{name: "kill-follower", description: "a follower is killed",
+		inject: (*injector).killFollower},
+	{name: "kill-majority", description: "two of three nodes are killed",
+		inject: (*injector).killMajority},
+	{name: "kill-all", description: "all nodes are killed at once, or all hosts",
+		inject: (*injector).killAll},
+	{name: "kill-crowded", description: "the primary is killed while the cluster has many databases",
+		prepare: (*setup).withIdleDatabases, inject: (*injector).killPrimary},
+	{name: "terminate", description: "the primary is stopped in order",
+		inject: (*injector).terminate},
+	{name: "terminate-several", description: "two nodes or all are stopped at the same time",
+		inject: (*injector).terminateSeveral},
+	{section: "Stopped, and let go on", name: "stop-primary",
+		description: "lsnode on the primary stands still for a while, and goes on",
+		inject:      (*injector).stopPrimary},
+	{name: "stop-application", description: "lsnode and application on the primary stand still, and go on",
+		inject: (*injector).stopApplication},
+	{name: "stop-host", description: "everything on the primary's host stands still, as in a suspended machine, and goes on",
+		inject: (*injector).stopHost},
+	{name: "stop-follower", description: "a follower stands still, and goes on",
+		inject: (*injector).stopFollower},
+	{section: "Cut off", name: "cut-primary", description: "all packets of the primary are dropped",
+		inject: (*injector).cutPrimary},
+	{name: "cut-follower", description: "all packets of a follower are dropped",
+		inject: (*injector).cutFollower},
+	{name: "one-way", description: "the primary can only send, or only receive",
+		inject: (*injector).oneWay},
+	{name: "unplug", description: "the primary's link goes down",
+		inject: (*injector).unplug},
+	{name: "flapping", description: "one node after the other is cut off for moments",
+		inject: (*injector).flapping},
+	{name: "lossy", description: "every link loses packets",
+		inject: (*injector).lossy},
+	{name: "slow", description: "every packet is late",
+		inject: (*injector).slow},
+	{name: "nats-down", description: "the NATS server that carries the commits dies",
+		prepare: (*setup).withNATS, inject: (*injector).natsDown},
+	{name: s3Down, description: "the archive's store dies or hangs, and perhaps a node too",
+		prepare: (*setup).withArchive, inject: (*injector).storeDown},
+	{section: "Filled and spoiled disks", name: "full-primary", description: "the primary's disk is full for a while",
+		prepare: (*setup).withDisks, inject: (*injector).fullPrimary},
+	{name: "full-follower", description: "a follower's disk is full for a while",
+		prepare: (*setup).withDisks, inject: (*injector).fullFollower},
+	{name: "stray-write", description: "root removes a follower's read-only mark, and writes to the copy",
+		inject: (*injector).strayWrite},
+	{name: "emptied", description: "a node comes back with an empty disk",
+		inject: (*injector).wipeFollower},
+	{name: "seeding", description: "a node is killed again and again while it gets its first copy",
+		prepare: (*setup).withBulk, inject: (*injector).killWhileSeeding},
+	{section: "Files that people displace", name: "file-removed", description: "somebody removes a database's file",
 		prepare: (*setup).withSupervisor, inject: displace(fileRemoved)},
-	{name: "file-moved", does: "somebody puts another file in its place with `mv`",
+	{name: "file-moved", description: "somebody puts another file in its place with `mv`",
 		prepare: (*setup).withSupervisor, inject: displace(fileMoved, fileMovedOver)},
-	{name: "file-copied", does: "somebody writes another file over it with `cp`",
+	{name: "file-copied", description: "somebody writes another file over it with `cp`",
 		prepare: (*setup).withSupervisor, inject: displace(fileCopied, fileCopiedOver)},
-	{name: "file-copied-down", does: "the same while nothing runs",
+	{name: "file-copied-down", description: "the same while nothing runs",
 		prepare: (*setup).withSupervisor, inject: displace(fileCopiedDown)},
-	{name: "wal-disagrees", does: "WAL and index disagree: the `-wal` is removed, or the file is overwritten slowly",
+	{name: "wal-disagrees", description: "WAL and index disagree: the `-wal` is removed, or the file is overwritten slowly",
 		prepare: (*setup).withSupervisor, inject: displace(walRemoved, fileCopiedSlowly)},
-	{name: "file-anew", does: "the file is removed, and an application makes a new one",
-		prepare: (*setup).withSupervisor, inject: displace(fileAnew)},
-	{name: "file-restored", does: "somebody puts an old backup in its place",
+	{name: "file-anew", description: "the file is removed, and an application makes a new one",
+		prepare: (*setup).withSupervisor, inject: displace(fileRecreated)},
+	{name: "file-restored", description: "somebody puts an old backup in its place",
 		prepare: (*setup).withSupervisor, inject: displace(fileRestored, fileRestoredWAL)},
-	{name: "file-gone", does: "the file is gone when a node starts",
+	{name: "file-gone", description: "the file is gone when a node starts",
 		prepare: (*setup).withSupervisor, inject: displace(fileGone)},
-	{name: "data-gone", does: "the file is there when a node starts, and its data dir is gone",
+	{name: "data-gone", description: "the file is there when a node starts, and its data dir is gone",
 		prepare: (*setup).withSupervisor, inject: displace(dataGone)},
-	{part: "Hosts that change", name: "readdressed", does: "all hosts come up with one another's addresses",
-		inject: (*act).readdress},
-	{name: "cloned", does: "a host is cloned, and the clone runs beside it",
-		prepare: (*setup).withSpare, inject: (*act).clone},
-	{name: "replaced", does: "a host is lost for good, and a new one takes its name",
-		inject: (*act).replaceHost},
-	{part: "Several at once", name: "several",
-		does:   "the network is bad, and something is killed or stands still meanwhile",
-		inject: (*act).several},
-	{part: "Two hosts and an archive that votes", name: "two-kill-primary", does: "the primary's lsnode is killed",
-		prepare: (*setup).withTwo, inject: two((*act).killPrimary)},
-	{name: "two-kill-host", does: "the primary's host dies",
-		prepare: (*setup).withTwo, inject: two((*act).killPrimaryHost)},
-	{name: "two-kill-follower", does: "the other host dies",
-		prepare: (*setup).withTwo, inject: two((*act).killFollower)},
-	{name: "two-kill-all", does: "both hosts die",
-		prepare: (*setup).withTwo, inject: two((*act).killAll)},
-	{name: "two-in-turn", does: "one host dies, and once the other writes, that one too; either comes back first",
-		prepare: (*setup).withTwo, inject: two((*act).oneAfterTheOther)},
-	{name: "two-stop-primary", does: "lsnode on the primary stands still, and goes on",
-		prepare: (*setup).withTwo, inject: two((*act).stopPrimary)},
-	{name: "two-stop-host", does: "the primary's host stands still, and goes on",
-		prepare: (*setup).withTwo, inject: two((*act).stopHost)},
-	{name: "two-stop-follower", does: "the other host stands still, and goes on",
-		prepare: (*setup).withTwo, inject: two((*act).stopFollower)},
-	{name: "two-cut-primary", does: "the primary loses the other host and the store",
-		prepare: (*setup).withTwo, inject: two((*act).cutTwo)},
-	{name: "two-apart", does: "the hosts lose each other, and perhaps the primary also loses the store",
-		prepare: (*setup).withTwo, inject: two((*act).apart)},
-	{name: "two-store-cut", does: "one host or both lose the store, and perhaps a host dies",
-		prepare: (*setup).withTwo, inject: two((*act).storeCut)},
-	{name: "two-store-slow", does: "the store answers slowly while a host dies or stands still",
-		prepare: (*setup).withTwo, inject: two((*act).storeSlow)},
-	{name: "two-store-failing", does: "the store refuses requests, and loses answers to what it has done",
-		prepare: (*setup).withTwo, inject: two((*act).storeFailing)},
-	{name: "two-store-full", does: "the store accepts nothing",
-		prepare: (*setup).withTwo, inject: two((*act).storeFull)},
-	{name: "two-full-primary", does: "the primary's disk is full for a while",
-		prepare: (*setup).withTwoDisks, inject: two((*act).fullPrimary)},
-	{name: "two-full-follower", does: "the other host's disk is full for a while",
-		prepare: (*setup).withTwoDisks, inject: two((*act).fullFollower)},
-	{name: "two-replaced", does: "a host is lost for good, and a new one takes its name",
-		prepare: (*setup).withTwo, inject: two((*act).replaceHost)},
+	{section: "Hosts that change", name: "readdressed", description: "all hosts come up with one another's addresses",
+		inject: (*injector).readdress},
+	{name: "cloned", description: "a host is cloned, and the clone runs beside it",
+		prepare: (*setup).withSpare, inject: (*injector).clone},
+	{name: "replaced", description: "a host is lost for good, and a new one takes its name",
+		inject: (*injector).replaceHost},
+	{section: "Several at once", name: "several",
+		description: "the network is bad, and something is killed or stands still meanwhile",
+		inject:      (*injector).several},
+	{section: "Two hosts and an archive that votes", name: "two-kill-primary", description: "the primary's lsnode is killed",
+		prepare: (*setup).withTwo, inject: two((*injector).killPrimary)},
+	{name: "two-kill-host", description: "the primary's host dies",
+		prepare: (*setup).withTwo, inject: two((*injector).killPrimaryHost)},
+	{name: "two-kill-follower", description: "the other host dies",
+		prepare: (*setup).withTwo, inject: two((*injector).killFollower)},
+	{name: "two-kill-all", description: "both hosts die",
+		prepare: (*setup).withTwo, inject: two((*injector).killAll)},
+	{name: "two-in-turn", description: "one host dies, and once the other writes, that one too; either comes back first",
+		prepare: (*setup).withTwo, inject: two((*injector).oneAfterTheOther)},
+	{name: "two-stop-primary", description: "lsnode on the primary stands still, and goes on",
+		prepare: (*setup).withTwo, inject: two((*injector).stopPrimary)},
+	{name: "two-stop-host", description: "the primary's host stands still, and goes on",
+		prepare: (*setup).withTwo, inject: two((*injector).stopHost)},
+	{name: "two-stop-follower", description: "the other host stands still, and goes on",
+		prepare: (*setup).withTwo, inject: two((*injector).stopFollower)},
+	{name: "two-cut-primary", description: "the primary loses the other host and the store",
+		prepare: (*setup).withTwo, inject: two((*injector).cutTwo)},
+	{name: "two-apart", description: "the hosts lose each other, and perhaps the primary also loses the store",
+		prepare: (*setup).withTwo, inject: two((*injector).partitionHosts)},
+	{name: "two-store-cut", description: "one host or both lose the store, and perhaps a host dies",
+		prepare: (*setup).withTwo, inject: two((*injector).storeCut)},
+	{name: "two-store-slow", description: "the store answers slowly while a host dies or stands still",
+		prepare: (*setup).withTwo, inject: two((*injector).storeSlow)},
+	{name: "two-store-failing", description: "the store refuses requests, and loses answers to what it has done",
+		prepare: (*setup).withTwo, inject: two((*injector).storeFailing)},
+	{name: "two-store-full", description: "the store accepts nothing",
+		prepare: (*setup).withTwo, inject: two((*injector).storeFull)},
+	{name: "two-full-primary", description: "the primary's disk is full for a while",
+		prepare: (*setup).withTwoDisks, inject: two((*injector).fullPrimary)},
+	{name: "two-full-follower", description: "the other host's disk is full for a while",
+		prepare: (*setup).withTwoDisks, inject: two((*injector).fullFollower)},
+	{name: "two-replaced", description: "a host is lost for good, and a new one takes its name",
+		prepare: (*setup).withTwo, inject: two((*injector).replaceHost)},
 }
 
 // injector holds the state of one injection of a fault.
-type act struct {
-	*scene
-	ctx     context.Context
-	rng     *rand.Rand
-	excused []history.Exception // exceptions that last until the cluster has recovered
+type injector struct {
+	*scenario
+	ctx            context.Context
+	rng            *rand.Rand
+	openExceptions []history.Exception // exceptions that last until the cluster has recovered
 }
 
 // pause sleeps for a random duration between least and most, or until the context is done.
-func (a *act) pause(least, most time.Duration) error {
+func (a *injector) pause(least, most time.Duration) error {
 	select {
 	case <-a.ctx.Done():
 		return a.ctx.Err()
@@ -166,7 +166,7 @@ func (a *act) pause(least, most time.Duration) error {
 
 // recordFault adds a fault on node n to the history and returns its time. takeover is true if n is the
 // primary and another node must take over.
-func (a *act) fault(what string, n *testcluster.Node, takeover bool) int64 {
+func (a *injector) recordFault(what string, n *testcluster.Node, takeover bool) int64 {
 	f := history.Fault{What: what, At: app.Clock()}
 	if n != nil {
 		f.Node = n.Name
@@ -179,35 +179,35 @@ func (a *act) fault(what string, n *testcluster.Node, takeover bool) int64 {
 }
 
 // recordException exempts a node from the write checks, the read checks or both, between from and now.
-func (a *act) except(n *testcluster.Node, from int64, writes, reads bool, why string) {
+func (a *injector) recordException(n *testcluster.Node, from int64, writes, reads bool, why string) {
 	a.file.Exception(history.Exception{Node: n.Name, From: from, Until: app.Clock(), Writes: writes, Reads: reads,
 		Why: why})
 }
 
 // exceptReads exempts a node from the read checks until the cluster has recovered.
-func (a *act) exceptReads(n *testcluster.Node, from int64, why string) {
-	a.excused = append(a.excused, history.Exception{Node: n.Name, From: from, Reads: true, Why: why})
+func (a *injector) exceptReads(n *testcluster.Node, from int64, why string) {
+	a.openExceptions = append(a.openExceptions, history.Exception{Node: n.Name, From: from, Reads: true, Why: why})
 }
 
 // closeExceptions ends the open exceptions and adds them to the history.
-func (a *act) excuse() {
-	for _, x := range a.excused {
+func (a *injector) closeExceptions() {
+	for _, x := range a.openExceptions {
 		x.Until = app.Clock()
 		a.file.Exception(x)
 	}
-	a.excused = nil
+	a.openExceptions = nil
 }
 
 // primary waits until an application commits, and returns the primary.
-func (a *act) primary() (*testcluster.Node, error) {
-	if err := a.goesOn(a.ctx); err != nil {
+func (a *injector) primary() (*testcluster.Node, error) {
+	if err := a.awaitWrites(a.ctx); err != nil {
 		return nil, err
 	}
 	return a.WaitPrimary(a.ctx)
 }
 
 // follower waits for a primary and returns a random other node.
-func (a *act) follower() (*testcluster.Node, error) {
+func (a *injector) follower() (*testcluster.Node, error) {
 	primary, err := a.WaitPrimary(a.ctx)
 	if err != nil {
 		return nil, err
@@ -217,10 +217,10 @@ func (a *act) follower() (*testcluster.Node, error) {
 }
 
 // otherHosts returns the host numbers of all nodes except n.
-func (a *act) others(n *testcluster.Node) (all []int) {
+func (a *injector) otherHosts(n *testcluster.Node) (all []int) {
 	for _, m := range a.Nodes {
 		if m != n {
-			all = append(all, a.number(m))
+			all = append(all, a.hostNumber(m))
 		}
 	}
 	return all
@@ -228,15 +228,15 @@ func (a *act) others(n *testcluster.Node) (all []int) {
 
 // awaitTakeover waits until an application commits on a node other than old, or on any node if old is nil.
 // It then pauses briefly.
-func (a *act) takenOver(old *testcluster.Node, since int64) error {
-	if _, _, err := testcluster.Heir(a.ctx, a.leading(), old, since); err != nil {
+func (a *injector) awaitTakeover(old *testcluster.Node, since int64) error {
+	if _, _, err := testcluster.Heir(a.ctx, a.firstWriters(), old, since); err != nil {
 		return err
 	}
 	return a.pause(0, 700*time.Millisecond)
 }
 
 // resume continues a suspended node, or restarts it if its guard has killed it in the meantime.
-func (a *act) resume(n *testcluster.Node) error {
+func (a *injector) resume(n *testcluster.Node) error {
 	if err := n.Cont(); err == nil {
 		return nil
 	}
@@ -244,7 +244,7 @@ func (a *act) resume(n *testcluster.Node) error {
 }
 
 // start restarts those of the given nodes that are not running.
-func (a *act) start(nodes ...*testcluster.Node) error {
+func (a *injector) start(nodes ...*testcluster.Node) error {
 	var errs []error
 	for _, n := range nodes {
 		if !n.Running() {
@@ -255,12 +255,12 @@ func (a *act) start(nodes ...*testcluster.Node) error {
 }
 
 // several injects a network fault and a process fault concurrently.
-func (a *act) several() error {
-	networks := []func(*act) error{(*act).lossy, (*act).slow, (*act).flapping}
-	processes := []func(*act) error{(*act).killPrimaryHost, (*act).killFollower, (*act).killAll, (*act).stopFollower,
-		(*act).killMajority, (*act).killGuard}
+func (a *injector) several() error {
+	networks := []func(*injector) error{(*injector).lossy, (*injector).slow, (*injector).flapping}
+	processes := []func(*injector) error{(*injector).killPrimaryHost, (*injector).killFollower, (*injector).killAll, (*injector).stopFollower,
+		(*injector).killMajority, (*injector).killGuard}
 	one, other := networks[a.rng.IntN(len(networks))], processes[a.rng.IntN(len(processes))]
-	beside := &act{scene: a.scene, ctx: a.ctx, rng: rand.New(rand.NewPCG(a.rng.Uint64(), 3))}
+	beside := &injector{scenario: a.scenario, ctx: a.ctx, rng: rand.New(rand.NewPCG(a.rng.Uint64(), 3))}
 	ended := make(chan error, 1)
 	go func() { ended <- one(beside) }() // the result is received below
 	err := other(a)

@@ -17,7 +17,7 @@ import (
 const idleDatabases = 150
 
 // withIdleDatabases makes every node replicate many databases that are never written.
-func (u *setup) withMany(Options) {
+func (u *setup) withIdleDatabases(Options) {
 	for i := range idleDatabases {
 		u.idle = append(u.idle, fmt.Sprintf("idle%d", i))
 	}
@@ -27,14 +27,14 @@ func (u *setup) withMany(Options) {
 func (u *setup) withSpare(Options) { u.Spare = 1 }
 
 // terminateSeveral sends SIGTERM to two or more nodes concurrently, as when several hosts reboot.
-func (a *act) terminateSeveral() error {
+func (a *injector) terminateSeveral() error {
 	nodes := a.rng.Perm(len(a.Nodes))[:2+a.rng.IntN(len(a.Nodes)-1)]
 	var ends errgroup.Group
 	var ended []*testcluster.Node
 	for _, i := range nodes {
 		n := a.Nodes[i]
 		ended = append(ended, n)
-		a.fault(fmt.Sprintf("SIGTERM of lsnode, of %d", len(nodes)), n, false)
+		a.recordFault(fmt.Sprintf("SIGTERM of lsnode, of %d", len(nodes)), n, false)
 		ends.Go(func() error {
 			err := n.Terminate(30 * time.Second)
 			if errors.Is(err, testcluster.ErrKilled) {
@@ -48,19 +48,19 @@ func (a *act) terminateSeveral() error {
 }
 
 // readdress kills all hosts and restarts them with their addresses rotated.
-func (a *act) readdress() error {
-	type place struct {
+func (a *injector) readdress() error {
+	type endpoint struct {
 		space  testcluster.Namespace
 		listen string
 	}
-	var places []place
+	var endpoints []endpoint
 	for _, n := range a.Nodes {
-		a.fault("all hosts are stopped and change their addresses", n, false)
-		places = append(places, place{n.Space, n.Listen})
+		a.recordFault("all hosts are stopped and change their addresses", n, false)
+		endpoints = append(endpoints, endpoint{n.Space, n.Listen})
 		a.killHost(n)
 	}
 	for i, n := range a.Nodes {
-		p := places[(i+1)%len(places)]
+		p := endpoints[(i+1)%len(endpoints)]
 		n.Space, n.Listen = p.space, p.listen
 	}
 	var starts errgroup.Group
@@ -72,12 +72,12 @@ func (a *act) readdress() error {
 
 // clone copies a follower's host and runs the clone alongside the original, possibly while the primary is
 // killed. The clone must never become primary. Its data is not checked afterwards.
-func (a *act) clone() (err error) {
+func (a *injector) clone() (err error) {
 	n, err := a.follower()
 	if err != nil {
 		return err
 	}
-	a.fault("its host is copied, and the copy runs beside it", n, false)
+	a.recordFault("its host is copied, and the copy runs beside it", n, false)
 	if err := n.Terminate(30 * time.Second); err != nil {
 		return err
 	}
@@ -89,21 +89,21 @@ func (a *act) clone() (err error) {
 	if err := a.StartNode(n); err != nil {
 		return err
 	}
-	if err := a.inHand(a.ctx, n); err != nil {
+	if err := a.awaitServing(a.ctx, n); err != nil {
 		return err
 	}
-	body := a.bodyOf(n, to)
-	if err := body.Start(); err != nil {
+	cloned := a.cloneNode(n, to)
+	if err := cloned.Start(); err != nil {
 		return err
 	}
 	defer func() {
-		body.Kill()
-		err = errors.Join(err, body.KillGuards())
+		cloned.Kill()
+		err = errors.Join(err, cloned.KillGuards())
 	}()
 	watching, stop := context.WithCancel(a.ctx)
 	wasPrimary := make(chan bool, 1)
 	go func() { // the result is received below
-		_, err := body.WaitFor(watching, "what must not be", testcluster.IsPrimary)
+		_, err := cloned.WaitFor(watching, "what must not be", testcluster.IsPrimary)
 		wasPrimary <- err == nil
 	}()
 	if a.rng.IntN(2) == 0 {
@@ -119,7 +119,7 @@ func (a *act) clone() (err error) {
 }
 
 // cloneNode returns a node that runs on the spare host from dir, a copy of n's files.
-func (a *act) bodyOf(n *testcluster.Node, dir string) *testcluster.Node {
+func (a *injector) cloneNode(n *testcluster.Node, dir string) *testcluster.Node {
 	c := n.NodeConfig
 	host := len(a.Nodes) + 1
 	c.Space, c.Listen = a.Network.Space(host), a.Network.Address(host)+":7400"
@@ -137,12 +137,12 @@ func (a *act) bodyOf(n *testcluster.Node, dir string) *testcluster.Node {
 
 // replaceHost kills a follower's host, removes it from the cluster, and joins an empty host under the same
 // name.
-func (a *act) replaceHost() error {
+func (a *injector) replaceHost() error {
 	n, err := a.follower()
 	if err != nil {
 		return err
 	}
-	a.fault("its host is lost, it is removed, and a new host joins", n, false)
+	a.recordFault("its host is lost, it is removed, and a new host joins", n, false)
 	a.killHost(n)
 	for removed := false; !removed; { // retry, because the primary may change
 		primary, err := a.WaitPrimary(a.ctx)
@@ -156,5 +156,5 @@ func (a *act) replaceHost() error {
 			return errors.Join(perr, err)
 		}
 	}
-	return errors.Join(a.empty(n), a.start(n))
+	return errors.Join(a.wipeHost(n), a.start(n))
 }

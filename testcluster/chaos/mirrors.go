@@ -13,34 +13,34 @@ import (
 // mirrors holds two consumers of the first database's change stream. They start at different nodes, and
 // each switches to another node when its own fails.
 type mirrors struct {
-	of   map[string][2]*mirror.Mirror
-	stop context.CancelFunc
-	wg   sync.WaitGroup
+	byDatabase map[string][2]*mirror.Mirror
+	stop       context.CancelFunc
+	wg         sync.WaitGroup
 
-	mu    sync.Mutex
-	wrong []string // guarded by mu
+	mu       sync.Mutex
+	problems []string // guarded by mu
 }
 
-func (s *scene) startMirrors(ctx context.Context) *mirrors {
+func (s *scenario) startMirrors(ctx context.Context) *mirrors {
 	ctx, cancel := context.WithCancel(ctx)
-	all := &mirrors{of: map[string][2]*mirror.Mirror{}, stop: cancel}
+	all := &mirrors{byDatabase: map[string][2]*mirror.Mirror{}, stop: cancel}
 	for _, name := range s.Databases[:1] { // only the first database, to limit the load
 		pair := [2]*mirror.Mirror{mirror.New(name), mirror.New(name)}
-		all.of[name] = pair
+		all.byDatabase[name] = pair
 		for i, m := range pair {
-			all.wg.Go(func() { all.note(m.Follow(ctx, s.Nodes, i, nil)) })
+			all.wg.Go(func() { all.recordError(m.Follow(ctx, s.Nodes, i, nil)) })
 		}
 	}
 	return all
 }
 
-func (m *mirrors) note(err error) {
+func (m *mirrors) recordError(err error) {
 	if err == nil {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.wrong = append(m.wrong, err.Error())
+	m.problems = append(m.problems, err.Error())
 }
 
 // end stops the mirrors and waits for them.
@@ -51,9 +51,9 @@ func (m *mirrors) end() {
 
 // collectMirrors lets the mirrors catch up, then compares them with the primary's database and with each
 // other. The writers must have stopped.
-func (s *scene) collectMirrors(ctx context.Context) error {
+func (s *scenario) collectMirrors(ctx context.Context) error {
 	s.mirrors.end()
-	for name, pair := range s.mirrors.of {
+	for name, pair := range s.mirrors.byDatabase {
 		primary, err := s.WaitPrimary(ctx)
 		if err != nil {
 			return err
@@ -67,7 +67,7 @@ func (s *scene) collectMirrors(ctx context.Context) error {
 			return err
 		}
 		for i, m := range pair {
-			if len(s.mirrors.wrong) > 0 {
+			if len(s.mirrors.problems) > 0 {
 				break
 			}
 			err := m.Follow(ctx, s.Nodes, i, func() walstream.Position { return end })
@@ -77,12 +77,12 @@ func (s *scene) collectMirrors(ctx context.Context) error {
 			if err == nil && m.Proved == 0 && s.work.writers[0].app == "proof" {
 				err = errors.New("it was told of no checksum")
 			}
-			s.mirrors.note(err)
+			s.mirrors.recordError(err)
 		}
 		_, err = pair[0].Same(pair[1])
-		s.mirrors.note(err)
+		s.mirrors.recordError(err)
 	}
-	for _, problem := range s.mirrors.wrong {
+	for _, problem := range s.mirrors.problems {
 		s.file.Problem(fmt.Sprintf("who reads which rows change: %s", problem))
 	}
 	return nil

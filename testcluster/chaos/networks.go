@@ -10,53 +10,55 @@ import (
 
 // isolatePrimary calls cut on the primary's host, and heals the network shortly after another node has
 // taken over.
-func (a *act) cutOff(what string, cut func(host int) error) error {
+func (a *injector) isolatePrimary(what string, cut func(host int) error) error {
 	old, err := a.primary()
 	if err != nil {
 		return err
 	}
-	at := a.fault(what, old, true)
-	if err := cut(a.number(old)); err != nil {
+	at := a.recordFault(what, old, true)
+	if err := cut(a.hostNumber(old)); err != nil {
 		return err
 	}
-	if err := a.takenOver(old, at); err != nil {
+	if err := a.awaitTakeover(old, at); err != nil {
 		return err
 	}
-	return errors.Join(a.Network.Heal(), a.Network.Plug(a.number(old)))
+	return errors.Join(a.Network.Heal(), a.Network.Plug(a.hostNumber(old)))
 }
 
-func (a *act) cutPrimary() error { return a.cutOff("all its packets are dropped", a.Network.Cut) }
+func (a *injector) cutPrimary() error {
+	return a.isolatePrimary("all its packets are dropped", a.Network.Cut)
+}
 
-func (a *act) unplug() error { return a.cutOff("its link is down", a.Network.Unplug) }
+func (a *injector) unplug() error { return a.isolatePrimary("its link is down", a.Network.Unplug) }
 
 // oneWay drops either all of the primary's incoming packets from other nodes or all of its outgoing packets
 // to them.
-func (a *act) oneWay() error {
+func (a *injector) oneWay() error {
 	if a.rng.IntN(2) == 0 {
-		return a.cutOff("it can only send", func(host int) error {
+		return a.isolatePrimary("it can only send", func(host int) error {
 			var errs []error
-			for _, other := range a.others(a.Nodes[host-1]) {
+			for _, other := range a.otherHosts(a.Nodes[host-1]) {
 				errs = append(errs, a.Network.Drop(other, host))
 			}
 			return errors.Join(errs...)
 		})
 	}
-	return a.cutOff("it can only receive", func(host int) error {
+	return a.isolatePrimary("it can only receive", func(host int) error {
 		var errs []error
-		for _, other := range a.others(a.Nodes[host-1]) {
+		for _, other := range a.otherHosts(a.Nodes[host-1]) {
 			errs = append(errs, a.Network.Drop(host, other))
 		}
 		return errors.Join(errs...)
 	})
 }
 
-func (a *act) cutFollower() error {
+func (a *injector) cutFollower() error {
 	n, err := a.follower()
 	if err != nil {
 		return err
 	}
-	a.fault("all its packets are dropped", n, false)
-	if err := a.Network.Cut(a.number(n)); err != nil {
+	a.recordFault("all its packets are dropped", n, false)
+	if err := a.Network.Cut(a.hostNumber(n)); err != nil {
 		return err
 	}
 	if err := a.pause(200*time.Millisecond, 3*time.Second); err != nil {
@@ -66,14 +68,14 @@ func (a *act) cutFollower() error {
 }
 
 // flapping repeatedly isolates a node, usually the primary, for 50 to 800 ms at a time.
-func (a *act) flapping() error {
+func (a *injector) flapping() error {
 	for range 4 + a.rng.IntN(6) {
 		n := a.Nodes[a.rng.IntN(len(a.Nodes))]
 		if primary, _ := a.PrimaryNow(a.ctx); primary != nil && a.rng.IntN(3) > 0 {
 			n = primary
 		}
-		a.fault("all its packets are dropped for a moment", n, false)
-		if err := a.Network.Cut(a.number(n)); err != nil {
+		a.recordFault("all its packets are dropped for a moment", n, false)
+		if err := a.Network.Cut(a.hostNumber(n)); err != nil {
 			return err
 		}
 		if err := a.pause(50*time.Millisecond, 800*time.Millisecond); err != nil {
@@ -90,9 +92,9 @@ func (a *act) flapping() error {
 }
 
 // lossy drops a random share of the packets on every link for a few seconds.
-func (a *act) lossy() error {
+func (a *injector) lossy() error {
 	percent := 5 + a.rng.IntN(30)
-	a.fault(fmt.Sprintf("%d %% of all packets are dropped", percent), nil, false)
+	a.recordFault(fmt.Sprintf("%d %% of all packets are dropped", percent), nil, false)
 	for from := 1; from <= len(a.Nodes); from++ {
 		for to := 1; to <= len(a.Nodes); to++ {
 			if from == to {
@@ -110,9 +112,9 @@ func (a *act) lossy() error {
 }
 
 // slow delays every packet for a few seconds.
-func (a *act) slow() error {
+func (a *injector) slow() error {
 	delay := time.Duration(5+a.rng.IntN(75)) * time.Millisecond
-	a.fault(fmt.Sprintf("all packets take %v", delay), nil, false)
+	a.recordFault(fmt.Sprintf("all packets take %v", delay), nil, false)
 	if err := a.Network.Slow(delay); err != nil {
 		return err
 	}
@@ -133,12 +135,12 @@ func (u *setup) withNATS(o Options) {
 }
 
 // natsDown kills the NATS server and checks that writes continue. Followers pull commits in the meantime.
-func (a *act) natsDown() error {
+func (a *injector) natsDown() error {
 	nats := a.services[0]
-	a.fault("SIGKILL of the NATS server", nil, false)
+	a.recordFault("SIGKILL of the NATS server", nil, false)
 	nats.Kill()
 	for range 3 + a.rng.IntN(8) {
-		if err := a.goesOn(a.ctx); err != nil {
+		if err := a.awaitWrites(a.ctx); err != nil {
 			return fmt.Errorf("without NATS: %w", err)
 		}
 		if err := a.pause(50*time.Millisecond, 300*time.Millisecond); err != nil {

@@ -12,14 +12,14 @@ import (
 
 // Options configures how plans are run.
 type Options struct {
-	Binary string        // path of the lsnode binary
-	Apps   app.Launcher  // starts the test applications
-	NATS   []string      // command that serves NATS; the address is appended
-	S3     string        // path of the S3 server binary; see NeedsS3
-	Dir    string        // existing directory for run files and histories
-	Span   time.Duration // how long a run keeps injecting faults; default 6 s
-	Ease   int           // divisor for the applications' read and write rates; default 1
-	Keep   bool          // keep all files of passing runs, not only the history; failed runs always keep theirs
+	Binary      string        // path of the lsnode binary
+	Apps        app.Launcher  // starts the test applications
+	NATS        []string      // command that serves NATS; the address is appended
+	S3          string        // path of the S3 server binary; see NeedsS3
+	Dir         string        // existing directory for run files and histories
+	Span        time.Duration // how long a run keeps injecting faults; default 6 s
+	RateDivisor int           // divisor for the applications' read and write rates; default 1
+	Keep        bool          // keep all files of passing runs, not only the history; failed runs always keep theirs
 }
 
 // Plan specifies one run.
@@ -33,24 +33,24 @@ type Plan struct {
 func (p Plan) String() string { return p.Workload + "/" + p.Fault }
 
 // Description describes a fault or a workload for the documentation.
-type Described struct {
+type Description struct {
 	Part string // heading of the section that starts with this entry, if any
 	Name string
 	Does string
 }
 
 // Faults describes all faults, in the order of the table.
-func Faults() (all []Described) {
+func Faults() (all []Description) {
 	for _, f := range faults {
-		all = append(all, Described{f.part, f.name, f.does})
+		all = append(all, Description{f.section, f.name, f.description})
 	}
 	return all
 }
 
 // Workloads describes all workloads.
-func Workloads() (all []Described) {
+func Workloads() (all []Description) {
 	for _, w := range workloads {
-		all = append(all, Described{Name: w.name, Does: w.does})
+		all = append(all, Description{Name: w.name, Does: w.description})
 	}
 	return all
 }

@@ -10,27 +10,27 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-func (a *act) killPrimary() error {
+func (a *injector) killPrimary() error {
 	old, err := a.primary()
 	if err != nil {
 		return err
 	}
-	at := a.fault("SIGKILL of lsnode", old, true)
+	at := a.recordFault("SIGKILL of lsnode", old, true)
 	old.Kill()
-	if err := a.takenOver(old, at); err != nil {
+	if err := a.awaitTakeover(old, at); err != nil {
 		return err
 	}
 	return a.start(old)
 }
 
-func (a *act) killPrimaryHost() error {
+func (a *injector) killPrimaryHost() error {
 	old, err := a.primary()
 	if err != nil {
 		return err
 	}
-	at := a.fault("SIGKILL of lsnode, guard and application", old, true)
+	at := a.recordFault("SIGKILL of lsnode, guard and application", old, true)
 	a.killHost(old)
-	if err := a.takenOver(old, at); err != nil {
+	if err := a.awaitTakeover(old, at); err != nil {
 		return err
 	}
 	if a.rng.IntN(2) == 0 {
@@ -41,37 +41,37 @@ func (a *act) killPrimaryHost() error {
 	if err := errors.Join(a.startWriters(old), a.startProbers(old), a.start(old)); err != nil {
 		return err
 	}
-	_, err = a.refused(a.ctx, old)
-	a.except(old, at, true, false, "the application was started before lsnode")
+	_, err = a.awaitFenced(a.ctx, old)
+	a.recordException(old, at, true, false, "the application was started before lsnode")
 	return err
 }
 
 // killUnguarded kills both lsnode and its guard, so that nothing can fence the database. The application's
 // commits until lsnode restarts only have to end up in quarantine.
-func (a *act) killUnguarded() error {
+func (a *injector) killUnguarded() error {
 	old, err := a.primary()
 	if err != nil {
 		return err
 	}
-	at := a.fault("SIGKILL of lsnode and guard, the application lives on", old, true)
+	at := a.recordFault("SIGKILL of lsnode and guard, the application lives on", old, true)
 	old.Crash()
-	if err := a.takenOver(old, at); err != nil {
+	if err := a.awaitTakeover(old, at); err != nil {
 		return err
 	}
 	if err := a.start(old); err != nil {
 		return err
 	}
-	_, err = a.refused(a.ctx, old)
-	a.except(old, at, true, false, "lsnode and guard were dead")
+	_, err = a.awaitFenced(a.ctx, old)
+	a.recordException(old, at, true, false, "lsnode and guard were dead")
 	return err
 }
 
 // killGuard kills every node's guard, waits until the primary has replaced its guard, and then kills the
 // primary.
-func (a *act) killGuard() error {
+func (a *injector) killGuard() error {
 	var killed []int
 	for _, n := range a.Nodes {
-		a.fault("SIGKILL of the guard", n, false)
+		a.recordFault("SIGKILL of the guard", n, false)
 		killed = append(killed, n.Guards()...)
 		if err := n.KillGuards(); err != nil {
 			return err
@@ -87,12 +87,12 @@ func (a *act) killGuard() error {
 	return a.killPrimary()
 }
 
-func (a *act) killFollower() error {
+func (a *injector) killFollower() error {
 	n, err := a.follower()
 	if err != nil {
 		return err
 	}
-	a.fault("SIGKILL of lsnode", n, false)
+	a.recordFault("SIGKILL of lsnode", n, false)
 	n.Kill()
 	if err := a.pause(0, 2*time.Second); err != nil {
 		return err
@@ -100,12 +100,12 @@ func (a *act) killFollower() error {
 	return a.start(n)
 }
 
-func (a *act) killMajority() error {
+func (a *injector) killMajority() error {
 	spared := a.rng.IntN(len(a.Nodes))
 	var killed []*testcluster.Node
 	for i, n := range a.Nodes {
 		if i != spared {
-			a.fault("SIGKILL of lsnode, of two", n, false)
+			a.recordFault("SIGKILL of lsnode, of two", n, false)
 			n.Kill()
 			killed = append(killed, n)
 		}
@@ -117,15 +117,15 @@ func (a *act) killMajority() error {
 }
 
 // killAll kills either lsnode on every host or all hosts entirely.
-func (a *act) killAll() error {
+func (a *injector) killAll() error {
 	hosts := a.rng.IntN(2) == 0
 	for _, i := range a.rng.Perm(len(a.Nodes)) {
 		n := a.Nodes[i]
 		if hosts {
-			a.fault("SIGKILL of lsnode, guard and application, of all", n, false)
+			a.recordFault("SIGKILL of lsnode, guard and application, of all", n, false)
 			a.killHost(n)
 		} else {
-			a.fault("SIGKILL of lsnode, of all", n, false)
+			a.recordFault("SIGKILL of lsnode, of all", n, false)
 			n.Kill()
 		}
 	}
@@ -140,48 +140,48 @@ func (a *act) killAll() error {
 }
 
 // terminate stops the primary with SIGTERM, which makes it hand over its role.
-func (a *act) terminate() error {
+func (a *injector) terminate() error {
 	old, err := a.primary()
 	if err != nil {
 		return err
 	}
-	at := a.fault("SIGTERM of lsnode", old, true)
+	at := a.recordFault("SIGTERM of lsnode", old, true)
 	if err := old.Terminate(30 * time.Second); err != nil {
 		return err
 	}
-	if err := a.takenOver(old, at); err != nil {
+	if err := a.awaitTakeover(old, at); err != nil {
 		return err
 	}
 	return a.start(old)
 }
 
-func (a *act) stopPrimary() error {
+func (a *injector) stopPrimary() error {
 	old, err := a.primary()
 	if err != nil {
 		return err
 	}
-	at := a.fault("SIGSTOP of lsnode", old, true)
+	at := a.recordFault("SIGSTOP of lsnode", old, true)
 	if err := old.Stop(); err != nil {
 		return err
 	}
-	if err := a.takenOver(old, at); err != nil {
+	if err := a.awaitTakeover(old, at); err != nil {
 		return err
 	}
 	return a.resume(old)
 }
 
-func (a *act) stopApplication() error {
+func (a *injector) stopApplication() error {
 	old, err := a.primary()
 	if err != nil {
 		return err
 	}
-	at := a.fault("SIGSTOP of lsnode and application", old, true)
+	at := a.recordFault("SIGSTOP of lsnode and application", old, true)
 	a.pauseWriters(old)
 	defer a.resumeWriters(old)
 	if err := old.Stop(); err != nil {
 		return err
 	}
-	if err := a.takenOver(old, at); err != nil {
+	if err := a.awaitTakeover(old, at); err != nil {
 		return err
 	}
 	return a.resume(old)
@@ -190,12 +190,12 @@ func (a *act) stopApplication() error {
 // stopHost suspends everything on the primary's host except its readers, like a suspended machine. On
 // resuming, the application may commit before lsnode or the guard is scheduled. Those commits, and no
 // others, must end up in quarantine.
-func (a *act) stopHost() error {
+func (a *injector) stopHost() error {
 	old, err := a.primary()
 	if err != nil {
 		return err
 	}
-	at := a.fault("SIGSTOP of lsnode, guard and application", old, true)
+	at := a.recordFault("SIGSTOP of lsnode, guard and application", old, true)
 	a.pauseWriters(old)
 	for _, p := range a.hosts[old].probers {
 		p.Pause()
@@ -203,7 +203,7 @@ func (a *act) stopHost() error {
 	if err := errors.Join(old.SignalGuards(syscall.SIGSTOP), old.Stop()); err != nil {
 		return err
 	}
-	if err := a.takenOver(old, at); err != nil {
+	if err := a.awaitTakeover(old, at); err != nil {
 		return err
 	}
 	resumes := []func() error{
@@ -225,17 +225,17 @@ func (a *act) stopHost() error {
 	if err := a.start(old); err != nil {
 		return err
 	}
-	_, err = a.refused(a.ctx, old)
-	a.except(old, at, true, false, "lsnode, guard and application were stopped together")
+	_, err = a.awaitFenced(a.ctx, old)
+	a.recordException(old, at, true, false, "lsnode, guard and application were stopped together")
 	return err
 }
 
-func (a *act) stopFollower() error {
+func (a *injector) stopFollower() error {
 	n, err := a.follower()
 	if err != nil {
 		return err
 	}
-	a.fault("SIGSTOP of lsnode", n, false)
+	a.recordFault("SIGSTOP of lsnode", n, false)
 	if err := n.Stop(); err != nil {
 		return err
 	}

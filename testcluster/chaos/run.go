@@ -21,10 +21,10 @@ const historyName = "history.jsonl"
 // These timeouts only abort a run that hangs. They are generous so that a busy machine does not cause
 // failures.
 const (
-	startLimit = 5 * time.Minute // for the cluster to start
-	faultLimit = 5 * time.Minute // for one injection, including the wait for its effects
-	healLimit  = 5 * time.Minute // for the cluster to recover
-	endLimit   = 5 * time.Minute // for the replicas to converge after writes stop
+	startTimeout    = 5 * time.Minute // for the cluster to start
+	faultTimeout    = 5 * time.Minute // for one injection, including the wait for its effects
+	healTimeout     = 5 * time.Minute // for the cluster to recover
+	convergeTimeout = 5 * time.Minute // for the replicas to converge after writes stop
 )
 
 // Result is the outcome of running a plan.
@@ -45,11 +45,11 @@ func Run(ctx context.Context, o Options, p Plan) (result Result, err error) {
 	began := time.Now()
 	result = Result{Plan: p, Dir: filepath.Join(o.Dir, fmt.Sprintf("%s-%s-%x", p.Workload, p.Fault, p.Seed))}
 	defer func() { result.Took = time.Since(began) }()
-	s, fault, err := newScene(o, p, result.Dir)
+	s, fault, err := newScenario(o, p, result.Dir)
 	if err != nil {
 		return result, fmt.Errorf("run %s: %w", p, err)
 	}
-	if err := s.play(ctx, fault); err != nil {
+	if err := s.run(ctx, fault); err != nil {
 		s.file.Problem(err.Error())
 	}
 	if err := errors.Join(s.close(), s.file.Close()); err != nil {
@@ -100,7 +100,7 @@ func CheckAll(dir string) (results []Result, err error) {
 }
 
 // newScenario sets up the cluster and history file for a run, without starting any node.
-func newScene(o Options, p Plan, dir string) (*scene, fault, error) {
+func newScenario(o Options, p Plan, dir string) (*scenario, fault, error) {
 	work, err := find(workloads, p.Workload)
 	if err != nil {
 		return nil, fault{}, err
@@ -121,13 +121,13 @@ func newScene(o Options, p Plan, dir string) (*scene, fault, error) {
 		return nil, f, up.err
 	}
 	up.Args = append(up.Args, "--changes", work.databases[0])
-	if work.sends() {
+	if work.sendsSQL() {
 		up.Args = append(up.Args, "--extension")
 	}
-	s := &scene{opts: o, plan: p, dir: dir, work: work, store: up.store, more: up.writers}
+	s := &scenario{opts: o, plan: p, dir: dir, work: work, store: up.store, writerFlags: up.writerFlags}
 	run := history.Run{
 		Seed: p.Seed, Workload: p.Workload, Fault: p.Fault, Databases: work.databases, Archived: up.store != nil,
-		Crowded: o.Ease > 1, Began: time.Now(),
+		Crowded: o.RateDivisor > 1, Began: time.Now(),
 	}
 	up.Databases = slices.Concat(work.databases, up.idle)
 	if s.Cluster, err = testcluster.New(up.Options); err != nil {
@@ -136,18 +136,18 @@ func newScene(o Options, p Plan, dir string) (*scene, fault, error) {
 	s.Databases = work.databases // only these are checked, not the idle ones
 	for _, n := range s.Nodes {
 		run.Nodes = append(run.Nodes, n.Name)
-		if work.sends() {
+		if work.sendsSQL() {
 			n.HTTP = "0.0.0.0:7480" // applications on other hosts connect too
 		}
 	}
 	for i, service := range up.services {
 		service.LogFile = filepath.Join(dir, fmt.Sprintf("service-%d.log", i+1))
-		if s.store == nil || !s.store.here {
+		if s.store == nil || !s.store.onLoopback {
 			service.Space = s.Network.Hub()
 		}
 		s.services = append(s.services, &service)
 	}
-	err = errors.Join(s.front(), s.grow(up.bytes))
+	err = errors.Join(s.startProxies(), s.grow(up.bytes))
 	if err == nil {
 		s.file, err = history.Create(filepath.Join(dir, historyName), run)
 	}
@@ -158,7 +158,7 @@ func newScene(o Options, p Plan, dir string) (*scene, fault, error) {
 }
 
 // grow adds about the given number of bytes to each database before the cluster starts.
-func (s *scene) grow(bytes int64) error {
+func (s *scenario) grow(bytes int64) error {
 	for _, name := range s.Databases {
 		if bytes == 0 {
 			return nil
@@ -178,8 +178,8 @@ func (s *scene) grow(bytes int64) error {
 
 // run starts the cluster and the load, injects the fault repeatedly, and then collects the data for the
 // checker.
-func (s *scene) play(ctx context.Context, f fault) error {
-	up, cancel := context.WithTimeout(ctx, startLimit)
+func (s *scenario) run(ctx context.Context, f fault) error {
+	up, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	for _, service := range s.services {
 		if err := service.Start(); err != nil {
@@ -192,7 +192,7 @@ func (s *scene) play(ctx context.Context, f fault) error {
 	if err := s.Start(up); err != nil {
 		return fmt.Errorf("start: %w", err)
 	}
-	if err := s.introduce(); err != nil {
+	if err := s.configurePeers(); err != nil {
 		return err
 	}
 	s.watched = startWatch(ctx, s.Cluster, s.file)
@@ -207,7 +207,7 @@ func (s *scene) play(ctx context.Context, f fault) error {
 	}
 	rng := rand.New(rand.NewPCG(s.plan.Seed, 2))
 	for end := time.Now().Add(s.opts.Span); time.Now().Before(end); {
-		if err := s.once(ctx, f, rng); err != nil {
+		if err := s.injectOnce(ctx, f, rng); err != nil {
 			return errors.Join(err, s.collect(ctx))
 		}
 	}
@@ -216,7 +216,7 @@ func (s *scene) play(ctx context.Context, f fault) error {
 
 // configurePeers gives every node the cluster token and the addresses of all other nodes, so that any node,
 // including the first, can rejoin after losing its disk.
-func (s *scene) introduce() error {
+func (s *scenario) configurePeers() error {
 	token, err := os.ReadFile(filepath.Join(s.Nodes[0].DataDir, "cluster.token"))
 	if err != nil {
 		return fmt.Errorf("keep token: %w", err)
@@ -236,10 +236,10 @@ func (s *scene) introduce() error {
 }
 
 // injectOnce injects the fault once, then waits until the cluster has recovered and an application commits.
-func (s *scene) once(ctx context.Context, f fault, rng *rand.Rand) error {
-	part, cancel := context.WithTimeout(ctx, faultLimit)
+func (s *scenario) injectOnce(ctx context.Context, f fault, rng *rand.Rand) error {
+	part, cancel := context.WithTimeout(ctx, faultTimeout)
 	defer cancel()
-	a := &act{scene: s, ctx: part, rng: rng}
+	a := &injector{scenario: s, ctx: part, rng: rng}
 	if err := a.pause(0, 300*time.Millisecond); err != nil {
 		return err
 	}
@@ -247,12 +247,12 @@ func (s *scene) once(ctx context.Context, f fault, rng *rand.Rand) error {
 		return fmt.Errorf("fault %s: %w", f.name, err)
 	}
 	over := time.Now()
-	after, cancel := context.WithTimeout(ctx, healLimit)
+	after, cancel := context.WithTimeout(ctx, healTimeout)
 	defer cancel()
 	if err := s.settle(after); err != nil {
 		return fmt.Errorf("after the fault: %w", err)
 	}
-	a.excuse()
+	a.closeExceptions()
 	s.file.Healed(history.Healed{Took: time.Since(over)})
-	return s.goesOn(after)
+	return s.awaitWrites(after)
 }

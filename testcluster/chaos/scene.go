@@ -18,57 +18,57 @@ import (
 
 // scenario is a cluster under load. Its methods may be called concurrently, provided that only one
 // goroutine operates on each node.
-type scene struct {
+type scenario struct {
 	*testcluster.Cluster
-	opts     Options
-	plan     Plan
-	dir      string // directory for this run's files
-	work     workload
-	file     *history.File
-	hosts    map[*testcluster.Node]*host
-	services []*testcluster.Service
-	store    *store   // nil if there is no archive
-	standby  *standby // nil if no replica follows the archive
-	watched  *watch
-	mirrors  *mirrors
-	bare     map[string]*app.Child // baseline readers of a database without lsnode, by client
-	beside   *app.Child            // writer of the baseline database
-	more     []string              // extra flags for the writers
+	opts            Options
+	plan            Plan
+	dir             string // directory for this run's files
+	work            workload
+	file            *history.File
+	hosts           map[*testcluster.Node]*host
+	services        []*testcluster.Service
+	store           *store   // nil if there is no archive
+	standby         *standby // nil if no replica follows the archive
+	watched         *watch
+	mirrors         *mirrors
+	baselineReaders map[string]*app.Child // baseline readers of a database without lsnode, by client
+	baselineWriter  *app.Child            // writer of the baseline database
+	writerFlags     []string              // extra flags for the writers
 }
 
 // host holds the applications that run alongside one node.
 type host struct {
-	writers []*app.Child          // in the order of the databases
-	more    []*app.Child          // applications whose commits are not recorded
-	probers map[string]*app.Child // by database
-	readers map[string]*app.Child // by database
-	strays  int                   // number of writers that strayWrite has started
+	writers    []*app.Child          // in the order of the databases
+	unrecorded []*app.Child          // applications whose commits are not recorded
+	probers    map[string]*app.Child // by database
+	readers    map[string]*app.Child // by database
+	strays     int                   // number of writers that strayWrite has started
 }
 
 // setup holds the settings that a fault may adjust before the cluster is created.
 type setup struct {
 	testcluster.Options
-	dir      string                // directory for the run's files
-	err      error                 // set if the requested setup failed
-	services []testcluster.Service // external services, such as NATS or S3
-	store    *store                // the archive's S3 server, if any
-	writers  []string              // extra flags for the writers
-	bytes    int64                 // initial size of each database, to make seeding slow
-	idle     []string              // databases that no application uses
+	dir         string                // directory for the run's files
+	err         error                 // set if the requested setup failed
+	services    []testcluster.Service // external services, such as NATS or S3
+	store       *store                // the archive's S3 server, if any
+	writerFlags []string              // extra flags for the writers
+	bytes       int64                 // initial size of each database, to make seeding slow
+	idle        []string              // databases that no application uses
 }
 
 // worker returns the unique ID of writer k of a database on node n.
-func (s *scene) worker(n *testcluster.Node, database, k int) int64 {
+func (s *scenario) worker(n *testcluster.Node, database, k int) int64 {
 	return int64(s.index(n)+1)*1000 + int64(database)*100 + int64(k) + 1
 }
 
 // nodeOf returns the node on which a worker writes.
-func (s *scene) nodeOf(worker int64) *testcluster.Node { return s.Nodes[worker/1000-1] }
+func (s *scenario) nodeOf(worker int64) *testcluster.Node { return s.Nodes[worker/1000-1] }
 
 // hostNumber returns the number of a node's host in the network.
-func (s *scene) number(n *testcluster.Node) int { return s.index(n) + 1 }
+func (s *scenario) hostNumber(n *testcluster.Node) int { return s.index(n) + 1 }
 
-func (s *scene) index(n *testcluster.Node) int {
+func (s *scenario) index(n *testcluster.Node) int {
 	for i, m := range s.Nodes {
 		if m == n {
 			return i
@@ -78,29 +78,29 @@ func (s *scene) index(n *testcluster.Node) int {
 }
 
 // sendsSQL reports whether a worker sends its SQL to the cluster instead of writing to the local file.
-func (s *scene) sent(worker int64) bool {
+func (s *scenario) sendsSQL(worker int64) bool {
 	k := int(worker%100) - 1
-	return k < len(s.work.writers) && s.work.writers[k].sent
+	return k < len(s.work.writers) && s.work.writers[k].sendsSQL
 }
 
 // library returns the path of lsnode.so.
-func (s *scene) library() string   { return filepath.Join(s.dir, "lsnode.so") }
-func (s *scene) tokenFile() string { return filepath.Join(s.dir, "cluster.token") }
+func (s *scenario) library() string   { return filepath.Join(s.dir, "lsnode.so") }
+func (s *scenario) tokenFile() string { return filepath.Join(s.dir, "cluster.token") }
 
 // httpAddresses returns the comma-separated HTTP addresses of all nodes, as reachable from other hosts.
-func (s *scene) everyHTTP() string {
+func (s *scenario) httpAddresses() string {
 	var all []string
 	for _, n := range s.Nodes {
-		all = append(all, s.Network.Address(s.number(n))+":7480")
+		all = append(all, s.Network.Address(s.hostNumber(n))+":7480")
 	}
 	return strings.Join(all, ",")
 }
 
-func (s *scene) record(database string, worker int64) string {
+func (s *scenario) recordPath(database string, worker int64) string {
 	return filepath.Join(s.dir, fmt.Sprintf("commits-%s-%d", database, worker))
 }
 
-func (s *scene) notes(kind, database string, n *testcluster.Node) string {
+func (s *scenario) observationsPath(kind, database string, n *testcluster.Node) string {
 	if n == nil {
 		return filepath.Join(s.dir, fmt.Sprintf("%s-bare-%s", kind, database))
 	}
@@ -108,14 +108,14 @@ func (s *scene) notes(kind, database string, n *testcluster.Node) string {
 }
 
 // startLoad starts all applications and waits until every reader has read and a writer has committed.
-func (s *scene) startLoad(ctx context.Context) error {
+func (s *scenario) startLoad(ctx context.Context) error {
 	s.hosts = map[*testcluster.Node]*host{}
-	if s.work.sends() {
+	if s.work.sendsSQL() {
 		if _, err := s.Nodes[0].Exec(ctx, "extension", "-o", s.library()); err != nil {
 			return err
 		}
 	}
-	if err := s.startBare(); err != nil {
+	if err := s.startBaseline(); err != nil {
 		return err
 	}
 	for _, n := range s.Nodes {
@@ -132,30 +132,30 @@ func (s *scene) startLoad(ctx context.Context) error {
 			}
 		}
 	}
-	return s.goesOn(ctx)
+	return s.awaitWrites(ctx)
 }
 
 // rate returns most, in operations per second, divided by the run's RateDivisor and formatted as a flag
 // value.
-func (s *scene) rate(most int) string { return fmt.Sprint(max(1, most/max(1, s.opts.Ease))) }
+func (s *scenario) rate(most int) string { return fmt.Sprint(max(1, most/max(1, s.opts.RateDivisor))) }
 
 // startWriters starts or restarts a node's writers.
-func (s *scene) startWriters(n *testcluster.Node) error {
+func (s *scenario) startWriters(n *testcluster.Node) error {
 	h := s.hosts[n]
-	h.writers, h.more = nil, nil
+	h.writers, h.unrecorded = nil, nil
 	for d, name := range s.Databases {
 		for k, w := range s.work.writers {
 			worker := s.worker(n, d, k)
 			args := append([]string{"--db", n.DB(name), "--reopen", "--retry", "15ms", "--every", "10ms",
 				"--rate", s.rate(w.rate), "--worker", fmt.Sprint(worker), "--seed", fmt.Sprint(s.plan.Seed), "--oracle",
-				s.record(name, worker)}, slices.Concat(w.args, s.more)...)
+				s.recordPath(name, worker)}, slices.Concat(w.args, s.writerFlags)...)
 			switch {
 			case w.sync:
 				args = append(args, "--ack", fmt.Sprintf("http://%s/v1/databases/%s/sync?timeout=1s", n.HTTP, name))
-			case w.sent && w.app == "exec":
+			case w.sendsSQL && w.app == "exec":
 				args = append(args, "--extension", s.library())
-			case w.sent:
-				args = append(args, "--url", s.everyHTTP(), "--token-file", s.tokenFile())
+			case w.sendsSQL:
+				args = append(args, "--url", s.httpAddresses(), "--token-file", s.tokenFile())
 			}
 			c, err := n.Space.Launcher(s.Apps).Start(w.app, args...)
 			if err != nil {
@@ -163,22 +163,22 @@ func (s *scene) startWriters(n *testcluster.Node) error {
 			}
 			h.writers = append(h.writers, c)
 		}
-		for _, w := range s.work.more {
+		for _, w := range s.work.unrecorded {
 			c, err := s.Apps.Start(w.app, append([]string{"--db", n.DB(name), "--reopen", "--rate", s.rate(w.rate)},
-				slices.Concat(w.args, s.more)...)...)
+				slices.Concat(w.args, s.writerFlags)...)...)
 			if err != nil {
 				return err
 			}
-			h.more = append(h.more, c)
+			h.unrecorded = append(h.unrecorded, c)
 		}
 	}
 	return nil
 }
 
 // startProbers starts or restarts a node's probers, which record when the node accepts writes.
-func (s *scene) startProbers(n *testcluster.Node) error {
+func (s *scenario) startProbers(n *testcluster.Node) error {
 	for _, name := range s.Databases {
-		c, err := s.Apps.Start("prober", "--db", n.DB(name), "--intervals", s.notes("windows", name, n),
+		c, err := s.Apps.Start("prober", "--db", n.DB(name), "--intervals", s.observationsPath("windows", name, n),
 			"--rate", fmt.Sprint(120/len(s.Databases)), "--every", "10ms")
 		if err != nil {
 			return err
@@ -189,9 +189,9 @@ func (s *scene) startProbers(n *testcluster.Node) error {
 }
 
 // startReaders starts a node's readers. If a replica does not exist yet, its reader waits for it.
-func (s *scene) startReaders(n *testcluster.Node) error {
+func (s *scenario) startReaders(n *testcluster.Node) error {
 	for _, name := range s.Databases {
-		c, err := s.Apps.Start("reader", "--db", n.DB(name), "--looks", s.notes("looks", name, n), "--forward=false",
+		c, err := s.Apps.Start("reader", "--db", n.DB(name), "--looks", s.observationsPath("looks", name, n), "--forward=false",
 			"--reopen", "--client", s.client(n), "--rate", s.rate(75/len(s.Databases)), "--fresh", "50")
 		if err != nil {
 			return err
@@ -205,21 +205,21 @@ func (s *scene) startReaders(n *testcluster.Node) error {
 var clients = []string{"go", "shell", "python"}
 
 // client returns the SQLite client for a node's readers. Nodes are assigned the clients in turn.
-func (s *scene) client(n *testcluster.Node) string { return clients[s.index(n)%len(clients)] }
+func (s *scenario) client(n *testcluster.Node) string { return clients[s.index(n)%len(clients)] }
 
 // startBaseline starts readers and a writer on a database that lsnode does not manage. Their delays show
 // how much latency the machine itself causes.
-func (s *scene) startBare() (err error) {
-	s.bare = map[string]*app.Child{}
+func (s *scenario) startBaseline() (err error) {
+	s.baselineReaders = map[string]*app.Child{}
 	path := filepath.Join(s.dir, "bare.db")
 	if err := app.Prepare(path, s.Accounts); err != nil {
 		return err
 	}
-	if s.beside, err = s.Apps.Start("bank", "--db", path, "--rate", s.rate(100)); err != nil {
+	if s.baselineWriter, err = s.Apps.Start("bank", "--db", path, "--rate", s.rate(100)); err != nil {
 		return err
 	}
 	for _, client := range clients {
-		s.bare[client], err = s.Apps.Start("reader", "--db", path, "--looks", s.notes("looks", client, nil),
+		s.baselineReaders[client], err = s.Apps.Start("reader", "--db", path, "--looks", s.observationsPath("looks", client, nil),
 			"--client", client, "--rate", s.rate(50), "--fresh", "50")
 		if err != nil {
 			return err
@@ -229,7 +229,7 @@ func (s *scene) startBare() (err error) {
 }
 
 // firstWriters returns each node's first writer, whose commits show that the node has become primary.
-func (s *scene) leading() map[*testcluster.Node]*app.Child {
+func (s *scenario) firstWriters() map[*testcluster.Node]*app.Child {
 	all := map[*testcluster.Node]*app.Child{}
 	for n, h := range s.hosts {
 		all[n] = h.writers[0]
@@ -239,11 +239,11 @@ func (s *scene) leading() map[*testcluster.Node]*app.Child {
 
 // awaitWrites waits until a writer on any node makes new commits. On a busy machine a guard may have killed
 // its node, so every five seconds it restarts exited nodes and waits for the cluster to settle.
-func (s *scene) goesOn(ctx context.Context) error {
+func (s *scenario) awaitWrites(ctx context.Context) error {
 	since := app.Clock()
 	for {
 		part, cancel := context.WithTimeout(ctx, 5*time.Second)
-		_, _, err := testcluster.Heir(part, s.leading(), nil, since)
+		_, _, err := testcluster.Heir(part, s.firstWriters(), nil, since)
 		cancel()
 		if err == nil {
 			return nil
@@ -256,28 +256,28 @@ func (s *scene) goesOn(ctx context.Context) error {
 
 // killHost kills everything on a node's host, as a power failure would, except the readers, which keep
 // reading its files.
-func (s *scene) killHost(n *testcluster.Node) {
+func (s *scenario) killHost(n *testcluster.Node) {
 	n.Crash()
 	h := s.hosts[n]
-	for _, c := range slices.Concat(h.writers, h.more, slices.Collect(maps.Values(h.probers))) {
+	for _, c := range slices.Concat(h.writers, h.unrecorded, slices.Collect(maps.Values(h.probers))) {
 		c.Kill()
 	}
 }
 
 // startHost restarts lsnode, and starts the writers and probers once it serves all databases, like a
 // supervisor with ordered startup.
-func (s *scene) startHost(ctx context.Context, n *testcluster.Node) error {
+func (s *scenario) startHost(ctx context.Context, n *testcluster.Node) error {
 	if err := s.StartNode(n); err != nil {
 		return err
 	}
-	if err := s.inHand(ctx, n); err != nil {
+	if err := s.awaitServing(ctx, n); err != nil {
 		return err
 	}
 	return errors.Join(s.startWriters(n), s.startProbers(n))
 }
 
 // awaitServing waits until every database on a node is in state primary or streaming.
-func (s *scene) inHand(ctx context.Context, n *testcluster.Node) error {
+func (s *scenario) awaitServing(ctx context.Context, n *testcluster.Node) error {
 	_, err := n.WaitFor(ctx, "its databases in hand", func(st testcluster.Status) bool {
 		for _, name := range s.Databases {
 			if state := st.Database(name).State; state != "primary" && state != "streaming" {
@@ -290,21 +290,21 @@ func (s *scene) inHand(ctx context.Context, n *testcluster.Node) error {
 }
 
 // pauseWriters suspends a node's writers with SIGSTOP until resumeWriters is called.
-func (s *scene) pauseWriters(n *testcluster.Node) {
-	for _, c := range append(s.hosts[n].writers, s.hosts[n].more...) {
+func (s *scenario) pauseWriters(n *testcluster.Node) {
+	for _, c := range append(s.hosts[n].writers, s.hosts[n].unrecorded...) {
 		c.Pause()
 	}
 }
 
-func (s *scene) resumeWriters(n *testcluster.Node) {
-	for _, c := range append(s.hosts[n].writers, s.hosts[n].more...) {
+func (s *scenario) resumeWriters(n *testcluster.Node) {
+	for _, c := range append(s.hosts[n].writers, s.hosts[n].unrecorded...) {
 		c.Resume()
 	}
 }
 
 // awaitFenced waits until each of a node's probers has another write rejected, and returns the time after
 // that.
-func (s *scene) refused(ctx context.Context, n *testcluster.Node) (int64, error) {
+func (s *scenario) awaitFenced(ctx context.Context, n *testcluster.Node) (int64, error) {
 	for name, p := range s.hosts[n].probers {
 		before := p.Last().Refused
 		if _, err := p.WaitFor(ctx, "a refusal of "+name+" on "+n.Name,
@@ -316,7 +316,7 @@ func (s *scene) refused(ctx context.Context, n *testcluster.Node) (int64, error)
 }
 
 // settle waits until the cluster has settled. It restarts nodes that have exited, as a supervisor would.
-func (s *scene) settle(ctx context.Context) error {
+func (s *scenario) settle(ctx context.Context) error {
 	for {
 		for _, n := range s.Nodes {
 			if n.Running() {
@@ -343,9 +343,9 @@ func lastLine(text string) string {
 }
 
 // stopWriters stops all writers. It records a problem for each that had already exited or found an error.
-func (s *scene) endWriters() {
+func (s *scenario) stopWriters() {
 	for n, h := range s.hosts {
-		for _, c := range append(h.writers, h.more...) {
+		for _, c := range append(h.writers, h.unrecorded...) {
 			c.Resume()
 			if r, err := c.Finish(); err != nil {
 				s.file.Problem(fmt.Sprintf("the application %s on %s: %v", r.App, n.Name, err))
@@ -356,15 +356,15 @@ func (s *scene) endWriters() {
 
 // stopObservers stops the probers and readers. It returns the readers' errors by node and database; those
 // of the baseline readers are under the nil node, by client.
-func (s *scene) endWatchers() map[*testcluster.Node]map[string]string {
-	said := map[*testcluster.Node]map[string]string{nil: {}}
-	for client, c := range s.bare {
+func (s *scenario) stopObservers() map[*testcluster.Node]map[string]string {
+	readErrors := map[*testcluster.Node]map[string]string{nil: {}}
+	for client, c := range s.baselineReaders {
 		if _, err := c.Finish(); err != nil {
-			said[nil][client] = err.Error()
+			readErrors[nil][client] = err.Error()
 		}
 	}
 	for n, h := range s.hosts {
-		said[n] = map[string]string{}
+		readErrors[n] = map[string]string{}
 		for name, c := range h.probers {
 			c.Resume()
 			if _, err := c.Finish(); err != nil {
@@ -373,31 +373,31 @@ func (s *scene) endWatchers() map[*testcluster.Node]map[string]string {
 		}
 		for name, c := range h.readers {
 			if _, err := c.Finish(); err != nil {
-				said[n][name] = err.Error()
+				readErrors[n][name] = err.Error()
 			}
 		}
 	}
-	return said
+	return readErrors
 }
 
 // close stops all remaining processes and proxies.
-func (s *scene) close() error {
+func (s *scenario) close() error {
 	for _, h := range s.hosts {
-		for _, c := range slices.Concat(h.writers, h.more, slices.Collect(maps.Values(h.probers)),
+		for _, c := range slices.Concat(h.writers, h.unrecorded, slices.Collect(maps.Values(h.probers)),
 			slices.Collect(maps.Values(h.readers))) {
 			c.Kill()
 		}
 	}
-	for _, c := range s.bare {
+	for _, c := range s.baselineReaders {
 		c.Kill()
 	}
-	if s.beside != nil {
-		s.beside.Kill()
+	if s.baselineWriter != nil {
+		s.baselineWriter.Kill()
 	}
 	s.killStandby()
 	err := s.Cluster.Close()
 	if s.store != nil {
-		for _, p := range s.store.fronts {
+		for _, p := range s.store.proxies {
 			err = errors.Join(err, p.Close())
 		}
 	}
@@ -408,7 +408,7 @@ func (s *scene) close() error {
 }
 
 // remove deletes all of the run's files except its history.
-func (s *scene) remove() error {
+func (s *scenario) remove() error {
 	entries, err := os.ReadDir(s.dir)
 	for _, e := range entries {
 		if e.Name() != historyName {

@@ -17,15 +17,15 @@ import (
 // standby is a replica of the first database that follows only the archive, with a reader that checks that
 // it never goes back.
 type standby struct {
-	path   string
-	copy   *testcluster.Service
-	reader *app.Child
+	path     string
+	restorer *testcluster.Service
+	reader   *app.Child
 }
 
 // startStandby starts the standby, if there is an archive on the nodes' network, and waits until its file
 // exists. "lsnode restore" exits while the archive is empty, so it is restarted until then.
-func (s *scene) startStandby(ctx context.Context) (err error) {
-	if s.store == nil || s.store.here {
+func (s *scenario) startStandby(ctx context.Context) (err error) {
+	if s.store == nil || s.store.onLoopback {
 		return nil
 	}
 	name := s.Databases[0]
@@ -33,14 +33,14 @@ func (s *scene) startStandby(ctx context.Context) (err error) {
 	if err := os.MkdirAll(filepath.Dir(s.standby.path), 0o755); err != nil {
 		return err
 	}
-	s.standby.copy = &testcluster.Service{
+	s.standby.restorer = &testcluster.Service{
 		Name: "copy that follows the archive", Argv: []string{s.opts.Binary, "restore", s.store.url(name), "-o",
 			s.standby.path, "--follow"},
 		Env: s3server.Env(), Space: s.Network.Hub(), LogFile: filepath.Join(s.dir, "standby.log"),
 	}
 	for there := false; !there; {
-		s.standby.copy.Kill()
-		if err := s.standby.copy.Start(); err != nil {
+		s.standby.restorer.Kill()
+		if err := s.standby.restorer.Start(); err != nil {
 			return err
 		}
 		part, cancel := context.WithTimeout(ctx, 3*time.Second)
@@ -69,7 +69,7 @@ func await(ctx context.Context, holds func() bool) bool {
 
 // finishStandby waits until the standby has the same rows as the first node, then stops it and its reader.
 // The writers must have stopped.
-func (s *scene) endStandby(ctx context.Context) error {
+func (s *scenario) finishStandby(ctx context.Context) error {
 	if s.standby == nil {
 		return nil
 	}
@@ -87,16 +87,16 @@ func (s *scene) endStandby(ctx context.Context) error {
 	if _, err := s.standby.reader.Finish(); err != nil {
 		s.file.Problem(fmt.Sprintf("the reader of the copy that follows the archive: %v", err))
 	}
-	s.standby.copy.Kill()
+	s.standby.restorer.Kill()
 	return nil
 }
 
 // killStandby kills the standby and its reader, if they exist.
-func (s *scene) killStandby() {
+func (s *scenario) killStandby() {
 	if s.standby == nil {
 		return
 	}
-	s.standby.copy.Kill()
+	s.standby.restorer.Kill()
 	if s.standby.reader != nil {
 		s.standby.reader.Kill()
 	}

@@ -22,17 +22,17 @@ const storeAddress = testcluster.HubAddress + ":9000"
 
 // store is the S3 server that the cluster archives to.
 type store struct {
-	service int               // index in scenario.services
-	address string            // listen address
-	here    bool              // runs on the test host's loopback instead of in the network hub
-	fronts  []*s3server.Proxy // one per node, in node order; only if onLoopback
+	service    int               // index in scenario.services
+	address    string            // listen address
+	onLoopback bool              // runs on the test host's loopback instead of in the network hub
+	proxies    []*s3server.Proxy // one per node, in node order; only if onLoopback
 }
 
 // url returns the archive URL of a database, or of the whole archive if database is empty.
 func (s *store) url(database string) string {
 	endpoint := "http://" + s.address
-	if s.here {
-		endpoint = s.fronts[0].Endpoint()
+	if s.onLoopback {
+		endpoint = s.proxies[0].Endpoint()
 	}
 	return s3server.URL(endpoint, filepath.Join("cluster", database))
 }
@@ -50,7 +50,7 @@ func (u *setup) withArchive(o Options) {
 }
 
 // awaitStore waits until the S3 server, if any, is reachable.
-func (s *scene) awaitStore(ctx context.Context) error {
+func (s *scenario) awaitStore(ctx context.Context) error {
 	if s.store == nil {
 		return nil
 	}
@@ -59,14 +59,14 @@ func (s *scene) awaitStore(ctx context.Context) error {
 
 // storeDown kills or suspends the S3 server while writes continue, and may also kill the primary or a
 // follower. Once the server is back, the archive must catch up.
-func (a *act) storeDown() error {
+func (a *injector) storeDown() error {
 	server := a.services[a.store.service]
 	dead := a.rng.IntN(3) > 0
 	if dead {
-		a.fault("SIGKILL of the S3 server", nil, false)
+		a.recordFault("SIGKILL of the S3 server", nil, false)
 		server.Kill()
 	} else {
-		a.fault("SIGSTOP of the S3 server", nil, false)
+		a.recordFault("SIGSTOP of the S3 server", nil, false)
 		server.Pause()
 	}
 	back := func() error {
@@ -83,16 +83,16 @@ func (a *act) storeDown() error {
 		return err
 	}
 	for _, name := range a.Databases {
-		if err := a.archived(a.ctx, name); err != nil {
+		if err := a.awaitArchived(a.ctx, name); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (a *act) whileStoreIsDown() error {
+func (a *injector) whileStoreIsDown() error {
 	for range 3 + a.rng.IntN(8) {
-		if err := a.goesOn(a.ctx); err != nil {
+		if err := a.awaitWrites(a.ctx); err != nil {
 			return err
 		}
 		if err := a.pause(50*time.Millisecond, 300*time.Millisecond); err != nil {
@@ -109,7 +109,7 @@ func (a *act) whileStoreIsDown() error {
 }
 
 // awaitArchived waits until the archive has every commit that the primary has now.
-func (s *scene) archived(ctx context.Context, database string) error {
+func (s *scenario) awaitArchived(ctx context.Context, database string) error {
 	n, err := s.WaitPrimary(ctx)
 	if err != nil {
 		return err
@@ -139,7 +139,7 @@ func (s *scene) archived(ctx context.Context, database string) error {
 // compareAndRestore waits until all replicas of a database are equal and returns their digests. If there is
 // an archive, it also restores the database. It starts over if the checksum changes in the meantime,
 // because a failover, as on a busy machine, increments a counter in the first page.
-func (s *scene) compared(ctx context.Context, database string) (map[*testcluster.Node]app.Digest, error) {
+func (s *scenario) compareAndRestore(ctx context.Context, database string) (map[*testcluster.Node]app.Digest, error) {
 	for {
 		found, err := s.CompareDatabase(ctx, database)
 		if err != nil || s.store == nil {
@@ -156,39 +156,39 @@ func (s *scene) compared(ctx context.Context, database string) (map[*testcluster
 }
 
 // restoredPath returns the path that a database is restored to.
-func (s *scene) restored(database string) string {
+func (s *scenario) restoredPath(database string) string {
 	return filepath.Join(s.dir, "restored-"+database+".db")
 }
 
 // restore waits for the archive to catch up and then restores a database.
-func (s *scene) restore(ctx context.Context, database string) error {
-	if err := s.archived(ctx, database); err != nil {
+func (s *scenario) restore(ctx context.Context, database string) error {
+	if err := s.awaitArchived(ctx, database); err != nil {
 		return err
 	}
-	_, err := s.Nodes[0].Exec(ctx, "restore", s.store.url(database), "-o", s.restored(database), "--force")
+	_, err := s.Nodes[0].Exec(ctx, "restore", s.store.url(database), "-o", s.restoredPath(database), "--force")
 	return err
 }
 
 // collectRestored records the content of a restored database.
-func (s *scene) collectRestored(ctx context.Context, database string) error {
+func (s *scenario) collectRestored(ctx context.Context, database string) error {
 	if s.store == nil {
 		return nil
 	}
-	digest, err := s.Apps.Digest(ctx, s.restored(database))
+	digest, err := s.Apps.Digest(ctx, s.restoredPath(database))
 	if err != nil {
 		return err
 	}
-	rows, err := oracle.Rows(ctx, s.restored(database))
+	rows, err := oracle.Rows(ctx, s.restoredPath(database))
 	if err != nil {
 		return err
 	}
-	_, noted, err := s.noted(database)
+	_, crcs, err := s.recordedCommits(database)
 	if err != nil {
 		return err
 	}
 	c := history.Copy{Node: s.Nodes[0].Name, Database: database, Restored: true, Checksum: digest.Checksum,
 		Content: digest.Content}
-	c.SetRows(rows, noted)
+	c.SetRows(rows, crcs)
 	s.file.Copy(c)
 	return nil
 }

@@ -28,7 +28,7 @@ func (u *setup) withTwo(o Options) {
 	dir := filepath.Join(u.dir, "store")
 	u.err = s3server.MakeBucket(dir)
 	u.Size = 2
-	u.store = &store{address: fmt.Sprintf("127.0.0.1:%d", free[0]), here: true}
+	u.store = &store{address: fmt.Sprintf("127.0.0.1:%d", free[0]), onLoopback: true}
 	u.services = append(u.services, testcluster.Service{Name: "S3 server",
 		Argv: s3server.Argv(o.S3, u.store.address, dir)})
 	u.Args = append(u.Args, "--archive-votes")
@@ -42,8 +42,8 @@ func (u *setup) withTwoDisks(o Options) {
 }
 
 // startProxies starts one S3 proxy per node and configures the node to archive through it.
-func (s *scene) front() error {
-	if s.store == nil || !s.store.here {
+func (s *scenario) startProxies() error {
+	if s.store == nil || !s.store.onLoopback {
 		return nil
 	}
 	for i, n := range s.Nodes {
@@ -55,26 +55,26 @@ func (s *scene) front() error {
 		if err != nil {
 			return err
 		}
-		s.store.fronts = append(s.store.fronts, p)
+		s.store.proxies = append(s.store.proxies, p)
 		n.Args = append(n.Args, "--archive", s3server.URL(p.Endpoint(), "cluster"))
 	}
 	return nil
 }
 
 // setStoreFaults applies f to the S3 requests of the given nodes, or of all nodes if none is given.
-func (a *act) trouble(f s3server.Faults, nodes ...*testcluster.Node) {
+func (a *injector) setStoreFaults(f s3server.Faults, nodes ...*testcluster.Node) {
 	if len(nodes) == 0 {
 		nodes = a.Nodes
 	}
 	for _, n := range nodes {
-		a.store.fronts[a.index(n)].Set(f)
+		a.store.proxies[a.index(n)].Set(f)
 	}
 }
 
 // two wraps a fault so that it is injected only when both hosts are up and the archive votes. Half of the
 // time it also waits for the vote to reach state ready, which takes a few seconds after a host returns.
-func two(inject func(*act) error) func(*act) error {
-	return func(a *act) error {
+func two(inject func(*injector) error) func(*injector) error {
+	return func(a *injector) error {
 		rest := a.rng.IntN(2) == 0
 		for {
 			n, err := a.WaitPrimary(a.ctx)
@@ -100,47 +100,47 @@ func two(inject func(*act) error) func(*act) error {
 }
 
 // cutTwo isolates the primary from both the other host and the store.
-func (a *act) cutTwo() error {
-	defer a.trouble(s3server.Faults{})
-	return a.cutOff("all its packets are dropped, and those to the store", func(host int) error {
-		a.trouble(s3server.Faults{Hang: true}, a.Nodes[host-1])
+func (a *injector) cutTwo() error {
+	defer a.setStoreFaults(s3server.Faults{})
+	return a.isolatePrimary("all its packets are dropped, and those to the store", func(host int) error {
+		a.setStoreFaults(s3server.Faults{Hang: true}, a.Nodes[host-1])
 		return a.Network.Cut(host)
 	})
 }
 
 // partitionHosts separates the two hosts; writes must continue with the archive's vote. Half of the time
 // the primary then loses the store too, and the other host must take over.
-func (a *act) apart() error {
+func (a *injector) partitionHosts() error {
 	old, err := a.primary()
 	if err != nil {
 		return err
 	}
 	heir := a.Nodes[1-a.index(old)]
 	deposed := a.rng.IntN(2) == 0
-	a.fault("the hosts lose each other", old, false)
+	a.recordFault("the hosts lose each other", old, false)
 	if err := errors.Join(a.Network.Drop(1, 2), a.Network.Drop(2, 1)); err != nil {
 		return err
 	}
 	if err := a.pause(0, 3*time.Second); err != nil {
 		return err
 	}
-	if err := a.goesOnApart(); err != nil {
+	if err := a.awaitWritesDegraded(); err != nil {
 		return err
 	}
 	if deposed {
-		at := a.fault("and it loses the archive's store", old, true)
-		a.trouble(s3server.Faults{Hang: true}, old)
-		if err := a.takenOver(old, at); err != nil {
+		at := a.recordFault("and it loses the archive's store", old, true)
+		a.setStoreFaults(s3server.Faults{Hang: true}, old)
+		if err := a.awaitTakeover(old, at); err != nil {
 			return fmt.Errorf("%s does not take over: %w", heir, err)
 		}
 	}
-	a.trouble(s3server.Faults{})
+	a.setStoreFaults(s3server.Faults{})
 	return a.Network.Heal()
 }
 
 // awaitWritesDegraded is like awaitWrites, but does not require the cluster to settle.
-func (a *act) goesOnApart() error {
-	if _, _, err := testcluster.Heir(a.ctx, a.leading(), nil, app.Clock()); err != nil {
+func (a *injector) awaitWritesDegraded() error {
+	if _, _, err := testcluster.Heir(a.ctx, a.firstWriters(), nil, app.Clock()); err != nil {
 		return fmt.Errorf("nobody can write: %w", err)
 	}
 	return nil
@@ -148,18 +148,20 @@ func (a *act) goesOnApart() error {
 
 // storeCut makes the store unreachable from both hosts; writes must continue. If a node is killed in the
 // meantime, the other must resume writing alone once the store is back.
-func (a *act) storeCut() error { return a.storeFails("can't be reached", s3server.Faults{Hang: true}) }
+func (a *injector) storeCut() error {
+	return a.storeFails("can't be reached", s3server.Faults{Hang: true})
+}
 
 // storeFull makes the store reject all writes.
-func (a *act) storeFull() error {
+func (a *injector) storeFull() error {
 	return a.storeFails("is full", s3server.Faults{Answers: []s3server.Answer{s3server.Full}, Rate: 1, OnlyWrites: true})
 }
 
-func (a *act) storeFails(how string, f s3server.Faults) error {
-	a.fault("the store "+how, nil, false)
-	a.trouble(f)
+func (a *injector) storeFails(how string, f s3server.Faults) error {
+	a.recordFault("the store "+how, nil, false)
+	a.setStoreFaults(f)
 	for range 1 + a.rng.IntN(5) {
-		if err := a.goesOn(a.ctx); err != nil {
+		if err := a.awaitWrites(a.ctx); err != nil {
 			return fmt.Errorf("while the store %s: %w", how, err)
 		}
 		if err := a.pause(50*time.Millisecond, 500*time.Millisecond); err != nil {
@@ -167,62 +169,62 @@ func (a *act) storeFails(how string, f s3server.Faults) error {
 		}
 	}
 	if a.rng.IntN(3) == 0 {
-		a.trouble(s3server.Faults{})
+		a.setStoreFaults(s3server.Faults{})
 		return nil
 	}
 	dead := a.Nodes[a.rng.IntN(2)]
-	a.fault("SIGKILL of lsnode, while the store "+how, dead, false)
+	a.recordFault("SIGKILL of lsnode, while the store "+how, dead, false)
 	dead.Kill()
 	if err := a.pause(0, 5*time.Second); err != nil {
 		return err
 	}
-	a.trouble(s3server.Faults{})
-	if err := a.goesOnApart(); err != nil {
+	a.setStoreFaults(s3server.Faults{})
+	if err := a.awaitWritesDegraded(); err != nil {
 		return fmt.Errorf("with the store back and one host: %w", err)
 	}
 	return a.start(dead)
 }
 
 // storeSlow delays every response of the store while a node is killed or suspended.
-func (a *act) storeSlow() error {
+func (a *injector) storeSlow() error {
 	delay := time.Duration(20+a.rng.IntN(780)) * time.Millisecond
-	a.fault(fmt.Sprintf("the store takes %v to answer", delay), nil, false)
-	return a.during(s3server.Faults{Delay: delay})
+	a.recordFault(fmt.Sprintf("the store takes %v to answer", delay), nil, false)
+	return a.failNodeDuring(s3server.Faults{Delay: delay})
 }
 
 // storeFailing makes the store reject many requests and lose the responses to some that it has executed.
-func (a *act) storeFailing() error {
-	a.fault("the store refuses and loses requests", nil, false)
-	return a.during(s3server.Faults{
+func (a *injector) storeFailing() error {
+	a.recordFault("the store refuses and loses requests", nil, false)
+	return a.failNodeDuring(s3server.Faults{
 		Answers: []s3server.Answer{s3server.InternalError, s3server.SlowDown}, Rate: 0.05 + 0.3*a.rng.Float64(),
 		Lost: 0.2 * a.rng.Float64(),
 	})
 }
 
-func (a *act) during(f s3server.Faults) error {
-	a.trouble(f)
-	defer a.trouble(s3server.Faults{})
-	return []func(*act) error{(*act).killPrimary, (*act).killFollower, (*act).stopPrimary,
-		(*act).killPrimaryHost}[a.rng.IntN(4)](a)
+func (a *injector) failNodeDuring(f s3server.Faults) error {
+	a.setStoreFaults(f)
+	defer a.setStoreFaults(s3server.Faults{})
+	return []func(*injector) error{(*injector).killPrimary, (*injector).killFollower, (*injector).stopPrimary,
+		(*injector).killPrimaryHost}[a.rng.IntN(4)](a)
 }
 
 // oneAfterTheOther kills one node, waits until the other accepts writes, and kills that one too. Whichever
 // is restarted first must resume writing with the archive's vote.
-func (a *act) oneAfterTheOther() error {
+func (a *injector) oneAfterTheOther() error {
 	first := a.Nodes[a.rng.IntN(2)]
-	at := a.fault("SIGKILL of lsnode, of one host", first, false)
+	at := a.recordFault("SIGKILL of lsnode, of one host", first, false)
 	first.Kill()
-	if err := a.takenOver(first, at); err != nil {
+	if err := a.awaitTakeover(first, at); err != nil {
 		return err
 	}
 	second := a.Nodes[1-a.index(first)]
-	a.fault("SIGKILL of lsnode, of the host that was left", second, false)
+	a.recordFault("SIGKILL of lsnode, of the host that was left", second, false)
 	second.Kill()
 	back := a.Nodes[a.rng.IntN(2)]
 	if err := a.start(back); err != nil {
 		return err
 	}
-	if err := a.goesOnApart(); err != nil {
+	if err := a.awaitWritesDegraded(); err != nil {
 		return fmt.Errorf("with %s back alone: %w", back, err)
 	}
 	return a.start(a.Nodes...)

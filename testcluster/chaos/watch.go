@@ -24,12 +24,12 @@ func startWatch(ctx context.Context, c *testcluster.Cluster, file *history.File)
 	ctx, cancel := context.WithCancel(ctx)
 	w := &watch{stop: cancel}
 	for _, n := range c.Nodes {
-		seen := &seen{node: n, file: file, epochs: map[string]uint64{}, kept: map[string]int64{}}
+		seen := &nodeObserver{node: n, file: file, epochs: map[string]uint64{}, quarantined: map[string]int64{}}
 		w.wg.Go(func() {
 			for ctx.Err() == nil {
-				asked := app.Clock()
+				requested := app.Clock()
 				if s, err := n.Status(ctx); err == nil {
-					seen.take(s, asked, app.Clock())
+					seen.observe(s, requested, app.Clock())
 				}
 				select {
 				case <-ctx.Done():
@@ -48,34 +48,34 @@ func (w *watch) end() {
 }
 
 // nodeObserver holds the state that one node last reported.
-type seen struct {
-	node     *testcluster.Node
-	file     *history.File
-	at       int64             // when the last successful status request was sent
-	epochs   map[string]uint64 // by database
-	kept     map[string]int64  // number of quarantined commits, by database
-	promoted uint64
+type nodeObserver struct {
+	node        *testcluster.Node
+	file        *history.File
+	at          int64             // when the last successful status request was sent
+	epochs      map[string]uint64 // by database
+	quarantined map[string]int64  // number of quarantined commits, by database
+	promoted    uint64
 }
 
-func (s *seen) take(status testcluster.Status, asked, answered int64) {
+func (s *nodeObserver) observe(status testcluster.Status, requested, responded int64) {
 	for _, d := range status.Databases {
-		if kept, known := s.kept[d.Name]; known && d.Quarantined > kept {
-			s.file.Epoch(history.Epoch{Node: s.node.Name, Database: d.Name, Epoch: d.Epoch, After: s.at, By: answered,
+		if kept, known := s.quarantined[d.Name]; known && d.Quarantined > kept {
+			s.file.Epoch(history.Epoch{Node: s.node.Name, Database: d.Name, Epoch: d.Epoch, After: s.at, By: responded,
 				Kept: true})
 		}
-		s.kept[d.Name] = d.Quarantined
+		s.quarantined[d.Name] = d.Quarantined
 		last, known := s.epochs[d.Name]
 		if d.Epoch == 0 || d.Epoch == last {
 			continue
 		}
 		s.epochs[d.Name] = d.Epoch
 		if known {
-			s.file.Epoch(history.Epoch{Node: s.node.Name, Database: d.Name, Epoch: d.Epoch, After: s.at, By: answered})
+			s.file.Epoch(history.Epoch{Node: s.node.Name, Database: d.Name, Epoch: d.Epoch, After: s.at, By: responded})
 		}
 	}
 	if status.Role == "primary" && status.Epoch != s.promoted {
 		s.promoted = status.Epoch
-		s.file.Promotion(history.Promotion{Node: s.node.Name, Epoch: status.Epoch, At: answered})
+		s.file.Promotion(history.Promotion{Node: s.node.Name, Epoch: status.Epoch, At: responded})
 	}
-	s.at = asked
+	s.at = requested
 }

@@ -17,12 +17,12 @@ const (
 	// another.
 	maxCrowdedGap = 20 * time.Second
 	// baselineWindow is how far before and after a reader's gap to search for gaps of the baseline readers.
-	about = 5 * time.Second
+	baselineWindow = 5 * time.Second
 	// slack is the tolerated difference between the times at which a status poll and a reader observe the same
 	// change.
 	slack = time.Second
 	// maxDiscardDelay is how long after being quarantined commits may disappear from the replica.
-	givenUp = 30 * time.Second
+	maxDiscardDelay = 30 * time.Second
 )
 
 // Check returns a description of each violation in a run, or nothing if there is none. It checks that:
@@ -44,14 +44,14 @@ func Check(h *History) []string {
 	c := &checker{History: h}
 	c.problems = slices.Clone(h.Problems)
 	if len(h.Healed) == 0 {
-		c.found("the cluster was never whole again")
+		c.reportf("the cluster was never whole again")
 	}
 	for _, name := range h.Run.Databases {
-		c.exclusive(name)
-		c.copies(name)
+		c.checkSingleWriter(name)
+		c.checkCopies(name)
 	}
 	for _, r := range h.Reads {
-		c.reads(r)
+		c.checkReads(r)
 	}
 	return c.problems
 }
@@ -61,17 +61,17 @@ type checker struct {
 	problems []string
 }
 
-func (c *checker) found(format string, args ...any) {
+func (c *checker) reportf(format string, args ...any) {
 	c.problems = append(c.problems, fmt.Sprintf(format, args...))
 }
 
 // checkSingleWriter reports periods in which two nodes accepted writes to a database.
-func (c *checker) exclusive(database string) {
+func (c *checker) checkSingleWriter(database string) {
 	windows := c.windows(database)
 	for i, a := range windows {
 		for _, b := range windows[i+1:] {
 			if a.Node != b.Node && a.From <= b.Until && b.From <= a.Until {
-				c.found("%s: %s and %s both took writes for %v, from %d on", database, a.Node, b.Node,
+				c.reportf("%s: %s and %s both took writes for %v, from %d on", database, a.Node, b.Node,
 					time.Duration(min(a.Until, b.Until)-max(a.From, b.From)), max(a.From, b.From))
 			}
 		}
@@ -88,7 +88,7 @@ func (c *checker) windows(database string) (all []Window) {
 }
 
 // checkCopies compares the final replicas of a database with each other and with the recorded commits.
-func (c *checker) copies(database string) {
+func (c *checker) checkCopies(database string) {
 	var live, kept, restored []Copy
 	for _, f := range c.Copies {
 		switch {
@@ -102,63 +102,63 @@ func (c *checker) copies(database string) {
 		}
 	}
 	if len(live) != len(c.Run.Nodes) {
-		c.found("%s: %d copies were read, there are %d nodes", database, len(live), len(c.Run.Nodes))
+		c.reportf("%s: %d copies were read, there are %d nodes", database, len(live), len(c.Run.Nodes))
 	}
 	if c.Run.Archived && len(restored) == 0 {
-		c.found("%s: it was not restored from the archive", database)
+		c.reportf("%s: it was not restored from the archive", database)
 	}
 	live = append(live, restored...)
 	for _, f := range live {
 		if first := live[0]; f.Checksum != first.Checksum || f.Content != first.Content || f.Checksum == "" {
-			c.found("%s: the copies of %s and %s%s differ: %s and %s", database, first.Node, f.Node, in(f), first.Checksum,
+			c.reportf("%s: the copies of %s and %s%s differ: %s and %s", database, first.Node, f.Node, describeOrigin(f), first.Checksum,
 				f.Checksum)
 		}
 	}
-	noted := map[oracle.Key]Commit{}
+	recorded := map[oracle.Key]Commit{}
 	for _, commit := range c.Commits {
 		if commit.Database == database {
-			noted[commit.Note.Key] = commit
+			recorded[commit.Note.Key] = commit
 		}
 	}
 	quarantined := map[oracle.Key]bool{}
 	for _, f := range kept {
-		c.content(f, noted)
+		c.checkContent(f, recorded)
 		maps.Copy(quarantined, f.keys())
 	}
 	for _, f := range live {
-		c.content(f, noted)
-		c.losses(f, noted, quarantined)
-		c.strange(f, noted)
+		c.checkContent(f, recorded)
+		c.checkLosses(f, recorded, quarantined)
+		c.checkForeignCommits(f, recorded)
 	}
 	if len(live) > 0 {
-		c.counts(kept, live[0].keys())
-		c.shipped(live[0], noted)
+		c.checkQuarantineCounts(kept, live[0].keys())
+		c.checkDeposedWrites(live[0], recorded)
 	}
 }
 
 // checkContent reports rows that were never committed or have the wrong content.
-func (c *checker) content(f Copy, noted map[oracle.Key]Commit) {
+func (c *checker) checkContent(f Copy, recorded map[oracle.Key]Commit) {
 	if len(f.Wrong) > 0 {
-		c.found("%s: %s%s holds %d rows with other content than was committed: %v", f.Database, f.Node, in(f), len(f.Wrong),
-			some(f.Wrong))
+		c.reportf("%s: %s%s holds %d rows with other content than was committed: %v", f.Database, f.Node, describeOrigin(f), len(f.Wrong),
+			firstFew(f.Wrong))
 	}
 	var phantom []oracle.Key
 	for k := range f.keys() {
-		if commit, known := noted[k]; !known || commit.Note.Aborted {
+		if commit, known := recorded[k]; !known || commit.Note.Aborted {
 			phantom = append(phantom, k)
 		}
 	}
 	if len(phantom) > 0 {
-		c.found("%s: %s%s holds %d rows that nobody committed: %v", f.Database, f.Node, in(f), len(phantom), some(phantom))
+		c.reportf("%s: %s%s holds %d rows that nobody committed: %v", f.Database, f.Node, describeOrigin(f), len(phantom), firstFew(phantom))
 	}
 }
 
 // checkLosses reports commits missing from a replica that were synced, or that are neither quarantined nor
 // excused by a displacement.
-func (c *checker) losses(f Copy, noted map[oracle.Key]Commit, quarantined map[oracle.Key]bool) {
+func (c *checker) checkLosses(f Copy, recorded map[oracle.Key]Commit, quarantined map[oracle.Key]bool) {
 	held := f.keys()
 	var synced, silent []oracle.Key
-	for k, commit := range noted {
+	for k, commit := range recorded {
 		if held[k] || !commit.Note.Committed {
 			continue
 		}
@@ -170,12 +170,12 @@ func (c *checker) losses(f Copy, noted map[oracle.Key]Commit, quarantined map[or
 		}
 	}
 	if len(synced) > 0 {
-		c.found("%s: %s%s lacks %d commits of which a sync was answered: %v", f.Database, f.Node, in(f), len(synced),
-			some(synced))
+		c.reportf("%s: %s%s lacks %d commits of which a sync was answered: %v", f.Database, f.Node, describeOrigin(f), len(synced),
+			firstFew(synced))
 	}
 	if len(silent) > 0 {
-		c.found("%s: %s%s lacks %d commits that are in no quarantine: %v", f.Database, f.Node, in(f), len(silent),
-			some(silent))
+		c.reportf("%s: %s%s lacks %d commits that are in no quarantine: %v", f.Database, f.Node, describeOrigin(f), len(silent),
+			firstFew(silent))
 	}
 }
 
@@ -193,22 +193,22 @@ func (c *checker) displaced(commit Commit) bool {
 
 // checkForeignCommits reports commits in a replica that came from a file that never belonged to the
 // cluster.
-func (c *checker) strange(f Copy, noted map[oracle.Key]Commit) {
+func (c *checker) checkForeignCommits(f Copy, recorded map[oracle.Key]Commit) {
 	var found []oracle.Key
 	for k := range f.keys() {
-		if noted[k].Strange {
+		if recorded[k].Strange {
 			found = append(found, k)
 		}
 	}
 	if len(found) > 0 {
-		c.found("%s: %s%s holds %d commits of a file that was put in its place: %v", f.Database, f.Node, in(f), len(found),
-			some(found))
+		c.reportf("%s: %s%s holds %d commits of a file that was put in its place: %v", f.Database, f.Node, describeOrigin(f), len(found),
+			firstFew(found))
 	}
 }
 
 // checkQuarantineCounts compares each quarantine entry's commit count with the number of its rows that the
 // cluster lacks.
-func (c *checker) counts(kept []Copy, held map[oracle.Key]bool) {
+func (c *checker) checkQuarantineCounts(kept []Copy, held map[oracle.Key]bool) {
 	for _, f := range kept {
 		var only int64
 		for k := range f.keys() {
@@ -218,10 +218,10 @@ func (c *checker) counts(kept []Copy, held map[oracle.Key]bool) {
 		}
 		switch {
 		case f.Exact && f.Commits != only:
-			c.found("%s: quarantine entry %s of %s counts %d commits; there are %d", f.Database, f.Entry, f.Node, f.Commits,
+			c.reportf("%s: quarantine entry %s of %s counts %d commits; there are %d", f.Database, f.Entry, f.Node, f.Commits,
 				only)
 		case !f.Exact && f.Commits > max(only, 1):
-			c.found("%s: quarantine entry %s of %s counts at least %d commits; there are %d", f.Database, f.Entry, f.Node,
+			c.reportf("%s: quarantine entry %s of %s counts at least %d commits; there are %d", f.Database, f.Entry, f.Node,
 				f.Commits, only)
 		}
 	}
@@ -229,11 +229,11 @@ func (c *checker) counts(kept []Copy, held map[oracle.Key]bool) {
 
 // checkDeposedWrites reports commits that were replicated although they began on one node while another
 // accepted writes.
-func (c *checker) shipped(f Copy, noted map[oracle.Key]Commit) {
+func (c *checker) checkDeposedWrites(f Copy, recorded map[oracle.Key]Commit) {
 	held := f.keys()
 	windows := c.windows(f.Database)
 	var late []oracle.Key
-	for k, commit := range noted {
+	for k, commit := range recorded {
 		at := commit.Note.Intended
 		if held[k] && !commit.Sent && slices.ContainsFunc(windows,
 			func(w Window) bool { return w.Node != commit.Node && w.From < at && at < w.Until }) {
@@ -241,20 +241,20 @@ func (c *checker) shipped(f Copy, noted map[oracle.Key]Commit) {
 		}
 	}
 	if len(late) > 0 {
-		c.found("%s: %d commits were made on a node while another took writes, and were shipped: %v", f.Database, len(late),
-			some(late))
+		c.reportf("%s: %d commits were made on a node while another took writes, and were shipped: %v", f.Database, len(late),
+			firstFew(late))
 	}
 }
 
 // checkReads checks one reader's observations for errors, long gaps, a missing file and data that went
 // back.
-func (c *checker) reads(r Reads) {
+func (c *checker) checkReads(r Reads) {
 	who := fmt.Sprintf("%s: the %s reader on %s", r.Database, r.Client, r.Node)
 	if r.Error != "" {
-		c.found("%s failed: %s", who, r.Error)
+		c.reportf("%s failed: %s", who, r.Error)
 	}
 	if len(r.Looks) == 0 {
-		c.found("%s has seen nothing", who)
+		c.reportf("%s has seen nothing", who)
 	}
 	most := MaxReadGap
 	if c.Run.Crowded {
@@ -263,17 +263,17 @@ func (c *checker) reads(r Reads) {
 	epochs := c.epochsOf(r.Node, r.Database)
 	for i := 1; i < len(r.Looks); i++ {
 		before, now := r.Looks[i-1], r.Looks[i]
-		if c.unread(r, before[0], now[0]) {
+		if c.readsExcepted(r, before[0], now[0]) {
 			continue
 		}
-		if gap := time.Duration(now[0] - before[0]); r.Node != "" && gap > most+c.bareGap(before[0], now[0]) {
-			c.found("%s got no answer for %v, from %d on", who, gap, before[0])
+		if gap := time.Duration(now[0] - before[0]); r.Node != "" && gap > most+c.baselineGap(before[0], now[0]) {
+			c.reportf("%s got no answer for %v, from %d on", who, gap, before[0])
 		}
 		switch {
 		case now[1] < 0:
-			c.found("%s found no file at %d", who, now[0])
-		case now[1] < before[1] && !epochs.passed(before[0], now[0]):
-			c.found("%s saw %d and then %d in one epoch, at %d", who, before[1], now[1], now[0])
+			c.reportf("%s found no file at %d", who, now[0])
+		case now[1] < before[1] && !epochs.consumeChange(before[0], now[0]):
+			c.reportf("%s saw %d and then %d in one epoch, at %d", who, before[1], now[1], now[0])
 		}
 	}
 }
@@ -284,17 +284,17 @@ type epochs []Epoch
 
 // consumeChange reports whether the replica may have changed epoch or discarded quarantined commits between
 // from and until. If so, it removes that change, so that it explains only one regression.
-func (e *epochs) passed(from, until int64) bool {
-	return e.take(from, until, false) || e.take(from, until, true)
+func (e *epochs) consumeChange(from, until int64) bool {
+	return e.consume(from, until, false) || e.consume(from, until, true)
 }
 
 // consume removes one matching change and reports whether there was one. If kept is true it matches a
 // quarantine, whose commits are discarded only later, once there is a primary to repair from. Otherwise it
 // matches an epoch change and also removes the accompanying quarantine.
-func (e *epochs) take(from, until int64, kept bool) bool {
+func (e *epochs) consume(from, until int64, kept bool) bool {
 	late := slack
 	if kept {
-		late = givenUp
+		late = maxDiscardDelay
 	}
 	at := slices.IndexFunc(*e, func(x Epoch) bool {
 		return x.Kept == kept && x.After-int64(slack) <= until && from <= x.By+int64(late)
@@ -304,17 +304,17 @@ func (e *epochs) take(from, until int64, kept bool) bool {
 	}
 	*e = slices.Delete(*e, at, at+1)
 	if !kept {
-		e.take(from, until, true)
+		e.consume(from, until, true)
 	}
 	return true
 }
 
 // baselineGap returns the longest gap of any baseline reader within baselineWindow of the given period.
-func (c *checker) bareGap(from, until int64) (longest time.Duration) {
+func (c *checker) baselineGap(from, until int64) (longest time.Duration) {
 	for _, r := range c.Reads {
 		for i := 1; i < len(r.Looks) && r.Node == ""; i++ {
 			a, b := r.Looks[i-1][0], r.Looks[i][0]
-			if a <= until+int64(about) && from-int64(about) <= b {
+			if a <= until+int64(baselineWindow) && from-int64(baselineWindow) <= b {
 				longest = max(longest, time.Duration(b-a))
 			}
 		}
@@ -333,7 +333,7 @@ func (c *checker) epochsOf(node, database string) (all epochs) {
 		changes := uint64(1)
 		if !e.Kept {
 			if last != 0 && e.Epoch > last {
-				changes = min(e.Epoch-last, mostUnseen)
+				changes = min(e.Epoch-last, maxMissedEpochs)
 			}
 			last = e.Epoch
 		}
@@ -345,11 +345,11 @@ func (c *checker) epochsOf(node, database string) (all epochs) {
 }
 
 // maxMissedEpochs limits how many changes one observed jump counts as.
-const mostUnseen = 10
+const maxMissedEpochs = 10
 
 // describeOrigin returns a phrase for messages that identifies a copy as quarantined or restored. It
 // returns "" for a replica.
-func in(f Copy) string {
+func describeOrigin(f Copy) string {
 	switch {
 	case f.Restored:
 		return ", restored from the archive,"
@@ -359,4 +359,4 @@ func in(f Copy) string {
 	return ""
 }
 
-func some[T any](list []T) []T { return list[:min(5, len(list))] }
+func firstFew[T any](list []T) []T { return list[:min(5, len(list))] }

@@ -26,20 +26,20 @@ func synced(c Commit) Commit {
 }
 
 // observations returns reader observations of the given values, 10 ms apart, starting at from.
-func looks(from int64, seen ...int64) (all [][2]int64) {
+func observations(from int64, seen ...int64) (all [][2]int64) {
 	for i, seq := range seen {
 		all = append(all, [2]int64{from + int64(i)*10*ms, seq})
 	}
 	return all
 }
 
-func whole(node string, rows ...[3]int64) Copy {
+func replica(node string, rows ...[3]int64) Copy {
 	return Copy{Node: node, Database: "app", Rows: rows, Checksum: "c0ffee", Content: "abc"}
 }
 
 // validHistory returns a run without violations: n1 is killed after five commits, the last two of which
 // were not replicated, and n2 takes over.
-func good() *History {
+func validHistory() *History {
 	return &History{
 		Run:    Run{Seed: 3, Workload: "bank", Fault: "kill-primary", Nodes: []string{"n1", "n2"}, Databases: []string{"app"}},
 		Faults: []Fault{{What: "SIGKILL of lsnode", Node: "n1", Primary: "n1", At: 2 * second}},
@@ -52,13 +52,13 @@ func good() *History {
 		},
 		Windows: []Window{{"n1", "app", 0, 2100 * ms}, {"n2", "app", 2900 * ms, 9 * second}},
 		Reads: []Reads{
-			{Node: "n1", Database: "app", Client: "go", Looks: append(looks(1990*ms, 3, 5, 5), looks(2700*ms, 5, 3, 5, 7)...)},
-			{Node: "n2", Database: "app", Client: "shell", Looks: looks(2*second, 3, 3, 3, 4, 5)},
-			{Database: "go", Client: "go", Looks: looks(2*second, 1, 2, 3)},
+			{Node: "n1", Database: "app", Client: "go", Looks: append(observations(1990*ms, 3, 5, 5), observations(2700*ms, 5, 3, 5, 7)...)},
+			{Node: "n2", Database: "app", Client: "shell", Looks: observations(2*second, 3, 3, 3, 4, 5)},
+			{Database: "go", Client: "go", Looks: observations(2*second, 1, 2, 3)},
 		},
 		Copies: []Copy{
-			whole("n1", [3]int64{1, 1, 3}, [3]int64{2, 1, 2}),
-			whole("n2", [3]int64{1, 1, 3}, [3]int64{2, 1, 2}),
+			replica("n1", [3]int64{1, 1, 3}, [3]int64{2, 1, 2}),
+			replica("n2", [3]int64{1, 1, 3}, [3]int64{2, 1, 2}),
 			{Node: "n1", Database: "app", Entry: "e1", Rows: [][3]int64{{1, 1, 5}}, Commits: 2, Exact: true},
 		},
 		Healed: []Healed{{time.Second}},
@@ -66,10 +66,10 @@ func good() *History {
 }
 
 func TestGood(t *testing.T) {
-	if got := Check(good()); len(got) != 0 {
+	if got := Check(validHistory()); len(got) != 0 {
 		t.Errorf("problems %q", got)
 	}
-	got := Measure(good())
+	got := Measure(validHistory())
 	want := Figures{
 		Faults: 1, Commits: 7, Synced: 2, Lost: 2, Failovers: []time.Duration{time.Second},
 		Reads: 12, LongestRead: 690 * time.Millisecond, LongestBare: 10 * time.Millisecond, Healed: time.Second, Unwritten: 1001 * time.Millisecond,
@@ -92,7 +92,7 @@ func TestDamageIsFound(t *testing.T) {
 		{"nothing was restored", func(h *History) { h.Run.Archived = true }, []string{"app: it was not restored from the archive"}},
 		{"the archive lacks a commit", func(h *History) {
 			h.Run.Archived = true
-			r := whole("n1", [3]int64{1, 1, 3}, [3]int64{2, 1, 1})
+			r := replica("n1", [3]int64{1, 1, 3}, [3]int64{2, 1, 1})
 			r.Restored, r.Checksum = true, "other"
 			h.Copies = append(h.Copies, r)
 		}, []string{
@@ -139,20 +139,20 @@ func TestDamageIsFound(t *testing.T) {
 			h.Epochs[0].Kept = true
 		}, nil},
 		{"a reader went back twice at a change of epoch with something kept", func(h *History) {
-			h.Reads[0].Looks = append(h.Reads[0].Looks, looks(2800*ms, 4)...)
+			h.Reads[0].Looks = append(h.Reads[0].Looks, observations(2800*ms, 4)...)
 			kept := h.Epochs[1]
 			kept.Kept = true
 			h.Epochs = append(h.Epochs, kept)
 		}, []string{"the go reader on n1 saw 7 and then 4 in one epoch"}},
 		{"a reader went back long after the epoch had changed", func(h *History) {
-			h.Reads[1].Looks = append(h.Reads[1].Looks, looks(9*second, 9, 8)...)
-			h.Reads[2].Looks = append(h.Reads[2].Looks, looks(9*second, 9)...)
+			h.Reads[1].Looks = append(h.Reads[1].Looks, observations(9*second, 9, 8)...)
+			h.Reads[2].Looks = append(h.Reads[2].Looks, observations(9*second, 9)...)
 		}, []string{"the shell reader on n2 saw 9 and then 8 in one epoch"}},
 		{"a reader went back twice at one change of epoch", func(h *History) {
-			h.Reads[0].Looks = append(h.Reads[0].Looks, looks(2800*ms, 6, 5)...)
+			h.Reads[0].Looks = append(h.Reads[0].Looks, observations(2800*ms, 6, 5)...)
 		}, []string{"the go reader on n1 saw 7 and then 6 in one epoch", "the go reader on n1 saw 6 and then 5 in one epoch"}},
 		{"a reader went back twice while several epochs passed unseen", func(h *History) {
-			h.Reads[0].Looks = append(h.Reads[0].Looks, looks(2800*ms, 6, 5)...)
+			h.Reads[0].Looks = append(h.Reads[0].Looks, observations(2800*ms, 6, 5)...)
 			for i := range h.Epochs {
 				if h.Epochs[i].Node == "n1" {
 					h.Epochs[i].Epoch += 3
@@ -164,19 +164,19 @@ func TestDamageIsFound(t *testing.T) {
 			}
 		}, nil},
 		{"a reader waited", func(h *History) {
-			h.Reads[0].Looks = append(h.Reads[0].Looks, looks(4*second, 8)...)
+			h.Reads[0].Looks = append(h.Reads[0].Looks, observations(4*second, 8)...)
 		}, []string{"the go reader on n1 got no answer for 1.27s"}},
 		{"a reader waited on a busy machine", func(h *History) {
 			h.Run.Crowded = true
-			h.Reads[0].Looks = append(h.Reads[0].Looks, looks(4*second, 8)...)
+			h.Reads[0].Looks = append(h.Reads[0].Looks, observations(4*second, 8)...)
 		}, nil},
 		{"a reader hung on a busy machine", func(h *History) {
 			h.Run.Crowded = true
-			h.Reads[0].Looks = append(h.Reads[0].Looks, looks(40*second, 8)...)
+			h.Reads[0].Looks = append(h.Reads[0].Looks, observations(40*second, 8)...)
 		}, []string{"the go reader on n1 got no answer for 37.27s"}},
 		{"a reader waited, and so did bare SQLite's", func(h *History) {
-			h.Reads[0].Looks = append(h.Reads[0].Looks, looks(4*second, 8)...)
-			h.Reads[2].Looks = append(h.Reads[2].Looks, looks(3*second, 9)...)
+			h.Reads[0].Looks = append(h.Reads[0].Looks, observations(4*second, 8)...)
+			h.Reads[2].Looks = append(h.Reads[2].Looks, observations(3*second, 9)...)
 		}, nil},
 		{"a reader failed", func(h *History) { h.Reads[1].Error = "database disk image is malformed" }, []string{"reader on n2 failed: database disk image is malformed"}},
 		{"a reader saw nothing", func(h *History) { h.Reads[1].Looks = nil }, []string{"reader on n2 has seen nothing"}},
@@ -198,7 +198,7 @@ func TestDamageIsFound(t *testing.T) {
 		{"something was found while it ran", func(h *History) { h.Problems = []string{"the writer has ended"} }, []string{"the writer has ended"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			h := good()
+			h := validHistory()
 			test.damage(h)
 			got := Check(h)
 			if len(got) != len(test.want) {
@@ -215,7 +215,7 @@ func TestDamageIsFound(t *testing.T) {
 
 // Every kind of record survives a round trip through the file.
 func TestFile(t *testing.T) {
-	want := good()
+	want := validHistory()
 	want.Exceptions = []Exception{{"n1", 1, 2, true, false, "why"}}
 	want.Displacements = []Displacement{{"n1", "app", 1, 2, 3}}
 	want.Promotions = []Promotion{{"n2", 2, 2900 * ms}}

@@ -272,25 +272,25 @@ func Read(path string) (*History, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read history %s: %w", path, err)
 		}
-		h.take(l)
+		h.addLine(l)
 	}
 }
 
-func (h *History) take(l line) {
+func (h *History) addLine(l line) {
 	if l.Run != nil {
 		h.Run = *l.Run
 	}
-	h.Faults = take(h.Faults, l.Fault)
-	h.Exceptions = take(h.Exceptions, l.Exception)
-	h.Displacements = take(h.Displacements, l.Displacement)
-	h.Epochs = take(h.Epochs, l.Epoch)
-	h.Promotions = take(h.Promotions, l.Promotion)
-	h.Restarts = take(h.Restarts, l.Restart)
-	h.Commits = take(h.Commits, l.Commit)
-	h.Windows = take(h.Windows, l.Window)
-	h.Reads = take(h.Reads, l.Reads)
-	h.Copies = take(h.Copies, l.Copy)
-	h.Healed = take(h.Healed, l.Healed)
+	h.Faults = appendIfSet(h.Faults, l.Fault)
+	h.Exceptions = appendIfSet(h.Exceptions, l.Exception)
+	h.Displacements = appendIfSet(h.Displacements, l.Displacement)
+	h.Epochs = appendIfSet(h.Epochs, l.Epoch)
+	h.Promotions = appendIfSet(h.Promotions, l.Promotion)
+	h.Restarts = appendIfSet(h.Restarts, l.Restart)
+	h.Commits = appendIfSet(h.Commits, l.Commit)
+	h.Windows = appendIfSet(h.Windows, l.Window)
+	h.Reads = appendIfSet(h.Reads, l.Reads)
+	h.Copies = appendIfSet(h.Copies, l.Copy)
+	h.Healed = appendIfSet(h.Healed, l.Healed)
 	if l.Problem != "" {
 		h.Problems = append(h.Problems, l.Problem)
 	}
@@ -299,7 +299,7 @@ func (h *History) take(l line) {
 	}
 }
 
-func take[T any](list []T, one *T) []T {
+func appendIfSet[T any](list []T, one *T) []T {
 	if one == nil {
 		return list
 	}
@@ -308,14 +308,14 @@ func take[T any](list []T, one *T) []T {
 
 // SetRows stores the keys of rows in c.Rows as ranges, including keys that no writer recorded. It lists in
 // c.Wrong the rows whose CRC differs from the recorded one.
-func (c *Copy) SetRows(rows map[oracle.Key]uint32, noted map[oracle.Key]uint32) {
+func (c *Copy) SetRows(rows map[oracle.Key]uint32, recorded map[oracle.Key]uint32) {
 	keys := make([]oracle.Key, 0, len(rows))
 	for k := range rows {
 		keys = append(keys, k)
 	}
 	slices.SortFunc(keys, oracle.Key.Compare)
 	for _, k := range keys {
-		if crc, known := noted[k]; known && crc != rows[k] {
+		if crc, known := recorded[k]; known && crc != rows[k] {
 			c.Wrong = append(c.Wrong, [2]int64{k.Worker, k.Seq})
 		}
 		if n := len(c.Rows); n > 0 && c.Rows[n-1][0] == k.Worker && c.Rows[n-1][2]+1 == k.Seq {

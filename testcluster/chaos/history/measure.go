@@ -29,8 +29,8 @@ type Figures struct {
 // Measure computes a run's figures.
 func Measure(h *History) Figures {
 	f := Figures{Faults: len(h.Faults), Promotions: len(h.Promotions), Restarts: len(h.Restarts)}
-	f.commits(h)
-	f.Unwritten = h.unwritten()
+	f.countCommits(h)
+	f.Unwritten = h.longestWriteGap()
 	for _, x := range h.Faults {
 		if took, ok := h.failover(x); ok {
 			f.Failovers = append(f.Failovers, took)
@@ -51,7 +51,7 @@ func Measure(h *History) Figures {
 }
 
 // countCommits counts the commits by outcome.
-func (f *Figures) commits(h *History) {
+func (f *Figures) countCommits(h *History) {
 	held := map[string]map[oracle.Key]bool{}
 	for _, c := range h.Copies {
 		if c.Entry != "" && !c.Exact {
@@ -80,7 +80,7 @@ func (f *Figures) commits(h *History) {
 }
 
 // longestWriteGap returns the longest time between two consecutive commits, across all writers.
-func (h *History) unwritten() (longest time.Duration) {
+func (h *History) longestWriteGap() (longest time.Duration) {
 	var done []int64
 	for _, c := range h.Commits {
 		if c.Note.Committed {
@@ -98,7 +98,7 @@ func (h *History) unwritten() (longest time.Duration) {
 // exception.
 func (h *History) longestGap(r Reads) (longest time.Duration) {
 	for i := 1; i < len(r.Looks); i++ {
-		if from, until := r.Looks[i-1][0], r.Looks[i][0]; !h.unread(r, from, until) {
+		if from, until := r.Looks[i-1][0], r.Looks[i][0]; !h.readsExcepted(r, from, until) {
 			longest = max(longest, time.Duration(until-from))
 		}
 	}
@@ -106,7 +106,7 @@ func (h *History) longestGap(r Reads) (longest time.Duration) {
 }
 
 // readsExcepted reports whether a read exception for the reader's node overlaps the given period.
-func (h *History) unread(r Reads, from, until int64) bool {
+func (h *History) readsExcepted(r Reads, from, until int64) bool {
 	return slices.ContainsFunc(h.Exceptions, func(x Exception) bool {
 		return x.Node == r.Node && x.Reads && x.From <= until && from <= x.Until
 	})

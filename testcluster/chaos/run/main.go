@@ -55,7 +55,7 @@ func run(ctx context.Context) error {
 	check := flag.String("check", "", "make no run: check all histories below this directory again")
 	flag.Parse()
 	if *check != "" {
-		return checkAgain(*check)
+		return recheck(*check)
 	}
 	plans, err := chaos.Plans(*seed, *runs, *only)
 	if err != nil {
@@ -134,7 +134,7 @@ func report(dir string, s chaos.Summary) error {
 }
 
 // recheck checks the histories that earlier runs saved in dir.
-func checkAgain(dir string) error {
+func recheck(dir string) error {
 	results, err := chaos.CheckAll(dir)
 	if err != nil {
 		return err
