@@ -1,5 +1,5 @@
-// Package deploy checks the files of this directory with the programs that read
-// them, and against lsnode as it is.
+// Package deploy tests the deployment files in this directory against the tools that consume them and
+// against the current lsnode binary.
 package deploy
 
 import (
@@ -18,7 +18,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/program"
 )
 
-// tool runs a program until it ends and returns what it printed.
+// runTool runs a command and returns its stdout. It fails the test if the command fails.
 func tool(t *testing.T, dir, stdin string, argv ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
@@ -33,7 +33,7 @@ func tool(t *testing.T, dir, stdin string, argv ...string) string {
 	return stdout.String()
 }
 
-// built returns a program of a module in this repository, built once.
+// buildOnce returns a function that builds a package on its first call and returns the binary's path.
 func built(module, pkg string) func() (string, error) {
 	return sync.OnceValues(func() (string, error) { return program.Build(context.Background(), module, pkg) })
 }
@@ -43,8 +43,8 @@ var (
 	deploycheck = built(filepath.Join("..", "tools", "deploycheck"), ".")
 )
 
-// check runs the tool of a module of its own that reads these files as strictly
-// as those do who use them.
+// check runs tools/deploycheck, which parses a deployment file as strictly as its real consumer, and
+// returns the output.
 func check(t *testing.T, stdin string, args ...string) string {
 	t.Helper()
 	path, err := deploycheck()
@@ -52,7 +52,7 @@ func check(t *testing.T, stdin string, args ...string) string {
 		t.Fatal(err)
 	}
 	for _, file := range args[1:] {
-		read(t, file) // so that "go test" doesn't take the result from before the file changed
+		read(t, file) // invalidates the "go test" cache when the file changes
 	}
 	return tool(t, ".", stdin, append([]string{path}, args...)...)
 }
@@ -66,7 +66,7 @@ func read(t *testing.T, path string) string {
 	return string(text)
 }
 
-// helpOf returns what lsnode itself says about a command.
+// helpOf returns the --help output of an lsnode command.
 func helpOf(t *testing.T, command string) string {
 	t.Helper()
 	path, err := lsnode()
@@ -78,7 +78,7 @@ func helpOf(t *testing.T, command string) string {
 
 var flagName = regexp.MustCompile(`--[a-z][a-z-]*`)
 
-// known fails for each flag in a text that a command doesn't have.
+// checkFlagsExist fails the test for each flag in text that the lsnode command does not have.
 func known(t *testing.T, what, text, command string) {
 	t.Helper()
 	help := helpOf(t, command)
@@ -93,7 +93,7 @@ func known(t *testing.T, what, text, command string) {
 	}
 }
 
-// The unit is one that systemd takes as a whole, with little that it leaves open.
+// systemd accepts the unit without warnings and rates its security exposure as low.
 func TestUnit(t *testing.T) {
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
 		t.Skip("there is no systemd-analyze: install the package systemd")
@@ -106,7 +106,7 @@ func TestUnit(t *testing.T) {
 			t.Errorf("the configuration that is installed names %s, which the unit doesn't let lsnode write", path[1])
 		}
 	}
-	// The program need not be installed here.
+	// lsnode need not be installed on the test machine.
 	there := strings.ReplaceAll(unit, "/usr/local/bin/lsnode", "/bin/true")
 	if there == unit {
 		t.Fatal("the unit starts something else")
@@ -129,7 +129,7 @@ func TestUnit(t *testing.T) {
 	if out, err := verify(there); err != nil || len(out) > 0 {
 		t.Errorf("%v: %s", err, out)
 	}
-	// A word that systemd doesn't know, and a sandbox with a hole, are told.
+	// Check that verify detects an unknown key and a weakened sandbox.
 	if out, _ := verify(strings.Replace(there, "ProtectClock=", "ProtectClocks=", 1)); !bytes.Contains(out, []byte("ProtectClocks")) {
 		t.Errorf("a wrong key is not told: %s", out)
 	}
@@ -138,7 +138,7 @@ func TestUnit(t *testing.T) {
 	}
 }
 
-// Each document of the manifest is what its kind may be, and its flags are ours.
+// Each document in the manifest is valid for its kind, and the lsnode flags that it uses exist.
 func TestKubernetes(t *testing.T) {
 	kinds := check(t, "", "kubernetes", "kubernetes.yaml")
 	if want := "v1 Service\npolicy/v1 PodDisruptionBudget\napps/v1 StatefulSet\n"; kinds != want {
@@ -160,8 +160,7 @@ func TestKubernetes(t *testing.T) {
 	}
 }
 
-// The manifest is a base for Kustomize. That is a large program: it is built for the long
-// selection only.
+// The manifest works as a Kustomize base. Kustomize is slow to build, so the test needs LSNODE_LONG=1.
 func TestKustomization(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") != "1" {
 		t.Skip("LSNODE_LONG=1 builds Kustomize for this")
@@ -180,8 +179,7 @@ func TestKustomization(t *testing.T) {
 	}
 }
 
-// The Compose file is one that the plugin takes as well, whatever tool brings it up
-// here. Its nodes' flags are ours.
+// The Docker Compose plugin's loader accepts docker-compose.yml, and the nodes' flags exist.
 func TestComposeFile(t *testing.T) {
 	services := check(t, "", "compose", filepath.Join("..", "docker-compose.yml"))
 	if want := "app1\napp2\napp3\nn1\nn2\nn3\nrestore\ns3\ntoken\n"; services != want {
@@ -196,7 +194,7 @@ func TestComposeFile(t *testing.T) {
 	}
 }
 
-// The Compose file for one of several hosts asks for what differs between clusters.
+// The multi-host Compose file loads once the cluster-specific variables are set, and its flags exist.
 func TestComposeFileForHosts(t *testing.T) {
 	t.Setenv("LSNODE_TOKEN", "token")
 	t.Setenv("LSNODE_PEERS", "host:7400")
@@ -210,10 +208,10 @@ func TestComposeFileForHosts(t *testing.T) {
 	known(t, "compose.yml", command[1], "join")
 }
 
-// The alerts fire when they should, and the dashboard's expressions have results: a
-// module of its own tries them.
+// This test runs the tests of tools/deploycheck, which check that the alerts fire and that the dashboard's
+// expressions return results.
 func TestAlertsAndDashboard(t *testing.T) {
-	if _, err := deploycheck(); err != nil { // whose sources its tests are among
+	if _, err := deploycheck(); err != nil { // makes the test cache depend on the module's sources
 		t.Fatal(err)
 	}
 	for _, file := range []string{"alerts.yml", "grafana.json", filepath.Join("..", "node", "internal", "metrics", "testdata", "scrape.txt")} {

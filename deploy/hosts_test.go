@@ -13,8 +13,9 @@ import (
 	"testing"
 )
 
-// services are what hosts.sh calls on a host and a test can't have: packages, systemd, and a
-// node that runs. All else that it calls is real. tools/release tries it on hosts that have them.
+// stubCommands holds shell stubs for the commands that hosts.sh needs but a test cannot provide: the
+// package manager, systemd and a running node. All other commands are real. The tests in tools/release run
+// hosts.sh without stubs.
 var services = map[string]string{
 	"dpkg-query": "cat /etc/installed",
 	"dpkg":       `for file; do :; done; mkdir -p /etc/lsnode; [ -e /etc/lsnode/lsnode.yml ] || cp /mnt/lsnode.yml /etc/lsnode/; echo "installed $(cat "$file")" >/etc/installed`,
@@ -31,11 +32,11 @@ var services = map[string]string{
 		esac`,
 }
 
-// hosts are three of them, below dir.
+// hosts simulates three hosts, with their files under dir.
 type hosts struct {
 	t    *testing.T
 	dir  string
-	argv []string // the command that sets them up
+	argv []string // hosts.sh arguments that set up the hosts
 }
 
 var names = []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}
@@ -73,7 +74,8 @@ func (h *hosts) put(name, text string, mode os.FileMode) {
 	}
 }
 
-// run runs hosts.sh. The call of SSH with the number lost gets no answer.
+// run runs hosts.sh and returns its output. If lost is not empty, it selects the SSH call that fails; see
+// testdata/ssh.
 func (h *hosts) run(lost string, argv ...string) (said string, err error) {
 	h.t.Helper()
 	ssh, err := filepath.Abs(filepath.Join("testdata", "ssh"))
@@ -96,7 +98,7 @@ func (h *hosts) must(argv ...string) string {
 	return said
 }
 
-// files returns what was written on a host, but for what services note.
+// files returns the contents of a host's configuration and state files, by path under /etc.
 func (h *hosts) files(host string) map[string]string {
 	h.t.Helper()
 	all := map[string]string{}
@@ -113,13 +115,13 @@ func (h *hosts) files(host string) map[string]string {
 	return all
 }
 
-// stops counts how often a host's node was stopped.
+// stops returns how many times a host's node was stopped.
 func (h *hosts) stops(host string) int {
 	return strings.Count(read(h.t, filepath.Join(h.dir, host, "etc/systemctl.log")), "stop lsnode")
 }
 
-// One command sets three hosts up: one token, a configuration that lsnode takes, and a sandbox
-// that lets it write what was named. Given again it changes what differs, and nothing else.
+// One command sets up three hosts with a shared token, a valid configuration, and a sandbox that lets
+// lsnode write the given paths. Running it again changes only what differs.
 func TestHosts(t *testing.T) {
 	h := newHosts(t)
 	h.must(h.argv...)
@@ -170,7 +172,7 @@ func TestHosts(t *testing.T) {
 	}
 }
 
-// verifyUnit has systemd read the unit with a host's drop-ins.
+// verifyUnit checks the unit and a host's drop-ins with systemd-analyze, if that is installed.
 func (h *hosts) verifyUnit(files map[string]string) {
 	h.t.Helper()
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
@@ -189,8 +191,8 @@ func (h *hosts) verifyUnit(files map[string]string) {
 	}
 }
 
-// Whichever call of SSH is lost, before or after it was done: the same command goes on, and the hosts
-// are as if nothing had been.
+// If any SSH call fails, before or after it takes effect, repeating the command gives the same result as an
+// uninterrupted run.
 func TestHostsInterrupted(t *testing.T) {
 	h := newHosts(t)
 	h.must(h.argv...)
@@ -211,7 +213,7 @@ func TestHostsInterrupted(t *testing.T) {
 		for _, host := range names {
 			tool(t, h.dir, "", "unshare", "--user", "--map-root-user", "rm", "-r", host)
 		}
-		if _, err := h.run(call, h.argv...); err != nil { // else it was one of those that are made again
+		if _, err := h.run(call, h.argv...); err != nil { // no error means that hosts.sh retried the call itself
 			h.must(h.argv...)
 		}
 		tokens := []string{}

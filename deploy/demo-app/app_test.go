@@ -14,7 +14,7 @@ import (
 	"testing"
 )
 
-// start starts the application of a node whose endpoints say st.
+// start starts the application with a fake node that reports status st.
 func start(t *testing.T, st *status, peers map[string]string) (*application, *httptest.Server) {
 	t.Helper()
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -41,8 +41,8 @@ func post(t *testing.T, to, text string) int {
 	return resp.StatusCode
 }
 
-// A note goes to the primary's database wherever it is asked for, and a follower
-// never makes a file where its copy is to be.
+// A note posted to any node is written to the primary's database, and a follower's application never
+// creates the replica file.
 func TestNotesGoToThePrimary(t *testing.T) {
 	first, second := &status{Node: "n1", Role: "primary", Primary: "n1"}, &status{Node: "n2", Role: "follower", Primary: "n1"}
 	peers := map[string]string{}
@@ -70,7 +70,7 @@ func TestNotesGoToThePrimary(t *testing.T) {
 	if code := post(t, server1.URL, " "); code != http.StatusBadRequest {
 		t.Errorf("empty note: %d", code)
 	}
-	first.Role, first.Primary = "follower", "" // the role has gone, and nobody has it
+	first.Role, first.Primary = "follower", "" // n1 is demoted, and there is no primary
 	for _, to := range []string{server1.URL, server2.URL} {
 		if code := post(t, to, "lost"); code != http.StatusServiceUnavailable {
 			t.Errorf("without a primary: %d", code)
@@ -90,7 +90,7 @@ func TestParsePeers(t *testing.T) {
 	}
 }
 
-// The page shows what is there as text, and what there is also when the node is down.
+// The page escapes HTML in notes and still shows them while the node is down.
 func TestPage(t *testing.T) {
 	a, server := start(t, &status{Node: "n1", Role: "primary", Primary: "n1"}, nil)
 	if err := a.notes.add(t.Context(), "n1", "<script>"); err != nil {

@@ -1,13 +1,12 @@
-// Command demo-app is the application of the Compose file: a page of notes that
-// is read on every node, from the copy there, and written on the primary.
+// Command demo-app is the example application in docker-compose.yml. It serves a page of notes, reading
+// from the local replica and writing on the primary.
 //
-//	browser ─▶ demo-app on any node ── reads ──▶ the copy beside it
-//	                  │ POST /notes                   ▲ lsnode
+//	browser ─▶ demo-app on any node ── reads ──▶ local replica
+//	                  │ POST /notes                    ▲ lsnode
 //	                  └─▶ demo-app on the primary ── writes ──▶ its database
 //
-// It shows what an application does with lsnode: ask its node who is primary,
-// write only there, and open a new connection to write after the role has come.
-// It knows nothing of lsnode but two of its endpoints.
+// It shows how an application works with lsnode: query the local node for the primary, write only there,
+// and open a new connection for writing after a promotion. It uses only lsnode's status endpoint.
 package main
 
 import (
@@ -55,7 +54,7 @@ func main() {
 	}
 }
 
-// parsePeers reads "n1=http://app1:8080,n2=http://app2:8080".
+// parsePeers parses a list such as "n1=http://app1:8080,n2=http://app2:8080".
 func parsePeers(text string) (map[string]string, error) {
 	peers := map[string]string{}
 	for _, one := range strings.FieldsFunc(text, func(r rune) bool { return r == ',' }) {
@@ -68,18 +67,18 @@ func parsePeers(text string) (map[string]string, error) {
 	return peers, nil
 }
 
-// run serves the page, and writes notes of its own, until ctx ends.
+// run serves the page and writes periodic notes until ctx is done.
 func (a *application) run(ctx context.Context, listen string, every time.Duration) error {
 	server := &http.Server{Addr: listen, Handler: a.handler(), ReadHeaderTimeout: 5 * time.Second}
 	done := make(chan struct{})
-	go func() { // waited for below
+	go func() { // closes done, which is awaited on shutdown
 		defer close(done)
 		a.write(ctx, every)
 	}()
 	stop := context.AfterFunc(ctx, func() {
 		grace, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 		defer cancel()
-		_ = server.Shutdown(grace) // what is not answered by then is cut off with the process
+		_ = server.Shutdown(grace) // unfinished requests are dropped when the process exits
 	})
 	defer stop()
 	err := server.ListenAndServe()
@@ -90,7 +89,7 @@ func (a *application) run(ctx context.Context, listen string, every time.Duratio
 	return fmt.Errorf("serve the page on %s: %w", listen, err)
 }
 
-// write adds a note every so often while this node is primary.
+// writePeriodically adds a note at each interval while this node is primary.
 func (a *application) write(ctx context.Context, every time.Duration) {
 	if every <= 0 {
 		return
@@ -105,10 +104,10 @@ func (a *application) write(ctx context.Context, every time.Duration) {
 		}
 		st, err := a.status(ctx)
 		if err != nil || st.Role != "primary" {
-			continue // this node's copy is somebody else's to write
+			continue // only the primary can write
 		}
 		if err := a.notes.add(ctx, st.Node, "still here"); err != nil {
-			log.Printf("add note: %v", err) // a role may have gone: the next tick asks again
+			log.Printf("add note: %v", err) // the node may have been demoted; the next tick checks again
 		}
 	}
 }

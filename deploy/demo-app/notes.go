@@ -13,9 +13,9 @@ import (
 	_ "github.com/mattn/go-sqlite3" // the driver
 )
 
-// notes is the database. Each call opens a connection of its own: one that was
-// opened while the node was a follower stays read-only, so that a real
-// application bounds the life of its connections instead.
+// notes accesses the notes database. Each call opens a new connection, because a connection that has read
+// while the node was a follower stays read-only. A real application would limit the lifetime of its pooled
+// connections instead.
 type notes struct {
 	path string
 }
@@ -23,12 +23,12 @@ type notes struct {
 // note is one row.
 type note struct {
 	ID   int64  `json:"id"`
-	Node string `json:"node"` // that has written it
+	Node string `json:"node"` // the node that wrote the note
 	At   string `json:"at"`
 	Text string `json:"text"`
 }
 
-// schema is made by the first primary.
+// schema creates the notes table on the first write.
 const schema = `CREATE TABLE IF NOT EXISTS notes (id INTEGER PRIMARY KEY, node TEXT NOT NULL, at TEXT NOT NULL, text TEXT NOT NULL)`
 
 func (n notes) open(mode string) (*sql.DB, error) {
@@ -42,7 +42,7 @@ func (n notes) open(mode string) (*sql.DB, error) {
 	return db, nil
 }
 
-// add writes a note. It is for the primary alone: elsewhere SQLite refuses it.
+// add inserts a note. It succeeds only on the primary; on a replica SQLite rejects the write.
 func (n notes) add(ctx context.Context, node, text string) (err error) {
 	db, err := n.open("rwc")
 	if err != nil {
@@ -64,9 +64,9 @@ func (n notes) add(ctx context.Context, node, text string) (err error) {
 	return tx.Commit()
 }
 
-// read returns how many notes there are and the newest ones, newest first; of
-// that text, if it isn't empty. A copy that has not come yet has none; it is not made here, since that is
-// lsnode's.
+// read returns the total number of notes and the most recent ones, newest first. If text is not empty, it
+// lists only notes with that text, and the count is 0 if none matches. If the replica does not exist yet,
+// read returns no notes and leaves creating the file to lsnode.
 func (n notes) read(ctx context.Context, newest int, text string) (count int64, list []note, err error) {
 	if _, err := os.Stat(n.path); errors.Is(err, fs.ErrNotExist) {
 		return 0, nil, nil

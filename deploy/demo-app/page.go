@@ -12,36 +12,36 @@ import (
 	"time"
 )
 
-// application answers the page on one node.
+// application serves the notes page on one node.
 type application struct {
 	notes notes
-	node  string            // URL of the node's endpoints
-	peers map[string]string // the applications of all nodes: name of the node, URL
+	node  string            // base URL of the local node's HTTP API
+	peers map[string]string // application URLs by node name
 }
 
-// status is what is needed of the node's.
+// status is the subset of the node's status that the application needs.
 type status struct {
 	Node    string `json:"node"`
 	Role    string `json:"role"`
 	Primary string `json:"primary"`
 }
 
-// answer is what GET /notes says.
+// notesResponse is the response to GET /notes.
 type answer struct {
 	status
 	Count int64  `json:"count"`
-	Notes []note `json:"notes"` // the newest ones, newest first
+	Notes []note `json:"notes"` // the most recent notes, newest first
 }
 
-// askTime bounds a request to the node, or to another application.
+// requestTimeout limits requests to the node and to other application instances.
 const askTime = 5 * time.Second
 
-// client doesn't follow redirects: those are the browser's.
+// client does not follow redirects, which are meant for the browser.
 var client = &http.Client{Timeout: askTime, CheckRedirect: func(*http.Request, []*http.Request) error {
 	return http.ErrUseLastResponse
 }}
 
-// get asks a URL and decodes the answer into result, if that is not nil.
+// get fetches url and, if result is not nil, decodes the JSON response into it.
 func get(ctx context.Context, url string, result any) error {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
@@ -51,7 +51,7 @@ func get(ctx context.Context, url string, result any) error {
 	if err != nil {
 		return err
 	}
-	defer resp.Body.Close() // only read from: nothing is lost
+	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
 	if err != nil || resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("get %s: %s: %.200s %w", url, resp.Status, body, err)
@@ -79,8 +79,8 @@ func (a *application) handler() http.Handler {
 	return mux
 }
 
-// now reads the copy beside this application. It does so also when the node is
-// down: the file is there.
+// readNotes returns the node's status and the latest notes from the local database. It can read the notes
+// even while the node is down.
 func (a *application) now(ctx context.Context, text string) (answer, error) {
 	st, err := a.status(ctx)
 	if err != nil {
@@ -91,7 +91,7 @@ func (a *application) now(ctx context.Context, text string) (answer, error) {
 	return out, err
 }
 
-// list answers GET /notes?text=TEXT, with that text only or with the newest ones.
+// list handles GET /notes. The optional text parameter restricts the result to notes with that text.
 func (a *application) list(w http.ResponseWriter, r *http.Request) {
 	out, err := a.now(r.Context(), r.FormValue("text"))
 	if err != nil {
@@ -99,11 +99,11 @@ func (a *application) list(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(out) // the client may have gone
+	_ = json.NewEncoder(w).Encode(out) // fails only if the client has disconnected
 }
 
-// add writes the note here if this node is primary, else it asks the
-// application that is beside the primary to.
+// add handles POST /notes. It writes the note locally on the primary, and otherwise forwards it to the
+// primary's application.
 func (a *application) add(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, 64<<10)
 	text := strings.TrimSpace(r.FormValue("text"))
@@ -131,7 +131,7 @@ func (a *application) add(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, "/", http.StatusSeeOther)
 }
 
-// forward adds a note through another application.
+// forward posts a note to the application instance at URL to.
 func forward(ctx context.Context, to, text string) error {
 	form := url.Values{"text": {text}, "forwarded": {"yes"}}
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, to+"/notes", strings.NewReader(form.Encode()))
@@ -143,9 +143,9 @@ func forward(ctx context.Context, to, text string) error {
 	if err != nil {
 		return err
 	}
-	defer resp.Body.Close() // only read from: nothing is lost
+	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusSeeOther {
-		body, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<10)) // what there is of it helps
+		body, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<10)) // best effort, for the error message
 		return fmt.Errorf("add note through %s: %s: %s", to, resp.Status, body)
 	}
 	return nil
@@ -158,7 +158,7 @@ func (a *application) page(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	_ = pageTemplate.Execute(w, out) // the client may have gone
+	_ = pageTemplate.Execute(w, out) // the client may have disconnected
 }
 
 var pageTemplate = template.Must(template.New("page").Parse(`<!doctype html>

@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/prometheus/promql/promqltest"
 )
 
-// exposed returns the series of three nodes that expose what a node of ours does
-// in its own test, the first of them as primary.
+// exposed returns a promqltest load command for three nodes that each export the metrics in
+// testdata/scrape.txt. The first node is the primary.
 func exposed(t *testing.T) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("testdata", "scrape.txt"))
@@ -48,8 +48,8 @@ func exposed(t *testing.T) string {
 	return load
 }
 
-// TestDashboard: each expression of the dashboard has a result for nodes that
-// expose what ours do. Vectors that don't match are errors only then.
+// Every dashboard expression returns a result for lsnode's metrics. Mismatched vector labels show up only
+// when an expression is evaluated on data.
 func TestDashboard(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join("testdata", "grafana.json"))
 	if err != nil {

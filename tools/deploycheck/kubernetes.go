@@ -12,7 +12,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// kinds are the types of the documents that a manifest may hold.
+// kinds maps each supported API version and kind to a constructor for its Go type.
 var kinds = map[string]func() any{
 	"v1 Service":                    func() any { return new(core.Service) },
 	"v1 Secret":                     func() any { return new(core.Secret) },

@@ -1,9 +1,9 @@
-// Command deploycheck reads files of deploy/ as strictly as those who use them.
+// Command deploycheck validates the files in deploy/ as strictly as the tools that consume them.
 //
-//	deploycheck kubernetes FILE    decodes each document into the type of its kind; unknown fields are errors
-//	deploycheck compose FILE       loads it as docker compose does; prints the services
-//	deploycheck rules FILE         checks alerting rules as promtool does; prints the metrics they name
-//	deploycheck expressions        checks PromQL, one expression a line of standard input; prints the metrics
+//	deploycheck kubernetes FILE   decodes each document into the type of its kind; unknown fields are errors
+//	deploycheck compose FILE      loads the file as docker compose does; prints the services
+//	deploycheck rules FILE        checks alerting rules as promtool does; prints the metrics they use
+//	deploycheck expressions       checks one PromQL expression per line of stdin; prints the metrics
 package main
 
 import (
@@ -20,7 +20,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 )
 
-// quiet takes what the parser has to say beside its errors.
+// quiet discards the rule parser's log output.
 var quiet = slog.New(slog.DiscardHandler)
 
 func main() {

@@ -16,11 +16,10 @@ import (
 	"github.com/prometheus/prometheus/promql/promqltest"
 )
 
-// series are the samples of a cluster, one every half minute for an hour, as
-// promqltest writes them.
+// series maps each series to its samples in promqltest notation, one every 30 seconds for an hour.
 type series map[string]string
 
-// healthy is a cluster of three nodes in which all is well.
+// healthy returns the series of a healthy three-node cluster.
 func healthy() series {
 	all := series{}
 	for i, node := range []string{"n1", "n2", "n3"} {
@@ -60,7 +59,7 @@ func healthy() series {
 	return all
 }
 
-// with returns the series with those of the given beginnings changed.
+// with returns a copy of s in which every series that starts with a key of changes has that key's samples.
 func (s series) with(changes series) series {
 	out := maps.Clone(s)
 	for key, values := range changes {
@@ -77,7 +76,7 @@ func (s series) with(changes series) series {
 	return out
 }
 
-// alerts returns which alerts fire after half an hour.
+// alerts returns the alerts whose expressions match at the 30-minute mark.
 func alerts(t *testing.T, s series) []string {
 	t.Helper()
 	var load strings.Builder
@@ -110,11 +109,11 @@ func alerts(t *testing.T, s series) []string {
 	return firing
 }
 
-// Every alert fires when what it is for happens, and none when all is well.
+// Every alert fires on its condition, and none fires for a healthy cluster.
 func TestAlerts(t *testing.T) {
 	tests := map[string]struct {
 		changes series
-		also    []string // that fire by the same
+		also    []string // other alerts that the same changes trigger
 	}{
 		"LsnodeDown":                       {series{`up{instance="n2"`: "1x10 0x110"}, nil},
 		"LsnodeNoPrimary":                  {series{`lsnode_role{instance="n1"`: "1x10 0x110", `lsnode_lease_remaining_seconds{instance="n1"`: "0x120"}, nil},
@@ -132,12 +131,13 @@ func TestAlerts(t *testing.T) {
 		"LsnodeChecksumMismatch":           {series{`lsnode_checksum_mismatches_total{instance="n1"`: "0x30 1x90"}, nil},
 		"LsnodeNoGuard":                    {series{`lsnode_guard_alive{instance="n3"`: "0x120"}, nil},
 		"LsnodeArchiveFailing":             {series{`lsnode_archive_state{instance="n1"`: "1x120"}, nil},
-		"LsnodeArchiveUnproven":            {series{`lsnode_archive_proven_timestamp_seconds{instance="n1"`: "-200000x120"}, nil}, // time begins at 0
-		"LsnodeArchiveUntested":            {series{`lsnode_archive_tested_timestamp_seconds{instance="n1"`: "-1300000x120"}, nil},
-		"LsnodeArchiveBehind":              {series{`lsnode_archive_backlog_seconds{instance="n1"`: "400x120"}, nil},
-		"LsnodeArchivePlaceBehind":         {series{`lsnode_archive_place_backlog_seconds{instance="n1"`: "400x120"}, nil},
-		"LsnodeLogDroppedEarly":            {series{`lsnode_log_early_dropped_commits_total{instance="n1"`: "0x30 5x90"}, nil},
-		"LsnodeWALGrows":                   {series{`lsnode_wal_bytes{instance="n1"`: "2000000000x120", `lsnode_wal_kept_seconds{instance="n1"`: "400x120"}, nil},
+		// negative because the test clock starts at 0
+		"LsnodeArchiveUnproven":    {series{`lsnode_archive_proven_timestamp_seconds{instance="n1"`: "-200000x120"}, nil},
+		"LsnodeArchiveUntested":    {series{`lsnode_archive_tested_timestamp_seconds{instance="n1"`: "-1300000x120"}, nil},
+		"LsnodeArchiveBehind":      {series{`lsnode_archive_backlog_seconds{instance="n1"`: "400x120"}, nil},
+		"LsnodeArchivePlaceBehind": {series{`lsnode_archive_place_backlog_seconds{instance="n1"`: "400x120"}, nil},
+		"LsnodeLogDroppedEarly":    {series{`lsnode_log_early_dropped_commits_total{instance="n1"`: "0x30 5x90"}, nil},
+		"LsnodeWALGrows":           {series{`lsnode_wal_bytes{instance="n1"`: "2000000000x120", `lsnode_wal_kept_seconds{instance="n1"`: "400x120"}, nil},
 	}
 	if got := alerts(t, healthy()); len(got) > 0 {
 		t.Errorf("when all is well: %v", got)
@@ -147,7 +147,7 @@ func TestAlerts(t *testing.T) {
 			t.Errorf("%s: %v fire", name, got)
 		}
 	}
-	// One database's pages that are repaired, of five voters one dead, a primary whose lag is how long it has been one: no alert.
+	// No alert fires if one of five voters is down or if the primary itself reports lag.
 	calm := healthy().with(series{`lsnode_lag_seconds{instance="n1"`: "60x120", `lsnode_nodes{instance="n1",job="lsnode",voter="true",alive="true"}`: "4x120", `lsnode_nodes{instance="n1",job="lsnode",voter="true",alive="false"}`: "1x120"})
 	if got := alerts(t, calm); len(got) > 0 {
 		t.Errorf("of five one dead: %v", got)
@@ -159,7 +159,7 @@ func TestAlerts(t *testing.T) {
 	}
 }
 
-// names returns those of all alerts.
+// names returns the names of all alerts.
 func names(t *testing.T) (all []string) {
 	groups, errs := rulefmt.ParseFile(filepath.Join("testdata", "alerts.yml"), false, model.UTF8Validation, parser.NewParser(parser.Options{}), quiet)
 	if len(errs) > 0 || len(groups.Groups) != 1 {

@@ -1,10 +1,10 @@
-// Command drivers is an application whose driver for SQLite is written in Go, and can't load
-// lsnode.so: package sqldriver is around it.
+// Command drivers is a test application that wraps a pure-Go SQLite driver, which cannot load lsnode.so,
+// with package sqldriver.
 //
 //	drivers modernc|ncruces DATABASE DATADIR
 //
-// Each line of stdin is SQL that it runs, after the word "transaction" in one. It answers what
-// became of it.
+// It executes each line of stdin as SQL and prints the outcome. If a line starts with the word
+// "transaction", the rest runs in an explicit transaction.
 package main
 
 import (
@@ -71,7 +71,7 @@ func run(name, database, dataDir string) error {
 	return nil
 }
 
-// fill has the pool keep that many connections, which have all read.
+// fill leaves count idle connections in the pool, each of which has read from the database.
 func fill(db *sql.DB, count int) error {
 	db.SetMaxIdleConns(count)
 	for range count {
@@ -79,7 +79,7 @@ func fill(db *sql.DB, count int) error {
 		if err != nil {
 			return err
 		}
-		defer c.Close() // they are open at once, and go back together
+		defer c.Close() // deferred so that each iteration opens a new connection
 		if err := c.QueryRowContext(context.Background(), "SELECT count(*) FROM item").Scan(new(int)); err != nil {
 			return err
 		}

@@ -1,9 +1,8 @@
-// Command libsql is an application that has its database at a node, through libSQL's client for Go and
-// GORM.
+// Command libsql is a test application that accesses a node's database through GORM and libSQL's Go client.
 //
 //	libsql URL TOKEN
 //
-// It ends with status 0 if all that the ORM does comes out as it should.
+// It exits with status 0 if all ORM operations return the expected results.
 package main
 
 import (
@@ -23,7 +22,7 @@ import (
 	"gorm.io/gorm/logger"
 )
 
-// User has what tables of applications have.
+// User is a model with the column types that applications typically use.
 type User struct {
 	ID       uint
 	Name     string `gorm:"uniqueIndex"`
@@ -97,7 +96,7 @@ func create(db *gorm.DB) error {
 	if err := db.Create(&User{Name: "Ada"}).Error; err == nil {
 		return errors.New("two users have one name")
 	}
-	var writers errgroup.Group // each waits for the others' locks
+	var writers errgroup.Group // concurrent writers contend for the write lock
 	for w := range 4 {
 		many := make([]User, 25)
 		for i := range many {

@@ -17,8 +17,8 @@ import (
 	"github.com/CycloneDX/cyclonedx-go"
 )
 
-// components writes what a program is made of, as CycloneDX: the Go modules that the
-// program itself tells of, and what is linked beside them.
+// components writes a CycloneDX bill of materials for a binary: the Go modules in its build information and
+// the linked C libraries.
 func (r *release) components(t target, program, name string) (err error) {
 	info, err := buildinfo.ReadFile(program)
 	if err != nil {
@@ -64,7 +64,7 @@ func component(path, version string) cyclonedx.Component {
 		PackageURL: url}
 }
 
-// linked is a component in C.
+// linked returns the component for a linked C library.
 func linked(name, version string) cyclonedx.Component {
 	url := fmt.Sprintf("pkg:generic/%s@%s", name, version)
 	return cyclonedx.Component{Type: cyclonedx.ComponentTypeLibrary, BOMRef: url, Name: name, Version: version,
@@ -85,7 +85,7 @@ func sqliteVersion(program string) (string, error) {
 
 var libcMacro = regexp.MustCompile(`(?m)^#define __GLIBC(_MINOR)?__ (\d+)$`)
 
-// libcVersion asks the compiler which C library it links.
+// libcVersion returns the version of glibc that the target's compiler uses.
 func libcVersion(t target) (string, error) {
 	cmd := exec.Command(t.compiler, "-E", "-dM", "-include", "features.h", "-xc", "-")
 	cmd.Stdin = bytes.NewReader(nil)

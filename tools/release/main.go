@@ -1,11 +1,10 @@
-// Command release builds all files of a release, for linux/amd64 and linux/arm64: archives,
-// packages for Debian and for those that use RPM, lists of what is in the programs, and the
-// files' checksums. From the repository's root:
+// Command release builds the release files for linux/amd64 and linux/arm64: tar archives, Debian and RPM
+// packages, bills of materials, and checksums. Run it from the repository root:
 //
-//	go run -C tools/release . v1.2.3 [DIR]      default: dist
+//	go run -C tools/release . v1.2.3 [DIR]    default: dist
 //
-// It takes Go, gcc and Debian's gcc-aarch64-linux-gnu. The same commit, Go and C compiler
-// give the same bytes. DIR/image is what deploy/release.Dockerfile makes images of.
+// It requires Go, gcc and Debian's gcc-aarch64-linux-gnu. The output is reproducible given the same commit,
+// Go version and C compiler. DIR/image is the build context for deploy/release.Dockerfile.
 package main
 
 import (
@@ -28,20 +27,20 @@ func main() {
 	}
 }
 
-// release is what is built, and from what.
+// release describes the release being built.
 type release struct {
-	version string    // as the tag: v1.2.3
-	root    string    // of the repository
-	dir     string    // for the results
-	commit  string    // empty: it is not known
-	time    time.Time // of all files
+	version string    // the Git tag, such as v1.2.3
+	root    string    // repository root
+	dir     string    // output directory
+	commit  string    // empty if unknown
+	time    time.Time // modification time of all packaged files
 }
 
-// target is a kind of machine.
+// target is a CPU architecture and its C compiler.
 type target struct {
-	arch     string // as Go names it
+	arch     string // GOARCH value
 	compiler string
-	debian   string // the package that has it
+	debian   string // Debian package that provides the compiler
 }
 
 var targets = []target{
@@ -51,7 +50,8 @@ var targets = []target{
 
 var versionForm = regexp.MustCompile(`^v\d+\.\d+\.\d+(-[0-9A-Za-z.-]+)?$`)
 
-// run builds a release for some kinds of machines, of which this one is of the first.
+// run builds a release for targets. They must include this machine's architecture, whose binary generates
+// the man pages and completions.
 func run(args []string, targets ...target) error {
 	if len(args) < 1 || len(args) > 2 || !versionForm.MatchString(args[0]) {
 		return errors.New("which version is to be built, and where to? go run -C tools/release . v1.2.3 [DIR]")
@@ -89,7 +89,7 @@ func run(args []string, targets ...target) error {
 	return r.sums()
 }
 
-// newRelease finds out what is built, and empties the folder for the results.
+// newRelease determines the version, commit and timestamp, and empties the output directory.
 func newRelease(args []string) (*release, error) {
 	root, err := filepath.Abs(filepath.Join("..", ".."))
 	if err != nil {
@@ -113,14 +113,14 @@ func newRelease(args []string) (*release, error) {
 	return r, r.date()
 }
 
-// ours tells whether the folder for the results has those of another run.
+// ours reports whether the output directory holds the output of an earlier run.
 func (r *release) ours() bool {
 	_, err := os.Stat(filepath.Join(r.dir, "image"))
 	return err == nil
 }
 
-// date sets the commit, and the time that all files get: the commit's, or that of
-// SOURCE_DATE_EPOCH.
+// date sets r.commit and r.time. The time is SOURCE_DATE_EPOCH if that is set, and otherwise the commit
+// time.
 func (r *release) date() error {
 	out, gitErr := exec.Command("git", "-C", r.root, "-c", "safe.directory="+r.root, "log", "-1",
 		"--format=%H %ct").Output()
@@ -138,7 +138,7 @@ func (r *release) date() error {
 	return nil
 }
 
-// build compiles the program for one kind of machine and returns its path.
+// build compiles lsnode for a target and returns the binary's path.
 func (r *release) build(t target) (string, error) {
 	dir := filepath.Join(r.dir, "image", t.arch)
 	fmt.Println("building for", t.arch)
@@ -152,8 +152,8 @@ func (r *release) build(t target) (string, error) {
 	return filepath.Join(dir, "lsnode"), nil
 }
 
-// image puts beside the programs what else an image holds: the authorities that this
-// machine trusts, and a folder to make empty ones of.
+// image adds the remaining files to the image's build context: this machine's CA certificates, and an empty
+// directory to copy wherever the image needs one.
 func (r *release) image() error {
 	dir := filepath.Join(r.dir, "image")
 	return errors.Join(os.MkdirAll(filepath.Join(dir, "empty"), 0o755),

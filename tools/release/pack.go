@@ -18,7 +18,7 @@ import (
 	_ "github.com/goreleaser/nfpm/v2/rpm"
 )
 
-// pack makes the archive, the packages and the list of components for one kind of machine.
+// pack creates the tar archive, the packages and the bill of materials for one target.
 func (r *release) pack(t target, program, texts string) error {
 	stage, err := os.MkdirTemp("", "lsnode-release-")
 	if err != nil {
@@ -44,10 +44,11 @@ func (r *release) pack(t target, program, texts string) error {
 	return r.components(t, program, name+".cdx.json")
 }
 
-// number is the version without the tag's v.
+// number returns the version without its leading "v".
 func (r *release) number() string { return strings.TrimPrefix(r.version, "v") }
 
-// archive makes a .tar.gz of a folder. Only what is in the files matters to its bytes.
+// archive creates a reproducible .tar.gz of dir. It preserves only the files' names, contents and
+// executable bits.
 func (r *release) archive(name, dir string) (err error) {
 	out, err := os.Create(filepath.Join(r.dir, name+".tar.gz"))
 	if err != nil {
@@ -90,7 +91,7 @@ func (r *release) archive(name, dir string) (err error) {
 	return errors.Join(err, files.Close(), packed.Close())
 }
 
-// packageAs makes a package as deploy/package/nfpm.yaml says.
+// packageAs builds a package in the given format from deploy/package/nfpm.yaml.
 func (r *release) packageAs(format, arch, stage string) (err error) {
 	packaging := filepath.Join(r.root, "deploy", "package")
 	vars := map[string]string{"VERSION": r.number(), "ARCH": arch, "STAGE": stage, "SCRIPTS": packaging}
@@ -123,7 +124,7 @@ func (r *release) packageAs(format, arch, stage string) (err error) {
 	return packager.Package(info, out)
 }
 
-// sums writes the checksums of all files that are published.
+// sums writes SHA256SUMS for all published files.
 func (r *release) sums() error {
 	entries, err := os.ReadDir(r.dir)
 	if err != nil {

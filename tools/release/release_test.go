@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// releases holds what built has made, for all tests: each takes minutes.
+// releases is the directory that caches built releases across tests, because each takes minutes to build.
 var releases string
 
 func TestMain(m *testing.M) {
@@ -30,13 +30,13 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// built returns a folder with a release, built for real.
+// built builds a release for all targets, unless it is cached, and returns its directory.
 func built(t *testing.T, version string) string {
 	t.Helper()
 	return builtFor(t, version, filepath.Join(releases, version), targets)
 }
 
-// packaged returns one that has only what this machine can run.
+// packaged is like built, but only for this machine's architecture.
 func packaged(t *testing.T, version string) string {
 	t.Helper()
 	here := slices.DeleteFunc(slices.Clone(targets), func(one target) bool { return one.arch != runtime.GOARCH })
@@ -61,7 +61,8 @@ func long(t *testing.T) {
 	}
 }
 
-// An archive doesn't tell when and by whom its files were made.
+// A tar archive does not depend on its files' modification times, or on permissions other than the
+// executable bit.
 func TestArchiveHasOnlyContent(t *testing.T) {
 	archived := func(mode os.FileMode, made time.Time) []byte {
 		dir := t.TempDir()
@@ -88,7 +89,7 @@ func TestArchiveHasOnlyContent(t *testing.T) {
 	}
 }
 
-// Two runs give the same bytes.
+// Two builds of a release are byte-for-byte identical.
 func TestReproducible(t *testing.T) {
 	long(t)
 	sums := func(dir string) []byte {
@@ -107,14 +108,14 @@ func TestReproducible(t *testing.T) {
 	}
 }
 
-// The package is installed, upgraded under load and removed in a Debian of its own.
+// The package can be installed, upgraded under load and removed in a Debian chroot.
 func TestPackage(t *testing.T) {
 	long(t)
 	if os.Getuid() != 0 {
 		t.Skip("it takes root")
 	}
 	root := debian(t, "sqlite3,iproute2,procps")
-	t.Cleanup(func() { _ = os.RemoveAll(root) }) // the next one is to be bare
+	t.Cleanup(func() { _ = os.RemoveAll(root) }) // the next test needs a pristine system
 	for name, version := range map[string]string{"old.deb": "v1.0.0", "new.deb": "v1.0.1"} {
 		found, err := filepath.Glob(filepath.Join(packaged(t, version), "lsnode_*.deb"))
 		if err != nil || len(found) != 1 {
@@ -127,18 +128,18 @@ func TestPackage(t *testing.T) {
 	if err := copyFile(filepath.Join("testdata", "install.sh"), filepath.Join(root, "install.sh")); err != nil {
 		t.Fatal(err)
 	}
-	// All that it starts ends with its namespace of processes.
+	// The PID namespace ensures that every process the script starts exits with it.
 	t.Log(command(t, "unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc="+filepath.Join(root, "proc"), "chroot", root, "sh", "/install.sh"))
 }
 
-// Three hosts with systemd are set up over SSH, and upgraded while they are written to.
+// hosts.sh sets up three systemd hosts over SSH and upgrades them under write load.
 func TestHosts(t *testing.T) { t.Log(runOnHosts(t, filepath.Join("testdata", "upgrade.sh"))) }
 
-// The same command is given again and again, for whatever reason.
+// hosts.sh can be rerun after an interruption, with new settings, and after lsnode was removed.
 func TestHostsAgain(t *testing.T) { t.Log(runOnHosts(t, filepath.Join("testdata", "again.sh"))) }
 
-// What somebody in a browser sees of hosts that restart and vanish is measured for docs/address.md, with the
-// configurations that it has.
+// This test measures the outage that a browser user sees when a host restarts or vanishes, for each
+// configuration in docs/address.md.
 func TestAddress(t *testing.T) {
 	long(t)
 	next := packaged(t, "v1.0.1")
@@ -154,7 +155,8 @@ func TestAddress(t *testing.T) {
 		"chromium", "haproxy", "caddy", "nginx", "keepalived", "dnsmasq-base", "openssl"))
 }
 
-// runOnHosts runs a script beside three hosts with systemd, and with more of Debian's packages.
+// runOnHosts runs a script on a control machine next to three systemd hosts, which have the given extra
+// Debian packages, and returns its output.
 func runOnHosts(t *testing.T, script string, packages ...string) string {
 	t.Helper()
 	long(t)
@@ -168,8 +170,9 @@ func runOnHosts(t *testing.T, script string, packages ...string) string {
 	return command(t, "bash", filepath.Join("testdata", "three.sh"), root, packaged(t, "v1.0.0"), next, script)
 }
 
-// debian returns a folder with a bare Debian that has some more packages. It stays for the next test. What debootstrap
-// can't put in order, like a browser with all that it needs, is installed later.
+// debian returns a cached directory that holds a minimal Debian system with the given packages. The
+// packages in later are installed afterwards with apt-get, because debootstrap cannot resolve complex
+// dependencies such as a browser's.
 func debian(t *testing.T, packages string, later ...string) string {
 	t.Helper()
 	root := filepath.Join(releases, strings.Join(append([]string{packages}, later...), ","))
@@ -187,7 +190,7 @@ func debian(t *testing.T, packages string, later ...string) string {
 	return root
 }
 
-// The program for ARM replicates, archives and restores.
+// The arm64 binary replicates, archives and restores under emulation.
 func TestARM(t *testing.T) {
 	long(t)
 	program := filepath.Join(built(t, "v1.0.0"), "image", "arm64", "lsnode")

@@ -10,9 +10,9 @@ import (
 	"strings"
 )
 
-// texts puts what is the same for all kinds of machines into a folder: man pages and
-// completions, made by the program itself so that they are those of this version, the
-// unit, the configuration and the licences.
+// texts collects the architecture-independent files, such as the systemd unit, configuration and licences,
+// and returns their directory. The binary itself generates the man pages and completions, so that they
+// match its version.
 func (r *release) texts(program string) (string, error) {
 	dir := filepath.Join(r.dir, "image", "texts")
 	if err := os.MkdirAll(filepath.Join(dir, "completions"), 0o755); err != nil {
@@ -45,8 +45,8 @@ func (r *release) texts(program string) (string, error) {
 	return dir, os.WriteFile(filepath.Join(dir, "LICENSES"), licences, 0o644)
 }
 
-// licences returns those of all modules that are compiled in: most want to go along with
-// a program.
+// licences returns the licence texts of Go and all linked modules. Most of them must be distributed with
+// the binary.
 func (r *release) licences() ([]byte, error) {
 	const form = `{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}}{{"\t"}}{{.Dir}}{{end}}{{end}}`
 	cmd := exec.Command("go", "list", "-deps", "-f", form, "./cmd/lsnode")
@@ -71,7 +71,7 @@ func (r *release) licences() ([]byte, error) {
 	return all.Bytes(), nil
 }
 
-// output returns what a command prints; its messages become a part of the error.
+// output runs cmd and returns its stdout. On failure, the error includes stderr.
 func output(cmd *exec.Cmd) (string, error) {
 	var messages bytes.Buffer
 	cmd.Stderr = &messages

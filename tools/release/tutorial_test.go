@@ -10,15 +10,16 @@ import (
 	"testing"
 )
 
-// step is a block of commands of the tutorial, and lines that it has to print.
+// step is a block of tutorial commands and the lines that it must print.
 type step struct{ commands, prints string }
 
 var fenced = regexp.MustCompile("(?ms)^```(shell|text)\n(.*?)^```$")
 
-// hostIn is one of the reader's hosts in a line, as an expression has it.
+// hostIn matches one of the tutorial's example host addresses after regexp.QuoteMeta has escaped it.
 var hostIn = regexp.MustCompile(`10\\\.0\\\.0\\\.\d`)
 
-// tutorial returns the steps of docs/tutorial.md, with what is the reader's own replaced.
+// tutorial returns the steps of docs/tutorial.md, using own to replace the user-specific values in
+// commands.
 func tutorial(t *testing.T, own *strings.Replacer) (steps []step) {
 	t.Helper()
 	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "tutorial.md"))
@@ -35,7 +36,7 @@ func tutorial(t *testing.T, own *strings.Replacer) (steps []step) {
 	return steps
 }
 
-// application returns the one of the tutorial.
+// application returns the source of the tutorial's app.py.
 func application(t *testing.T) string {
 	t.Helper()
 	for _, s := range tutorial(t, strings.NewReplacer()) {
@@ -47,11 +48,11 @@ func application(t *testing.T) string {
 	return ""
 }
 
-// notCommand is what a block has beside the first lines of commands: texts, the insides and ends of loops, and
-// lines that only set variables.
+// notCommand matches the parts of a block that do not count as commands: here-documents, loop bodies and
+// ends, and variable assignments.
 var notCommand = regexp.MustCompile(`(?ms)<<'END'\n.*?^END$|^( |done|[A-Z0-9]+=)[^\n]*$`)
 
-// The tutorial has as many commands as it says.
+// The tutorial states its number of commands correctly.
 func TestTutorialCounts(t *testing.T) {
 	commands := 0
 	for _, s := range tutorial(t, strings.NewReplacer()) {
@@ -67,12 +68,11 @@ func TestTutorialCounts(t *testing.T) {
 	}
 }
 
-// The tutorial's commands, as they stand there, do what it says: on three bare hosts, with a bucket of a
-// real S3 server.
+// The tutorial's commands produce the documented output on three fresh hosts with a real S3 server.
 func TestTutorial(t *testing.T) {
 	long(t)
 	steps := tutorial(t, strings.NewReplacer(
-		"HOST1=10.0.0.1 HOST2=10.0.0.2 HOST3=10.0.0.3", "", // those of this test
+		"HOST1=10.0.0.1 HOST2=10.0.0.2 HOST3=10.0.0.3", "", // three.sh sets these variables
 		"s3://BUCKET/notes?region=eu-central-1", "s3://archive/notes?endpoint=http://own:7070&region=us-east-1&path-style=true",
 		"=KEY\n", "=lsnodetest\n", "=SECRET\n", "=lsnodetestsecret\n",
 	))
@@ -86,7 +86,7 @@ func TestTutorial(t *testing.T) {
 	script.WriteString("set +e\nmkdir -p /store/archive /meta tutorial && cp /old/hosts.sh /old/*.deb tutorial && cd tutorial\n" +
 		"/new/versitygw --port :7070 --access lsnodetest --secret lsnodetestsecret --region us-east-1 posix --sidecar /meta /store >/root/s3.log 2>&1 &\nSECONDS=0 archived=0\n")
 	for i, s := range steps {
-		switch { // what the reader does between the commands
+		switch { // simulate what the user does between commands
 		case strings.Contains(steps[max(0, i-1)].commands, "--archive"):
 			script.WriteString("archived=$SECONDS; rm *.deb; cp /new/*.deb .\n")
 		case strings.Contains(s.commands, "DELETE") && !strings.Contains(s.commands, "END"):

@@ -9,22 +9,22 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// act is something that an operator does. When it returns, the cluster becomes whole by itself.
+// action is something that an operator does. After it returns, the cluster must recover automatically.
 type act struct {
 	name string
-	does string // in words, for people
+	does string // human-readable description
 	do   func(*life, context.Context) error
-	can  func(*life) bool // whether it is possible as things stand; nil: always
-	// later is the setting in which it is left out until the product bears it, though -only can
-	// name it there; empty: none.
+	can  func(*life) bool // precondition; nil if the action is always possible
+	// skipIn is the setting, if any, in which the action is not chosen because lsnode does not support it there
+	// yet. The -only flag can still select it.
 	later string
 }
 
 func (a act) possible(l *life) bool { return a.can == nil || a.can(l) }
 
-// acts are all there are.
+// actions lists all actions.
 var acts = []act{
-	// Nodes end and come back.
+	// Node stops and restarts.
 	{name: "stop", does: "a node is stopped and started",
 		do: (*life).stopNode},
 	{name: "kill", does: "a node is killed, with its guard or without, and started",
@@ -43,7 +43,7 @@ var acts = []act{
 		do: (*life).goAway, can: spare},
 	{name: "back", does: "it comes back",
 		do: (*life).comeBack, can: func(l *life) bool { return l.away != nil }},
-	// The primary's role moves, or stays.
+	// Switchover and failover control.
 	{name: "switchover", does: "another node is made primary",
 		do: (*life).switchover, can: several},
 	{name: "drill", does: "the primary's lsnode is killed, as `lsnode drill` does",
@@ -52,7 +52,7 @@ var acts = []act{
 		do: (*life).pause, can: func(l *life) bool { return !l.paused }},
 	{name: "resume", does: "and resumed",
 		do: (*life).resume, can: func(l *life) bool { return l.paused }},
-	// Hosts come and go.
+	// Membership changes.
 	{name: "join", does: "a new host joins",
 		do: (*life).join, can: func(l *life) bool { return len(l.Nodes) < 5 }},
 	{name: "leave", does: "a host leaves, and keeps its copy",
@@ -67,7 +67,7 @@ var acts = []act{
 		do: (*life).returnTogether, can: spare},
 	{name: "anew", does: "all hosts are lost, and others begin anew from the archive",
 		do: (*life).anew, can: func(l *life) bool { return withArchive(l) && spare(l) && len(l.unregistered) == 0 }},
-	// The cluster is looked after.
+	// Maintenance.
 	{name: "token", does: "the cluster's token is changed",
 		do: (*life).rotate, can: whole},
 	{name: "reload", does: "the configuration is changed and read again",
@@ -78,7 +78,7 @@ var acts = []act{
 		do: (*life).verify, can: whole},
 	{name: "quarantine", does: "lost commits are done again by hand, and dropped",
 		do: (*life).quarantine},
-	// Databases come and go, and change.
+	// Database registration and content changes.
 	{name: "register", does: "a database is added",
 		do: (*life).register, can: func(l *life) bool { return len(l.books)+len(l.unregistered) < 3 && whole(l) }},
 	{name: "unregister", does: "a database is taken out",
@@ -99,7 +99,7 @@ var acts = []act{
 		do: (*life).backup},
 	{name: "put-back", does: "the backup is put back, as the manual says",
 		do: (*life).putBack, can: func(l *life) bool { return l.saved != nil }},
-	// The archive is used.
+	// Archive operations.
 	{name: "snapshot", does: "a snapshot, and a restore of just that",
 		do: (*life).snapshot, can: withArchive},
 	{name: "rollback", does: "a database is put back to any moment, and perhaps back again",
@@ -108,22 +108,22 @@ var acts = []act{
 		do: (*life).testArchive, can: withArchive},
 	{name: "archive-away", does: "the archive is away for a while, and perhaps another node becomes primary",
 		do: (*life).archiveAway, can: withArchive},
-	// Clocks jump.
+	// Clock jumps.
 	{name: "clock", does: "a host's clock is set wrong, or right",
 		do: (*life).clock, can: func(*life) bool { return canSetClock }, later: archived},
 }
 
 func withArchive(l *life) bool { return l.setting == archived && len(l.books[0].moments) > 1 }
 
-// several tells whether more than one node votes.
+// hasSeveralVoters reports whether more than one node votes.
 func several(l *life) bool { return len(l.Nodes) > 2 || l.away != nil }
 
 func whole(l *life) bool { return l.away == nil }
 
-// spare tells whether any node may be lost, and another one takes over.
+// canLoseNode reports whether any one node may fail and another would take over.
 func spare(l *life) bool { return !l.paused && len(l.Nodes) > 2 && l.away == nil }
 
-// any returns one of the nodes: the primary as often as all others together.
+// pickNode returns a random node, choosing the primary half of the time.
 func (l *life) any(ctx context.Context) (*testcluster.Node, error) {
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil || len(l.Nodes) == 1 || l.rng.IntN(2) == 0 {
@@ -132,13 +132,13 @@ func (l *life) any(ctx context.Context) (*testcluster.Node, error) {
 	return l.other(primary), nil
 }
 
-// other returns one of the nodes that are not n.
+// pickOther returns a random node other than n.
 func (l *life) other(n *testcluster.Node) *testcluster.Node {
 	i := slices.Index(l.Nodes, n) + 1 + l.rng.IntN(len(l.Nodes)-1)
 	return l.Nodes[i%len(l.Nodes)]
 }
 
-// tell gives a command on the primary's host.
+// runOnPrimary runs an lsnode command on the primary's host and returns its output.
 func (l *life) tell(ctx context.Context, command string, args ...string) (out string, err error) {
 	err = l.steadily(ctx, func(primary *testcluster.Node) error {
 		out, err = tellNode(ctx, primary, command, args...)
@@ -147,8 +147,8 @@ func (l *life) tell(ctx context.Context, command string, args ...string) (out st
 	return out, err
 }
 
-// steadily does something while a node is primary. Where it fails, and another one has taken over
-// meanwhile, as on a crowded machine, it is done again.
+// retryOnFailover calls do with the current primary. It retries if do fails and the epoch has changed in
+// the meantime, as can happen on a busy machine.
 func (l *life) steadily(ctx context.Context, do func(primary *testcluster.Node) error) error {
 	for {
 		primary, err := l.WaitPrimary(ctx)
@@ -170,7 +170,7 @@ func (l *life) steadily(ctx context.Context, do func(primary *testcluster.Node) 
 	}
 }
 
-// tellNode gives a command, of one word or two, on a node's host.
+// runOnNode runs an lsnode command of one or two words against a node's data directory.
 func tellNode(ctx context.Context, n *testcluster.Node, command string, args ...string) (string, error) {
 	return n.Exec(ctx, slices.Concat(strings.Fields(command), []string{"--data-dir", n.DataDir}, args)...)
 }

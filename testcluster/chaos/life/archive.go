@@ -11,7 +11,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// rollback puts a database back to any moment, and perhaps back again.
+// rollback rolls a database back to a random earlier moment, and sometimes undoes that with a second
+// rollback.
 func (l *life) rollback(ctx context.Context) error {
 	b := l.anyBook()
 	if len(b.moments) < 2 {
@@ -31,7 +32,7 @@ func (l *life) rollback(ctx context.Context) error {
 	return nil
 }
 
-// rollBackTo puts a database back to a moment.
+// rollBackTo runs "lsnode rollback" to moment m and updates the ledger.
 func (l *life) rollBackTo(ctx context.Context, b *book, m moment) error {
 	from := app.Clock()
 	if _, err := l.tell(ctx, "rollback", b.name, "--yes", "--timestamp", m.at.UTC().Format(time.RFC3339Nano)); err != nil {
@@ -40,7 +41,7 @@ func (l *life) rollBackTo(ctx context.Context, b *book, m moment) error {
 	return l.wentBack(b, m, from, behind)
 }
 
-// snapshot makes a snapshot, and restores to just that.
+// snapshot takes a snapshot, restores to its transaction ID, and checks the restored rows.
 func (l *life) snapshot(ctx context.Context) error {
 	b := l.anyBook()
 	m := b.moments[len(b.moments)-1]
@@ -71,8 +72,7 @@ func (l *life) testArchive(ctx context.Context) error {
 	return err
 }
 
-// archiveAway has nothing be written to the archive for a while, and perhaps another node take over
-// meanwhile.
+// archiveOutage makes the archive unwritable for a short time, sometimes with a switchover in between.
 func (l *life) archiveAway(ctx context.Context) error {
 	aside := l.archive() + "-away"
 	if err := errors.Join(os.Rename(l.archive(), aside), os.WriteFile(l.archive(), nil, 0o600)); err != nil {

@@ -12,42 +12,42 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// fate is what must be true of a commit from now on. The zero value: it was accepted, and is in
-// the cluster or in quarantine.
+// fate is the expectation for a commit in later checks. The zero value means that the commit was accepted
+// and must be in the cluster or in quarantine.
 type fate int
 
 const (
-	held   fate = iota + 1 // a sync was answered after it, and every copy had it: it stays
-	free                   // it may be there or not: it is in quarantine, or came while a rollback ran
-	undone                 // a rollback took it back: it is not there
-	afar                   // only a host has it that is away
+	held   fate = iota + 1 // synced and seen in the cluster: must be present
+	free                   // may be present or not, e.g. quarantined or concurrent with a rollback
+	undone                 // removed by a rollback: must be absent
+	afar                   // exists only on the member that is down
 )
 
-// book is what is known of one database's commits.
+// ledger tracks the expected state of one database's commits.
 type book struct {
 	name    string
 	fates   map[oracle.Key]fate
 	moments []moment
-	back    int64                        // when it was put back to an earlier state last
-	paths   map[*testcluster.Node]string // where it was when it was unregistered
+	back    int64                        // time of the latest rollback
+	paths   map[*testcluster.Node]string // the database's path on each node when it was unregistered
 }
 
 func newBook(name string) *book { return &book{name: name, fates: map[oracle.Key]fate{}} }
 
-// moment is a state of a database that was seen: what was committed before from is in it, and
-// nothing of what was begun after until. Between the two lies at.
+// moment is an observed state of a database. It includes the commits completed before from and none begun
+// after until. at is the corresponding wall-clock time.
 type moment struct {
-	from, until int64 // of [app.Clock]
+	from, until int64 // times from [app.Clock]
 	at          time.Time
-	rows        map[oracle.Key]bool // that were there, a little later
-	blurred     bool                // a restore to its time may give a state that was taken back just before
+	rows        map[oracle.Key]bool // rows present when the database was read shortly afterwards
+	blurred     bool                // a restore to this time may return a state that had just been rolled back
 }
 
-// clockStep is how exact the times in the archive are.
+// clockStep is the precision of the archive's timestamps.
 const clockStep = 2 * time.Millisecond
 
-// fits tells how rows differ from the moment's, where the commits of so long a time before it may
-// be missing.
+// checkRows returns an error if rows do not match the moment. Commits completed up to maxLag before the
+// moment may be missing.
 func (m moment) fits(rows map[oracle.Key]uint32, notes map[oracle.Key]oracle.Note, behind time.Duration) error {
 	var missing, later []oracle.Key
 	for k := range m.rows {
@@ -67,7 +67,7 @@ func (m moment) fits(rows map[oracle.Key]uint32, notes map[oracle.Key]oracle.Not
 	return nil
 }
 
-// noted returns all that writers have noted of a database.
+// recordedCommits returns the writers' records for a database, and the same records indexed by key.
 func (l *life) noted(b *book) (*oracle.Record, map[oracle.Key]oracle.Note, error) {
 	paths, err := filepath.Glob(l.record(b.name, 0)[:len(l.record(b.name, 0))-1] + "*")
 	if err != nil {
@@ -84,7 +84,8 @@ func (l *life) noted(b *book) (*oracle.Record, map[oracle.Key]oracle.Note, error
 	return record, notes, nil
 }
 
-// checkBook looks for every commit in every copy.
+// checkLedger syncs a database, checks every replica against the ledger, and records the observed state as
+// a new moment.
 func (l *life) checkBook(ctx context.Context, b *book) error {
 	if b != l.books[0] {
 		if err := l.commit(ctx, b); err != nil {
@@ -114,7 +115,7 @@ func (l *life) checkBook(ctx context.Context, b *book) error {
 			return fmt.Errorf("on %s: %w", n, err)
 		}
 	}
-	record, notes, err := l.noted(b) // after the copies: what is in them was noted before
+	record, notes, err := l.noted(b) // read after the replicas, so that every row in them is already recorded
 	if err != nil {
 		return err
 	}
@@ -138,7 +139,8 @@ func (l *life) checkBook(ctx context.Context, b *book) error {
 	return nil
 }
 
-// excuse finds the accepted commits that are not in a copy in quarantine, where they may stay.
+// accountForMissing checks that each accepted commit missing from rows is in quarantine, on a lost host or
+// on the member that is down, and updates its fate.
 func (l *life) excuse(ctx context.Context, b *book, record *oracle.Record, notes map[oracle.Key]oracle.Note,
 	rows map[oracle.Key]uint32, before int64) error {
 	var missing []oracle.Key
@@ -178,8 +180,9 @@ func (l *life) excuse(ctx context.Context, b *book, record *oracle.Record, notes
 	return nil
 }
 
-// holds tells whether a copy has what it must have of the commits that were done before a time,
-// and nothing that it must not have.
+// checkReplica returns an error if rows lacks a required commit, or contains a row that was rolled back or
+// never committed with that content. Commits without a fate are required if they completed earlier than
+// before.
 func (b *book) holds(notes map[oracle.Key]oracle.Note, rows map[oracle.Key]uint32, before int64) error {
 	var missing, strange, back []oracle.Key
 	for k, n := range notes {
@@ -202,13 +205,13 @@ func (b *book) holds(notes map[oracle.Key]oracle.Note, rows map[oracle.Key]uint3
 	return nil
 }
 
-// rolledBack notes that a database was put back to a moment, by something that was begun and ended
-// at these times. Of the commits of so long before the moment nothing is known.
+// applyRollback updates the fates after a rollback to m that ran between from and until. Commits completed
+// up to maxLag before m may or may not survive.
 func (b *book) rolledBack(m moment, notes map[oracle.Key]oracle.Note, from, until int64, behind time.Duration) {
 	b.back = until
 	for k, n := range notes {
 		switch {
-		case n.Intended > until: // it came afterwards
+		case n.Intended > until: // begun after the rollback, so unaffected
 		case m.rows[k] && n.Committed && n.Done < m.from-int64(behind):
 			b.fates[k] = held
 		case (b.fates[k] == held || b.fates[k] == undone) && n.Done < from &&
@@ -225,8 +228,8 @@ func some(keys []oracle.Key) []oracle.Key {
 	return keys[:min(5, len(keys))]
 }
 
-// anyMoment returns one of the states that were seen and can be told by their time, but not the newest;
-// false: there is none.
+// pickMoment returns a random moment, other than the newest, that a timestamp identifies unambiguously. It
+// returns false if there is none.
 func (l *life) anyMoment(b *book) (moment, bool) {
 	sharp := slices.DeleteFunc(slices.Clone(b.moments[:len(b.moments)-1]), func(m moment) bool { return m.blurred })
 	if len(sharp) == 0 {

@@ -14,14 +14,14 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// poll is how often is asked for what makes no event.
+// pollInterval is how often to check conditions that produce no event.
 const poll = 25 * time.Millisecond
 
-// client asks a node.
+// client returns an API client for a node.
 func client(n *testcluster.Node) *api.Client { return &api.Client{Address: n.HTTP} }
 
-// check is what must hold after any act. What was seen while a node took over by itself, as on a
-// crowded machine, is looked at again.
+// check verifies the invariants that must hold after every action. It repeats a failed check if a failover
+// occurred during it, as can happen on a busy machine.
 func (l *life) check(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, actLimit)
 	defer cancel()
@@ -59,7 +59,7 @@ func (l *life) checkOnce(ctx context.Context) error {
 	return nil
 }
 
-// writes waits until an application has committed from now on.
+// awaitWrites waits until an application makes a new commit.
 func (l *life) writes(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkLimit)
 	defer cancel()
@@ -67,7 +67,7 @@ func (l *life) writes(ctx context.Context) error {
 	return err
 }
 
-// whole waits until every node is ready and says what is true, and returns the epoch.
+// awaitHealthy waits until every node is ready and reports the expected status, and returns the epoch.
 func (l *life) whole(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkLimit)
 	defer cancel()
@@ -91,7 +91,8 @@ func (l *life) whole(ctx context.Context) (uint64, error) {
 	}
 }
 
-// wrong returns the first thing that a node says and is not so, or should not be.
+// clusterProblem describes the first unready node or unexpected status it finds. If there is none, it
+// returns the epoch and an empty string.
 func (l *life) wrong(ctx context.Context) (epoch uint64, why string) {
 	var members, primaries []string
 	var all []testcluster.Status
@@ -126,7 +127,8 @@ func (l *life) wrong(ctx context.Context) (epoch uint64, why string) {
 	return all[0].Epoch, ""
 }
 
-// untrue returns what one node says and is not so.
+// statusProblem describes the first difference between a node's status and the expected state, or returns
+// "".
 func (l *life) untrue(s testcluster.Status, members []string, primary string) string {
 	var names, databases []string
 	for _, p := range s.Nodes {
@@ -166,16 +168,17 @@ func (l *life) untrue(s testcluster.Status, members []string, primary string) st
 	return ""
 }
 
-// same tells whether two lists have the same words.
+// sameElements reports whether a and b contain the same strings in any order.
 func same(a, b []string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
 
-// behind is how much older than asked for a state may be that is restored by its time: segments
-// have the commits of a while.
+// maxRestoreLag is how much older than requested a point-in-time restore may be, because each segment
+// covers a period of commits.
 const behind = 3 * time.Second
 
-// restores restores a database to now, and to any earlier moment, each over the last one.
+// checkRestores restores a database's latest state and then a random earlier moment to the same file, and
+// checks both.
 func (l *life) restores(ctx context.Context, b *book) error {
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {
@@ -209,7 +212,7 @@ func (l *life) restores(ctx context.Context, b *book) error {
 	return m.fits(then, notes, behind)
 }
 
-// restored returns what is in a database that was restored to a point.
+// restoreRows restores a database with the given extra flags and returns its rows.
 func (l *life) restored(ctx context.Context, b *book, point ...string) (map[oracle.Key]uint32, error) {
 	path := filepath.Join(l.dir, "restored-"+b.name+".db")
 	args := append([]string{"restore", "file://" + filepath.Join(l.archive(), b.name), "-o", path, "--force"}, point...)
@@ -219,8 +222,8 @@ func (l *life) restored(ctx context.Context, b *book, point ...string) (map[orac
 	return oracle.Rows(ctx, path)
 }
 
-// equal waits until all copies of a database are the same, page by page, and what their nodes say
-// of them. Nobody may write.
+// awaitEqual waits until all replicas of a database are intact and match the checksum that their nodes
+// report. The writers must have stopped.
 func (l *life) equal(ctx context.Context, b *book) error {
 	for {
 		said, err := l.WaitEqual(ctx, b.name)
@@ -245,20 +248,21 @@ func (l *life) equal(ctx context.Context, b *book) error {
 	}
 }
 
-// lostHosts is where the files of hosts are that are gone.
+// lostHosts returns the directory that holds the files of permanently lost hosts.
 func (l *life) lostHosts() string { return filepath.Join(l.dir, "lost") }
 
-// dataDirs returns the data dirs of all hosts, those that are gone too.
+// dataDirs returns the data directories of the running nodes and of the lost hosts.
 func (l *life) dataDirs() (all []string) {
 	for _, n := range l.Nodes {
 		all = append(all, n.DataDir)
 	}
-	gone, _ := filepath.Glob(filepath.Join(l.lostHosts(), "*", "data")) // the pattern is right
+	gone, _ := filepath.Glob(filepath.Join(l.lostHosts(), "*", "data")) // fails only on a malformed pattern
 	return append(all, gone...)
 }
 
-// lost returns the copies of a database on hosts that are gone.
+// lostReplicas returns the paths of a database's replicas on lost hosts.
 func (l *life) lost(database string) []string {
-	found, _ := filepath.Glob(filepath.Join(l.lostHosts(), "*", "app", database+".db")) // the pattern is right
+	// fails only on a malformed pattern
+	found, _ := filepath.Glob(filepath.Join(l.lostHosts(), "*", "app", database+".db"))
 	return found
 }

@@ -5,10 +5,11 @@ import (
 	"time"
 )
 
-// jumps are how far a clock may be wrong.
+// clockOffsets lists the offsets that skewClock chooses from.
 var jumps = []time.Duration{0, time.Second, -time.Second, time.Minute, -time.Minute, 25 * time.Hour, -25 * time.Hour}
 
-// clock sets one node's clock, or puts it right. It is right again when the node is started.
+// skewClock sets a random node's wall clock to a random offset, possibly zero. The offset lasts until the
+// node restarts.
 func (l *life) clock(ctx context.Context) error {
 	n, err := l.any(ctx)
 	if err != nil {

@@ -18,8 +18,8 @@ import (
 
 const canSetClock = true
 
-// clockCode does what the kernel's page in each process (the vDSO) does for clock_gettime, by a
-// system call, and adds so many seconds to the wall clock.
+// clockCode returns machine code that replaces the vDSO's clock_gettime. It makes the system call and adds
+// seconds to the result for CLOCK_REALTIME.
 //
 //	mov eax, 228; syscall; test edi, edi; jnz end; mov r10, SECONDS; add [rsi], r10; end: xor eax, eax; ret
 func clockCode(seconds int64) []byte {
@@ -28,14 +28,14 @@ func clockCode(seconds int64) []byte {
 	return append(code, 0x4c, 0x01, 0x16, 0x31, 0xc0, 0xc3)
 }
 
-// setClock has a node's wall clock be so far ahead of the machine's from now on. The machine's own
-// clock and all other processes stay as they are.
+// setClock offsets a node's wall clock by patching its vDSO. The system clock and other processes are
+// unaffected.
 func setClock(n *testcluster.Node, ahead time.Duration) error {
 	offset, size, err := clockFunction()
 	if err != nil {
 		return fmt.Errorf("set clock of %s: %w", n, err)
 	}
-	for range 100 { // until no thread is in the middle of what is written over
+	for range 100 { // retry until no thread is executing the code to be overwritten
 		if err := n.Stop(); err != nil {
 			return err
 		}
@@ -60,7 +60,7 @@ func writeClock(pid int, offset, size uint64, code []byte) (busy bool, err error
 		return false, err
 	}
 	for _, path := range tasks {
-		text, _ := os.ReadFile(path) // of a thread that may be gone
+		text, _ := os.ReadFile(path) // the thread may have exited
 		words := strings.Fields(string(text))
 		if len(words) == 0 {
 			continue
@@ -79,7 +79,8 @@ func writeClock(pid int, offset, size uint64, code []byte) (busy bool, err error
 	return false, err
 }
 
-// clockFunction returns where in the kernel's page clock_gettime is.
+// clockFunction returns the offset of clock_gettime in the vDSO and its size, rounded up to at least 64
+// bytes.
 func clockFunction() (offset, size uint64, err error) {
 	start, end, err := vdso("self")
 	if err != nil {
@@ -110,7 +111,7 @@ func clockFunction() (offset, size uint64, err error) {
 	return 0, 0, errors.New("the kernel's page has no clock_gettime")
 }
 
-// vdso returns where the kernel's page is in a process.
+// vdso returns the address range of a process's vDSO.
 func vdso(pid string) (start, end uint64, err error) {
 	maps, err := os.ReadFile("/proc/" + pid + "/maps")
 	if err != nil {

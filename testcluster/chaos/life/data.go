@@ -21,7 +21,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// anyBook returns one of the databases: the one that is always written to as often as all others.
+// pickLedger returns the ledger of a random database. It favors the first database, which is written
+// continuously.
 func (l *life) anyBook() *book {
 	if l.rng.IntN(2) == 0 {
 		return l.books[0]
@@ -29,7 +30,7 @@ func (l *life) anyBook() *book {
 	return l.books[l.rng.IntN(len(l.books))]
 }
 
-// where returns the path of a database on a node.
+// databasePath returns the path of a database on a node.
 func (l *life) where(ctx context.Context, n *testcluster.Node, b *book) (string, error) {
 	if b == l.books[0] {
 		return n.DB(b.name), nil
@@ -38,8 +39,8 @@ func (l *life) where(ctx context.Context, n *testcluster.Node, b *book) (string,
 	return s.Database(b.name).Path, err
 }
 
-// sql runs statements on the primary, on a new connection: again if there is another primary
-// meanwhile.
+// sql executes statements on a new connection to the primary's database. It starts over on a read-only
+// error, which means that the primary has changed.
 func (l *life) sql(ctx context.Context, b *book, statements ...string) error {
 	for {
 		primary, err := l.WaitPrimary(ctx)
@@ -66,7 +67,7 @@ func (l *life) sql(ctx context.Context, b *book, statements ...string) error {
 	}
 }
 
-// commit has an application make a few commits to a database that nobody else writes to.
+// commit runs an application that makes a few commits to a database that has no continuous writer.
 func (l *life) commit(ctx context.Context, b *book) error {
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {
@@ -88,7 +89,7 @@ func (l *life) commit(ctx context.Context, b *book) error {
 	return err
 }
 
-// register adds a database that there was not before.
+// register creates a new database and registers it.
 func (l *life) register(ctx context.Context) error {
 	l.registered++
 	b := newBook(fmt.Sprintf("more%d", l.registered))
@@ -126,7 +127,7 @@ func (l *life) unregister(ctx context.Context) error {
 	return nil
 }
 
-// registerAgain has a database go on that was unregistered, from a host that has had it.
+// registerAgain registers a previously unregistered database from a host that still has its file.
 func (l *life) registerAgain(ctx context.Context) error {
 	i := l.rng.IntN(len(l.unregistered))
 	b := l.unregistered[i]
@@ -134,7 +135,7 @@ func (l *life) registerAgain(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if b.paths[primary] == "" { // it has come since
+	if b.paths[primary] == "" { // the primary joined after the database was unregistered
 		had := slices.IndexFunc(l.Nodes, func(n *testcluster.Node) bool { return b.paths[n] != "" })
 		if had < 0 {
 			l.note("no host has %s any more", b.name)
@@ -155,11 +156,12 @@ func (l *life) registerAgain(ctx context.Context) error {
 	return nil
 }
 
-// once has all hosts call the same migration, which one of them is to run.
+// once runs the same migration through "lsnode once" on all hosts, and checks that every node has its row
+// exactly once.
 func (l *life) once(ctx context.Context) error {
 	l.onces++
 	id := fmt.Sprintf("release-%d", l.onces)
-	// It bears to be run again, as where another node takes over halfway.
+	// The migration is idempotent, because it runs again if a failover interrupts it.
 	migration := fmt.Sprintf("INSERT INTO item(n, body) SELECT %d, 'once' WHERE NOT EXISTS (SELECT * FROM item WHERE body='once' AND n=%d)",
 		l.onces, l.onces)
 	var hosts errgroup.Group
@@ -206,7 +208,7 @@ func (l *life) schema(ctx context.Context) error {
 
 func (l *life) vacuum(ctx context.Context) error { return l.sql(ctx, l.anyBook(), "VACUUM") }
 
-// bulk makes a large commit, and perhaps takes it away again.
+// bulk inserts many rows in one commit, and sometimes deletes them again.
 func (l *life) bulk(ctx context.Context) error {
 	statements := []string{fmt.Sprintf(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<%d)
 		INSERT INTO item(n, body) SELECT -1, hex(randomblob(2000)) FROM n`, 100+l.rng.IntN(900)),
@@ -219,7 +221,7 @@ func (l *life) checkpoint(ctx context.Context) error {
 		"TRUNCATE"}[l.rng.IntN(4)]+")")
 }
 
-// backup copies a database by SQLite's own means from any node, to the same file each time.
+// backup copies the first database from a random node with VACUUM INTO, replacing the previous backup.
 func (l *life) backup(ctx context.Context) error {
 	n, err := l.any(ctx)
 	if err != nil {
@@ -247,7 +249,7 @@ func (l *life) backup(ctx context.Context) error {
 	return b.holds(notes, l.saved, b.moments[len(b.moments)-1].from)
 }
 
-// putBack gives a database the content of the backup, as the manual says.
+// restoreBackup restores the backup on the primary with the shell's .restore, as the manual describes.
 func (l *life) putBack(ctx context.Context) error {
 	b, primary := l.books[0], (*testcluster.Node)(nil)
 	primary, err := l.WaitPrimary(ctx)
@@ -267,7 +269,7 @@ func (l *life) putBack(ctx context.Context) error {
 	return l.wentBack(b, moment{from: math.MaxInt64, until: math.MaxInt64 / 2, rows: rows}, from, 0)
 }
 
-// wentBack notes that a database was put back to a moment since a time.
+// recordRollback updates the ledger for a rollback to m that started at since and has just finished.
 func (l *life) wentBack(b *book, m moment, since int64, behind time.Duration) error {
 	until := app.Clock()
 	_, notes, err := l.noted(b)
@@ -278,8 +280,8 @@ func (l *life) wentBack(b *book, m moment, since int64, behind time.Duration) er
 	return nil
 }
 
-// quarantine does what the manual says of commits that a failover left behind: again what they
-// did, and drop them.
+// quarantine follows the manual's procedure for commits lost in a failover: it reapplies each quarantine
+// entry and drops it.
 func (l *life) quarantine(ctx context.Context) error {
 	for _, n := range l.Nodes {
 		out, err := tellNode(ctx, n, "quarantine list", "--json")
@@ -303,7 +305,7 @@ func (l *life) quarantine(ctx context.Context) error {
 	return nil
 }
 
-// again does again what the commits of an entry did.
+// reapplyEntry executes a quarantine entry's SQL on the primary and drops the entry.
 func (l *life) again(ctx context.Context, n *testcluster.Node, b *book, id string) error {
 	sql, err := tellNode(ctx, n, "quarantine show", id)
 	if err != nil {
@@ -317,7 +319,7 @@ func (l *life) again(ctx context.Context, n *testcluster.Node, b *book, id strin
 	if err != nil {
 		return err
 	}
-	for k, f := range b.fates { // it may have what was taken back
+	for k, f := range b.fates { // the entry may contain commits that were rolled back
 		if f == undone {
 			b.fates[k] = free
 		}

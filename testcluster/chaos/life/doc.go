@@ -1,23 +1,22 @@
-// Package life has one cluster live through an operator's ordinary acts, in any order, again
-// and again, while applications write.
+// Package life applies a random sequence of ordinary operator actions to one cluster while applications
+// write. One such scenario run is called a life.
 //
-//	seed ─▶ act ─▶ checks ─▶ act ─▶ checks ─▶ … ─▶ all copies are equal
-//	         │       ├─ somebody writes, every node is ready, status is true
-//	         │       ├─ confirmed commits are everywhere, accepted ones there or in quarantine
-//	         │       ├─ by chance: the archive restores, to now and to any earlier moment
-//	         │       └─ no log repeats an error
-//	         └─ one function and one line in a table
+//	seed ─▶ action ─▶ checks ─▶ action ─▶ checks ─▶ … ─▶ all replicas are equal
+//	                  ├─ writes succeed, every node is ready, status is accurate
+//	                  ├─ synced commits are on every node, others there or in quarantine
+//	                  ├─ at random: the archive restores the latest and an earlier state
+//	                  └─ no log keeps repeating a warning or error
 //
-// A life is repeated by its seed. As text it is its setting and its acts, each with the seed of
-// its own choices: "archive:switchover.3,kill.9". What a fault prints can so be shortened by hand,
-// and run again. What the processes do with it is theirs: a seed repeats a plan, not a run.
+// A seed reproduces a life's plan, but not process scheduling. The text form of a life is its setting
+// followed by its actions, each with the seed for its own choices: "archive:switchover.3,kill.9". A failure
+// prints this form, which can be shortened by hand and run again.
 //
-// It is told from package chaos by what is done: there the world fails under load, one way at a
-// time; here people do what the manual says, and what one act leaves behind meets the next one.
+// Package chaos injects one kind of failure at a time under load. This package instead follows the manual's
+// procedures, so that each action starts from the state that the previous ones left behind.
 //
 //	go run ./testcluster/chaos/life/run [-seed N] [-lives N] [-acts N] [-parallel N] [-life TEXT] [-only NAMES]
 //
-// A new act is a function and one line in the table of acts. It returns when it is done, not when
-// the cluster is whole again: the checks wait for that. What it may take away on purpose it notes in
-// the database's book.
+// To add an action, write a function and add an entry to the actions table. The function need not wait for
+// the cluster to recover, because the checks do. If it discards commits on purpose, it must record that in
+// the database's ledger.
 package life

@@ -16,7 +16,7 @@ import (
 
 func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
 
-// newHost starts a node on a host that was not there before, and who writes there.
+// newHost starts a node and a writer on a new host.
 func (l *life) newHost(name string) error {
 	free, err := ports.Free(2)
 	if err != nil {
@@ -37,13 +37,13 @@ func (l *life) newHost(name string) error {
 	return l.startWriter(n)
 }
 
-// newName returns a name that no host has had.
+// newName returns a node name that has not been used before.
 func (l *life) newName() string { return fmt.Sprintf("n%d", l.made+1) }
 
 func (l *life) join(context.Context) error { return l.newHost(l.newName()) }
 
-// lose takes a host away for good: its node is none of the cluster's, and its files are only
-// looked at for what was in quarantine there.
+// loseHost kills a host permanently. Its files are moved to lostHosts, where they are only searched for
+// missing commits.
 func (l *life) lose(n *testcluster.Node) error {
 	n.Crash()
 	l.writers[n].Kill()
@@ -59,7 +59,8 @@ func (l *life) lose(n *testcluster.Node) error {
 	return os.Rename(dir, filepath.Join(l.lostHosts(), filepath.Base(dir)))
 }
 
-// leave takes a node out, and its copy is an ordinary database afterwards.
+// leave makes a node leave the cluster, and checks that its released replica is an ordinary writable
+// database.
 func (l *life) leave(ctx context.Context) error {
 	n, err := l.any(ctx)
 	if err != nil {
@@ -91,7 +92,7 @@ func (l *life) leave(ctx context.Context) error {
 	return l.lose(n)
 }
 
-// remove has a host die for good, and its node be taken out.
+// remove kills a host permanently and removes its node from the cluster.
 func (l *life) remove(ctx context.Context) error {
 	n, err := l.any(ctx)
 	if err != nil {
@@ -103,7 +104,7 @@ func (l *life) remove(ctx context.Context) error {
 	return l.takeOut(ctx, n)
 }
 
-// takeOut removes a node that has died, as soon as the others know.
+// removeDeadNode retries "lsnode remove" until the dead node is no longer a member.
 func (l *life) takeOut(ctx context.Context, n *testcluster.Node) error {
 	for {
 		primary, err := l.WaitPrimary(ctx)
@@ -122,8 +123,8 @@ func (l *life) takeOut(ctx context.Context, n *testcluster.Node) error {
 	}
 }
 
-// replace has a host die for good, and another one come in its place: with its name, before or
-// after it was taken out, or with a new one.
+// replace kills a host permanently and adds a new one. The new host reuses the name, with or without
+// removing the old node first, or joins under a new name.
 func (l *life) replace(ctx context.Context) error {
 	n, err := l.any(ctx)
 	if err != nil {
@@ -147,7 +148,7 @@ func (l *life) replace(ctx context.Context) error {
 	return l.takeOut(ctx, n)
 }
 
-// recover loses all hosts but one, which goes on alone until others join.
+// recover kills all hosts but one, recovers that one as a single-node cluster, and adds new hosts.
 func (l *life) recover(ctx context.Context) error {
 	n, err := l.any(ctx)
 	if err != nil {
@@ -161,7 +162,7 @@ func (l *life) recover(ctx context.Context) error {
 		}
 	}
 	if err := n.Terminate(stopLimit); errors.Is(err, testcluster.ErrKilled) {
-		return err // another status says that nothing could be handed over
+		return err // any other error only means that the handover failed
 	}
 	if _, err := n.Run(ctx, "recover", "--yes"); err != nil {
 		return err
@@ -172,7 +173,7 @@ func (l *life) recover(ctx context.Context) error {
 	return l.complete(ctx)
 }
 
-// anew loses all hosts, and begins with the archive on others.
+// rebuildFromArchive kills all hosts and starts a new cluster from the archive.
 func (l *life) anew(ctx context.Context) error {
 	kept := map[*book]int64{}
 	for _, b := range l.books {
@@ -207,7 +208,7 @@ func (l *life) anew(ctx context.Context) error {
 	return l.complete(ctx)
 }
 
-// complete has as many hosts join the one that is left as a cluster takes.
+// growToThree waits for a primary and adds hosts until the cluster has three nodes.
 func (l *life) complete(ctx context.Context) error {
 	if _, err := l.WaitPrimary(ctx); err != nil {
 		return err

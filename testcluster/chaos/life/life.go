@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// The settings that a life can have.
+// The settings, or cluster configurations, that a life can use.
 const (
 	bare     = "bare"
 	archived = "archive" // with an archive in a directory
@@ -25,61 +25,63 @@ const (
 
 var settings = []string{bare, archived}
 
-// Options say how lives are lived.
+// Options configures how lives are run.
 type Options struct {
-	Binary string       // the lsnode program
-	Apps   app.Launcher // how applications are started
-	Dir    string       // where files go; must be there
-	Timing string       // --timing of the nodes; empty: none, which is auto
-	Keep   bool         // keep the files of all lives; those of lives that end with a fault are kept anyway
-	Tell   func(string) // is called with each act, once it is checked, and how long both took; nil: nobody
+	Binary string       // path of the lsnode binary
+	Apps   app.Launcher // starts the test applications
+	Dir    string       // existing directory for the lives' files
+	Timing string       // value of the nodes' --timing flag; empty means auto
+	Keep   bool         // keep the files of passing lives; failed lives always keep theirs
+	Tell   func(string) // if not nil, receives a progress line after each action has been checked
 }
 
-// Limits end what hangs. How long things take on a busy machine is not theirs to judge.
+// These timeouts only abort steps that hang. They are generous so that a busy machine does not cause
+// failures.
 const (
 	startLimit = 2 * time.Minute
 	actLimit   = 2 * time.Minute
 	checkLimit = time.Minute
 )
 
-// life is one cluster and what is known of it.
+// life is one scenario run: a cluster and its expected state.
 type life struct {
 	*testcluster.Cluster
 	opts    Options
 	plan    Plan
 	dir     string
 	setting string
-	rng     *rand.Rand // of the acts: which one comes. In an act: its own
-	token   string     // file with the cluster's token
+	rng     *rand.Rand // chooses the next action; during an action, that action's own generator
+	token   string     // path of the cluster token file
 
 	writers      map[*testcluster.Node]*app.Child
-	workers      int64   // how many writers there were
-	made         int     // hosts that there were
-	books        []*book // of the databases; the first one is always there, and written to by all
+	workers      int64   // number of writers started so far
+	made         int     // number of hosts created so far
+	books        []*book // one per database; the first is never unregistered and has a writer on every node
 	unregistered []*book
-	saved        map[oracle.Key]uint32 // what is in the backup; nil: there is none
-	onces        int                   // migrations that there were
-	registered   int                   // databases that there were beside the first
+	saved        map[oracle.Key]uint32 // rows in the backup; nil if there is no backup
+	onces        int                   // number of migrations run so far
+	registered   int                   // number of additional databases created so far
 	paused       bool
-	away         *testcluster.Node    // a member that does not run; nil: all do
+	away         *testcluster.Node    // the member that is down, if any
 	logs         map[string]*logWatch // by path
-	notes        []string             // what was odd and no fault
+	notes        []string             // unexpected events that are not failures
 }
 
-// Result is what came of a life.
+// Result is the outcome of a life.
 type Result struct {
-	Life    string // as [ParseLife] takes it
+	Life    string // in the syntax of [ParseLife]
 	Seed    uint64
-	Dir     string // of its files, if they were kept
+	Dir     string // directory of the life's files, if they were kept
 	Acts    int
 	Commits int
 	Took    time.Duration
-	Notes   []string // what was odd and no fault
-	Fault   error    // nil: none
-	Logs    string   // the ends of the nodes' logs, of one that ended with a fault
+	Notes   []string // unexpected events that are not failures
+	Fault   error    // nil if the life passed
+	Logs    string   // tails of the nodes' logs, if the life failed
 }
 
-// Run lives a life. The error of the result says which check failed, after which acts.
+// Run executes one life. On failure, Result.Fault names the failed check and Result.Life lists the actions
+// up to it.
 func Run(ctx context.Context, o Options, p Plan) Result {
 	began := time.Now()
 	l := &life{opts: o, plan: p, rng: rand.New(rand.NewPCG(p.Seed, 1)), setting: p.Setting,
@@ -107,7 +109,7 @@ func Run(ctx context.Context, o Options, p Plan) Result {
 	return r
 }
 
-// live is a life from the start to the end, or to the first fault. It returns what was done.
+// run executes the life until it ends or first fails, and returns the steps attempted.
 func (l *life) live(ctx context.Context) (done []Step, err error) {
 	if err := l.begin(ctx); err != nil {
 		return nil, fmt.Errorf("begin: %w", err)
@@ -136,7 +138,7 @@ func (l *life) live(ctx context.Context) (done []Step, err error) {
 	return done, nil
 }
 
-// step does an act and checks what must hold after any.
+// step performs an action and checks the invariants.
 func (l *life) step(ctx context.Context, a act, s Step) error {
 	rng := l.rng
 	defer func() { l.rng = rng }()
@@ -152,7 +154,7 @@ func (l *life) step(ctx context.Context, a act, s Step) error {
 	return nil
 }
 
-// begin makes the cluster and has its applications write.
+// setUp creates and starts the cluster and its writers.
 func (l *life) begin(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
@@ -191,14 +193,14 @@ func (l *life) begin(ctx context.Context) (err error) {
 	return l.check(ctx)
 }
 
-// archive is the directory of the archive.
+// archive returns the archive's directory.
 func (l *life) archive() string { return filepath.Join(l.dir, "archive") }
 
 func (l *life) note(format string, args ...any) {
 	l.notes = append(l.notes, fmt.Sprintf(format, args...))
 }
 
-// keepToken keeps a copy of the cluster's token for those who join.
+// saveToken copies the cluster token to a file for joining nodes.
 func (l *life) keepToken() error {
 	text, err := os.ReadFile(filepath.Join(l.Nodes[0].DataDir, "cluster.token"))
 	if err != nil {
@@ -208,7 +210,7 @@ func (l *life) keepToken() error {
 	return os.WriteFile(l.token, text, 0o600)
 }
 
-// startWriter has an application write on a node, as soon and as long as it can.
+// startWriter starts an application that writes on a node whenever the node accepts writes.
 func (l *life) startWriter(n *testcluster.Node) (err error) {
 	l.workers++
 	b := l.books[0]
@@ -218,12 +220,12 @@ func (l *life) startWriter(n *testcluster.Node) (err error) {
 	return err
 }
 
-// record is where a writer notes its commits.
+// recordPath returns the file in which a writer records its commits.
 func (l *life) record(database string, worker int64) string {
 	return filepath.Join(l.dir, fmt.Sprintf("commits-%s-%d", database, worker))
 }
 
-// start starts a node that was there before, or is to join, with whom it may ask.
+// start starts an existing or joining node, with all other members as its peers.
 func (l *life) start(n *testcluster.Node) error {
 	n.TokenFile, n.Peers = l.token, nil
 	for _, m := range l.Nodes {
@@ -237,8 +239,8 @@ func (l *life) start(n *testcluster.Node) error {
 	return l.StartNode(n)
 }
 
-// revive starts again what has ended by itself, as a supervisor does: on a crowded machine a
-// guard may kill its node.
+// restartExited restarts nodes that have exited, as a supervisor would. On a busy machine a guard may kill
+// its node.
 func (l *life) revive(ctx context.Context) error {
 	for _, n := range l.Nodes {
 		if n.Running() {
@@ -252,7 +254,7 @@ func (l *life) revive(ctx context.Context) error {
 	return nil
 }
 
-// end is the end of a life: nobody writes any more, and all copies are equal.
+// finish stops the writers and waits until all replicas are equal.
 func (l *life) end(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkLimit)
 	defer cancel()
@@ -280,14 +282,14 @@ func (l *life) close() error {
 	return l.Cluster.Close()
 }
 
-// RunAll lives several lives, so many at a time, and yields each when it has ended.
+// RunAll executes plans, at most parallel at a time, and yields each result as its life ends.
 func RunAll(ctx context.Context, o Options, plans []Plan, parallel int) iter.Seq[Result] {
 	return func(yield func(Result) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		results := make(chan Result)
 		var group errgroup.Group
 		group.SetLimit(parallel)
-		go func() { // ends when all lives have, which the loop below waits for
+		go func() { // exits after the last life; the loop below drains results until then
 			for _, p := range plans {
 				if ctx.Err() == nil {
 					group.Go(func() error { results <- Run(ctx, o, p); return nil })

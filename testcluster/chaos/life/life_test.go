@@ -17,7 +17,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// One short life; LSNODE_LONG=1 lives many long ones.
+// TestLife runs one short life, or many long ones if LSNODE_LONG=1.
 func TestLife(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real processes take their time")

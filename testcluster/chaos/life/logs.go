@@ -11,16 +11,18 @@ import (
 	"strings"
 )
 
-// repeatsFor is how many checks in a row may find the same warning while the cluster was whole.
+// maxRepeats is the number of consecutive checks of a healthy cluster after which a repeated warning is a
+// failure.
 const repeatsFor = 3
 
-// logWatch is what is known of the log of one node.
+// logWatch tracks the warnings in one node's log.
 type logWatch struct {
-	read    int64          // bytes that were looked through
-	repeats map[string]int // in how many of the newest checks a warning came, up to the last one
+	read    int64          // offset at which the next scan starts
+	repeats map[string]int // number of consecutive checks, up to the latest, that saw each warning
 }
 
-// listen begins to look at the logs: what comes from now on comes while the cluster is whole.
+// markLogs records the current end of each log, so that checkLogs sees only lines written after the cluster
+// became healthy.
 func (l *life) listen() error {
 	for _, n := range l.Nodes {
 		if l.logs[n.LogFile] == nil {
@@ -35,7 +37,8 @@ func (l *life) listen() error {
 	return nil
 }
 
-// heard returns an error if a node says the same thing is wrong whenever it is listened to.
+// checkLogs returns an error if a node has logged the same warning or error during maxRepeats consecutive
+// checks.
 func (l *life) heard() error {
 	for _, n := range l.Nodes {
 		w := l.logs[n.LogFile]
@@ -60,10 +63,11 @@ func (l *life) heard() error {
 	return nil
 }
 
-// changing is what differs where the same is said again.
+// variablePart matches the numbers and IDs that differ between repetitions of a message.
 var changing = regexp.MustCompile(`[0-9a-f]*[0-9][0-9a-f]*`)
 
-// warnings returns the warnings and errors of a log from a place on, by what they say.
+// warnings returns the warning and error lines of a log from offset from, keyed by their text with numbers
+// masked.
 func warnings(path string, from int64) (map[string]string, error) {
 	f, err := os.Open(path)
 	if err != nil {

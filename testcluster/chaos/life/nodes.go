@@ -13,7 +13,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/ports"
 )
 
-// stopLimit is how long a service manager waits.
+// stopTimeout is how long a service manager waits for a node to exit before killing it.
 const stopLimit = 30 * time.Second
 
 func (l *life) stopNode(ctx context.Context) error {
@@ -36,7 +36,7 @@ func (l *life) killNode(ctx context.Context) error {
 	return l.start(n)
 }
 
-// kill kills a node, with its guard or without.
+// kill kills a node and, half of the time, its guard.
 func (l *life) kill(n *testcluster.Node) {
 	if l.rng.IntN(2) == 0 {
 		n.Crash()
@@ -45,11 +45,11 @@ func (l *life) kill(n *testcluster.Node) {
 	}
 }
 
-// stopAll stops all nodes, one after the other, and starts them in any order.
+// stopAll stops all nodes one at a time and restarts them in random order.
 func (l *life) stopAll(context.Context) error {
 	for _, i := range l.rng.Perm(len(l.Nodes)) {
 		if err := l.Nodes[i].Terminate(stopLimit); errors.Is(err, testcluster.ErrKilled) {
-			return err // another status says that something could not be handed over
+			return err // any other error only means that the handover failed
 		}
 	}
 	return l.startAll()
@@ -71,7 +71,7 @@ func (l *life) startAll() error {
 	return nil
 }
 
-// goAway stops a node, or kills it, for longer: what comes next comes without it.
+// goAway kills a node and leaves it down during the following actions, until comeBack.
 func (l *life) goAway(ctx context.Context) error {
 	n, err := l.any(ctx)
 	if err != nil {
@@ -96,7 +96,7 @@ func (l *life) comeBack(context.Context) error {
 	return l.start(n)
 }
 
-// stall has a node stand still for a while. Its guard may end it.
+// stall suspends a node for up to 1.5 s, and restarts it if its guard has killed it.
 func (l *life) stall(ctx context.Context) error {
 	n, err := l.any(ctx)
 	if err != nil {
@@ -112,7 +112,7 @@ func (l *life) stall(ctx context.Context) error {
 	return nil
 }
 
-// readdress has a node's host come up elsewhere.
+// readdress restarts a node at a different address.
 func (l *life) readdress(ctx context.Context) error {
 	n, err := l.any(ctx)
 	if err != nil {
@@ -148,7 +148,7 @@ func (l *life) switchover(ctx context.Context) error {
 	return err
 }
 
-// drill kills the primary's lsnode, as a drill does.
+// drill runs "lsnode drill --kill" and restarts the killed primary.
 func (l *life) drill(ctx context.Context) error {
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {
@@ -184,7 +184,7 @@ func (l *life) rotate(ctx context.Context) error {
 	return l.keepToken()
 }
 
-// reload changes the settings, and has a node read them again.
+// reload rewrites the configuration file and sends SIGHUP to a random node.
 func (l *life) reload(ctx context.Context) error {
 	n, err := l.any(ctx)
 	if err != nil {
@@ -196,7 +196,7 @@ func (l *life) reload(ctx context.Context) error {
 	return n.Signal(syscall.SIGHUP)
 }
 
-// configure writes the settings of all nodes.
+// configure writes the configuration file that all nodes share.
 func (l *life) configure(logLevel string) error {
 	return os.WriteFile(l.config(), []byte("log-level: "+logLevel+"\n"), 0o600)
 }

@@ -8,32 +8,32 @@ import (
 	"strings"
 )
 
-// Step is one act, and the seed of what it chooses.
+// Step is one action and the seed for its random choices.
 type Step struct {
 	Act  string
 	Seed uint32
 }
 
-// String returns the step as [ParseLife] takes it.
+// String returns the step in the syntax of [ParseLife].
 func (s Step) String() string { return fmt.Sprintf("%s.%d", s.Act, s.Seed) }
 
-// Plan is a life to be lived.
+// Plan specifies one life.
 type Plan struct {
 	Seed    uint64
-	Setting string   // name of one of the settings; empty: by the seed
-	Acts    int      // how many, where none are given
-	Only    []string // the names of those to choose from; empty: all that are in the selection
-	Steps   []Step   // just these, if there are any
+	Setting string   // if empty, the seed determines the setting
+	Acts    int      // number of random actions, if Steps is empty
+	Only    []string // actions to choose from; empty means all that the setting supports
+	Steps   []Step   // if not empty, the exact steps to run
 }
 
-// Act is one of the acts in words.
+// Act describes an action for the documentation.
 type Act struct {
 	Name string
 	Does string
-	Not  string // the setting in which it is left out; empty: none
+	Not  string // the setting in which the action is skipped, if any
 }
 
-// Acts describes all acts, in the order of the table.
+// Acts describes all actions, in the order of the table.
 func Acts() (all []Act) {
 	for _, a := range acts {
 		all = append(all, Act{a.name, a.does, a.later})
@@ -41,8 +41,8 @@ func Acts() (all []Act) {
 	return all
 }
 
-// Plans returns so many lives of so many acts each, chosen among those named, or from the selection.
-// The first one has the seed itself.
+// Plans returns plans for the given number of lives, each with acts actions. If only is not empty, it
+// restricts the choice of actions. The first plan uses seed itself.
 func Plans(seed uint64, lives, acts int, only ...string) (plans []Plan) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range lives {
@@ -52,7 +52,7 @@ func Plans(seed uint64, lives, acts int, only ...string) (plans []Plan) {
 	return plans
 }
 
-// ParseLife reads a life as a fault prints it.
+// ParseLife parses the text form of a life, as printed after a failure.
 func ParseLife(text string) (p Plan, err error) {
 	setting, list, found := strings.Cut(text, ":")
 	if !found || !slices.Contains(settings, setting) {
@@ -73,7 +73,7 @@ func ParseLife(text string) (p Plan, err error) {
 	return p, nil
 }
 
-// text is the inverse of [ParseLife].
+// formatLife is the inverse of [ParseLife].
 func text(setting string, steps []Step) string {
 	words := make([]string, len(steps))
 	for i, s := range steps {
@@ -93,14 +93,14 @@ func find(name string) (act, error) {
 	return act{}, fmt.Errorf("find act %q: there are %s", name, strings.Join(names, ", "))
 }
 
-// next returns the act that comes as number i: false after the last one.
+// next returns the action and step at index i, or false if the life has ended.
 func (l *life) next(i int) (act, Step, bool) {
 	p := l.plan
 	if len(p.Steps) > 0 {
 		if i >= len(p.Steps) {
 			return act{}, Step{}, false
 		}
-		a, _ := find(p.Steps[i].Act) // it was when the plan was read
+		a, _ := find(p.Steps[i].Act) // ParseLife has validated the name
 		return a, p.Steps[i], true
 	}
 	var can []act
@@ -116,5 +116,5 @@ func (l *life) next(i int) (act, Step, bool) {
 	return a, Step{a.name, l.rng.Uint32N(1000)}, true
 }
 
-// choices is what an act chooses by.
+// stepRand returns the random number generator for a step's choices.
 func choices(s Step) *rand.Rand { return rand.New(rand.NewPCG(uint64(s.Seed), 1)) }

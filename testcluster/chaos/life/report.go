@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Report says what came of a life, for people and for [ReadReports].
+// Report formats the result as human-readable text that [ReadReports] can parse.
 func (r Result) Report() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "seed %d: %d acts, %d commits, %.1f s\n", r.Seed, r.Acts, r.Commits, r.Took.Seconds())
@@ -22,11 +22,11 @@ func (r Result) Report() string {
 	return b.String()
 }
 
-// reportHead is the first line of a report.
+// reportHead matches the first line of a report.
 var reportHead = regexp.MustCompile(`^seed \d+: \d+ acts, \d+ commits, `)
 
-// ReadReports reads what lives came to out of what was printed of them: seeds, acts, commits, faults
-// and how these lives are lived again. Other lines are passed over.
+// ReadReports parses printed reports. It recovers each life's seed, action and commit counts, and, for a
+// failed life, its error and text form. It ignores other lines.
 func ReadReports(printed io.Reader) (all []Result, err error) {
 	lines := bufio.NewScanner(printed)
 	lines.Buffer(nil, 16<<20)
@@ -45,7 +45,7 @@ func ReadReports(printed io.Reader) (all []Result, err error) {
 		}
 		last := &all[len(all)-1]
 		if fault, ok := strings.CutPrefix(line, "  FAULT: "); ok {
-			last.Fault = errors.New(fault) // its first line
+			last.Fault = errors.New(fault) // only the first line of the error
 		}
 		if life, ok := strings.CutPrefix(line, "  again: -life "); ok {
 			last.Life = life

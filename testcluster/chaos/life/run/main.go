@@ -1,8 +1,8 @@
-// Command run has clusters live through an operator's ordinary acts, as package life says.
+// Command run applies random sequences of operator actions to clusters. See package life.
 //
 //	go run ./testcluster/chaos/life/run [-seed N] [-lives N] [-acts N] [-parallel N] [-life TEXT] [-only NAMES]
 //
-// It exits with 1 if any life ends with a fault, and prints how that one is lived again.
+// If any life fails, it prints how to run that life again and exits with status 1.
 package main
 
 import (
@@ -60,7 +60,7 @@ func run(ctx context.Context) error {
 	faults := 0
 	for r := range life.RunAll(ctx, o, plans, *parallel) {
 		if ctx.Err() != nil {
-			continue // it was cut off
+			continue // discard the result of an interrupted life
 		}
 		fmt.Print(r.Report())
 		if r.Fault != nil {
