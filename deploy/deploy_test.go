@@ -19,7 +19,7 @@ import (
 )
 
 // runTool runs a command and returns its stdout. It fails the test if the command fails.
-func tool(t *testing.T, dir, stdin string, argv ...string) string {
+func runTool(t *testing.T, dir, stdin string, argv ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
@@ -34,13 +34,13 @@ func tool(t *testing.T, dir, stdin string, argv ...string) string {
 }
 
 // buildOnce returns a function that builds a package on its first call and returns the binary's path.
-func built(module, pkg string) func() (string, error) {
+func buildOnce(module, pkg string) func() (string, error) {
 	return sync.OnceValues(func() (string, error) { return program.Build(context.Background(), module, pkg) })
 }
 
 var (
-	lsnode      = built("..", "./cmd/lsnode")
-	deploycheck = built(filepath.Join("..", "tools", "deploycheck"), ".")
+	lsnode      = buildOnce("..", "./cmd/lsnode")
+	deploycheck = buildOnce(filepath.Join("..", "tools", "deploycheck"), ".")
 )
 
 // check runs tools/deploycheck, which parses a deployment file as strictly as its real consumer, and
@@ -54,7 +54,7 @@ func check(t *testing.T, stdin string, args ...string) string {
 	for _, file := range args[1:] {
 		read(t, file) // invalidates the "go test" cache when the file changes
 	}
-	return tool(t, ".", stdin, append([]string{path}, args...)...)
+	return runTool(t, ".", stdin, append([]string{path}, args...)...)
 }
 
 func read(t *testing.T, path string) string {
@@ -73,13 +73,13 @@ func helpOf(t *testing.T, command string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return tool(t, ".", "", path, command, "--help")
+	return runTool(t, ".", "", path, command, "--help")
 }
 
 var flagName = regexp.MustCompile(`--[a-z][a-z-]*`)
 
 // checkFlagsExist fails the test for each flag in text that the lsnode command does not have.
-func known(t *testing.T, what, text, command string) {
+func checkFlagsExist(t *testing.T, what, text, command string) {
 	t.Helper()
 	help := helpOf(t, command)
 	flags := flagName.FindAllString(text, -1)
@@ -99,7 +99,7 @@ func TestUnit(t *testing.T) {
 		t.Skip("there is no systemd-analyze: install the package systemd")
 	}
 	unit := read(t, "lsnode.service")
-	known(t, "lsnode.service", regexp.MustCompile(`(?m)^ExecStart=.*$`).FindString(unit), "run")
+	checkFlagsExist(t, "lsnode.service", regexp.MustCompile(`(?m)^ExecStart=.*$`).FindString(unit), "run")
 	writable := regexp.MustCompile(`(?m)^ReadWritePaths=(.*)$`).FindStringSubmatch(unit)
 	for _, path := range regexp.MustCompile(`[=/](/(?:srv|var|mnt|backup)/\S+)`).FindAllStringSubmatch(read(t, filepath.Join("package", "lsnode.yml")), -1) {
 		if !slices.ContainsFunc(strings.Fields(writable[1]), func(dir string) bool { return strings.HasPrefix(path[1], strings.TrimPrefix(dir, "-")+"/") }) {
@@ -151,7 +151,7 @@ func TestKubernetes(t *testing.T) {
 	}
 	for _, list := range args {
 		command, flags, _ := strings.Cut(strings.TrimLeft(list[1], " -"), "\n")
-		known(t, "kubernetes.yaml", flags, command)
+		checkFlagsExist(t, "kubernetes.yaml", flags, command)
 	}
 	for _, path := range []string{"/livez", "/readyz"} {
 		if !strings.Contains(manifest, "path: "+path) {
@@ -165,7 +165,7 @@ func TestKustomization(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") != "1" {
 		t.Skip("LSNODE_LONG=1 builds Kustomize for this")
 	}
-	out := tool(t, filepath.Join("..", "tools", "kustomize"), "", "go", "tool", "kustomize", "build", filepath.Join("..", "..", "deploy"))
+	out := runTool(t, filepath.Join("..", "tools", "kustomize"), "", "go", "tool", "kustomize", "build", filepath.Join("..", "..", "deploy"))
 	path := filepath.Join(t.TempDir(), "built.yaml")
 	if err := os.WriteFile(path, []byte(out), 0o644); err != nil {
 		t.Fatal(err)
@@ -190,7 +190,7 @@ func TestComposeFile(t *testing.T) {
 		t.Fatalf("%d nodes", len(commands))
 	}
 	for _, command := range commands {
-		known(t, "docker-compose.yml", command[2], command[1])
+		checkFlagsExist(t, "docker-compose.yml", command[2], command[1])
 	}
 }
 
@@ -205,7 +205,7 @@ func TestComposeFileForHosts(t *testing.T) {
 	if command == nil {
 		t.Fatal("it doesn't join")
 	}
-	known(t, "compose.yml", command[1], "join")
+	checkFlagsExist(t, "compose.yml", command[1], "join")
 }
 
 // This test runs the tests of tools/deploycheck, which check that the alerts fire and that the dashboard's
@@ -217,5 +217,5 @@ func TestAlertsAndDashboard(t *testing.T) {
 	for _, file := range []string{"alerts.yml", "grafana.json", filepath.Join("..", "node", "internal", "metrics", "testdata", "scrape.txt")} {
 		read(t, file)
 	}
-	tool(t, filepath.Join("..", "tools", "deploycheck"), "", "go", "test", "./...")
+	runTool(t, filepath.Join("..", "tools", "deploycheck"), "", "go", "test", "./...")
 }

@@ -16,7 +16,7 @@ import (
 // stubCommands holds shell stubs for the commands that hosts.sh needs but a test cannot provide: the
 // package manager, systemd and a running node. All other commands are real. The tests in tools/release run
 // hosts.sh without stubs.
-var services = map[string]string{
+var stubCommands = map[string]string{
 	"dpkg-query": "cat /etc/installed",
 	"dpkg":       `for file; do :; done; mkdir -p /etc/lsnode; [ -e /etc/lsnode/lsnode.yml ] || cp /mnt/lsnode.yml /etc/lsnode/; echo "installed $(cat "$file")" >/etc/installed`,
 	"systemctl":  `case $1 in show) cat /etc/state ;; stop) echo inactive >/etc/state ;; enable) echo active >/etc/state ;; esac; [ "$1" = show ] || echo "$*" >>/etc/systemctl.log`,
@@ -57,17 +57,17 @@ func newHosts(t *testing.T) *hosts {
 	if err := os.Mkdir(filepath.Join(h.dir, "bin"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	for name, text := range services {
-		h.put(filepath.Join("bin", name), "#!/bin/sh\n"+text+"\n", 0o755)
+	for name, text := range stubCommands {
+		h.writeFile(filepath.Join("bin", name), "#!/bin/sh\n"+text+"\n", 0o755)
 	}
-	tool(t, ".", "", "cp", program, filepath.Join(h.dir, "bin", "program"))
-	h.put("bin/lsnode.yml", read(t, filepath.Join("package", "lsnode.yml")), 0o644)
-	h.put("hosts.sh", read(t, "hosts.sh"), 0o644)
-	h.put("lsnode_1.0.0_"+runtime.GOARCH+".deb", "1.0.0", 0o644)
+	runTool(t, ".", "", "cp", program, filepath.Join(h.dir, "bin", "program"))
+	h.writeFile("bin/lsnode.yml", read(t, filepath.Join("package", "lsnode.yml")), 0o644)
+	h.writeFile("hosts.sh", read(t, "hosts.sh"), 0o644)
+	h.writeFile("lsnode_1.0.0_"+runtime.GOARCH+".deb", "1.0.0", 0o644)
 	return h
 }
 
-func (h *hosts) put(name, text string, mode os.FileMode) {
+func (h *hosts) writeFile(name, text string, mode os.FileMode) {
 	h.t.Helper()
 	if err := os.WriteFile(filepath.Join(h.dir, name), []byte(text), mode); err != nil {
 		h.t.Fatal(err)
@@ -76,26 +76,26 @@ func (h *hosts) put(name, text string, mode os.FileMode) {
 
 // run runs hosts.sh and returns its output. If lost is not empty, it selects the SSH call that fails; see
 // testdata/ssh.
-func (h *hosts) run(lost string, argv ...string) (said string, err error) {
+func (h *hosts) run(lost string, argv ...string) (output string, err error) {
 	h.t.Helper()
 	ssh, err := filepath.Abs(filepath.Join("testdata", "ssh"))
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	h.put("calls", "", 0o644)
+	h.writeFile("calls", "", 0o644)
 	cmd := exec.CommandContext(h.t.Context(), "sh", append([]string{"hosts.sh"}, argv...)...)
 	cmd.Dir, cmd.Env = h.dir, append(os.Environ(), "SSH="+ssh, "HOSTS="+h.dir, "LOST="+lost)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
 
-func (h *hosts) must(argv ...string) string {
+func (h *hosts) mustRun(argv ...string) string {
 	h.t.Helper()
-	said, err := h.run("", argv...)
+	output, err := h.run("", argv...)
 	if err != nil {
-		h.t.Fatalf("hosts.sh %q: %v:\n%s", argv, err, said)
+		h.t.Fatalf("hosts.sh %q: %v:\n%s", argv, err, output)
 	}
-	return said
+	return output
 }
 
 // files returns the contents of a host's configuration and state files, by path under /etc.
@@ -124,7 +124,7 @@ func (h *hosts) stops(host string) int {
 // lsnode write the given paths. Running it again changes only what differs.
 func TestHosts(t *testing.T) {
 	h := newHosts(t)
-	h.must(h.argv...)
+	h.mustRun(h.argv...)
 	first := h.files(names[0])
 	if token := first["lsnode/cluster.token"]; !strings.HasPrefix(token, "lsn1-") {
 		t.Errorf("the token is %q", token)
@@ -150,10 +150,10 @@ func TestHosts(t *testing.T) {
 	}
 	h.verifyUnit(first)
 
-	if said := h.must(h.argv...); strings.Count(said, ": nothing to change\n") != 3 || strings.Contains(said, "installing") || h.stops(names[1]) != 0 {
-		t.Errorf("the second time %s was stopped %d times, and it says\n%s", names[1], h.stops(names[1]), said)
+	if output := h.mustRun(h.argv...); strings.Count(output, ": nothing to change\n") != 3 || strings.Contains(output, "installing") || h.stops(names[1]) != 0 {
+		t.Errorf("the second time %s was stopped %d times, and it says\n%s", names[1], h.stops(names[1]), output)
 	}
-	h.must("--db", "more=/opt/more/more.db", "--port", "8080=3000", names[0], names[1], names[2])
+	h.mustRun("--db", "more=/opt/more/more.db", "--port", "8080=3000", names[0], names[1], names[2])
 	for _, host := range names {
 		files := h.files(host)
 		for _, want := range []string{"/my data/app.db", "more=/opt/more/more.db", ":8080=127.0.0.1:3000", "file:///opt/lsnode"} {
@@ -166,8 +166,8 @@ func TestHosts(t *testing.T) {
 		}
 	}
 	for _, wrong := range [][]string{{"--user", "nobody-is-called-so"}, {"--timing=fast"}, {"--port", "0=x=y"}, {"--no-such-setting"}} {
-		if said, err := h.run("", append(wrong, names[0])...); err == nil || !strings.Contains(said, "hosts.sh: 10.0.0.1: ") || h.stops(names[0]) != 1 {
-			t.Errorf("%q: %v:\n%s", wrong, err, said)
+		if output, err := h.run("", append(wrong, names[0])...); err == nil || !strings.Contains(output, "hosts.sh: 10.0.0.1: ") || h.stops(names[0]) != 1 {
+			t.Errorf("%q: %v:\n%s", wrong, err, output)
 		}
 	}
 }
@@ -184,7 +184,7 @@ func (h *hosts) verifyUnit(files map[string]string) {
 			unit += text
 		}
 	}
-	h.put("lsnode.service", unit, 0o644)
+	h.writeFile("lsnode.service", unit, 0o644)
 	out, err := exec.CommandContext(h.t.Context(), "systemd-analyze", "verify", "--man=no", filepath.Join(h.dir, "lsnode.service")).CombinedOutput()
 	if err != nil || len(out) > 0 {
 		h.t.Errorf("systemd says %v: %s", err, out)
@@ -195,7 +195,7 @@ func (h *hosts) verifyUnit(files map[string]string) {
 // uninterrupted run.
 func TestHostsInterrupted(t *testing.T) {
 	h := newHosts(t)
-	h.must(h.argv...)
+	h.mustRun(h.argv...)
 	calls := strings.Count(read(t, filepath.Join(h.dir, "calls")), "\n")
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -211,10 +211,10 @@ func TestHostsInterrupted(t *testing.T) {
 	want := h.files(names[2])
 	for _, call := range lost {
 		for _, host := range names {
-			tool(t, h.dir, "", "unshare", "--user", "--map-root-user", "rm", "-r", host)
+			runTool(t, h.dir, "", "unshare", "--user", "--map-root-user", "rm", "-r", host)
 		}
 		if _, err := h.run(call, h.argv...); err != nil { // no error means that hosts.sh retried the call itself
-			h.must(h.argv...)
+			h.mustRun(h.argv...)
 		}
 		tokens := []string{}
 		for _, host := range names {

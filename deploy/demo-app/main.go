@@ -73,7 +73,7 @@ func (a *application) run(ctx context.Context, listen string, every time.Duratio
 	done := make(chan struct{})
 	go func() { // closes done, which is awaited on shutdown
 		defer close(done)
-		a.write(ctx, every)
+		a.writePeriodically(ctx, every)
 	}()
 	stop := context.AfterFunc(ctx, func() {
 		grace, cancel := context.WithTimeout(context.Background(), 3*time.Second)
@@ -90,7 +90,7 @@ func (a *application) run(ctx context.Context, listen string, every time.Duratio
 }
 
 // writePeriodically adds a note at each interval while this node is primary.
-func (a *application) write(ctx context.Context, every time.Duration) {
+func (a *application) writePeriodically(ctx context.Context, every time.Duration) {
 	if every <= 0 {
 		return
 	}

@@ -27,17 +27,17 @@ type status struct {
 }
 
 // notesResponse is the response to GET /notes.
-type answer struct {
+type notesResponse struct {
 	status
 	Count int64  `json:"count"`
 	Notes []note `json:"notes"` // the most recent notes, newest first
 }
 
 // requestTimeout limits requests to the node and to other application instances.
-const askTime = 5 * time.Second
+const requestTimeout = 5 * time.Second
 
 // client does not follow redirects, which are meant for the browser.
-var client = &http.Client{Timeout: askTime, CheckRedirect: func(*http.Request, []*http.Request) error {
+var client = &http.Client{Timeout: requestTimeout, CheckRedirect: func(*http.Request, []*http.Request) error {
 	return http.ErrUseLastResponse
 }}
 
@@ -81,19 +81,19 @@ func (a *application) handler() http.Handler {
 
 // readNotes returns the node's status and the latest notes from the local database. It can read the notes
 // even while the node is down.
-func (a *application) now(ctx context.Context, text string) (answer, error) {
+func (a *application) readNotes(ctx context.Context, text string) (notesResponse, error) {
 	st, err := a.status(ctx)
 	if err != nil {
 		st = status{Node: "?", Role: "unknown: the node beside doesn't answer"}
 	}
-	out := answer{status: st}
+	out := notesResponse{status: st}
 	out.Count, out.Notes, err = a.notes.read(ctx, 10, text)
 	return out, err
 }
 
 // list handles GET /notes. The optional text parameter restricts the result to notes with that text.
 func (a *application) list(w http.ResponseWriter, r *http.Request) {
-	out, err := a.now(r.Context(), r.FormValue("text"))
+	out, err := a.readNotes(r.Context(), r.FormValue("text"))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
@@ -152,7 +152,7 @@ func forward(ctx context.Context, to, text string) error {
 }
 
 func (a *application) page(w http.ResponseWriter, r *http.Request) {
-	out, err := a.now(r.Context(), "")
+	out, err := a.readNotes(r.Context(), "")
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return

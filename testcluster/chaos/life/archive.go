@@ -14,16 +14,16 @@ import (
 // rollback rolls a database back to a random earlier moment, and sometimes undoes that with a second
 // rollback.
 func (l *life) rollback(ctx context.Context) error {
-	b := l.anyBook()
+	b := l.pickLedger()
 	if len(b.moments) < 2 {
-		b = l.books[0]
+		b = l.ledgers[0]
 	}
 	newest := b.moments[len(b.moments)-1]
-	to, ok := l.anyMoment(b)
+	to, ok := l.pickMoment(b)
 	if !ok {
 		return nil
 	}
-	if err := l.rollBackTo(ctx, b, to); err != nil || newest.blurred || l.rng.IntN(2) == 0 {
+	if err := l.rollBackTo(ctx, b, to); err != nil || newest.ambiguous || l.rng.IntN(2) == 0 {
 		return err
 	}
 	if err := l.rollBackTo(ctx, b, newest); err != nil {
@@ -33,19 +33,19 @@ func (l *life) rollback(ctx context.Context) error {
 }
 
 // rollBackTo runs "lsnode rollback" to moment m and updates the ledger.
-func (l *life) rollBackTo(ctx context.Context, b *book, m moment) error {
+func (l *life) rollBackTo(ctx context.Context, b *ledger, m moment) error {
 	from := app.Clock()
-	if _, err := l.tell(ctx, "rollback", b.name, "--yes", "--timestamp", m.at.UTC().Format(time.RFC3339Nano)); err != nil {
+	if _, err := l.runOnPrimary(ctx, "rollback", b.name, "--yes", "--timestamp", m.at.UTC().Format(time.RFC3339Nano)); err != nil {
 		return err
 	}
-	return l.wentBack(b, m, from, behind)
+	return l.recordRollback(b, m, from, maxRestoreLag)
 }
 
 // snapshot takes a snapshot, restores to its transaction ID, and checks the restored rows.
 func (l *life) snapshot(ctx context.Context) error {
-	b := l.anyBook()
+	b := l.pickLedger()
 	m := b.moments[len(b.moments)-1]
-	out, err := l.tell(ctx, "snapshot", b.name, "--json")
+	out, err := l.runOnPrimary(ctx, "snapshot", b.name, "--json")
 	if err != nil {
 		return err
 	}
@@ -53,19 +53,19 @@ func (l *life) snapshot(ctx context.Context) error {
 	if err := json.Unmarshal([]byte(out), &s); err != nil {
 		return fmt.Errorf("read %q: %w", out, err)
 	}
-	rows, err := l.restored(ctx, b, "--txid", s.TXID)
+	rows, err := l.restoreRows(ctx, b, "--txid", s.TXID)
 	if err != nil {
 		return err
 	}
-	_, notes, err := l.noted(b)
+	_, notes, err := l.recordedCommits(b)
 	if err != nil {
 		return err
 	}
-	return b.holds(notes, rows, m.from)
+	return b.checkReplica(notes, rows, m.from)
 }
 
 func (l *life) testArchive(ctx context.Context) error {
-	if _, err := l.tell(ctx, "archive test", l.anyBook().name); err != nil {
+	if _, err := l.runOnPrimary(ctx, "archive test", l.pickLedger().name); err != nil {
 		return err
 	}
 	_, err := l.Nodes[0].Exec(ctx, "archive", "check", "file://"+l.archive())
@@ -73,14 +73,14 @@ func (l *life) testArchive(ctx context.Context) error {
 }
 
 // archiveOutage makes the archive unwritable for a short time, sometimes with a switchover in between.
-func (l *life) archiveAway(ctx context.Context) error {
+func (l *life) archiveOutage(ctx context.Context) error {
 	aside := l.archive() + "-away"
 	if err := errors.Join(os.Rename(l.archive(), aside), os.WriteFile(l.archive(), nil, 0o600)); err != nil {
 		return err
 	}
 	var err error
-	if l.rng.IntN(2) == 0 && several(l) {
-		_, err = l.tell(ctx, "switchover")
+	if l.rng.IntN(2) == 0 && hasSeveralVoters(l) {
+		_, err = l.runOnPrimary(ctx, "switchover")
 	}
 	time.Sleep(time.Duration(l.rng.Int64N(int64(time.Second))))
 	return errors.Join(err, os.Remove(l.archive()), os.Rename(aside, l.archive()))

@@ -15,7 +15,7 @@ import (
 )
 
 // pollInterval is how often to check conditions that produce no event.
-const poll = 25 * time.Millisecond
+const pollInterval = 25 * time.Millisecond
 
 // client returns an API client for a node.
 func client(n *testcluster.Node) *api.Client { return &api.Client{Address: n.HTTP} }
@@ -23,35 +23,35 @@ func client(n *testcluster.Node) *api.Client { return &api.Client{Address: n.HTT
 // check verifies the invariants that must hold after every action. It repeats a failed check if a failover
 // occurred during it, as can happen on a busy machine.
 func (l *life) check(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, actLimit)
+	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
 	for {
-		epoch, err := l.whole(ctx)
+		epoch, err := l.awaitHealthy(ctx)
 		if err != nil {
 			return err
 		}
-		if err := l.listen(); err != nil {
+		if err := l.markLogs(); err != nil {
 			return err
 		}
-		err = errors.Join(l.checkOnce(ctx), l.heard())
-		now, wholeErr := l.whole(ctx)
-		if err == nil || wholeErr != nil || now == epoch {
-			return errors.Join(err, wholeErr)
+		err = errors.Join(l.checkOnce(ctx), l.checkLogs())
+		now, healthErr := l.awaitHealthy(ctx)
+		if err == nil || healthErr != nil || now == epoch {
+			return errors.Join(err, healthErr)
 		}
 		l.note("looked again after a failover: %v", err)
 	}
 }
 
 func (l *life) checkOnce(ctx context.Context) error {
-	if err := l.writes(ctx); err != nil {
+	if err := l.awaitWrites(ctx); err != nil {
 		return err
 	}
-	for _, b := range l.books {
-		if err := l.checkBook(ctx, b); err != nil {
+	for _, b := range l.ledgers {
+		if err := l.checkLedger(ctx, b); err != nil {
 			return err
 		}
 		if l.setting == archived && l.rng.IntN(3) == 0 {
-			if err := l.restores(ctx, b); err != nil {
+			if err := l.checkRestores(ctx, b); err != nil {
 				return fmt.Errorf("restore %s: %w", b.name, err)
 			}
 		}
@@ -60,23 +60,23 @@ func (l *life) checkOnce(ctx context.Context) error {
 }
 
 // awaitWrites waits until an application makes a new commit.
-func (l *life) writes(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, checkLimit)
+func (l *life) awaitWrites(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	_, _, err := testcluster.Heir(ctx, l.writers, nil, app.Clock())
 	return err
 }
 
 // awaitHealthy waits until every node is ready and reports the expected status, and returns the epoch.
-func (l *life) whole(ctx context.Context) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, checkLimit)
+func (l *life) awaitHealthy(ctx context.Context) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	var last string
 	for {
-		if err := l.revive(ctx); err != nil {
+		if err := l.restartExited(ctx); err != nil {
 			return 0, err
 		}
-		epoch, wrong := l.wrong(ctx)
+		epoch, wrong := l.clusterProblem(ctx)
 		if wrong == "" {
 			return epoch, nil
 		}
@@ -85,15 +85,15 @@ func (l *life) whole(ctx context.Context) (uint64, error) {
 		}
 		select {
 		case <-ctx.Done():
-			return 0, fmt.Errorf("the cluster is not whole after %s: %s", checkLimit, last)
-		case <-time.After(poll):
+			return 0, fmt.Errorf("the cluster is not whole after %s: %s", checkTimeout, last)
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
 // clusterProblem describes the first unready node or unexpected status it finds. If there is none, it
 // returns the epoch and an empty string.
-func (l *life) wrong(ctx context.Context) (epoch uint64, why string) {
+func (l *life) clusterProblem(ctx context.Context) (epoch uint64, why string) {
 	var members, primaries []string
 	var all []testcluster.Status
 	for _, n := range l.Nodes {
@@ -117,7 +117,7 @@ func (l *life) wrong(ctx context.Context) (epoch uint64, why string) {
 		return 0, fmt.Sprintf("primary are %v", primaries)
 	}
 	for _, s := range all {
-		if why := l.untrue(s, members, primaries[0]); why != "" {
+		if why := l.statusProblem(s, members, primaries[0]); why != "" {
 			return 0, s.Node + " says of " + why
 		}
 		if s.Epoch != all[0].Epoch {
@@ -129,7 +129,7 @@ func (l *life) wrong(ctx context.Context) (epoch uint64, why string) {
 
 // statusProblem describes the first difference between a node's status and the expected state, or returns
 // "".
-func (l *life) untrue(s testcluster.Status, members []string, primary string) string {
+func (l *life) statusProblem(s testcluster.Status, members []string, primary string) string {
 	var names, databases []string
 	for _, p := range s.Nodes {
 		names = append(names, p.Name)
@@ -144,17 +144,17 @@ func (l *life) untrue(s testcluster.Status, members []string, primary string) st
 		}
 	}
 	var want []string
-	for _, b := range l.books {
+	for _, b := range l.ledgers {
 		want = append(want, b.name)
 	}
 	switch {
 	case s.Primary != primary:
 		return fmt.Sprintf("the primary: it is %q, not %s", s.Primary, primary)
-	case !same(names, members):
+	case !sameElements(names, members):
 		return fmt.Sprintf("members: %v, not %v", names, members)
 	case len(members) > 2 && s.Voters() < 3:
 		return fmt.Sprintf("voters: %d", s.Voters())
-	case !same(databases, want):
+	case !sameElements(databases, want):
 		return fmt.Sprintf("databases: %v, not %v", databases, want)
 	case (s.Paused != nil) != l.paused:
 		return fmt.Sprintf("failover: paused %t", s.Paused != nil)
@@ -169,51 +169,51 @@ func (l *life) untrue(s testcluster.Status, members []string, primary string) st
 }
 
 // sameElements reports whether a and b contain the same strings in any order.
-func same(a, b []string) bool {
+func sameElements(a, b []string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
 
 // maxRestoreLag is how much older than requested a point-in-time restore may be, because each segment
 // covers a period of commits.
-const behind = 3 * time.Second
+const maxRestoreLag = 3 * time.Second
 
 // checkRestores restores a database's latest state and then a random earlier moment to the same file, and
 // checks both.
-func (l *life) restores(ctx context.Context, b *book) error {
+func (l *life) checkRestores(ctx context.Context, b *ledger) error {
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {
 		return err
 	}
-	if _, err := client(primary).SyncArchived(ctx, b.name, checkLimit); err != nil {
+	if _, err := client(primary).SyncArchived(ctx, b.name, checkTimeout); err != nil {
 		return fmt.Errorf("wait for the archive: %w", err)
 	}
-	now, err := l.restored(ctx, b)
+	now, err := l.restoreRows(ctx, b)
 	if err != nil {
 		return err
 	}
-	_, notes, err := l.noted(b)
+	_, notes, err := l.recordedCommits(b)
 	if err != nil {
 		return err
 	}
-	if err := b.holds(notes, now, b.moments[len(b.moments)-1].from); err != nil {
+	if err := b.checkReplica(notes, now, b.moments[len(b.moments)-1].from); err != nil {
 		return fmt.Errorf("to now: %w", err)
 	}
 	if len(b.moments) < 2 {
 		return nil
 	}
-	m, ok := l.anyMoment(b)
+	m, ok := l.pickMoment(b)
 	if !ok {
 		return nil
 	}
-	then, err := l.restored(ctx, b, "--timestamp", m.at.UTC().Format(time.RFC3339Nano))
+	then, err := l.restoreRows(ctx, b, "--timestamp", m.at.UTC().Format(time.RFC3339Nano))
 	if err != nil {
 		return err
 	}
-	return m.fits(then, notes, behind)
+	return m.checkRows(then, notes, maxRestoreLag)
 }
 
 // restoreRows restores a database with the given extra flags and returns its rows.
-func (l *life) restored(ctx context.Context, b *book, point ...string) (map[oracle.Key]uint32, error) {
+func (l *life) restoreRows(ctx context.Context, b *ledger, point ...string) (map[oracle.Key]uint32, error) {
 	path := filepath.Join(l.dir, "restored-"+b.name+".db")
 	args := append([]string{"restore", "file://" + filepath.Join(l.archive(), b.name), "-o", path, "--force"}, point...)
 	if _, err := l.Nodes[0].Exec(ctx, args...); err != nil {
@@ -224,22 +224,22 @@ func (l *life) restored(ctx context.Context, b *book, point ...string) (map[orac
 
 // awaitEqual waits until all replicas of a database are intact and match the checksum that their nodes
 // report. The writers must have stopped.
-func (l *life) equal(ctx context.Context, b *book) error {
+func (l *life) awaitEqual(ctx context.Context, b *ledger) error {
 	for {
-		said, err := l.WaitEqual(ctx, b.name)
+		reported, err := l.WaitEqual(ctx, b.name)
 		if err != nil {
 			return err
 		}
 		var wrong error
 		for _, n := range l.Nodes {
-			path, err := l.where(ctx, n, b)
+			path, err := l.databasePath(ctx, n, b)
 			if err != nil {
 				return err
 			}
 			found, err := l.Apps.Digest(ctx, path)
-			if err != nil || found.Checksum != said.Checksum || found.Integrity != "ok" {
+			if err != nil || found.Checksum != reported.Checksum || found.Integrity != "ok" {
 				wrong = errors.Join(wrong, fmt.Errorf("%s on %s is %s, %s, and is said to be %s: %w", b.name, n, found.Checksum,
-					found.Integrity, said.Checksum, err))
+					found.Integrity, reported.Checksum, err))
 			}
 		}
 		if wrong == nil || ctx.Err() != nil {
@@ -261,7 +261,7 @@ func (l *life) dataDirs() (all []string) {
 }
 
 // lostReplicas returns the paths of a database's replicas on lost hosts.
-func (l *life) lost(database string) []string {
+func (l *life) lostReplicas(database string) []string {
 	// fails only on a malformed pattern
 	found, _ := filepath.Glob(filepath.Join(l.lostHosts(), "*", "app", database+".db"))
 	return found

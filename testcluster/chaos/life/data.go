@@ -23,16 +23,16 @@ import (
 
 // pickLedger returns the ledger of a random database. It favors the first database, which is written
 // continuously.
-func (l *life) anyBook() *book {
+func (l *life) pickLedger() *ledger {
 	if l.rng.IntN(2) == 0 {
-		return l.books[0]
+		return l.ledgers[0]
 	}
-	return l.books[l.rng.IntN(len(l.books))]
+	return l.ledgers[l.rng.IntN(len(l.ledgers))]
 }
 
 // databasePath returns the path of a database on a node.
-func (l *life) where(ctx context.Context, n *testcluster.Node, b *book) (string, error) {
-	if b == l.books[0] {
+func (l *life) databasePath(ctx context.Context, n *testcluster.Node, b *ledger) (string, error) {
+	if b == l.ledgers[0] {
 		return n.DB(b.name), nil
 	}
 	s, err := n.Status(ctx)
@@ -41,13 +41,13 @@ func (l *life) where(ctx context.Context, n *testcluster.Node, b *book) (string,
 
 // sql executes statements on a new connection to the primary's database. It starts over on a read-only
 // error, which means that the primary has changed.
-func (l *life) sql(ctx context.Context, b *book, statements ...string) error {
+func (l *life) sql(ctx context.Context, b *ledger, statements ...string) error {
 	for {
 		primary, err := l.WaitPrimary(ctx)
 		if err != nil {
 			return err
 		}
-		path, err := l.where(ctx, primary, b)
+		path, err := l.databasePath(ctx, primary, b)
 		if err != nil {
 			return err
 		}
@@ -68,19 +68,19 @@ func (l *life) sql(ctx context.Context, b *book, statements ...string) error {
 }
 
 // commit runs an application that makes a few commits to a database that has no continuous writer.
-func (l *life) commit(ctx context.Context, b *book) error {
+func (l *life) commit(ctx context.Context, b *ledger) error {
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {
 		return err
 	}
-	path, err := l.where(ctx, primary, b)
+	path, err := l.databasePath(ctx, primary, b)
 	if err != nil {
 		return err
 	}
 	l.workers++
 	c, err := l.Apps.Start("bank", "--db", path, "--reopen", "--retry", "50ms", "--count", "3", "--worker",
 		fmt.Sprint(l.workers),
-		"--seed", fmt.Sprint(l.plan.Seed), "--oracle", l.record(b.name, l.workers))
+		"--seed", fmt.Sprint(l.plan.Seed), "--oracle", l.recordPath(b.name, l.workers))
 	if err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (l *life) commit(ctx context.Context, b *book) error {
 // register creates a new database and registers it.
 func (l *life) register(ctx context.Context) error {
 	l.registered++
-	b := newBook(fmt.Sprintf("more%d", l.registered))
+	b := newLedger(fmt.Sprintf("more%d", l.registered))
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {
 		return err
@@ -104,25 +104,25 @@ func (l *life) register(ctx context.Context) error {
 	if _, err := primary.Run(ctx, "register", b.name+"="+path); err != nil {
 		return err
 	}
-	l.books = append(l.books, b)
+	l.ledgers = append(l.ledgers, b)
 	return nil
 }
 
 func (l *life) unregister(ctx context.Context) error {
-	i := 1 + l.rng.IntN(len(l.books)-1)
-	b := l.books[i]
+	i := 1 + l.rng.IntN(len(l.ledgers)-1)
+	b := l.ledgers[i]
 	b.paths = map[*testcluster.Node]string{}
 	for _, n := range l.Nodes {
-		path, err := l.where(ctx, n, b)
+		path, err := l.databasePath(ctx, n, b)
 		if err != nil {
 			return err
 		}
 		b.paths[n] = path
 	}
-	if _, err := l.tell(ctx, "unregister", b.name); err != nil {
+	if _, err := l.runOnPrimary(ctx, "unregister", b.name); err != nil {
 		return err
 	}
-	l.books = slices.Delete(l.books, i, i+1)
+	l.ledgers = slices.Delete(l.ledgers, i, i+1)
 	l.unregistered = append(l.unregistered, b)
 	return nil
 }
@@ -142,7 +142,7 @@ func (l *life) registerAgain(ctx context.Context) error {
 			l.unregistered = slices.Delete(l.unregistered, i, i+1)
 			return nil
 		}
-		if _, err := l.tell(ctx, "switchover", "--to", l.Nodes[had].Name); err != nil {
+		if _, err := l.runOnPrimary(ctx, "switchover", "--to", l.Nodes[had].Name); err != nil {
 			return err
 		}
 		if primary, err = l.WaitPrimary(ctx); err != nil {
@@ -152,18 +152,18 @@ func (l *life) registerAgain(ctx context.Context) error {
 	if _, err := primary.Run(ctx, "register", b.name+"="+b.paths[primary]); err != nil {
 		return err
 	}
-	l.books, l.unregistered = append(l.books, b), slices.Delete(l.unregistered, i, i+1)
+	l.ledgers, l.unregistered = append(l.ledgers, b), slices.Delete(l.unregistered, i, i+1)
 	return nil
 }
 
 // once runs the same migration through "lsnode once" on all hosts, and checks that every node has its row
 // exactly once.
 func (l *life) once(ctx context.Context) error {
-	l.onces++
-	id := fmt.Sprintf("release-%d", l.onces)
+	l.migrations++
+	id := fmt.Sprintf("release-%d", l.migrations)
 	// The migration is idempotent, because it runs again if a failover interrupts it.
 	migration := fmt.Sprintf("INSERT INTO item(n, body) SELECT %d, 'once' WHERE NOT EXISTS (SELECT * FROM item WHERE body='once' AND n=%d)",
-		l.onces, l.onces)
+		l.migrations, l.migrations)
 	var hosts errgroup.Group
 	for _, n := range l.Nodes {
 		hosts.Go(func() error {
@@ -185,7 +185,7 @@ func (l *life) once(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		err = c.Row(fmt.Sprintf("SELECT count(*) FROM item WHERE body='once' AND n=%d", l.onces), &times)
+		err = c.Row(fmt.Sprintf("SELECT count(*) FROM item WHERE body='once' AND n=%d", l.migrations), &times)
 		if err := errors.Join(err, c.Close()); err != nil || times != 1 {
 			return fmt.Errorf("the migration ran %d times as %s has it: %w", times, n, err)
 		}
@@ -203,31 +203,31 @@ func (l *life) schema(ctx context.Context) error {
 		{"CREATE INDEX IF NOT EXISTS item_n ON item(n)"},
 		{"DROP INDEX IF EXISTS item_n"},
 	}
-	return l.sql(ctx, l.anyBook(), changes[l.rng.IntN(len(changes))]...)
+	return l.sql(ctx, l.pickLedger(), changes[l.rng.IntN(len(changes))]...)
 }
 
-func (l *life) vacuum(ctx context.Context) error { return l.sql(ctx, l.anyBook(), "VACUUM") }
+func (l *life) vacuum(ctx context.Context) error { return l.sql(ctx, l.pickLedger(), "VACUUM") }
 
 // bulk inserts many rows in one commit, and sometimes deletes them again.
 func (l *life) bulk(ctx context.Context) error {
 	statements := []string{fmt.Sprintf(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<%d)
 		INSERT INTO item(n, body) SELECT -1, hex(randomblob(2000)) FROM n`, 100+l.rng.IntN(900)),
 		"DELETE FROM item WHERE n=-1"}
-	return l.sql(ctx, l.anyBook(), statements[:1+l.rng.IntN(2)]...)
+	return l.sql(ctx, l.pickLedger(), statements[:1+l.rng.IntN(2)]...)
 }
 
 func (l *life) checkpoint(ctx context.Context) error {
-	return l.sql(ctx, l.anyBook(), "PRAGMA wal_checkpoint("+[]string{"PASSIVE", "FULL", "RESTART",
+	return l.sql(ctx, l.pickLedger(), "PRAGMA wal_checkpoint("+[]string{"PASSIVE", "FULL", "RESTART",
 		"TRUNCATE"}[l.rng.IntN(4)]+")")
 }
 
 // backup copies the first database from a random node with VACUUM INTO, replacing the previous backup.
 func (l *life) backup(ctx context.Context) error {
-	n, err := l.any(ctx)
+	n, err := l.pickNode(ctx)
 	if err != nil {
 		return err
 	}
-	b := l.books[0]
+	b := l.ledgers[0]
 	path := filepath.Join(l.dir, "backup.db")
 	if err := os.RemoveAll(path); err != nil {
 		return err
@@ -239,19 +239,19 @@ func (l *life) backup(ctx context.Context) error {
 	if err := errors.Join(c.Exec("VACUUM INTO ?", path), c.Close()); err != nil {
 		return fmt.Errorf("back %s up on %s: %w", b.name, n, err)
 	}
-	if l.saved, err = oracle.Rows(ctx, path); err != nil {
+	if l.backupRows, err = oracle.Rows(ctx, path); err != nil {
 		return err
 	}
-	_, notes, err := l.noted(b)
+	_, notes, err := l.recordedCommits(b)
 	if err != nil {
 		return err
 	}
-	return b.holds(notes, l.saved, b.moments[len(b.moments)-1].from)
+	return b.checkReplica(notes, l.backupRows, b.moments[len(b.moments)-1].from)
 }
 
 // restoreBackup restores the backup on the primary with the shell's .restore, as the manual describes.
-func (l *life) putBack(ctx context.Context) error {
-	b, primary := l.books[0], (*testcluster.Node)(nil)
+func (l *life) restoreBackup(ctx context.Context) error {
+	b, primary := l.ledgers[0], (*testcluster.Node)(nil)
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {
 		return err
@@ -263,20 +263,20 @@ func (l *life) putBack(ctx context.Context) error {
 		return fmt.Errorf("restore the backup on %s: %w: %s", primary, err, out)
 	}
 	rows := map[oracle.Key]bool{}
-	for k := range maps.Keys(l.saved) {
+	for k := range maps.Keys(l.backupRows) {
 		rows[k] = true
 	}
-	return l.wentBack(b, moment{from: math.MaxInt64, until: math.MaxInt64 / 2, rows: rows}, from, 0)
+	return l.recordRollback(b, moment{from: math.MaxInt64, until: math.MaxInt64 / 2, rows: rows}, from, 0)
 }
 
 // recordRollback updates the ledger for a rollback to m that started at since and has just finished.
-func (l *life) wentBack(b *book, m moment, since int64, behind time.Duration) error {
+func (l *life) recordRollback(b *ledger, m moment, since int64, maxLag time.Duration) error {
 	until := app.Clock()
-	_, notes, err := l.noted(b)
+	_, notes, err := l.recordedCommits(b)
 	if err != nil {
 		return err
 	}
-	b.rolledBack(m, notes, since, until, behind)
+	b.applyRollback(m, notes, since, until, maxLag)
 	return nil
 }
 
@@ -284,7 +284,7 @@ func (l *life) wentBack(b *book, m moment, since int64, behind time.Duration) er
 // entry and drops it.
 func (l *life) quarantine(ctx context.Context) error {
 	for _, n := range l.Nodes {
-		out, err := tellNode(ctx, n, "quarantine list", "--json")
+		out, err := runOnNode(ctx, n, "quarantine list", "--json")
 		if err != nil {
 			return err
 		}
@@ -293,11 +293,11 @@ func (l *life) quarantine(ctx context.Context) error {
 			return fmt.Errorf("read %q: %w", out, err)
 		}
 		for _, e := range entries {
-			i := slices.IndexFunc(l.books, func(b *book) bool { return b.name == e.Database })
+			i := slices.IndexFunc(l.ledgers, func(b *ledger) bool { return b.name == e.Database })
 			if i < 0 {
 				continue
 			}
-			if err := l.again(ctx, n, l.books[i], e.ID); err != nil {
+			if err := l.reapplyEntry(ctx, n, l.ledgers[i], e.ID); err != nil {
 				return fmt.Errorf("quarantine %s on %s: %w", e.ID, n, err)
 			}
 		}
@@ -306,8 +306,8 @@ func (l *life) quarantine(ctx context.Context) error {
 }
 
 // reapplyEntry executes a quarantine entry's SQL on the primary and drops the entry.
-func (l *life) again(ctx context.Context, n *testcluster.Node, b *book, id string) error {
-	sql, err := tellNode(ctx, n, "quarantine show", id)
+func (l *life) reapplyEntry(ctx context.Context, n *testcluster.Node, b *ledger, id string) error {
+	sql, err := runOnNode(ctx, n, "quarantine show", id)
 	if err != nil {
 		return err
 	}
@@ -315,13 +315,13 @@ func (l *life) again(ctx context.Context, n *testcluster.Node, b *book, id strin
 	if err != nil {
 		return err
 	}
-	path, err := l.where(ctx, primary, b)
+	path, err := l.databasePath(ctx, primary, b)
 	if err != nil {
 		return err
 	}
 	for k, f := range b.fates { // the entry may contain commits that were rolled back
-		if f == undone {
-			b.fates[k] = free
+		if f == fateRolledBack {
+			b.fates[k] = fateOptional
 		}
 	}
 	cmd := exec.CommandContext(ctx, "sqlite3", "-bail", "-cmd", ".timeout 10000", path)
@@ -329,6 +329,6 @@ func (l *life) again(ctx context.Context, n *testcluster.Node, b *book, id strin
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w: %s", err, out)
 	}
-	_, err = tellNode(ctx, n, "quarantine drop", id, "--yes")
+	_, err = runOnNode(ctx, n, "quarantine drop", id, "--yes")
 	return err
 }

@@ -22,8 +22,8 @@ func (l *life) newHost(name string) error {
 	if err != nil {
 		return err
 	}
-	l.made++
-	dir := filepath.Join(l.dir, fmt.Sprintf("host%d", l.made))
+	l.hostsCreated++
+	dir := filepath.Join(l.dir, fmt.Sprintf("host%d", l.hostsCreated))
 	n := testcluster.NewNode(testcluster.NodeConfig{
 		Name: name, Binary: l.Binary, DataDir: filepath.Join(dir, "data"), LogFile: filepath.Join(dir, "lsnode.log"),
 		Listen: loopback(free[0]), HTTP: loopback(free[1]),
@@ -38,13 +38,13 @@ func (l *life) newHost(name string) error {
 }
 
 // newName returns a node name that has not been used before.
-func (l *life) newName() string { return fmt.Sprintf("n%d", l.made+1) }
+func (l *life) newName() string { return fmt.Sprintf("n%d", l.hostsCreated+1) }
 
 func (l *life) join(context.Context) error { return l.newHost(l.newName()) }
 
 // loseHost kills a host permanently. Its files are moved to lostHosts, where they are only searched for
 // missing commits.
-func (l *life) lose(n *testcluster.Node) error {
+func (l *life) loseHost(n *testcluster.Node) error {
 	n.Crash()
 	l.writers[n].Kill()
 	delete(l.writers, n)
@@ -62,11 +62,11 @@ func (l *life) lose(n *testcluster.Node) error {
 // leave makes a node leave the cluster, and checks that its released replica is an ordinary writable
 // database.
 func (l *life) leave(ctx context.Context) error {
-	n, err := l.any(ctx)
+	n, err := l.pickNode(ctx)
 	if err != nil {
 		return err
 	}
-	err = l.steadily(ctx, func(*testcluster.Node) error {
+	err = l.retryOnFailover(ctx, func(*testcluster.Node) error {
 		_, err := n.Run(ctx, "leave")
 		return err
 	})
@@ -89,23 +89,23 @@ func (l *life) leave(ctx context.Context) error {
 	if err := c.Exec("INSERT INTO item(n) VALUES(1)"); err != nil {
 		return fmt.Errorf("write to the copy of %s, which was released: %w", n, err)
 	}
-	return l.lose(n)
+	return l.loseHost(n)
 }
 
 // remove kills a host permanently and removes its node from the cluster.
 func (l *life) remove(ctx context.Context) error {
-	n, err := l.any(ctx)
+	n, err := l.pickNode(ctx)
 	if err != nil {
 		return err
 	}
-	if err := l.lose(n); err != nil {
+	if err := l.loseHost(n); err != nil {
 		return err
 	}
-	return l.takeOut(ctx, n)
+	return l.removeDeadNode(ctx, n)
 }
 
 // removeDeadNode retries "lsnode remove" until the dead node is no longer a member.
-func (l *life) takeOut(ctx context.Context, n *testcluster.Node) error {
+func (l *life) removeDeadNode(ctx context.Context, n *testcluster.Node) error {
 	for {
 		primary, err := l.WaitPrimary(ctx)
 		if err != nil {
@@ -118,7 +118,7 @@ func (l *life) takeOut(ctx context.Context, n *testcluster.Node) error {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("remove %s: %w", n, err)
-		case <-time.After(4 * poll):
+		case <-time.After(4 * pollInterval):
 		}
 	}
 }
@@ -126,18 +126,18 @@ func (l *life) takeOut(ctx context.Context, n *testcluster.Node) error {
 // replace kills a host permanently and adds a new one. The new host reuses the name, with or without
 // removing the old node first, or joins under a new name.
 func (l *life) replace(ctx context.Context) error {
-	n, err := l.any(ctx)
+	n, err := l.pickNode(ctx)
 	if err != nil {
 		return err
 	}
-	if err := l.lose(n); err != nil {
+	if err := l.loseHost(n); err != nil {
 		return err
 	}
 	switch l.rng.IntN(3) {
 	case 0:
 		return l.newHost(n.Name)
 	case 1:
-		if err := l.takeOut(ctx, n); err != nil {
+		if err := l.removeDeadNode(ctx, n); err != nil {
 			return err
 		}
 		return l.newHost(n.Name)
@@ -145,23 +145,23 @@ func (l *life) replace(ctx context.Context) error {
 	if err := l.newHost(l.newName()); err != nil {
 		return err
 	}
-	return l.takeOut(ctx, n)
+	return l.removeDeadNode(ctx, n)
 }
 
 // recover kills all hosts but one, recovers that one as a single-node cluster, and adds new hosts.
 func (l *life) recover(ctx context.Context) error {
-	n, err := l.any(ctx)
+	n, err := l.pickNode(ctx)
 	if err != nil {
 		return err
 	}
 	for _, m := range slices.Clone(l.Nodes) {
 		if m != n {
-			if err := l.lose(m); err != nil {
+			if err := l.loseHost(m); err != nil {
 				return err
 			}
 		}
 	}
-	if err := n.Terminate(stopLimit); errors.Is(err, testcluster.ErrKilled) {
+	if err := n.Terminate(stopTimeout); errors.Is(err, testcluster.ErrKilled) {
 		return err // any other error only means that the handover failed
 	}
 	if _, err := n.Run(ctx, "recover", "--yes"); err != nil {
@@ -170,46 +170,46 @@ func (l *life) recover(ctx context.Context) error {
 	if err := l.start(n); err != nil {
 		return err
 	}
-	return l.complete(ctx)
+	return l.growToThree(ctx)
 }
 
 // rebuildFromArchive kills all hosts and starts a new cluster from the archive.
-func (l *life) anew(ctx context.Context) error {
-	kept := map[*book]int64{}
-	for _, b := range l.books {
+func (l *life) rebuildFromArchive(ctx context.Context) error {
+	kept := map[*ledger]int64{}
+	for _, b := range l.ledgers {
 		kept[b] = app.Clock()
 		primary, err := l.WaitPrimary(ctx)
 		if err != nil {
 			return err
 		}
-		if _, err := client(primary).SyncArchived(ctx, b.name, checkLimit); err != nil {
+		if _, err := client(primary).SyncArchived(ctx, b.name, checkTimeout); err != nil {
 			return err
 		}
 	}
 	for _, n := range l.Nodes {
-		if err := l.lose(n); err != nil {
+		if err := l.loseHost(n); err != nil {
 			return err
 		}
 	}
-	for _, b := range l.books {
-		_, notes, err := l.noted(b)
+	for _, b := range l.ledgers {
+		_, notes, err := l.recordedCommits(b)
 		if err != nil {
 			return err
 		}
 		for k, n := range notes {
 			if b.fates[k] == 0 && n.Done > kept[b] {
-				b.fates[k] = free
+				b.fates[k] = fateOptional
 			}
 		}
 	}
 	if err := l.newHost(l.newName()); err != nil {
 		return err
 	}
-	return l.complete(ctx)
+	return l.growToThree(ctx)
 }
 
 // growToThree waits for a primary and adds hosts until the cluster has three nodes.
-func (l *life) complete(ctx context.Context) error {
+func (l *life) growToThree(ctx context.Context) error {
 	if _, err := l.WaitPrimary(ctx); err != nil {
 		return err
 	}

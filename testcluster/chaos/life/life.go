@@ -27,20 +27,20 @@ var settings = []string{bare, archived}
 
 // Options configures how lives are run.
 type Options struct {
-	Binary string       // path of the lsnode binary
-	Apps   app.Launcher // starts the test applications
-	Dir    string       // existing directory for the lives' files
-	Timing string       // value of the nodes' --timing flag; empty means auto
-	Keep   bool         // keep the files of passing lives; failed lives always keep theirs
-	Tell   func(string) // if not nil, receives a progress line after each action has been checked
+	Binary     string       // path of the lsnode binary
+	Apps       app.Launcher // starts the test applications
+	Dir        string       // existing directory for the lives' files
+	Timing     string       // value of the nodes' --timing flag; empty means auto
+	Keep       bool         // keep the files of passing lives; failed lives always keep theirs
+	OnProgress func(string) // if not nil, receives a progress line after each action has been checked
 }
 
 // These timeouts only abort steps that hang. They are generous so that a busy machine does not cause
 // failures.
 const (
-	startLimit = 2 * time.Minute
-	actLimit   = 2 * time.Minute
-	checkLimit = time.Minute
+	startTimeout  = 2 * time.Minute
+	actionTimeout = 2 * time.Minute
+	checkTimeout  = time.Minute
 )
 
 // life is one scenario run: a cluster and its expected state.
@@ -54,12 +54,12 @@ type life struct {
 	token   string     // path of the cluster token file
 
 	writers      map[*testcluster.Node]*app.Child
-	workers      int64   // number of writers started so far
-	made         int     // number of hosts created so far
-	books        []*book // one per database; the first is never unregistered and has a writer on every node
-	unregistered []*book
-	saved        map[oracle.Key]uint32 // rows in the backup; nil if there is no backup
-	onces        int                   // number of migrations run so far
+	workers      int64     // number of writers started so far
+	hostsCreated int       // number of hosts created so far
+	ledgers      []*ledger // one per database; the first is never unregistered and has a writer on every node
+	unregistered []*ledger
+	backupRows   map[oracle.Key]uint32 // rows in the backup; nil if there is no backup
+	migrations   int                   // number of migrations run so far
 	registered   int                   // number of additional databases created so far
 	paused       bool
 	away         *testcluster.Node    // the member that is down, if any
@@ -92,10 +92,10 @@ func Run(ctx context.Context, o Options, p Plan) Result {
 	var steps []Step
 	var err error
 	if l.dir, err = os.MkdirTemp(o.Dir, fmt.Sprintf("life-%d-", p.Seed)); err == nil {
-		steps, err = l.live(ctx)
+		steps, err = l.run(ctx)
 	}
-	r := Result{Life: text(l.setting, steps), Seed: p.Seed, Dir: l.dir, Acts: len(steps), Notes: l.notes}
-	for _, b := range l.books {
+	r := Result{Life: formatLife(l.setting, steps), Seed: p.Seed, Dir: l.dir, Acts: len(steps), Notes: l.notes}
+	for _, b := range l.ledgers {
 		r.Commits += len(b.fates)
 	}
 	if err != nil && l.Cluster != nil {
@@ -110,8 +110,8 @@ func Run(ctx context.Context, o Options, p Plan) Result {
 }
 
 // run executes the life until it ends or first fails, and returns the steps attempted.
-func (l *life) live(ctx context.Context) (done []Step, err error) {
-	if err := l.begin(ctx); err != nil {
+func (l *life) run(ctx context.Context) (done []Step, err error) {
+	if err := l.setUp(ctx); err != nil {
 		return nil, fmt.Errorf("begin: %w", err)
 	}
 	for i := 0; ctx.Err() == nil; i++ {
@@ -128,22 +128,22 @@ func (l *life) live(ctx context.Context) (done []Step, err error) {
 		if err := l.step(ctx, a, step); err != nil {
 			return done, err
 		}
-		if l.opts.Tell != nil {
-			l.opts.Tell(fmt.Sprintf("%d %s %.1f s", l.plan.Seed, step, time.Since(began).Seconds()))
+		if l.opts.OnProgress != nil {
+			l.opts.OnProgress(fmt.Sprintf("%d %s %.1f s", l.plan.Seed, step, time.Since(began).Seconds()))
 		}
 	}
-	if err := l.end(ctx); err != nil {
+	if err := l.finish(ctx); err != nil {
 		return done, fmt.Errorf("at the end: %w", err)
 	}
 	return done, nil
 }
 
 // step performs an action and checks the invariants.
-func (l *life) step(ctx context.Context, a act, s Step) error {
+func (l *life) step(ctx context.Context, a action, s Step) error {
 	rng := l.rng
 	defer func() { l.rng = rng }()
-	l.rng = choices(s)
-	part, cancel := context.WithTimeout(ctx, actLimit)
+	l.rng = stepRand(s)
+	part, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
 	if err := a.do(l, part); err != nil {
 		return fmt.Errorf("%s: %w", s, err)
@@ -155,8 +155,8 @@ func (l *life) step(ctx context.Context, a act, s Step) error {
 }
 
 // setUp creates and starts the cluster and its writers.
-func (l *life) begin(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, startLimit)
+func (l *life) setUp(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	if err := l.configure("info"); err != nil {
 		return err
@@ -177,12 +177,12 @@ func (l *life) begin(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	l.made = len(l.Nodes)
-	l.books = []*book{newBook(testcluster.DatabaseName)}
+	l.hostsCreated = len(l.Nodes)
+	l.ledgers = []*ledger{newLedger(testcluster.DatabaseName)}
 	if err := l.Start(ctx); err != nil {
 		return err
 	}
-	if err := l.keepToken(); err != nil {
+	if err := l.saveToken(); err != nil {
 		return err
 	}
 	for _, n := range l.Nodes {
@@ -201,7 +201,7 @@ func (l *life) note(format string, args ...any) {
 }
 
 // saveToken copies the cluster token to a file for joining nodes.
-func (l *life) keepToken() error {
+func (l *life) saveToken() error {
 	text, err := os.ReadFile(filepath.Join(l.Nodes[0].DataDir, "cluster.token"))
 	if err != nil {
 		return fmt.Errorf("keep token: %w", err)
@@ -213,15 +213,15 @@ func (l *life) keepToken() error {
 // startWriter starts an application that writes on a node whenever the node accepts writes.
 func (l *life) startWriter(n *testcluster.Node) (err error) {
 	l.workers++
-	b := l.books[0]
+	b := l.ledgers[0]
 	l.writers[n], err = l.Apps.Start("bank", "--db", n.DB(b.name), "--reopen", "--retry", "50ms", "--every", "20ms",
 		"--rate", "20",
-		"--worker", fmt.Sprint(l.workers), "--seed", fmt.Sprint(l.plan.Seed), "--oracle", l.record(b.name, l.workers))
+		"--worker", fmt.Sprint(l.workers), "--seed", fmt.Sprint(l.plan.Seed), "--oracle", l.recordPath(b.name, l.workers))
 	return err
 }
 
 // recordPath returns the file in which a writer records its commits.
-func (l *life) record(database string, worker int64) string {
+func (l *life) recordPath(database string, worker int64) string {
 	return filepath.Join(l.dir, fmt.Sprintf("commits-%s-%d", database, worker))
 }
 
@@ -241,7 +241,7 @@ func (l *life) start(n *testcluster.Node) error {
 
 // restartExited restarts nodes that have exited, as a supervisor would. On a busy machine a guard may kill
 // its node.
-func (l *life) revive(ctx context.Context) error {
+func (l *life) restartExited(ctx context.Context) error {
 	for _, n := range l.Nodes {
 		if n.Running() {
 			continue
@@ -255,8 +255,8 @@ func (l *life) revive(ctx context.Context) error {
 }
 
 // finish stops the writers and waits until all replicas are equal.
-func (l *life) end(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, checkLimit)
+func (l *life) finish(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	for n, c := range l.writers {
 		if _, err := c.Finish(); err != nil {
@@ -264,8 +264,8 @@ func (l *life) end(ctx context.Context) error {
 		}
 	}
 	clear(l.writers)
-	for _, b := range l.books {
-		if err := l.equal(ctx, b); err != nil {
+	for _, b := range l.ledgers {
+		if err := l.awaitEqual(ctx, b); err != nil {
 			return err
 		}
 	}

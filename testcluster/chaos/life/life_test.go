@@ -27,7 +27,7 @@ func TestLife(t *testing.T) {
 		t.Fatal(err)
 	}
 	apps.Env = append(apps.Env, "GOMAXPROCS=1")
-	o := Options{Apps: apps, Dir: t.TempDir(), Tell: func(line string) { t.Log(line) }}
+	o := Options{Apps: apps, Dir: t.TempDir(), OnProgress: func(line string) { t.Log(line) }}
 	if o.Binary, err = testcluster.Build(t.Context(), "../../.."); err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +46,7 @@ func TestLife(t *testing.T) {
 func TestParseLife(t *testing.T) {
 	const life = "archive:switchover.3,kill.9"
 	p, err := ParseLife(life)
-	if err != nil || text(p.Setting, p.Steps) != life {
+	if err != nil || formatLife(p.Setting, p.Steps) != life {
 		t.Errorf("%q became %+v, %v", life, p, err)
 	}
 	for _, wrong := range []string{"kill.9", "sea:kill.9", "bare:kill", "bare:nonsense.1"} {

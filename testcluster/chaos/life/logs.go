@@ -13,17 +13,17 @@ import (
 
 // maxRepeats is the number of consecutive checks of a healthy cluster after which a repeated warning is a
 // failure.
-const repeatsFor = 3
+const maxRepeats = 3
 
 // logWatch tracks the warnings in one node's log.
 type logWatch struct {
-	read    int64          // offset at which the next scan starts
+	offset  int64          // offset at which the next scan starts
 	repeats map[string]int // number of consecutive checks, up to the latest, that saw each warning
 }
 
 // markLogs records the current end of each log, so that checkLogs sees only lines written after the cluster
 // became healthy.
-func (l *life) listen() error {
+func (l *life) markLogs() error {
 	for _, n := range l.Nodes {
 		if l.logs[n.LogFile] == nil {
 			l.logs[n.LogFile] = &logWatch{repeats: map[string]int{}}
@@ -32,20 +32,20 @@ func (l *life) listen() error {
 		if err != nil {
 			return err
 		}
-		l.logs[n.LogFile].read = info.Size()
+		l.logs[n.LogFile].offset = info.Size()
 	}
 	return nil
 }
 
 // checkLogs returns an error if a node has logged the same warning or error during maxRepeats consecutive
 // checks.
-func (l *life) heard() error {
+func (l *life) checkLogs() error {
 	for _, n := range l.Nodes {
 		w := l.logs[n.LogFile]
 		if w == nil {
 			continue
 		}
-		now, err := warnings(n.LogFile, w.read)
+		now, err := warnings(n.LogFile, w.offset)
 		if err != nil {
 			return err
 		}
@@ -55,7 +55,7 @@ func (l *life) heard() error {
 			}
 		}
 		for text, line := range now {
-			if w.repeats[text]++; w.repeats[text] >= repeatsFor {
+			if w.repeats[text]++; w.repeats[text] >= maxRepeats {
 				return fmt.Errorf("%s says for ever: %s", n, line)
 			}
 		}
@@ -64,7 +64,7 @@ func (l *life) heard() error {
 }
 
 // variablePart matches the numbers and IDs that differ between repetitions of a message.
-var changing = regexp.MustCompile(`[0-9a-f]*[0-9][0-9a-f]*`)
+var variablePart = regexp.MustCompile(`[0-9a-f]*[0-9][0-9a-f]*`)
 
 // warnings returns the warning and error lines of a log from offset from, keyed by their text with numbers
 // masked.
@@ -84,9 +84,9 @@ func warnings(path string, from int64) (map[string]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		var said struct{ Level, Msg, Error, Reason string }
-		if json.Unmarshal([]byte(line), &said) == nil && (said.Level == "WARN" || said.Level == "ERROR") {
-			found[changing.ReplaceAllString(strings.Join([]string{said.Msg, said.Error, said.Reason}, " "), "#")] = strings.TrimSpace(line)
+		var entry struct{ Level, Msg, Error, Reason string }
+		if json.Unmarshal([]byte(line), &entry) == nil && (entry.Level == "WARN" || entry.Level == "ERROR") {
+			found[variablePart.ReplaceAllString(strings.Join([]string{entry.Msg, entry.Error, entry.Reason}, " "), "#")] = strings.TrimSpace(line)
 		}
 	}
 }

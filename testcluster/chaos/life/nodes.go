@@ -14,21 +14,21 @@ import (
 )
 
 // stopTimeout is how long a service manager waits for a node to exit before killing it.
-const stopLimit = 30 * time.Second
+const stopTimeout = 30 * time.Second
 
 func (l *life) stopNode(ctx context.Context) error {
-	n, err := l.any(ctx)
+	n, err := l.pickNode(ctx)
 	if err != nil {
 		return err
 	}
-	if err := n.Terminate(stopLimit); err != nil {
+	if err := n.Terminate(stopTimeout); err != nil {
 		return err
 	}
 	return l.start(n)
 }
 
 func (l *life) killNode(ctx context.Context) error {
-	n, err := l.any(ctx)
+	n, err := l.pickNode(ctx)
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (l *life) kill(n *testcluster.Node) {
 // stopAll stops all nodes one at a time and restarts them in random order.
 func (l *life) stopAll(context.Context) error {
 	for _, i := range l.rng.Perm(len(l.Nodes)) {
-		if err := l.Nodes[i].Terminate(stopLimit); errors.Is(err, testcluster.ErrKilled) {
+		if err := l.Nodes[i].Terminate(stopTimeout); errors.Is(err, testcluster.ErrKilled) {
 			return err // any other error only means that the handover failed
 		}
 	}
@@ -73,7 +73,7 @@ func (l *life) startAll() error {
 
 // goAway kills a node and leaves it down during the following actions, until comeBack.
 func (l *life) goAway(ctx context.Context) error {
-	n, err := l.any(ctx)
+	n, err := l.pickNode(ctx)
 	if err != nil {
 		return err
 	}
@@ -86,9 +86,9 @@ func (l *life) goAway(ctx context.Context) error {
 func (l *life) comeBack(context.Context) error {
 	n := l.away
 	l.Nodes, l.away = append(slices.Clone(l.Nodes), n), nil
-	for _, b := range l.books {
+	for _, b := range l.ledgers {
 		for k, f := range b.fates {
-			if f == afar {
+			if f == fateOffline {
 				delete(b.fates, k)
 			}
 		}
@@ -98,7 +98,7 @@ func (l *life) comeBack(context.Context) error {
 
 // stall suspends a node for up to 1.5 s, and restarts it if its guard has killed it.
 func (l *life) stall(ctx context.Context) error {
-	n, err := l.any(ctx)
+	n, err := l.pickNode(ctx)
 	if err != nil {
 		return err
 	}
@@ -114,11 +114,11 @@ func (l *life) stall(ctx context.Context) error {
 
 // readdress restarts a node at a different address.
 func (l *life) readdress(ctx context.Context) error {
-	n, err := l.any(ctx)
+	n, err := l.pickNode(ctx)
 	if err != nil {
 		return err
 	}
-	if err := n.Terminate(stopLimit); err != nil {
+	if err := n.Terminate(stopTimeout); err != nil {
 		return err
 	}
 	if n.Listen, err = address(); err != nil {
@@ -142,9 +142,9 @@ func (l *life) switchover(ctx context.Context) error {
 	}
 	var to []string
 	if l.rng.IntN(2) == 0 {
-		to = []string{"--to", l.other(primary).Name}
+		to = []string{"--to", l.pickOther(primary).Name}
 	}
-	_, err = l.tell(ctx, "switchover", to...)
+	_, err = l.runOnPrimary(ctx, "switchover", to...)
 	return err
 }
 
@@ -154,7 +154,7 @@ func (l *life) drill(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := l.other(primary).Run(ctx, "drill", "--kill", "--yes"); err != nil {
+	if _, err := l.pickOther(primary).Run(ctx, "drill", "--kill", "--yes"); err != nil {
 		return err
 	}
 	primary.WaitExit(ctx) //nolint:errcheck // it was killed
@@ -163,30 +163,30 @@ func (l *life) drill(ctx context.Context) error {
 
 func (l *life) pause(ctx context.Context) error {
 	l.paused = true
-	_, err := l.tell(ctx, "pause")
+	_, err := l.runOnPrimary(ctx, "pause")
 	return err
 }
 
 func (l *life) resume(ctx context.Context) error {
 	l.paused = false
-	_, err := l.tell(ctx, "resume")
+	_, err := l.runOnPrimary(ctx, "resume")
 	return err
 }
 
 func (l *life) rotate(ctx context.Context) error {
-	n, err := l.any(ctx)
+	n, err := l.pickNode(ctx)
 	if err != nil {
 		return err
 	}
 	if _, err := n.Exec(ctx, "token", "rotate", "--data-dir", n.DataDir); err != nil {
 		return err
 	}
-	return l.keepToken()
+	return l.saveToken()
 }
 
 // reload rewrites the configuration file and sends SIGHUP to a random node.
 func (l *life) reload(ctx context.Context) error {
-	n, err := l.any(ctx)
+	n, err := l.pickNode(ctx)
 	if err != nil {
 		return err
 	}
@@ -208,11 +208,11 @@ func (l *life) reseed(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, err = l.tell(ctx, "reseed", l.other(primary).Name)
+	_, err = l.runOnPrimary(ctx, "reseed", l.pickOther(primary).Name)
 	return err
 }
 
 func (l *life) verify(ctx context.Context) error {
-	_, err := l.tell(ctx, "verify", "--deep")
+	_, err := l.runOnPrimary(ctx, "verify", "--deep")
 	return err
 }

@@ -35,8 +35,8 @@ type Act struct {
 
 // Acts describes all actions, in the order of the table.
 func Acts() (all []Act) {
-	for _, a := range acts {
-		all = append(all, Act{a.name, a.does, a.later})
+	for _, a := range actions {
+		all = append(all, Act{a.name, a.description, a.skipIn})
 	}
 	return all
 }
@@ -74,7 +74,7 @@ func ParseLife(text string) (p Plan, err error) {
 }
 
 // formatLife is the inverse of [ParseLife].
-func text(setting string, steps []Step) string {
+func formatLife(setting string, steps []Step) string {
 	words := make([]string, len(steps))
 	for i, s := range steps {
 		words[i] = s.String()
@@ -82,39 +82,39 @@ func text(setting string, steps []Step) string {
 	return setting + ":" + strings.Join(words, ",")
 }
 
-func find(name string) (act, error) {
+func find(name string) (action, error) {
 	var names []string
-	for _, a := range acts {
+	for _, a := range actions {
 		if a.name == name {
 			return a, nil
 		}
 		names = append(names, a.name)
 	}
-	return act{}, fmt.Errorf("find act %q: there are %s", name, strings.Join(names, ", "))
+	return action{}, fmt.Errorf("find act %q: there are %s", name, strings.Join(names, ", "))
 }
 
 // next returns the action and step at index i, or false if the life has ended.
-func (l *life) next(i int) (act, Step, bool) {
+func (l *life) next(i int) (action, Step, bool) {
 	p := l.plan
 	if len(p.Steps) > 0 {
 		if i >= len(p.Steps) {
-			return act{}, Step{}, false
+			return action{}, Step{}, false
 		}
 		a, _ := find(p.Steps[i].Act) // ParseLife has validated the name
 		return a, p.Steps[i], true
 	}
-	var can []act
-	for _, a := range acts {
-		if (len(p.Only) == 0 && a.later != l.setting || slices.Contains(p.Only, a.name)) && a.possible(l) {
+	var can []action
+	for _, a := range actions {
+		if (len(p.Only) == 0 && a.skipIn != l.setting || slices.Contains(p.Only, a.name)) && a.possible(l) {
 			can = append(can, a)
 		}
 	}
 	if i >= p.Acts || len(can) == 0 {
-		return act{}, Step{}, false
+		return action{}, Step{}, false
 	}
 	a := can[l.rng.IntN(len(can))]
 	return a, Step{a.name, l.rng.Uint32N(1000)}, true
 }
 
 // stepRand returns the random number generator for a step's choices.
-func choices(s Step) *rand.Rand { return rand.New(rand.NewPCG(uint64(s.Seed), 1)) }
+func stepRand(s Step) *rand.Rand { return rand.New(rand.NewPCG(uint64(s.Seed), 1)) }

@@ -19,7 +19,7 @@ import (
 // quorum of the old configuration, but must join the recovered host without electing a primary. With an
 // archive, the recovered host may be down when they start, so that only the archive reports the recovery.
 func (l *life) returnTogether(ctx context.Context) error {
-	survivor, err := l.any(ctx)
+	survivor, err := l.pickNode(ctx)
 	if err != nil {
 		return err
 	}
@@ -51,7 +51,7 @@ func (l *life) returnTogether(ctx context.Context) error {
 			return err
 		}
 	}
-	if _, err := l.whole(ctx); err != nil {
+	if _, err := l.awaitHealthy(ctx); err != nil {
 		return err
 	}
 	for _, n := range old {
@@ -64,7 +64,7 @@ func (l *life) returnTogether(ctx context.Context) error {
 
 // recoverAlone recovers a node, and waits until it is primary and the archive records the recovery.
 func (l *life) recoverAlone(ctx context.Context, n *testcluster.Node) error {
-	if err := n.Terminate(stopLimit); errors.Is(err, testcluster.ErrKilled) {
+	if err := n.Terminate(stopTimeout); errors.Is(err, testcluster.ErrKilled) {
 		return err // any other error only says that nothing could be handed over
 	}
 	if _, err := n.Run(ctx, "recover", "--yes"); err != nil {
@@ -76,7 +76,7 @@ func (l *life) recoverAlone(ctx context.Context, n *testcluster.Node) error {
 	if _, err := l.WaitPrimary(ctx); err != nil || l.setting != archived {
 		return err
 	}
-	_, err := client(n).SyncArchived(ctx, testcluster.DatabaseName, checkLimit)
+	_, err := client(n).SyncArchived(ctx, testcluster.DatabaseName, checkTimeout)
 	return err
 }
 
@@ -90,7 +90,7 @@ func (l *life) startAfterElection(ctx context.Context, recovered *testcluster.No
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("wait for an election among the old hosts: %w", ctx.Err())
-		case <-time.After(poll):
+		case <-time.After(pollInterval):
 		}
 	}
 	time.Sleep(time.Duration(l.rng.Int64N(int64(6 * time.Second))))

@@ -18,7 +18,7 @@ const maxStalls = 4
 // canRaiseTiming reports whether the nodes adapt their timing, and whether any primary can be replaced. All members
 // must be running, because the level changes only after each has confirmed that it supports levels.
 func canRaiseTiming(l *life) bool {
-	return l.opts.Timing == "" && spare(l)
+	return l.opts.Timing == "" && canLoseNode(l)
 }
 
 // raiseTiming stalls the primary's host for longer than the lease until the cluster raises its timing level. It then
@@ -38,7 +38,7 @@ func (l *life) raiseTiming(ctx context.Context) error {
 		if err := l.stallPrimary(ctx, time.Duration(before.LeaseMS)*time.Millisecond); err != nil {
 			return err
 		}
-		if _, err := l.whole(ctx); err != nil {
+		if _, err := l.awaitHealthy(ctx); err != nil {
 			return err
 		}
 		now, err := l.timing(ctx)
@@ -59,9 +59,9 @@ func (l *life) resetTiming(ctx context.Context) (now api.Timing, err error) {
 	if err != nil {
 		return now, err
 	}
-	n := l.other(primary)
+	n := l.pickOther(primary)
 	for _, setting := range [][]string{{"--timing", "lan"}, nil} {
-		if err := n.Terminate(stopLimit); err != nil {
+		if err := n.Terminate(stopTimeout); err != nil {
 			return now, err
 		}
 		n.Args = slices.Concat(l.Args, setting)
@@ -97,7 +97,7 @@ func awaitTiming(ctx context.Context, n *testcluster.Node, ok func(api.Timing) b
 		case <-ctx.Done():
 			return api.Timing{}, fmt.Errorf("wait for the timing of %s, which is %+v: %w", n, s.Timing,
 				errors.Join(err, ctx.Err()))
-		case <-time.After(poll):
+		case <-time.After(pollInterval):
 		}
 	}
 }

@@ -52,7 +52,7 @@ func run(ctx context.Context) error {
 	}
 	o := life.Options{Dir: *dir, Timing: *timing, Keep: *keep}
 	if !*quiet {
-		o.Tell = func(line string) { fmt.Println(line) }
+		o.OnProgress = func(line string) { fmt.Println(line) }
 	}
 	if err := prepare(ctx, &o); err != nil {
 		return err

@@ -17,22 +17,22 @@ import (
 type fate int
 
 const (
-	held   fate = iota + 1 // synced and seen in the cluster: must be present
-	free                   // may be present or not, e.g. quarantined or concurrent with a rollback
-	undone                 // removed by a rollback: must be absent
-	afar                   // exists only on the member that is down
+	fateRequired   fate = iota + 1 // synced and seen in the cluster: must be present
+	fateOptional                   // may be present or not, e.g. quarantined or concurrent with a rollback
+	fateRolledBack                 // removed by a rollback: must be absent
+	fateOffline                    // exists only on the member that is down
 )
 
 // ledger tracks the expected state of one database's commits.
-type book struct {
-	name    string
-	fates   map[oracle.Key]fate
-	moments []moment
-	back    int64                        // time of the latest rollback
-	paths   map[*testcluster.Node]string // the database's path on each node when it was unregistered
+type ledger struct {
+	name         string
+	fates        map[oracle.Key]fate
+	moments      []moment
+	lastRollback int64                        // time of the latest rollback
+	paths        map[*testcluster.Node]string // the database's path on each node when it was unregistered
 }
 
-func newBook(name string) *book { return &book{name: name, fates: map[oracle.Key]fate{}} }
+func newLedger(name string) *ledger { return &ledger{name: name, fates: map[oracle.Key]fate{}} }
 
 // moment is an observed state of a database. It includes the commits completed before from and none begun
 // after until. at is the corresponding wall-clock time.
@@ -40,7 +40,7 @@ type moment struct {
 	from, until int64 // times from [app.Clock]
 	at          time.Time
 	rows        map[oracle.Key]bool // rows present when the database was read shortly afterwards
-	blurred     bool                // a restore to this time may return a state that had just been rolled back
+	ambiguous   bool                // a restore to this time may return a state that had just been rolled back
 }
 
 // clockStep is the precision of the archive's timestamps.
@@ -48,10 +48,10 @@ const clockStep = 2 * time.Millisecond
 
 // checkRows returns an error if rows do not match the moment. Commits completed up to maxLag before the
 // moment may be missing.
-func (m moment) fits(rows map[oracle.Key]uint32, notes map[oracle.Key]oracle.Note, behind time.Duration) error {
+func (m moment) checkRows(rows map[oracle.Key]uint32, notes map[oracle.Key]oracle.Note, maxLag time.Duration) error {
 	var missing, later []oracle.Key
 	for k := range m.rows {
-		if _, there := rows[k]; !there && notes[k].Committed && notes[k].Done < m.from-int64(behind) {
+		if _, there := rows[k]; !there && notes[k].Committed && notes[k].Done < m.from-int64(maxLag) {
 			missing = append(missing, k)
 		}
 	}
@@ -62,14 +62,14 @@ func (m moment) fits(rows map[oracle.Key]uint32, notes map[oracle.Key]oracle.Not
 	}
 	if len(missing)+len(later) > 0 {
 		return fmt.Errorf("of the state of %s %d commits are missing %v, and %d are there that it had not %v",
-			m.at.UTC().Format(time.RFC3339Nano), len(missing), some(missing), len(later), some(later))
+			m.at.UTC().Format(time.RFC3339Nano), len(missing), firstFew(missing), len(later), firstFew(later))
 	}
 	return nil
 }
 
 // recordedCommits returns the writers' records for a database, and the same records indexed by key.
-func (l *life) noted(b *book) (*oracle.Record, map[oracle.Key]oracle.Note, error) {
-	paths, err := filepath.Glob(l.record(b.name, 0)[:len(l.record(b.name, 0))-1] + "*")
+func (l *life) recordedCommits(b *ledger) (*oracle.Record, map[oracle.Key]oracle.Note, error) {
+	paths, err := filepath.Glob(l.recordPath(b.name, 0)[:len(l.recordPath(b.name, 0))-1] + "*")
 	if err != nil {
 		return nil, nil, err
 	}
@@ -86,8 +86,8 @@ func (l *life) noted(b *book) (*oracle.Record, map[oracle.Key]oracle.Note, error
 
 // checkLedger syncs a database, checks every replica against the ledger, and records the observed state as
 // a new moment.
-func (l *life) checkBook(ctx context.Context, b *book) error {
-	if b != l.books[0] {
+func (l *life) checkLedger(ctx context.Context, b *ledger) error {
+	if b != l.ledgers[0] {
 		if err := l.commit(ctx, b); err != nil {
 			return err
 		}
@@ -97,17 +97,17 @@ func (l *life) checkBook(ctx context.Context, b *book) error {
 	if err != nil {
 		return err
 	}
-	synced, err := client(primary).Sync(ctx, b.name, checkLimit)
+	synced, err := client(primary).Sync(ctx, b.name, checkTimeout)
 	if err != nil {
 		return fmt.Errorf("sync on %s: %w", primary, err)
 	}
 	m.until, m.at = app.Clock(), time.Now()
 	copies := map[*testcluster.Node]map[oracle.Key]uint32{}
 	for _, n := range l.Nodes {
-		if _, err := client(n).Wait(ctx, b.name, synced.Bookmark, checkLimit); err != nil {
+		if _, err := client(n).Wait(ctx, b.name, synced.Bookmark, checkTimeout); err != nil {
 			return fmt.Errorf("wait for commit %s on %s: %w", synced.Bookmark, n, err)
 		}
-		path, err := l.where(ctx, n, b)
+		path, err := l.databasePath(ctx, n, b)
 		if err != nil {
 			return err
 		}
@@ -115,15 +115,15 @@ func (l *life) checkBook(ctx context.Context, b *book) error {
 			return fmt.Errorf("on %s: %w", n, err)
 		}
 	}
-	record, notes, err := l.noted(b) // read after the replicas, so that every row in them is already recorded
+	record, notes, err := l.recordedCommits(b) // read after the replicas, so that every row in them is already recorded
 	if err != nil {
 		return err
 	}
-	if err := l.excuse(ctx, b, record, notes, copies[primary], m.from); err != nil {
+	if err := l.accountForMissing(ctx, b, record, notes, copies[primary], m.from); err != nil {
 		return err
 	}
 	for n, rows := range copies {
-		if err := b.holds(notes, rows, m.from); err != nil {
+		if err := b.checkReplica(notes, rows, m.from); err != nil {
 			return fmt.Errorf("%s on %s: %w", b.name, n, err)
 		}
 	}
@@ -131,17 +131,17 @@ func (l *life) checkBook(ctx context.Context, b *book) error {
 	for k := range copies[primary] {
 		m.rows[k] = true
 		if notes[k].Committed && notes[k].Done < m.from {
-			b.fates[k] = held
+			b.fates[k] = fateRequired
 		}
 	}
-	m.blurred = b.back != 0 && m.from < b.back+int64(behind)
+	m.ambiguous = b.lastRollback != 0 && m.from < b.lastRollback+int64(maxRestoreLag)
 	b.moments = append(b.moments, m)
 	return nil
 }
 
 // accountForMissing checks that each accepted commit missing from rows is in quarantine, on a lost host or
 // on the member that is down, and updates its fate.
-func (l *life) excuse(ctx context.Context, b *book, record *oracle.Record, notes map[oracle.Key]oracle.Note,
+func (l *life) accountForMissing(ctx context.Context, b *ledger, record *oracle.Record, notes map[oracle.Key]oracle.Note,
 	rows map[oracle.Key]uint32, before int64) error {
 	var missing []oracle.Key
 	for k, n := range notes {
@@ -160,19 +160,19 @@ func (l *life) excuse(ctx context.Context, b *book, record *oracle.Record, notes
 		}
 		kept = append(kept, found...)
 	}
-	lost, err := record.FindIn(ctx, missing, append(kept, l.lost(b.name)...))
+	lost, err := record.FindIn(ctx, missing, append(kept, l.lostReplicas(b.name)...))
 	if err != nil {
 		return err
 	}
-	fate := free
+	fate := fateOptional
 	if len(lost) > 0 && l.away != nil {
-		fate = afar
+		fate = fateOffline
 		if lost, err = record.FindIn(ctx, lost, []string{l.away.DB(b.name)}); err != nil {
 			return err
 		}
 	}
 	if len(lost) > 0 {
-		return fmt.Errorf("%d accepted commits of %s are neither there nor in quarantine: %v", len(lost), b.name, some(lost))
+		return fmt.Errorf("%d accepted commits of %s are neither there nor in quarantine: %v", len(lost), b.name, firstFew(lost))
 	}
 	for _, k := range missing {
 		b.fates[k] = fate
@@ -183,10 +183,10 @@ func (l *life) excuse(ctx context.Context, b *book, record *oracle.Record, notes
 // checkReplica returns an error if rows lacks a required commit, or contains a row that was rolled back or
 // never committed with that content. Commits without a fate are required if they completed earlier than
 // before.
-func (b *book) holds(notes map[oracle.Key]oracle.Note, rows map[oracle.Key]uint32, before int64) error {
+func (b *ledger) checkReplica(notes map[oracle.Key]oracle.Note, rows map[oracle.Key]uint32, before int64) error {
 	var missing, strange, back []oracle.Key
 	for k, n := range notes {
-		if _, there := rows[k]; !there && (b.fates[k] == held || b.fates[k] == 0 && n.Committed && n.Done < before) {
+		if _, there := rows[k]; !there && (b.fates[k] == fateRequired || b.fates[k] == 0 && n.Committed && n.Done < before) {
 			missing = append(missing, k)
 		}
 	}
@@ -194,44 +194,44 @@ func (b *book) holds(notes map[oracle.Key]oracle.Note, rows map[oracle.Key]uint3
 		switch n, known := notes[k]; {
 		case !known || n.Aborted || n.CRC != crc:
 			strange = append(strange, k)
-		case b.fates[k] == undone:
+		case b.fates[k] == fateRolledBack:
 			back = append(back, k)
 		}
 	}
 	if len(missing)+len(strange)+len(back) > 0 {
 		return fmt.Errorf("%d confirmed commits are missing %v, %d rows are there that nobody has committed so %v, and %d that were taken back %v",
-			len(missing), some(missing), len(strange), some(strange), len(back), some(back))
+			len(missing), firstFew(missing), len(strange), firstFew(strange), len(back), firstFew(back))
 	}
 	return nil
 }
 
 // applyRollback updates the fates after a rollback to m that ran between from and until. Commits completed
 // up to maxLag before m may or may not survive.
-func (b *book) rolledBack(m moment, notes map[oracle.Key]oracle.Note, from, until int64, behind time.Duration) {
-	b.back = until
+func (b *ledger) applyRollback(m moment, notes map[oracle.Key]oracle.Note, from, until int64, maxLag time.Duration) {
+	b.lastRollback = until
 	for k, n := range notes {
 		switch {
 		case n.Intended > until: // begun after the rollback, so unaffected
-		case m.rows[k] && n.Committed && n.Done < m.from-int64(behind):
-			b.fates[k] = held
-		case (b.fates[k] == held || b.fates[k] == undone) && n.Done < from &&
+		case m.rows[k] && n.Committed && n.Done < m.from-int64(maxLag):
+			b.fates[k] = fateRequired
+		case (b.fates[k] == fateRequired || b.fates[k] == fateRolledBack) && n.Done < from &&
 			(!m.rows[k] || n.Intended > m.until+int64(clockStep)):
-			b.fates[k] = undone
+			b.fates[k] = fateRolledBack
 		default:
-			b.fates[k] = free
+			b.fates[k] = fateOptional
 		}
 	}
 }
 
-func some(keys []oracle.Key) []oracle.Key {
+func firstFew(keys []oracle.Key) []oracle.Key {
 	slices.SortFunc(keys, oracle.Key.Compare)
 	return keys[:min(5, len(keys))]
 }
 
 // pickMoment returns a random moment, other than the newest, that a timestamp identifies unambiguously. It
 // returns false if there is none.
-func (l *life) anyMoment(b *book) (moment, bool) {
-	sharp := slices.DeleteFunc(slices.Clone(b.moments[:len(b.moments)-1]), func(m moment) bool { return m.blurred })
+func (l *life) pickMoment(b *ledger) (moment, bool) {
+	sharp := slices.DeleteFunc(slices.Clone(b.moments[:len(b.moments)-1]), func(m moment) bool { return m.ambiguous })
 	if len(sharp) == 0 {
 		return moment{}, false
 	}
