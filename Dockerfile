@@ -1,10 +1,9 @@
-# Images of lsnode, of the demo application, and of the S3 server that the demo
-# archives to. Each holds one static program and runs as a user without rights.
+# Builds images of lsnode, the demo application, and the S3 server that the demo archives to. Each
+# contains one static binary and runs as an unprivileged user.
 #
 #   docker build --target lsnode --build-arg VERSION=v1.2.3 -t lsnode .
 #
-# BUILDER needs Go 1.26, a C compiler and a shell; BASE may be any image, and
-# none (scratch) is enough.
+# BUILDER needs Go 1.26, a C compiler and a shell. BASE can be any image, including scratch.
 ARG BUILDER=golang:1.26-bookworm
 ARG BASE=scratch
 
@@ -17,7 +16,7 @@ ARG VERSION=
 RUN GOFLAGS=-buildvcs=false ./deploy/build-static.sh /out
 RUN mkdir -p /out/empty /out/etc && cp /etc/ssl/certs/ca-certificates.crt /out/etc/
 
-# A volume takes over the owner of the directory where it is mounted first.
+# A new volume inherits the owner of the directory where it is first mounted.
 FROM ${BASE} AS lsnode
 COPY --from=build /out/etc/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --from=build --chown=65532:65532 /out/empty /var/lib/lsnode

@@ -1,13 +1,13 @@
-# Three nodes, an S3 server that they archive to, and a demo application beside
-# each of them that reads the copy there and writes on the primary:
+# Runs three nodes, an S3 server for their archive, and one demo application per node, which reads
+# the local replica and writes on the primary:
 #
 #   docker compose up --build          # then http://127.0.0.1:8081, :8082, :8083
-#   docker compose kill n1             # the others elect a primary; the pages go on
-#   docker compose start n1            # it comes back as a follower
-#   docker compose run --rm restore    # a database of what is in the archive
+#   docker compose kill n1             # the others elect a primary; the pages keep working
+#   docker compose start n1            # n1 rejoins as a follower
+#   docker compose run --rm restore    # restore the database from the archive
 #
-# Everything is published on this machine's loopback only. The keys of the S3
-# server are for the demo: it can't be reached from outside of this network.
+# Ports are published only on this machine's loopback. The S3 credentials are for the demo only; the
+# S3 server is not reachable from outside the Compose network.
 x-node: &node
   image: ${LSNODE_IMAGE:-lsnode}
   build: &build
@@ -50,7 +50,7 @@ x-app: &app
   networks: [cluster]
 
 services:
-  # Makes the cluster's secret, once, in a volume that only the nodes can see.
+  # Generates the cluster token once, in a volume that only the nodes mount.
   token:
     image: ${LSNODE_IMAGE:-lsnode}
     build: *build
@@ -78,7 +78,7 @@ services:
     networks: [cluster]
     volumes: ["s3:/data"]
 
-  # The three begin one cluster together.
+  # The three nodes bootstrap one cluster together.
   n1:
     <<: *node
     command: ["join", "--name", "n1", "--advertise", "n1:7400", "--peers", "n1:7400,n2:7400,n3:7400", "--bootstrap-expect", "3"]
@@ -121,8 +121,8 @@ services:
     volumes: ["app3:/srv/app"]
     depends_on: [n3]
 
-  # Not part of "up": restores the database from the archive into a volume of its own,
-  # over which it is not written a second time.
+  # Not started by "up". Restores the database from the archive into a separate volume, and does not
+  # overwrite an earlier restore.
   restore:
     <<: *node
     profiles: [tools]

@@ -5,7 +5,7 @@ go 1.26.0
 require (
 	filippo.io/age v1.3.2
 	github.com/Azure/azure-sdk-for-go/sdk/azcore v1.22.0
-	github.com/Azure/azure-sdk-for-go/sdk/storage/azblob v1.8.0 // later ones bring Apache Arrow: 5 MB more
+	github.com/Azure/azure-sdk-for-go/sdk/storage/azblob v1.8.0 // later versions pull in Apache Arrow, which adds 5 MB
 	github.com/alecthomas/kong v1.17.0
 	github.com/aws/aws-sdk-go-v2 v1.48.0
 	github.com/aws/aws-sdk-go-v2/config v1.33.18

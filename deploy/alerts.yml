@@ -1,5 +1,5 @@
-# Alerting rules for Prometheus: rule_files: [alerts.yml]. Each node is a target of
-# the job "lsnode", its --http address with /metrics.
+# Prometheus alerting rules; load them with rule_files: [alerts.yml]. They expect the job "lsnode"
+# to scrape /metrics at each node's --http address.
 groups:
   - name: lsnode
     rules:
@@ -126,7 +126,7 @@ groups:
           summary: "{{ $labels.instance }} can't write to the archive, or doesn't know whether it can be restored"
           description: "Commits go on, and wait in the log: lsnode status says what the store has answered, or what is wrong with the archive."
 
-      # Each is due once a day, also while nothing is written.
+      # The archive is verified once a day, even if nothing is written.
       - alert: LsnodeArchiveUnproven
         expr: time() - lsnode_archive_proven_timestamp_seconds > 2 * 86400
         for: 10m
@@ -135,7 +135,7 @@ groups:
           summary: "For {{ $value | humanizeDuration }} nobody has seen that {{ $labels.database }} can be restored from the archive"
           description: "The primary looks at least once a day: lsnode status there says what is in the way."
 
-      # Twice --archive-test-interval, and a day.
+      # The threshold is twice --archive-test-interval, plus one day.
       - alert: LsnodeArchiveUntested
         expr: time() - lsnode_archive_tested_timestamp_seconds > 15 * 86400
         for: 10m

@@ -1,23 +1,23 @@
 #!/bin/sh
-# Builds the programs of the container images, linked statically, so that they
-# run in an image that holds nothing else.
+# Builds statically linked binaries that can run in an otherwise empty container image.
 #
 #   deploy/build-static.sh DIR [PACKAGE...]     default: ./cmd/lsnode ./deploy/demo-app
 #
-# VERSION is what "lsnode version" says and the nodes tell each other; without it,
-# what Go knows of the commit. It needs Go and a C compiler with a static C library (Debian: libc6-dev).
-# For another kind of machine set GOARCH, and CC to its compiler.
+# VERSION is the version that "lsnode version" prints and that nodes report to each other. It
+# defaults to Go's VCS information. The build needs Go and a C compiler with a static C library
+# (Debian: libc6-dev). To cross-compile, set GOARCH and CC.
 #
-# SQLite extensions can't be loaded, and names are looked up by Go: both are what
-# the C library can't do when it is linked statically. It is glibc: Debian has it for
-# each kind of machine that it has a compiler for, musl for its own only, and of what glibc
-# lacks in this way SQLite needs nothing.
+# A statically linked glibc can neither load SQLite extensions nor resolve names, so extension
+# loading is disabled and Go does name lookups. SQLite needs nothing else that static glibc lacks.
+# We use glibc because Debian ships it for every cross-compiler, and musl only for the native
+# architecture.
 set -eu
 dir="$1"
 shift
 [ $# -gt 0 ] || set -- ./cmd/lsnode ./deploy/demo-app
 mkdir -p "$dir"
-# lsnode.so, for "lsnode extension" where there is no compiler. What builds it runs here.
+# Build lsnode.so, so that "lsnode extension" works without a compiler. Its generator runs on the
+# build machine.
 arch="$(go env GOARCH)"
 (cd node/extension && CGO_ENABLED=0 GOOS="$(go env GOHOSTOS)" GOARCH="$(go env GOHOSTARCH)" go run ./generate "$arch")
 for package in "$@"; do

@@ -1,19 +1,19 @@
-# One node on each of several hosts, of the published image. On every host the same file,
-# and the same .env beside it:
+# Runs one node per host from the published image. Put this file and the same .env file on every
+# host:
 #
 #   LSNODE_TOKEN=…                                # once: docker run --rm ghcr.io/lsnode/lsnode token new
 #   LSNODE_PEERS=10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400
-#   LSNODE_ARCHIVE=s3://BUCKET/PREFIX?region=…    # if there is one
+#   LSNODE_ARCHIVE=s3://BUCKET/PREFIX?region=…    # optional
 #
-#   docker compose -f compose.yml up -d           # or docker-compose, from 1.27 on
+#   docker compose -f compose.yml up -d           # or docker-compose 1.27 or later
 #
-# The image is pulled when it is not there yet, and never again by itself: for a new
-# version set LSNODE_VERSION, and say "up -d" on one host at a time.
+# The image is pulled only if it is missing. To upgrade, set LSNODE_VERSION and run "up -d" on one
+# host at a time.
 services:
   lsnode:
     image: ghcr.io/lsnode/lsnode:${LSNODE_VERSION:-latest}
     command: ["join", "--bootstrap-expect", "${LSNODE_HOSTS:-3}"]
-    network_mode: host # the others reach this node at the host's own address
+    network_mode: host # other nodes connect to the host's own address
     restart: unless-stopped
     stop_grace_period: 30s
     read_only: true
@@ -30,7 +30,7 @@ services:
       AZURE_STORAGE_KEY: ${AZURE_STORAGE_KEY:-}
     volumes: ["lsnode:/var/lib/lsnode", "app:/srv/app"]
 
-  # The application is one more service here, with the volume "app" and the user 65532:65532.
+  # Add your application here as another service, with the volume "app" and the user 65532:65532.
 
 volumes:
   lsnode: {}

@@ -1,22 +1,22 @@
 #!/bin/sh
-# Sets lsnode up on all hosts of a cluster, over SSH, changes what they do, or upgrades them:
+# Installs, reconfigures or upgrades lsnode on all hosts of a cluster, over SSH:
 #
 #   hosts.sh [--db [NAME=]PATH]... [--user USER] [--port [PORT=]APP] [--exec COMMAND]
 #            [--archive URL]... [--env FILE] [--SETTING[=VALUE]]... [USER@]HOST...
 #
-# The .deb or .rpm of a release lies beside this script, or in the current folder. Each host
-# needs systemd, root or sudo without a password, and port 7400, TCP and UDP, open to the others.
+# Put a release's .deb or .rpm next to this script or in the current directory. Each host needs
+# systemd, root or passwordless sudo, and port 7400 (TCP and UDP) open to the other hosts.
 #
-#   --db       a database, new or existing; the folder is made where it is missing
-#   --user     the application's user, as whom lsnode runs too; default: one of its own
-#   --port     port 80 of each host, or PORT, answers for the application on port APP there
-#   --exec     have lsnode run the application, and restart it where it is to write
-#   --env      NAME=VALUE lines for the service: credentials of the archive's store, say
-#   --SETTING  whatever "lsnode run --help" has
+#   --db       a new or existing database; its directory is created if necessary
+#   --user     the application's user, which lsnode also runs as; default: a dedicated user
+#   --port     proxy port 80, or PORT, on each host to the application's port APP
+#   --exec     let lsnode run the application and restart it when the node becomes primary
+#   --env      file of NAME=VALUE lines for the service, such as archive credentials
+#   --SETTING  any flag listed by "lsnode run --help"
 #
-# Given again it does what is missing: on hosts that are down at once, then on one after the
-# other, the primary last. What is not named stays as it is. SSH is the command that reaches a
-# host, by default "ssh".
+# Running the script again applies only what is missing: first on the hosts that are down, without
+# waiting between them, then on one host at a time, the primary last. Settings that are not given
+# stay unchanged. The SSH variable overrides the command used to reach a host (default "ssh").
 set -eu
 
 usage() {
@@ -27,7 +27,7 @@ fail() {
 	echo "hosts.sh: $*" >&2
 	exit 1
 }
-# quote makes a word of the shell that stands for a text.
+# quote quotes a string as a single shell word.
 quote() {
 	printf "'%s'" "$(printf %s "$1" | sed "s/'/'\\\\''/g")"
 }
@@ -50,12 +50,12 @@ done
 [ $# -gt 0 ] || usage
 [ -r "$env" ] || fail "$env can't be read"
 
-# on runs a script of the shell as root on a host.
+# on runs a shell script as root on a host.
 on() {
 	${SSH:-ssh} "$1" "sh -c $(quote "[ \$(id -u) = 0 ] || exec sudo -n sh -c $(quote "$2"); $2")"
 }
 
-# package sets file to the package for a host, and version to what it would have then.
+# package sets $file to the package that matches a host's package manager and architecture.
 package() {
 	kind=$(on "$1" 'command -v dpkg || command -v rpm; uname -m' </dev/null) || fail "$1 can't be reached, or not as root"
 	case $(echo "$kind" | tr '\n' ' ') in
@@ -76,7 +76,8 @@ package() {
 	fail "$1 needs $name: put it beside this script"
 }
 
-# install puts the package on a host, unless it is there. Another one may be under way there.
+# install installs the package unless the host has that version. It retries while the package
+# manager is locked.
 # shellcheck disable=SC2016 # dpkg expands it
 install() {
 	package "$1"
@@ -95,10 +96,11 @@ install() {
 		rm \$file; echo \"\$said\"; exit 1" <"$file" >&2 || fail "$1: the package can't be installed: see above; then give the same command again"
 }
 
-# tell prints what a host says.
+# tell prints a message prefixed with a host's name.
 tell() { echo "${1#*@}: $2"; }
 
-# make has a host run lsnode with what was said. The first one has the token for all.
+# make installs and configures lsnode on a host. If there is no token yet, it reads this host's for
+# the others.
 make() {
 	install "$1"
 	said=$({ echo "LSNODE_TOKEN=$token" && cat "$env"; } | on "$1" "lsnode setup --env=- --advertise=${1#*@}:7400 --peers=$peers --bootstrap-expect=$hosts $settings 2>&1") ||
@@ -107,12 +109,12 @@ make() {
 	[ -n "$token" ] || token=$(on "$1" 'cat /etc/lsnode/cluster.token' </dev/null)
 }
 
-# ready waits until a host does all that it was told, and sets said.
+# ready waits until a host's configuration has taken effect, and stores the output in $said.
 ready() {
 	said=$(on "$1" 'lsnode setup --await 2>&1' </dev/null) || fail "${1#*@}: $said"
 }
 
-# Each host is down, or up, or primary. The token is that of the cluster that there is.
+# Classify each host as down, up or primary, and fetch the token of the existing cluster, if any.
 down='' up='' primary='' token='' peers='' hosts=$#
 for host in "$@"; do
 	peers="$peers${peers:+,}${host#*@}:7400"
@@ -133,7 +135,7 @@ for host in $up $primary; do
 	make "$host"
 	ready "$host"
 done
-for host in "$@"; do # the primary is another one by now, and it alone knows of the archive
+for host in "$@"; do # the primary may have changed, and only it knows the archive's state
 	ready "$host"
 	tell "$host" "$said"
 done

@@ -4,10 +4,10 @@
 #   kubectl apply -f deploy/kubernetes.yaml
 #   kubectl exec lsnode-0 -c lsnode -- /usr/local/bin/lsnode status
 #
-# All pods are equal: once three are there they begin one cluster together. The
-# volumes must be block storage: SQLite's WAL doesn't work on network file systems.
+# All pods are identical, and bootstrap one cluster once three are running. The volumes must be
+# block storage, because SQLite's WAL does not work on network file systems.
 #
-# For an archive add --archive=s3://… to the args, and the credentials to env.
+# To enable an archive, add --archive=s3://… to args and the credentials to env.
 apiVersion: v1
 kind: Service
 metadata:
@@ -28,7 +28,7 @@ kind: PodDisruptionBudget
 metadata:
   name: lsnode
 spec:
-  maxUnavailable: 1 # of three voters one may be away
+  maxUnavailable: 1 # three voters tolerate the loss of one
   selector:
     matchLabels: {app.kubernetes.io/name: lsnode}
 ---
@@ -40,7 +40,7 @@ metadata:
 spec:
   serviceName: lsnode
   replicas: 3
-  podManagementPolicy: Parallel # they wait for each other
+  podManagementPolicy: Parallel # the pods need each other to become ready
   selector:
     matchLabels: {app.kubernetes.io/name: lsnode, app.kubernetes.io/component: lsnode}
   template:
@@ -50,7 +50,7 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "7480"
     spec:
-      terminationGracePeriodSeconds: 30 # a primary hands over before it stops
+      terminationGracePeriodSeconds: 30 # allows a primary to hand over before it stops
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -58,7 +58,7 @@ spec:
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
       affinity:
-        podAntiAffinity: # two voters on one host fail together
+        podAntiAffinity: # voters on the same host would fail together
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
@@ -85,9 +85,9 @@ spec:
             - {name: nodes, containerPort: 7400, protocol: TCP}
             - {name: gossip, containerPort: 7400, protocol: UDP}
             - {name: http, containerPort: 7480, protocol: TCP}
-          # With --http-cert add "scheme: HTTPS" to each httpGet: certificates are not
-          # checked there. The paths need no token.
-          startupProbe: # a node that is seeded is alive meanwhile
+          # With --http-cert, add "scheme: HTTPS" to each httpGet. Probes do not verify
+          # certificates, and these paths need no token.
+          startupProbe: # /livez also succeeds while the node is being seeded
             httpGet: {path: /livez, port: http}
             periodSeconds: 2
             failureThreshold: 150
@@ -111,9 +111,9 @@ spec:
             - {name: app, mountPath: /srv/app}
             - {name: token, mountPath: /run/lsnode, readOnly: true}
             - {name: tmp, mountPath: /tmp}
-        # The application is a second container here, with the volume "app" at
-        # /srv/app, under the same user; it asks http://127.0.0.1:7480/primary
-        # whether it may write.
+        # Add your application here as a second container, running as the same user, with the volume
+        # "app" at /srv/app. It can query http://127.0.0.1:7480/primary to find out whether it may
+        # write.
       volumes:
         - name: token
           secret: {secretName: lsnode-token, defaultMode: 0440}

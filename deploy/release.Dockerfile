@@ -1,8 +1,8 @@
-# The image of a release, of the program that tools/release has built:
+# Builds the release image from the binary that tools/release produced:
 #
 #   docker buildx build --platform linux/amd64,linux/arm64 -f deploy/release.Dockerfile -t lsnode dist/image
 #
-# It is the image that the Dockerfile beside README.md makes of the sources.
+# The result is equivalent to the image that the top-level Dockerfile builds from source.
 ARG BASE=scratch
 FROM ${BASE}
 ARG TARGETARCH

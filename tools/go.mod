@@ -1,5 +1,5 @@
-// The programs that check this repository, apart from the module itself so that
-// nobody who uses it gets them.
+// Tools that check this repository. This is a separate module so that lsnode's users do not inherit
+// its dependencies.
 module github.com/lsnode/lsnode/tools
 
 go 1.26.0

@@ -1,5 +1,5 @@
-# Publishes a release of each tag: the files that tools/release builds, and images for
-# both kinds of machines. Nothing is published unless all checks pass.
+# Publishes a release for each tag: the files that tools/release builds, and images for amd64 and
+# arm64. Nothing is published unless all checks pass.
 name: release
 on:
   push:

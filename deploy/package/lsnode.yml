@@ -1,19 +1,19 @@
-# What the node on this host does. Keys are the flags of "lsnode run --help" and "lsnode
-# join --help" without their dashes; "lsnode config check /etc/lsnode/lsnode.yml" says
-# whether the file is right, and "systemctl reload lsnode" reads it again.
+# Configuration of this host's node. The keys are the flags of "lsnode run" and "lsnode join"
+# without the leading dashes. Validate the file with "lsnode config check /etc/lsnode/lsnode.yml"
+# and reload it with "systemctl reload lsnode".
 data-dir: /var/lib/lsnode
 
-# The databases. lsnode and the application must both be able to write them.
+# The databases to replicate. Both lsnode and the application need write access.
 db:
   - app=/srv/app/app.db
 
-# Three hosts: the same on each, with one token ("lsnode token new") that the user lsnode
-# can read, and COMMAND=join in /etc/lsnode/environment. They begin one cluster once all
-# are there.
+# For three hosts, use these settings on each, with a shared token ("lsnode token new") that the
+# user lsnode can read, and set COMMAND=join in /etc/lsnode/environment. The nodes bootstrap the
+# cluster once all three are running.
 #peers: [HOST1:7400, HOST2:7400, HOST3:7400]
 #bootstrap-expect: 3
 #token-file: /etc/lsnode/cluster.token
 
-# A copy elsewhere, of every commit within about a second.
+# Continuous backup: every commit is archived within about a second.
 #archive: s3://BUCKET/PREFIX?region=eu-central-1
 #archive: file:///mnt/backup/lsnode

@@ -1,5 +1,5 @@
-# The .deb and the .rpm, as nfpm reads it. tools/release sets VERSION and ARCH, and has
-# put everything into STAGE.
+# nfpm configuration for the .deb and .rpm. tools/release sets VERSION and ARCH and puts the files
+# in STAGE.
 name: lsnode
 version: ${VERSION}
 arch: ${ARCH}
@@ -15,7 +15,7 @@ description: |
   The application writes its database on one host as it always did; live copies on
   the others follow within milliseconds, and one of them takes over when it dies.
 rpm:
-  buildhost: localhost # else two hosts make two packages
+  buildhost: localhost # fixed, so that the package is reproducible on any host
 contents:
   - {src: "${STAGE}/lsnode", dst: /usr/bin/lsnode, expand: true, file_info: {mode: 0755}}
   - {src: "${STAGE}/lsnode.service", dst: /usr/lib/systemd/system/lsnode.service, expand: true, file_info: {mode: 0644}}
@@ -36,5 +36,5 @@ overrides:
     depends: [passwd]
     recommends: [ca-certificates]
   rpm:
-    depends: [/usr/sbin/useradd] # in a package that each distribution names otherwise
+    depends: [/usr/sbin/useradd] # by path, because the package name differs between distributions
     recommends: [ca-certificates]

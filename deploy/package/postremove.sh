@@ -1,5 +1,4 @@
 #!/bin/sh
-# After a removal. The databases, the node's data dir and its user stay, also when the
-# package is purged.
+# Runs after removal. The databases, the data directory and the lsnode user are kept, even on purge.
 set -e
 [ ! -d /run/systemd/system ] || systemctl daemon-reload

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Before a removal, and no upgrade: dpkg gives "remove", rpm that no version stays.
+# Acts only on removal, not on upgrade: dpkg passes "remove", and rpm passes 0 remaining versions.
 set -e
 case "$1" in
 remove | 0) ;;

@@ -1,5 +1,5 @@
-// Drivers for SQLite that are written in Go, apart from the module itself so that nobody
-// who uses lsnode gets them.
+// Pure-Go SQLite drivers for tests. This is a separate module so that lsnode's users do not inherit
+// its dependencies.
 module github.com/lsnode/lsnode/tools/drivers
 
 go 1.26.0

@@ -1,4 +1,4 @@
-// Kustomize, which a test builds deploy/kustomization.yaml with.
+// Kustomize, which a test uses to build deploy/kustomization.yaml.
 module github.com/lsnode/lsnode/tools/kustomize
 
 go 1.26.0

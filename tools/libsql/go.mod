@@ -1,5 +1,5 @@
-// Clients of libSQL's protocol, and an ORM on one, apart from the module itself so that nobody who uses
-// lsnode gets them.
+// A libSQL client and an ORM for tests. This is a separate module so that lsnode's users do not
+// inherit its dependencies.
 module github.com/lsnode/lsnode/tools/libsql
 
 go 1.26.0

@@ -1,7 +1,7 @@
-// Litestream, which lsnode is measured against and whose replicas it reads,
-// apart from the module itself so that nobody who uses lsnode gets it.
+// Litestream, for benchmarks and for testing that lsnode reads its replicas. This is a separate
+// module so that lsnode's users do not inherit its dependencies.
 //
-// What other modules here need too has the same version: it is compiled once.
+// Dependencies shared with other modules here use the same versions, so they compile once.
 module github.com/lsnode/lsnode/tools/litestream
 
 go 1.26.0

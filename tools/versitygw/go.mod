@@ -1,7 +1,7 @@
-// The S3 server that tests run, apart from the module itself so that nobody who
-// uses it gets it.
+// The S3 server for tests. This is a separate module so that lsnode's users do not inherit its
+// dependencies.
 //
-// What other modules here need too has the same version: it is compiled once.
+// Dependencies shared with other modules here use the same versions, so they compile once.
 module github.com/lsnode/lsnode/tools/versitygw
 
 go 1.26.0

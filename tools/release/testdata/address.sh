@@ -1,7 +1,8 @@
-# Measures what somebody with a browser sees when the host that he uses restarts, and when it vanishes
-# without a word, for each kind of address. That host is the primary too, and is away for 30 s.
+# Measures, for each kind of address, the outage that a browser user sees when their host restarts
+# or vanishes silently. That host is also the primary, and is down for 30 s.
 page=$(cat /new/address.md)
-# snippet prints the first block of docs/address.md in a language, with this network's addresses.
+# snippet prints the first code block in a given language from docs/address.md, with this network's
+# addresses.
 snippet() {
 	printf '%s\n' "$page" | sed -n "/^\`\`\`$1\$/,/^\`\`\`\$/p" | sed '1d;/^```/,$d' |
 		sed "s/10\.0\.0\.10\b/$MOVES/g; s/10\.0\.0\.1\b/$HOST1/g; s/10\.0\.0\.2\b/$HOST2/g; s/10\.0\.0\.3\b/$HOST3/g"
@@ -12,14 +13,14 @@ each 'useradd --system app; install -d -o app /srv/app'
 for host in $HOST1 $HOST2 $HOST3; do scp -q /new/app.py root@$host:/srv/app/; done
 sh /old/hosts.sh --db app=$db --user app --port 3000 --exec 'exec python3 /srv/app/app.py' $hosts >/dev/null
 
-# A name server, as it is for a name with three addresses.
+# Start a DNS server that resolves one name to all three hosts.
 printf '%s site.test\n' $HOST1 $HOST2 $HOST3 >/root/names
 dnsmasq --no-resolv --no-hosts --addn-hosts=/root/names --listen-address=127.0.0.1 --bind-interfaces --user=root
 echo 'nameserver 127.0.0.1' >/etc/resolv.conf
 
 # used prints the host that the browser is connected to.
 used() { ss -tnpH state established | grep chromium | awk '{print $4}' | cut -d: -f1 | grep -E "^($HOST1|$HOST2|$HOST3)\$" | sort | uniq -c | sort -rn | awk 'NR==1 {print $2}' | grep .; }
-# holder prints the host that has the address that moves.
+# holder prints the host that holds the floating IP address.
 holder() { for host in $HOST1 $HOST2 $HOST3; do ! ssh root@$host ip -4 addr | grep -q "inet $MOVES/" || echo $host; done; }
 one_holder() { [ "$(holder | wc -l)" = 1 ]; }
 with_primary() { one_holder && [ "$(holder)" = "$(primary)" ]; }
@@ -27,8 +28,8 @@ with_primary() { one_holder && [ "$(holder)" = "$(primary)" ]; }
 lead() { [ "$(primary)" = "$1" ] || ssh root@"$1" 'lsnode switchover --data-dir /var/lib/lsnode --to $(hostname)'; }
 wrong=''
 
-# measure NAME URL VICTIM LEAST MOST: the command VICTIM prints the host that goes away. The user's longest
-# wait for a host that restarts must be between LEAST and MOST seconds.
+# measure NAME URL VICTIM LEAST MOST: the command VICTIM prints the host to take down. When that
+# host restarts, the user's longest wait must be between LEAST and MOST seconds.
 measure() {
 	for how in restarts vanishes; do
 		: >/root/seen
@@ -68,17 +69,17 @@ measure "an address that moves with the primary" http://$MOVES/ holder 0 25
 until_true with_primary
 each 'systemctl --quiet disable --now keepalived'
 
-# With one host's address the user waits for as long as the host is away: that shows that it is.
+# Control case: with a single host's address, the user waits for the whole outage.
 measure "one host's address" http://$HOST1/ "echo $HOST1" 25 99
 measure "a name with three addresses" http://site.test/ used 0 25
 
-# A load balancer on a machine of its own.
+# A load balancer on a separate machine.
 snippet haproxy >/root/haproxy.cfg
 haproxy -D -p /root/haproxy.pid -f /root/haproxy.cfg
 measure "a load balancer" http://127.0.0.1/ primary 0 25
 kill "$(cat /root/haproxy.pid)"
 
-# HTTPS beside lsnode.
+# HTTPS terminated by a proxy on each host.
 sh /old/hosts.sh --port 8080=3000 $hosts >/dev/null
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 9 -subj /CN=site.test -addext 'subjectAltName=DNS:site.test' \
 	-keyout /root/site.key -out /root/site.crt 2>/root/said || fail "$(cat /root/said)"

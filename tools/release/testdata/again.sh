@@ -1,10 +1,10 @@
-# Gives hosts.sh again and again: interrupted, with more to do, after the package was removed, and after
-# lsnode was given up. Host 3 has RPM in place of dpkg, as openSUSE does.
+# Reruns hosts.sh after an interruption, with more settings, after the package was removed, and
+# after lsnode was uninstalled completely. Host 3 uses RPM instead of dpkg, as openSUSE does.
 app() { curl -sS --max-time 20 --fail-with-body "$@"; }
 rows() { runs=$1; ssh root@$runs "runuser -u app -- sqlite3 $db 'SELECT count(*) FROM notes'"; }
 has() { [ "$(rows "$1")" = "$2" ]; }
 set_up() { sh /old/hosts.sh --db app=$db --user app --port 3000 --exec 'exec python3 /srv/app/app.py' $hosts; }
-# refused gives a command that has to end with an error, which says something.
+# refused runs a command that must fail with the given message.
 refused() { want=$1; shift; ! said=$("$@" 2>&1) || fail "it says ready: $said"; case $said in *"$want"*) ;; *) fail "no '$want' in: $said" ;; esac; }
 
 each 'useradd --system app; mkdir -p /srv/app && chown app /srv/app'
@@ -53,7 +53,7 @@ for host in $HOST1 $HOST2 $HOST3; do app http://$host:8080/ >/dev/null; done
 status "$(primary)" | tr -d ' \n' | grep -q '"archive":{"url":"file:///backup/lsnode","state":"ok"' || fail "there is no archive: $(status "$(primary)")"
 refused "no file is moved" sh /old/hosts.sh --db more=/srv/app/other.db $hosts
 refused "belongs to root" sh /old/hosts.sh --db etc=/etc/etc.db $hosts
-python3 -m http.server 7070 >/dev/null 2>&1 & # it is no store
+python3 -m http.server 7070 >/dev/null 2>&1 & # not an S3 server
 printf 'AWS_ACCESS_KEY_ID=x\nAWS_SECRET_ACCESS_KEY=y\nAWS_EC2_METADATA_DISABLED=true\n' >env
 refused "in s3://none/x" sh /old/hosts.sh --archive 's3://none/x?endpoint=http://own:7070&region=x&path-style=true' --env env $hosts
 sh /old/hosts.sh --archive file:///backup/lsnode $hosts

@@ -1,6 +1,6 @@
-# Runs the program for ARM in $1, and those that it starts, by emulation: two nodes replicate
-# what this machine's SQLite writes, the archive is restored, and the demo passes. The kernel
-# learns of the emulator for this user namespace only.
+# Runs the ARM binary $1 and its child processes under emulation. Two nodes replicate what the
+# native SQLite writes, the archive is restored, and the demo must pass. The emulator is registered
+# only in this user namespace.
 set -eu
 mount -t binfmt_misc binfmt_misc /proc/sys/fs/binfmt_misc
 printf '%s' ':aarch64:M::\x7fELF\x02\x01\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x02\x00\xb7\x00:\xff\xff\xff\xff\xff\xff\xff\x00\xff\xff\xff\xff\xff\xff\xff\xff\xfe\xff\xff\xff:/usr/bin/qemu-aarch64-static:F' \
@@ -8,7 +8,7 @@ printf '%s' ':aarch64:M::\x7fELF\x02\x01\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00
 ip link set lo up
 lsnode=$1 dir=$2
 cd "$dir"
-# within tries a command for two minutes: emulation is slow.
+# within retries a command for two minutes, because emulation is slow.
 within() {
 	for _ in $(seq 240); do
 		! "$@" >/dev/null 2>&1 || return 0
@@ -17,7 +17,7 @@ within() {
 	echo "FAILED: $*" && tail -n 20 ./*.log && exit 1
 }
 sqlite3 app.db "PRAGMA journal_mode=wal; CREATE TABLE t(i)"
-# One voter elects itself however slow it is.
+# A single voter wins its election no matter how slow it is.
 "$lsnode" run --name n1 --data-dir n1 --db app.db --timing wan --archive "file://$dir/archive" --listen 127.0.0.1:7401 --http 127.0.0.1:7481 >n1.log 2>&1 &
 nodes=$!
 within "$lsnode" health --data-dir n1
@@ -35,5 +35,5 @@ within copied
 # shellcheck disable=SC2086 # two processes
 kill $nodes
 wait
-# Three nodes fail over and come back. Emulated ones need time to renew their leases.
+# Three nodes fail over and recover. Emulated nodes need more time to renew their leases.
 LSNODE_TIMING=wan "$lsnode" demo

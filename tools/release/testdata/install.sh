@@ -1,12 +1,12 @@
-# Runs as root in a Debian of its own, without a network but loopback: installs the package
-# /old.deb, upgrades it to /new.deb while a node runs and is written to, and removes it.
+# Runs as root in a Debian chroot with only loopback networking. Installs /old.deb, upgrades to
+# /new.deb while a node is under write load, and removes the package.
 set -eu
 fail() {
 	echo "FAILED: $*"
 	exit 1
 }
 data=/var/lib/lsnode db=/srv/app/app.db
-# node starts what the unit would start, and waits until it is ready.
+# node starts lsnode as the systemd unit would, and waits until it is ready.
 node() {
 	setsid runuser -u lsnode -- lsnode run --config /etc/lsnode/lsnode.yml >>/tmp/node.log 2>&1 &
 	for _ in $(seq 300); do
@@ -25,12 +25,12 @@ dpkg -i /old.deb
 lsnode config check /etc/lsnode/lsnode.yml
 lsnode extension -o /tmp/lsnode.so && sqlite3 :memory: ".load /tmp/lsnode.so" || fail "SQLite can't load the extension"
 install -d -o lsnode -g lsnode $data /srv/app
-echo "listen: 127.0.0.1:7400" >>/etc/lsnode/lsnode.yml # an edited configuration outlives the upgrade
+echo "listen: 127.0.0.1:7400" >>/etc/lsnode/lsnode.yml # an edited configuration must survive the upgrade
 runuser -u lsnode -- sqlite3 $db "PRAGMA journal_mode=wal; CREATE TABLE t(i INTEGER PRIMARY KEY)"
 node
 [ "$(running)" = '"version":"v1.0.0"' ] || fail "the node says $(running)"
 
-# A writer that counts what was committed, until it is told to stop.
+# Start a writer that counts its commits until it is stopped.
 runuser -u lsnode -- sh -c '
 	n=0
 	while [ ! -e /tmp/stop ]; do

@@ -1,9 +1,10 @@
-# Runs a script beside three Debian hosts with systemd and SSH, as their owner would from another
-# machine. That is a fourth container:
+# Starts three Debian containers with systemd and SSH, and runs a script in a fourth, which plays
+# the operator's machine:
 #
-#   three.sh DEBIAN OLD NEW SCRIPT      DEBIAN is a folder that holds one, OLD and NEW are releases
+#   three.sh DEBIAN OLD NEW SCRIPT      DEBIAN is a root file system; OLD and NEW are release directories
 #
-# SCRIPT runs there, with the releases in /old and /new, HOST1, HOST2 and HOST3, and what is below.
+# SCRIPT can use the releases in /old and /new, the variables HOST1, HOST2 and HOST3, and the
+# helpers below.
 set -eu
 debian=$1 old=$2 new=$3 script=$4
 dir=$(mktemp -d)
@@ -23,13 +24,12 @@ tar -C "$debian" -c . | docker import - $name >/dev/null
 docker network create --internal $name >/dev/null
 ssh-keygen -q -t ed25519 -N '' -f "$dir/key"
 # shellcheck disable=SC2016 # the hosts expand it
-# A host that has /boot-takes is away from the network for so many seconds when it starts.
+# If /boot-takes exists, the host stays off the network for that many seconds at boot.
 away='[ ! -s /boot-takes ] || { ip link set eth0 down; sleep $(cat /boot-takes); ip link set eth0 up; rm /boot-takes; }'
-# systemd of today wants the second kind of control groups, whatever this machine has, and its
-# own part of them.
+# Current systemd requires its own cgroup v2 hierarchy, whichever version this machine uses.
 cgroups='umount -R /sys/fs/cgroup; mount -t cgroup2 cgroup2 /sys/fs/cgroup'
 # shellcheck disable=SC2016
-# What was installed for a script is its own to start.
+# Extra services installed for a script are started by that script, not at boot.
 first='[ -e /booted ] || { touch /booted; mkdir -p /var/log/journal; for one in caddy haproxy keepalived nginx; do ln -sf /dev/null /etc/systemd/system/$one.service; done; }'
 boot="$first; $away; $cgroups; mkdir -p /sys/fs/cgroup/$name-\$HOSTNAME && echo 1 >/sys/fs/cgroup/$name-\$HOSTNAME/cgroup.procs && exec unshare --cgroup sh -c '$cgroups && exec /sbin/init'"
 hosts=''

@@ -1,10 +1,10 @@
-# Sets three hosts up, upgrades them while each is written to, and removes the package.
+# Sets up three hosts, upgrades them under write load, and removes the package.
 each 'useradd --system app'
 sh /old/hosts.sh --db app=$db --user app $hosts
 [ "$(status $HOST1 | grep -c '"voter": true')" = 3 ] || fail "there are not three voters"
 
-# An application on each host writes where it can, counts what was committed, and notes errors:
-# but for those that say where the primary is not there is to be none.
+# On each host an application tries to write, counts its commits and logs errors. The only errors
+# allowed are those that mean the host is not the primary.
 ssh root@"$(primary)" "runuser -u app -- sqlite3 $db 'PRAGMA journal_mode=wal; CREATE TABLE t(host)'" >/dev/null
 each "for _ in \$(seq 100); do ! runuser -u app -- sqlite3 $db 'SELECT 1 FROM t' 2>/dev/null || exit 0; sleep 0.1; done; exit 1"
 each "setsid runuser -u app -- sh -c 'n=0
