@@ -12,6 +12,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/promote"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/walstream"
@@ -27,10 +28,22 @@ type referee struct {
 	open   string                      // the node that may write; guarded by mu
 	epochs map[uint64]string           // the primary of each epoch; guarded by mu
 	acked  map[string][]state.Position // by database; guarded by mu
+
+	openEpoch uint64                   // the epoch in which open may write; guarded by mu
+	deadlines map[uint64]time.Duration // by epoch, if its primary has a guard; guarded by mu
 }
 
 func newReferee(t *testing.T) *referee {
-	return &referee{t: t, epochs: map[uint64]string{}, acked: map[string][]state.Position{}}
+	return &referee{t: t, epochs: map[uint64]string{}, acked: map[string][]state.Position{},
+		deadlines: map[uint64]time.Duration{}}
+}
+
+// guard models the guard process, which fences the primary of an epoch at the last deadline that the primary
+// published, even if the primary is stalled.
+func (r *referee) guard(epoch uint64, deadline time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.deadlines[epoch] = deadline
 }
 
 // enter records that a node may write, and checks that it is the only writer and has every acknowledged
@@ -39,13 +52,16 @@ func (r *referee) enter(node string, epoch uint64, d *disk) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.checkLocked(node, d)
+	if deadline, guarded := r.deadlines[r.openEpoch]; guarded && clock.Now() >= deadline {
+		r.open = ""
+	}
 	if r.open != "" {
 		r.t.Errorf("%s opens for writing in epoch %d while %s is open", node, epoch, r.open)
 	}
 	if other, ok := r.epochs[epoch]; ok {
 		r.t.Errorf("%s is primary in epoch %d as %s was", node, epoch, other)
 	}
-	r.open, r.epochs[epoch] = node, node
+	r.open, r.openEpoch, r.epochs[epoch] = node, epoch, node
 }
 
 func (r *referee) checkLocked(node string, d *disk) {

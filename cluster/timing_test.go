@@ -23,7 +23,8 @@ func newStallable(t *testing.T, quiet time.Duration) *stallable {
 	w.timing = cluster.TimingAuto()
 	configure := func(c *cluster.Config) {
 		c.TimingQuiet = quiet
-		c.LeaseTiming = func(_ uint64, _ time.Duration, timing lease.Timing) {
+		c.LeaseTiming = func(epoch uint64, deadline time.Duration, timing lease.Timing) {
+			w.referee.guard(epoch, deadline) // a stalled node cannot fence itself
 			w.margin.Store(max(w.margin.Load(), int64(timing.Margin)))
 			time.Sleep(time.Duration(w.stall.Swap(0))) // holds the keeper's lock
 		}
