@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -51,9 +52,27 @@ func (c *Cluster) requestSwitchover(ctx context.Context, to string,
 	defer cancel()
 	if _, err := member.AtLeader(ctx, c.Member, "", methodSwitchover, member.IDRequest{ID: target},
 		local); err != nil {
+		if target != "" && c.promotedMeanwhile(ctx, target, err) {
+			return nil
+		}
 		return err
 	}
 	return c.awaitSuccessor(ctx, before.Epoch, target)
+}
+
+// promotedMeanwhile reports whether a switchover failed with err only because another change of primary has
+// promoted the same target. The local state can lag behind that change, so it waits briefly for the state.
+func (c *Cluster) promotedMeanwhile(ctx context.Context, target string, err error) bool {
+	wait := c.Timing().Lease + preferredWait // a change of primary may be in progress
+	switch {
+	case errors.Is(err, member.ErrIsPrimary): // the target itself has responded
+		wait = c.Patience()
+	case !member.Retryable(err) || errors.Is(err, member.ErrUnreachable):
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	return c.Await(ctx, func(s *state.State) bool { return s.Primary.Node == target }) == nil
 }
 
 // awaitSuccessor blocks until the local state has a primary with a higher epoch. It fails if that is not

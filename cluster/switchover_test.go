@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -145,4 +146,31 @@ func TestSoleVoterCantSwitchOver(t *testing.T) {
 	if err := n.c.Switchover(timeoutCtx(t), ""); !errors.Is(err, cluster.ErrSoleVoter) {
 		t.Errorf("switch over: %v", err)
 	}
+}
+
+// Switchovers to the same node all succeed, although only one of them changes the primary.
+func TestConcurrentSwitchoversToOneNode(t *testing.T) {
+	t.Parallel()
+	w := newTestCluster(t)
+	first := w.add("n1", nil)
+	bootstrapApp(w, first)
+	for _, name := range []string{"n2", "n3"} {
+		w.add(name, nil).start(first.c.Address())
+	}
+	w.awaitVoters(3)
+	target := w.nodes[1]
+	if w.primary() == target {
+		target = first
+	}
+	var requests sync.WaitGroup
+	for _, n := range w.nodes {
+		requests.Go(func() {
+			if err := n.c.Switchover(t.Context(), target.name); err != nil {
+				t.Errorf("on %s: %v", n.name, err)
+			} else if got := n.c.State().Primary.Node; got != target.id {
+				t.Errorf("on %s: %s is primary", n.name, n.c.NameOf(got))
+			}
+		})
+	}
+	requests.Wait()
 }
