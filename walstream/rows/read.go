@@ -16,7 +16,8 @@ func (t *Tracker) Tables() []*Table {
 }
 
 // Read calls each for every row of table, until each returns false or an error. Rowid tables are read in
-// rowid order, starting after *after if after is not nil.
+// rowid order, starting after *after if after is not nil. [Tracker.ReadByKey] can resume a WITHOUT ROWID
+// table.
 func (t *Tracker) Read(p Pages, table *Table, after *int64,
 	each func(rowid int64, row []Value) (more bool, err error)) error {
 	s, err := openState(p, t.pageSize)
