@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 
 	"github.com/lsnode/lsnode/walstream/durable"
 )
@@ -41,11 +42,14 @@ func LoadToken(path string) (t Token, err error) {
 	if err != nil {
 		return Token{}, fmt.Errorf("read token: %w", err)
 	}
-	if t, err = ParseToken(string(text)); err != nil {
+	if t, err = ParseToken(tokenFileNoise.ReplaceAllString(string(text), "")); err != nil {
 		return Token{}, fmt.Errorf("read %s: %w", path, err)
 	}
 	return t, nil
 }
+
+// tokenFileNoise matches what an editor or an operator may add to a token file: a byte order mark and comments.
+var tokenFileNoise = regexp.MustCompile(`^\x{FEFF}|#.*`)
 
 // SaveToken durably writes the token to a data directory with mode 0600. It succeeds if the same token is
 // already there. A different token is not replaced, and the error wraps [fs.ErrExist].

@@ -132,6 +132,12 @@ func TestTokenFile(t *testing.T) {
 	if err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("mode is %v, %v", info.Mode(), err)
 	}
+	if err := os.WriteFile(path, []byte("\uFEFF# production\r\n"+token.Reveal()+"\t# since May"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if edited, err := secure.LoadToken(path); err != nil || !edited.Equal(token) {
+		t.Errorf("with a byte order mark and comments: %v, %v", edited, err)
+	}
 	if err := secure.SaveToken(dir, token); err != nil {
 		t.Errorf("save the same: %v", err)
 	}

@@ -1,14 +1,15 @@
 package api
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"crypto/subtle"
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"net/http"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -142,8 +143,8 @@ const (
 	maxTokenFile = 64 << 10
 )
 
-// ReadTokens reads a file with one token per line. It skips empty lines and lines that start with #. A file
-// without any token is an error.
+// ReadTokens reads a file with one token per line. It skips empty lines and comments. A file without any token
+// is an error.
 func ReadTokens(path string) (tokens []string, err error) {
 	err = eachToken(path, "--for-http", func(line string) error {
 		tokens = append(tokens, line)
@@ -152,7 +153,26 @@ func ReadTokens(path string) (tokens []string, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(tokens) == 0 {
+		return nil, fmt.Errorf("read tokens: %s has no token: lsnode token new --for-http makes one", path)
+	}
 	return tokens, nil
+}
+
+// tokenComment matches a comment in a line of a token file. A # inside a token does not start one.
+var tokenComment = regexp.MustCompile(`(^|\s)#.*`)
+
+// tokenLines yields the numbers and contents of the non-empty lines of a token file, without byte order marks,
+// comments and surrounding white space.
+func tokenLines(body []byte) iter.Seq2[int, string] {
+	return func(yield func(int, string) bool) {
+		for i, line := range strings.Split(string(body), "\n") {
+			line = strings.TrimSpace(strings.TrimPrefix(line, "\uFEFF"))
+			if line = strings.TrimSpace(tokenComment.ReplaceAllString(line, "")); line != "" && !yield(i+1, line) {
+				return
+			}
+		}
+	}
 }
 
 // eachToken calls add for each line of a token file that is neither empty nor a comment. createFlag is the
@@ -175,19 +195,10 @@ func eachToken(path, createFlag string, add func(line string) error) (err error)
 	if len(body) > maxTokenFile {
 		return fmt.Errorf("%s is larger than %d bytes: is it another file?", path, maxTokenFile)
 	}
-	found := false
-	for i, text := range bytes.Split(body, []byte("\n")) {
-		line := strings.TrimSpace(string(text))
-		if line == "" || strings.HasPrefix(line, "#") {
-			continue
-		}
+	for number, line := range tokenLines(body) {
 		if err := add(line); err != nil { // the error must not reveal the token
-			return fmt.Errorf("%s:%d: %w: lsnode token new %s makes one", path, i+1, err, createFlag)
+			return fmt.Errorf("%s:%d: %w: lsnode token new %s makes one", path, number, err, createFlag)
 		}
-		found = true
-	}
-	if !found {
-		return fmt.Errorf("%s has no token: lsnode token new %s makes one", path, createFlag)
 	}
 	return nil
 }

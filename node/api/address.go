@@ -136,13 +136,19 @@ func DialAddress(address string) (string, error) {
 	return net.JoinHostPort(host, port), nil
 }
 
-// ReadToken reads the cluster token from a file and trims surrounding white space.
+// ReadToken reads the cluster token from a file. It ignores white space, comments and a byte order mark.
 func ReadToken(path string) (string, error) {
 	body, err := os.ReadFile(path)
 	if err != nil {
 		return "", fmt.Errorf("read token: %w", err)
 	}
-	token := strings.TrimSpace(string(body))
+	var token string
+	for number, line := range tokenLines(body) {
+		if token != "" {
+			return "", fmt.Errorf("read token: %s:%d: the file must contain only one token", path, number)
+		}
+		token = line
+	}
 	if token == "" {
 		return "", fmt.Errorf("read token: %s is empty", path)
 	}

@@ -26,13 +26,8 @@ const (
 
 // events streams this node's events as server-sent events. The stream starts after the event given by the
 // Last-Event-ID header or ?since=, and otherwise with the next event. ?types= selects event types, and
-// ?tables= omits commits that touched none of the listed tables. With ?changes=, it streams row changes
-// instead.
+// ?tables= omits commits that touched none of the listed tables.
 func (s *Server) events(w http.ResponseWriter, r *http.Request) {
-	if r.URL.Query().Has("changes") {
-		s.requireAuth(needCluster, http.HandlerFunc(s.changes)).ServeHTTP(w, r)
-		return
-	}
 	if s.cfg.Events == nil {
 		notFound(w, r)
 		return

@@ -170,12 +170,10 @@ func TestRevokedTokenEndsRequests(t *testing.T) {
 	}
 	const ownToken = "lsh1-a-token-of-this-node"
 	own := Tokens{Admin: []string{ownToken}, Read: []string{readToken},
-		SQL: SQLTokens{{token: digests([]string{ownToken})[0], rules: []sqlRule{{pattern: "*", write: true}}}}}
+		SQL: SQLTokens{{token: digests([]string{ownToken})[0],
+			rules: []sqlRule{{pattern: "*", write: true}, {pattern: "app", changes: true}}}}}
 	for name, send := range requests {
 		for how, token := range map[string]string{"rotated": testToken, "removed": ownToken} {
-			if name == "changes" && token != testToken {
-				continue // only the cluster token opens it
-			}
 			t.Run(name+" "+how, func(t *testing.T) {
 				n := newRotatingNode(t, 0)
 				n.server.cfg.Access.Set(own)

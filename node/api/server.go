@@ -128,6 +128,7 @@ type route struct {
 	auth      authLevel
 	handler   http.HandlerFunc
 	bodyLimit int64 // request body limit in bytes; default maxBody
+	changes   bool  // ?changes= selects the change stream, which has its own authorization
 }
 
 // routes returns the complete list of endpoints that [Server.Handler] serves.
@@ -140,7 +141,7 @@ func (s *Server) routes() []route {
 		{path: "/replica", methods: read, auth: needNothing, handler: s.replica},
 		{path: "/metrics", methods: read, auth: needRead, handler: s.cfg.Metrics.ServeHTTP},
 		{path: "/v1/status", methods: read, auth: needRead, handler: s.status},
-		{path: "/v1/events", methods: read, auth: needRead, handler: s.events},
+		{path: "/v1/events", methods: read, auth: needRead, handler: s.events, changes: true},
 		{path: "/v1/history", methods: read, auth: needRead, handler: s.history},
 		{path: "/v1/overview", methods: read, auth: needRead, handler: s.overview},
 		{path: "/v1/databases/{name}/wait", methods: read, auth: needRead, handler: s.wait},
@@ -171,7 +172,11 @@ func (s *Server) routes() []route {
 func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
 	for _, e := range s.routes() {
-		mux.Handle(e.path, limitBody(allowMethods(s.requireAuth(e.auth, e.handler), e.methods...), cmp.Or(e.bodyLimit, maxBody)))
+		h := s.requireAuth(e.auth, e.handler)
+		if e.changes {
+			h = s.routeChanges(h)
+		}
+		mux.Handle(e.path, limitBody(allowMethods(h, e.methods...), cmp.Or(e.bodyLimit, maxBody)))
 	}
 	mux.Handle("/", limitBody(http.HandlerFunc(notFound), maxBody))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

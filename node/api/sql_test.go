@@ -105,13 +105,17 @@ func TestSQLTokens(t *testing.T) {
 
 func TestSQLTokenFiles(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                                       "no token",
-		"a-token-that-is-long-enough":            "opens nothing",
-		"a-token-that-is-long-enough app":        "DATABASE:read",
-		"a-token-that-is-long-enough app:admin":  "DATABASE:read",
-		"a-token-that-is-long-enough [:read":     "DATABASE:read",
-		"short app:read":                         "5 characters",
-		"a-token-that-is-long-enough app:write ": "",
+		"": "",
+		"\uFEFF# a\r\na-token-that-is-long-enough\tapp:read\t# b\r\n":             "",
+		"a-token-that-is-long-enough app:read another-long-enough-token":          "field 3",
+		"a-token-that-is-long-enough app:readanother-long-enough-token app:write": "field 2",
+		"a-token-that-is-long-enough # app:read":                                  "opens nothing",
+		"a-token-that-is-long-enough":                                             "opens nothing",
+		"a-token-that-is-long-enough app":                                         "DATABASE:read",
+		"a-token-that-is-long-enough app:admin":                                   "DATABASE:read",
+		"a-token-that-is-long-enough [:read":                                      "DATABASE:read",
+		"short app:read":                                                          "5 characters",
+		"a-token-that-is-long-enough app:write ":                                  "",
 	} {
 		file := filepath.Join(t.TempDir(), "sql")
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {

@@ -6,11 +6,14 @@ import (
 	"fmt"
 	"net/http"
 	"path"
+	"slices"
 	"strings"
+	"unicode"
 )
 
-// SQLTokens lists the SQL tokens and the databases that each may access. An SQL token authorizes only SQL.
-// Conversely, admin and read tokens do not authorize SQL, because they were not issued for access to data.
+// SQLTokens lists the tokens that grant access to the contents of particular databases: by SQL, or as a stream of
+// row changes. Such a token authorizes nothing else. Conversely, admin and read tokens authorize neither, because
+// they were not issued for access to data.
 type SQLTokens []sqlToken
 
 type sqlToken struct {
@@ -22,67 +25,114 @@ type sqlToken struct {
 type sqlRule struct {
 	pattern string // in path.Match syntax, such as shop--*
 	write   bool
+	// changes grants the change stream instead of SQL. SQL access does not imply it, because the stream also
+	// reveals deleted rows and earlier values.
+	changes bool
 }
 
 // ReadSQLTokens reads a file with lines such as
 //
 //	TOKEN app:write shop--*:read
+//	TOKEN app:changes # the search indexer
 //
-// If file is empty, it returns no tokens.
+// If file is empty, it returns no tokens. The file itself may have no tokens, so that the last one can be revoked.
 func ReadSQLTokens(file string) (all SQLTokens, err error) {
 	if file == "" {
 		return nil, nil
 	}
 	err = eachToken(file, "--for-sql DATABASE:read", func(line string) error {
-		token, rest, _ := strings.Cut(line, " ")
-		one := sqlToken{token: sha256.Sum256([]byte(token))}
-		for _, text := range strings.Fields(rest) {
+		fields := strings.Fields(line)
+		one := sqlToken{token: sha256.Sum256([]byte(fields[0]))}
+		for i, text := range fields[1:] {
 			rule, err := parseSQLRule(text)
 			if err != nil {
-				return err
+				return fmt.Errorf("field %d: %w", i+2, err) // the field may be another token, so do not quote it
 			}
 			one.rules = append(one.rules, rule)
 		}
 		if len(one.rules) == 0 {
-			return errors.New("a token that opens nothing: want TOKEN DATABASE:read or TOKEN DATABASE:write")
+			return errors.New("a token that opens nothing: want TOKEN DATABASE:read, :write or :changes")
 		}
 		all = append(all, one)
-		return checkToken(token)
+		return checkToken(fields[0])
 	})
 	return all, err
 }
 
 func parseSQLRule(text string) (sqlRule, error) {
 	pattern, mode, _ := strings.Cut(text, ":")
-	if _, err := path.Match(pattern, ""); err != nil || pattern == "" || mode != "read" && mode != "write" {
-		return sqlRule{}, fmt.Errorf("%q: want DATABASE:read or DATABASE:write, where * stands for any text", text)
+	_, err := path.Match(pattern, "")
+	oneField := pattern != "" && pattern[0] != '#' && !strings.ContainsFunc(pattern, unicode.IsSpace)
+	if err != nil || !oneField || mode != "read" && mode != "write" && mode != "changes" {
+		return sqlRule{}, errors.New("want DATABASE:read, DATABASE:write or DATABASE:changes, where * matches any text")
 	}
-	return sqlRule{pattern: pattern, write: mode == "write"}, nil
+	return sqlRule{pattern: pattern, write: mode == "write", changes: mode == "changes"}, nil
 }
 
-// CheckSQLRules returns an error for the first rule that is not a valid DATABASE:read or DATABASE:write.
+// CheckSQLRules returns an error for the first rule that is not a valid DATABASE:read, DATABASE:write or
+// DATABASE:changes.
 func CheckSQLRules(rules []string) error {
 	for _, text := range rules {
 		if _, err := parseSQLRule(text); err != nil {
-			return err
+			return fmt.Errorf("%q: %w", text, err)
 		}
 	}
 	return nil
 }
 
-// permissions reports whether a token may read and write a database.
-func (t SQLTokens) permissions(token digest, database string) (read, write bool) {
+// matching returns the rules of a token that apply to a database.
+func (t SQLTokens) matching(token digest, database string) (rules []sqlRule) {
 	for _, one := range t {
 		if !token.in([]digest{one.token}) {
 			continue
 		}
 		for _, rule := range one.rules {
 			if fits, _ := path.Match(rule.pattern, database); fits {
-				read, write = true, write || rule.write
+				rules = append(rules, rule)
 			}
 		}
 	}
+	return rules
+}
+
+// permissions reports whether a token may read and write a database by SQL.
+func (t SQLTokens) permissions(token digest, database string) (read, write bool) {
+	for _, rule := range t.matching(token, database) {
+		read, write = read || !rule.changes, write || rule.write
+	}
 	return read, write
+}
+
+// grantsChanges reports whether a token may follow the row changes of a database.
+func (t SQLTokens) grantsChanges(token digest, database string) bool {
+	return slices.ContainsFunc(t.matching(token, database), func(rule sqlRule) bool { return rule.changes })
+}
+
+// routeChanges serves requests with ?changes=DATABASE and passes all others to next. A change stream requires the
+// cluster token or a token with DATABASE:changes, but no read token, and ends when the token loses that right.
+// The rejection is the same whether or not the database exists.
+func (s *Server) routeChanges(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		query := r.URL.Query()
+		if !query.Has("changes") {
+			next.ServeHTTP(w, r)
+			return
+		}
+		sum, given := bearer(r)
+		valid := func() bool {
+			return s.authorized(needCluster, sum, given) ||
+				given && s.cfg.Access.current().sql.grantsChanges(sum, query.Get("changes"))
+		}
+		if !valid() {
+			w.Header().Set("WWW-Authenticate", `Bearer realm="lsnode"`)
+			writeError(w, http.StatusUnauthorized, r.URL.Path+": row changes require the header Authorization: Bearer TOKEN, "+
+				"on this host too, with the cluster's token or one that has DATABASE:changes in --http-sql-token-file")
+			return
+		}
+		ctx, done := s.cfg.Access.whileValid(r.Context(), valid)
+		defer done()
+		s.changes(w, r.WithContext(ctx))
+	})
 }
 
 // authorizeSQL checks the request's token and sets q.Database and q.Write. The cluster token has full

@@ -166,6 +166,7 @@ var examples = map[string][]example{
 		{"lsnode token new -o token", "into a file, to copy it to every host"},
 		{"lsnode token new --for-http -o readers", "for --http-read-token-file"},
 		{"lsnode token new --for-sql app:write -o /etc/lsnode/sql", "for a SQL client, to --http-sql-token-file"},
+		{"lsnode token new --for-changes app -o /etc/lsnode/sql", "for a consumer of row changes, to the same file"},
 	},
 	"token rotate": {
 		{"lsnode token rotate --data-dir /var/lib/lsnode", "on any node; the new token is in the data dir of each then"},

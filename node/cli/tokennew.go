@@ -9,18 +9,23 @@ import (
 
 type tokenNewCmd struct {
 	jsonFlag
-	HTTP   bool     `name:"for-http" help:"Make one for the endpoints: for a file of --http-admin-token-file or --http-read-token-file."`
-	SQL    []string `name:"for-sql" help:"Make one that opens databases for SQL clients, as in app:write or 'shop--*:read', and add it to the file of -o, which is for --http-sql-token-file." placeholder:"DATABASE:MAY"`
-	Output string   `short:"o" help:"Write it to this file, which only its owner can read; a token that is there already stays. Default: show it." placeholder:"FILE"`
+	HTTP    bool     `name:"for-http" help:"Make one for the endpoints: for a file of --http-admin-token-file or --http-read-token-file."`
+	SQL     []string `name:"for-sql" help:"Make one that opens databases for SQL clients, as in app:write or 'shop--*:read', and add it to the file of -o, which is for --http-sql-token-file." placeholder:"DATABASE:MAY"`
+	Changes []string `name:"for-changes" help:"Create a token that may only follow the row changes of this database, and add it to the file of -o, which is for --http-sql-token-file." placeholder:"DATABASE"`
+	Output  string   `short:"o" help:"Write it to this file, which only its owner can read; a token that is there already stays. Default: show it." placeholder:"FILE"`
 }
 
-// addSQL adds a new SQL token to the -o file. It also prints the token, because the user has to pass it to
-// a client.
+// addSQL adds a new token for SQL or row changes to the -o file. It also prints the token, because the user has
+// to pass it to a client.
 func (c *tokenNewCmd) addSQL(a *app) error {
 	if c.Output == "" || c.HTTP {
-		return usagef("--for-sql needs the file to which the token is added, as -o, and no --for-http")
+		return usagef("--for-sql and --for-changes need the file to which the token is added, as -o, and no --for-http")
 	}
-	token, err := config.AddSQLToken(c.Output, c.SQL)
+	rules := c.SQL
+	for _, database := range c.Changes {
+		rules = append(rules, database+":changes")
+	}
+	token, err := config.AddSQLToken(c.Output, rules)
 	if err != nil {
 		return err
 	}
@@ -33,7 +38,7 @@ func (c *tokenNewCmd) Run(a *app) error {
 	if c.HTTP {
 		fresh, ensure = node.NewHTTPToken, node.EnsureHTTPToken
 	}
-	if len(c.SQL) > 0 {
+	if len(c.SQL)+len(c.Changes) > 0 {
 		return c.addSQL(a)
 	}
 	if c.Output == "" {

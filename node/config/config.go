@@ -133,8 +133,8 @@ type Config struct {
 	// is set, reading requires a token; by default it does not.
 	HTTPAdminTokenFile, HTTPReadTokenFile string
 	// HTTPSQLTokenFile contains tokens that grant SQL access to databases. Each line is "TOKEN DATABASE:read"
-	// or "TOKEN DATABASE:write", where * in DATABASE matches any text. By default there are no such tokens, and
-	// SQL requires the cluster token.
+	// or "TOKEN DATABASE:write", where * in DATABASE matches any text. "TOKEN DATABASE:changes" grants the
+	// stream of row changes instead. By default there are no such tokens, and both require the cluster token.
 	HTTPSQLTokenFile string
 	// SQLIdle limits how long an SQL client's transaction may be idle after it has written. SQLTime limits the
 	// total duration of such a transaction or of a single write. Both matter because the application on the

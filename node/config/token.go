@@ -48,16 +48,34 @@ func AddSQLToken(path string, opens []string) (token string, err error) {
 	if err := api.CheckSQLRules(opens); err != nil {
 		return "", err
 	}
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return "", fmt.Errorf("make token: %w", err)
 	}
 	token = NewHTTPToken()
-	_, writeErr := f.WriteString(token + " " + strings.Join(opens, " ") + "\n")
-	if err := errors.Join(writeErr, f.Sync(), f.Close()); err != nil {
+	if err := errors.Join(appendLine(f, token+" "+strings.Join(opens, " ")), f.Sync(), f.Close()); err != nil {
 		return "", fmt.Errorf("write token: %w", err)
 	}
 	return token, nil
+}
+
+// appendLine appends a line to f. It first ends the last line if that has no newline.
+func appendLine(f *os.File, line string) error {
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	if info.Size() > 0 {
+		var last [1]byte
+		if _, err := f.ReadAt(last[:], info.Size()-1); err != nil {
+			return err
+		}
+		if last[0] != '\n' {
+			line = "\n" + line
+		}
+	}
+	_, err = f.WriteString(line + "\n")
+	return err
 }
 
 // ensureTokenFile writes token to a new file that only its owner can read. If the file exists, it calls
