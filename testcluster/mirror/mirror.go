@@ -141,8 +141,7 @@ func (m *Mirror) At() walstream.Position { return m.at }
 // mirror's state.
 func (m *Mirror) Apply(c api.Change) error {
 	m.lastID = c.ID
-	if at, err := walstream.ParseBookmark(strings.Join(strings.SplitN(c.ID, "-", 3)[:2], "-")); err == nil &&
-		(strings.Count(c.ID, "-") == 1) {
+	if at, err := walstream.ParseBookmark(c.ID); err == nil { // only the end of a transaction has a bookmark as its ID
 		m.at = at
 	}
 	var e event
