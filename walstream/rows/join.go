@@ -206,94 +206,70 @@ func (c *comparison) diffRow(a, b *cell, was *Table) error {
 	return c.emit(e)
 }
 
-// cellPair locates a row in the new and the old tree. old is zero for an inserted row.
-type cellPair struct{ now, old item }
-
-// joinByKey compares the rows of a WITHOUT ROWID table and emits deletions first. It uses a hash join,
-// which needs no knowledge of collations but holds the keys of all unpruned old rows in memory.
+// joinByKey compares the rows of a WITHOUT ROWID table and emits deletions first. It reads the rows twice:
+// once for their keys, and again after a matcher has paired them.
 func (c *comparison) joinByKey(a, b *cursor, was *Table) error {
-	key := func(s *dbState, t *Table, from []int, row *cell) (string, error) {
-		record, err := s.record(*row, func(uint32, uint32) {})
-		if err != nil {
-			return "", err
-		}
-		values, err := t.row(s.text, row.rowid, record)
-		if err != nil {
-			return "", err
-		}
-		if from != nil {
-			values = remapRow(values, c.newTable, from)
-		}
-		return c.newTable.rowKey(values), nil
-	}
-	byKey := map[string]int{}
-	var olds []item
-	var found []bool
-	err := a.step()
-	for ; err == nil && a.ok; err = a.step() {
-		k, err := key(c.before, was, c.from, &a.row)
-		if err != nil {
-			return err
-		}
-		byKey[k] = len(olds)
-		olds, found = append(olds, item{a.node.no, int32(a.next - 1)}), append(found, false)
-	}
-	if err != nil {
+	m := newMatcher(c.TempDir)
+	defer m.close()
+	if err := c.addKeys(m, a, was, false); err != nil {
 		return err
 	}
-	var rows []cellPair
-	for err = b.step(); err == nil && b.ok; err = b.step() {
-		c.Stats.Rows++
-		k, err := key(c.after, c.newTable, nil, &b.row)
-		if err != nil {
-			return err
-		}
-		p := cellPair{now: item{b.node.no, int32(b.next - 1)}}
-		if i, ok := byKey[k]; ok && !found[i] {
-			p.old, found[i] = olds[i], true
-		}
-		rows = append(rows, p)
-	}
-	if err != nil {
+	if err := c.addKeys(m, b, c.newTable, true); err != nil {
 		return err
 	}
-	for i, it := range olds {
-		if found[i] {
-			continue
-		}
-		row, err := c.before.cellAt(it)
-		if err == nil {
-			err = c.diffRow(row, nil, was)
-		}
+	return m.pairs(newOrder, func(oldRef, newRef uint64) error {
+		old, err := a.cellAt(oldRef)
 		if err != nil {
 			return err
 		}
-	}
-	for _, p := range rows {
-		now, err := c.after.cellAt(p.now)
+		now, err := b.cellAt(newRef)
 		if err != nil {
 			return err
 		}
-		var old *cell
-		if p.old.page != 0 {
-			if old, err = c.before.cellAt(p.old); err != nil {
-				return err
-			}
-		}
-		if err := c.diffRow(old, now, was); err != nil {
-			return err
-		}
-	}
-	return nil
+		return c.diffRow(old, now, was)
+	})
 }
 
-func (s *dbState) cellAt(i item) (*cell, error) {
-	n, err := s.node(i.page)
-	if err != nil {
-		return nil, err
+// addKeys adds the key of each remaining row of a cursor over table to m.
+func (c *comparison) addKeys(m *matcher, rows *cursor, table *Table, isNew bool) error {
+	for {
+		if err := rows.step(); err != nil || !rows.ok {
+			return err
+		}
+		record, err := rows.record(rows.row, func(uint32, uint32) {})
+		if err != nil {
+			return err
+		}
+		values, err := table.row(rows.text, 0, record)
+		if err != nil {
+			return err
+		}
+		if isNew {
+			c.Stats.Rows++
+		} else if c.from != nil {
+			values = remapRow(values, c.newTable, c.from)
+		}
+		if err := m.add(c.newTable.rowKey(values), isNew, rows.ref()); err != nil {
+			return err
+		}
 	}
-	row, err := s.cell(&n, int(i.cell))
-	return &row, err
+}
+
+// ref returns a nonzero reference to the current row: its page number and cell index.
+func (c *cursor) ref() uint64 { return uint64(c.node.no)<<32 | uint64(c.next-1) }
+
+// cellAt returns the cell for a reference from ref, or nil for the reference 0. It ends the iteration.
+func (c *cursor) cellAt(ref uint64) (_ *cell, err error) {
+	if ref == 0 {
+		return nil, nil
+	}
+	if no := uint32(ref >> 32); c.node.no != no {
+		if c.node, err = c.dbState.node(no); err != nil {
+			return nil, err
+		}
+	}
+	c.row, err = c.cell(&c.node, int(uint32(ref)))
+	return &c.row, err
 }
 
 // renumbered reports whether the only difference is that the rows were given the rowids 1, 2, 3 and so on.

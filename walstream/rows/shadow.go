@@ -1,0 +1,105 @@
+package rows
+
+import (
+	"regexp"
+	"strings"
+)
+
+// shadowSuffixes matches, for each known module, the name suffixes of the shadow tables in which its
+// virtual tables may store their content. A nil entry means that the module has no shadow tables.
+var shadowSuffixes = map[string]*regexp.Regexp{
+	"fts3":      regexp.MustCompile(`^(content|segments|segdir|stat)$`),
+	"fts4":      regexp.MustCompile(`^(content|segments|segdir|docsize|stat)$`),
+	"fts5":      regexp.MustCompile(`^(data|idx|content|docsize|config)$`),
+	"rtree":     rtreeSuffixes,
+	"rtree_i32": rtreeSuffixes,
+	"geopoly":   rtreeSuffixes,
+	"spellfix1": regexp.MustCompile(`^vocab$`),
+	// sqlite-vec
+	"vec0": regexp.MustCompile(`^(info|chunks|rowids|auxiliary|(vector_chunks|metadatachunks|metadatatext)\d\d)$`),
+
+	"fts3tokenize": nil, "fts4aux": nil, "fts5vocab": nil, "dbstat": nil, "csv": nil, "zipfile": nil,
+}
+
+var rtreeSuffixes = regexp.MustCompile(`^(node|parent|rowid)$`)
+
+// IsShadowTable reports whether table may be a shadow table of the virtual table with the given name and
+// CREATE statement. Only the virtual table's module may write a shadow table. For an unknown module, every
+// name that starts with the virtual table's name and "_" counts.
+func IsShadowTable(virtual, sql, table string) bool {
+	shadow, _ := shadowTable(virtual, sql, table)
+	return shadow
+}
+
+// isShadowTable reports whether table is certainly a shadow table of a virtual table in s. The tables of an
+// unknown module count as ordinary: reporting too much is better than hiding an application's table.
+func (s *schema) isShadowTable(table string) bool {
+	if !strings.Contains(table, "_") {
+		return false
+	}
+	for _, o := range s.objects {
+		if !o.virtual() {
+			continue
+		}
+		if shadow, certain := shadowTable(o.name, o.sql, table); shadow && certain {
+			return true
+		}
+	}
+	return false
+}
+
+// shadowTable is like IsShadowTable, and also reports whether the result is more than a guess.
+func shadowTable(virtual, sql, table string) (shadow, certain bool) {
+	suffix, ok := strings.CutPrefix(Fold(table), Fold(virtual)+"_")
+	if !ok {
+		return false, true
+	}
+	module, options := parseVirtualTable(sql)
+	suffixes, known := shadowSuffixes[module]
+	if !known {
+		return true, false
+	}
+	return suffixes != nil && suffixes.MatchString(suffix) && !optionOmits(module, options, suffix), true
+}
+
+// optionOmits reports whether the options of a full-text table prevent the creation of the shadow table
+// with the given suffix. The name is then free, and is a natural choice for an external content table.
+func optionOmits(module string, options map[string]string, suffix string) bool {
+	_, external := options["content"]
+	switch module + " " + suffix {
+	case "fts4 content":
+		return external
+	case "fts4 docsize":
+		return options["matchinfo"] == "fts3"
+	case "fts5 content":
+		return external && (options["content"] != "" || options["contentless_unindexed"] != "1")
+	case "fts5 docsize":
+		return options["columnsize"] == "0"
+	}
+	return false
+}
+
+// parseVirtualTable returns the module of a CREATE VIRTUAL TABLE statement and its arguments of the form
+// name=value, all folded. The module is empty if the statement cannot be parsed.
+func parseVirtualTable(sql string) (module string, options map[string]string) {
+	all, _ := tokens(sql)
+	for len(all) > 0 && !all[0].is("using") {
+		all = all[1:]
+	}
+	if len(all) < 2 {
+		return "", nil
+	}
+	options = map[string]string{}
+	arguments, _, _ := inner(all[2:])
+	for _, argument := range split(arguments) {
+		if len(argument) < 2 || argument[1].kind != '=' {
+			continue
+		}
+		value := ""
+		if len(argument) > 2 {
+			value = argument[2].text
+		}
+		options[Fold(argument[0].text)] = Fold(value)
+	}
+	return Fold(all[1].text), options
+}
