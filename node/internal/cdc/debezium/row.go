@@ -32,15 +32,17 @@ func (s *Source) AppendRow(b []byte, e *rows.Event) []byte {
 	b = appendKey(b, e.Table, e.Rowid, known)
 	b = s.append(append(b, `,"source":`...), e.Table.Name)
 	if e.After == nil {
-		after.coded = before.coded
+		after.forms = before.forms
+	} else if e.Before == nil {
+		before.forms = after.forms
 	}
-	if len(after.coded) > 0 {
-		b = appendNames(append(b, `,"base64":`...), after.coded)
-	}
-	if e.Before != nil && string(appendNames(nil, before.coded)) != string(appendNames(nil, after.coded)) {
-		b = appendNames(append(b, `,"base64_before":`...), before.coded)
-	}
-	return append(b, '}')
+	return s.appendTime(append(appendForms(b, before.forms, after.forms), '}'))
+}
+
+// appendTime appends the envelope's own "ts_ms". Debezium puts the time of processing there. This package
+// repeats the commit time, so that every node produces the same bytes.
+func (s *Source) appendTime(b []byte) []byte {
+	return strconv.AppendInt(append(b, `,"ts_ms":`...), s.Time.UnixMilli(), 10)
 }
 
 // AppendOrder closes a row event, adding its sequence numbers within the transaction and within its table.
@@ -69,7 +71,7 @@ func (s *Source) append(b []byte, table string) []byte {
 type image struct {
 	t     *rows.Table
 	row   []rows.Value
-	coded []string // names of the base64-encoded columns
+	forms []columnForm // the columns whose form is not zero
 }
 
 func (m *image) append(b []byte) []byte {
@@ -82,9 +84,9 @@ func (m *image) append(b []byte) []byte {
 			b = append(b, ',')
 		}
 		b = append(appendText(b, m.t.Columns[i].Name), ':')
-		coded := false
-		if b, coded = appendValue(b, v); coded {
-			m.coded = append(m.coded, m.t.Columns[i].Name)
+		var f form
+		if b, f = appendValue(b, v); f != (form{}) {
+			m.forms = append(m.forms, columnForm{m.t.Columns[i].Name, f})
 		}
 	}
 	return append(b, '}')

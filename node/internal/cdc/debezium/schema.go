@@ -1,7 +1,12 @@
 package debezium
 
 import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/lsnode/lsnode/walstream/rows"
 )
@@ -24,7 +29,29 @@ func (s *Source) AppendSchema(b []byte, e *rows.Event) []byte {
 	if e.Op != rows.TableDropped {
 		b = appendTable(append(b, `,"table":`...), t)
 	}
-	return append(b, `}]}`...)
+	return append(s.appendTime(append(b, `}]`...)), '}')
+}
+
+// IsDrop reports whether a schema event drops its table. The text it searches for cannot occur in a JSON
+// string, where quotes are escaped.
+func IsDrop(event []byte) bool {
+	return bytes.Contains(event, []byte(`"tableChanges":[{"type":"DROP"`))
+}
+
+// DropInstead returns a schema event that drops table, with the same origin as the given schema event.
+func DropInstead(event []byte, table string) ([]byte, error) {
+	var e struct {
+		Source struct {
+			DB            string
+			TXID, Commits uint64
+			Time          int64 `json:"ts_ms"`
+		}
+	}
+	if err := json.Unmarshal(event, &e); err != nil {
+		return nil, fmt.Errorf("decode a schema event: %w", err)
+	}
+	s := Source{Database: e.Source.DB, TXID: e.Source.TXID, Commits: e.Source.Commits, Time: time.UnixMilli(e.Source.Time)}
+	return s.AppendSchema(nil, &rows.Event{Op: rows.TableDropped, Table: &rows.Table{Name: table}}), nil
 }
 
 // appendTable appends a table's primary key and column definitions.
@@ -42,7 +69,10 @@ func appendTable(b []byte, t *rows.Table) []byte {
 		b = appendText(append(b, `{"name":`...), c.Name)
 		b = appendText(append(b, `,"typeName":`...), c.Type)
 		b = strconv.AppendInt(append(b, `,"position":`...), int64(i+1), 10)
-		b, _ = appendValue(append(b, `,"defaultValue":`...), c.Default)
+		var f form
+		if b, f = appendValue(append(b, `,"defaultValue":`...), c.Default); f.base64 || f.kind != "" {
+			b = appendText(append(b, `,"defaultValueType":`...), cmp.Or(f.kind, "blob"))
+		}
 		b = append(b, '}')
 	}
 	return append(b, `]}`...)
@@ -67,7 +97,8 @@ func appendFrom(b []byte, e *rows.Event) []byte {
 // AppendRenumbered appends the event for a table without a primary key whose rows now have the rowids 1, 2,
 // 3 and so on, in the same order.
 func (s *Source) AppendRenumbered(b []byte, t *rows.Table) []byte {
-	return append(s.append(append(b, `{"source":`...), t.Name), `}}`...)
+	b = append(s.append(append(b, `{"source":`...), t.Name), '}')
+	return append(s.appendTime(b), '}')
 }
 
 // Count is the number of row events for one table in a transaction.

@@ -1,40 +1,64 @@
 package debezium
 
 import (
-	"bytes"
-	"encoding/json"
+	"cmp"
+	"slices"
+	"sort"
 )
 
+// minOmitted is the encoded length up to which omitting a value saves too little to be worth it.
+const minOmitted = 100
+
 // Shorten replaces the longest values of a row event with [Unavailable] until the event fits in limit
-// bytes. The result may still exceed the limit.
+// bytes, and names those columns in "source". It omits a value of the after image only if omitting the long
+// values of the before image is not enough. The result may still exceed the limit.
 func Shorten(event []byte, limit int) []byte {
-	var parts map[string]json.RawMessage
-	if json.Unmarshal(event, &parts) != nil {
+	if len(event) <= limit {
 		return event
 	}
-	for longest := limit / 2; longest > 100 && len(event) > limit; longest /= 4 {
-		for _, image := range []string{"before", "after"} {
-			var row map[string]json.RawMessage
-			if json.Unmarshal(parts[image], &row) != nil || row == nil {
-				continue
-			}
-			for name, value := range row {
-				if len(value) > longest {
-					row[name] = json.RawMessage(`"` + Unavailable + `"`)
-				}
-			}
-			parts[image] = marshalUnescaped(row)
-		}
-		event = marshalUnescaped(parts)
+	e, ok := parseRow(event)
+	if !ok {
+		return event
 	}
-	return event
+	before, after := longestFirst(e.before), longestFirst(e.after)
+	without := func(ofBefore, ofAfter int) []byte {
+		short := e
+		short.before, short.after = omit(e.before, before[:ofBefore]), omit(e.after, after[:ofAfter])
+		return short.encode()
+	}
+	ofAfter := sort.Search(len(after), func(n int) bool { return len(without(len(before), n)) <= limit })
+	ofBefore := sort.Search(len(before), func(n int) bool { return len(without(n, ofAfter)) <= limit })
+	return without(ofBefore, ofAfter)
 }
 
-// marshalUnescaped encodes v as JSON without HTML escaping.
-func marshalUnescaped(v any) []byte {
-	var out bytes.Buffer
-	e := json.NewEncoder(&out)
-	e.SetEscapeHTML(false)
-	_ = e.Encode(v) // cannot fail: v was decoded from JSON
-	return bytes.TrimSuffix(out.Bytes(), []byte("\n"))
+// longestFirst returns the indexes of the values that are worth omitting, in order of decreasing length.
+func longestFirst(columns []column) (indexes []int) {
+	for i, c := range columns {
+		if len(c.value) > minOmitted {
+			indexes = append(indexes, i)
+		}
+	}
+	slices.SortStableFunc(indexes, func(a, b int) int { return cmp.Compare(len(columns[b].value), len(columns[a].value)) })
+	return indexes
+}
+
+// omit returns a copy of columns in which the values at the given indexes are unavailable.
+func omit(columns []column, indexes []int) []column {
+	columns = slices.Clone(columns)
+	for _, i := range indexes {
+		columns[i].value, columns[i].form = []byte(`"`+Unavailable+`"`), form{unavailable: true}
+	}
+	return columns
+}
+
+// WithoutColumns removes the columns for which drop returns true from both images of a row event, and from
+// the lists in "source". It leaves "key" as it is, and returns other events unchanged.
+func WithoutColumns(event []byte, drop func(column string) bool) []byte {
+	e, ok := parseRow(event)
+	if !ok {
+		return event
+	}
+	dropped := func(c column) bool { return drop(c.name) }
+	e.before, e.after = slices.DeleteFunc(e.before, dropped), slices.DeleteFunc(e.after, dropped)
+	return e.encode()
 }

@@ -20,27 +20,41 @@ const (
 	Unavailable = "__debezium_unavailable_value"
 )
 
-// appendValue appends v as JSON. Integers beyond 2^53 become strings. coded reports whether v was
-// base64-encoded, as blobs and text with invalid UTF-8 are.
-func appendValue(b []byte, v rows.Value) (_ []byte, coded bool) {
+// form describes a value whose JSON does not identify it. The zero form means that the JSON is enough.
+type form struct {
+	base64      bool   // a blob, or text that is not valid UTF-8
+	kind        string // "integer" or "real" for a number written as a string; "text" for base64-encoded text
+	unavailable bool   // replaced with [Unavailable]
+}
+
+// appendValue appends v as JSON. Integers beyond 2^53 and infinities become strings. Blobs and text with
+// invalid UTF-8 are base64-encoded.
+func appendValue(b []byte, v rows.Value) (_ []byte, f form) {
 	switch v.Kind {
 	case rows.Integer:
 		if v.Int > maxExactInt || v.Int < -maxExactInt {
-			return append(strconv.AppendInt(append(b, '"'), v.Int, 10), '"'), false
+			return append(strconv.AppendInt(append(b, '"'), v.Int, 10), '"'), form{kind: "integer"}
 		}
-		return strconv.AppendInt(b, v.Int, 10), false
+		return strconv.AppendInt(b, v.Int, 10), f
 	case rows.Real:
-		return appendReal(b, v.Real), false
+		if math.IsInf(v.Real, 0) {
+			f.kind = "real"
+		}
+		return appendReal(b, v.Real), f
 	case rows.Text, rows.Blob:
 		if len(v.Bytes) > maxValueBytes {
-			return append(b, `"`+Unavailable+`"`...), false
+			return append(b, `"`+Unavailable+`"`...), form{unavailable: true}
 		}
-		if v.Kind == rows.Text && utf8.Valid(v.Bytes) {
-			return appendText(b, string(v.Bytes)), false
+		if v.Kind == rows.Text {
+			if utf8.Valid(v.Bytes) {
+				return appendText(b, string(v.Bytes)), f
+			}
+			f.kind = "text"
 		}
-		return append(base64.StdEncoding.AppendEncode(append(b, '"'), v.Bytes), '"'), true
+		f.base64 = true
+		return append(base64.StdEncoding.AppendEncode(append(b, '"'), v.Bytes), '"'), f
 	}
-	return append(b, "null"...), false
+	return append(b, "null"...), f
 }
 
 // appendReal appends f with a decimal point or exponent, to distinguish it from an integer. Infinities

@@ -1,0 +1,144 @@
+package debezium
+
+import (
+	"bytes"
+	"encoding/json"
+	"slices"
+	"strings"
+)
+
+// object is a JSON object that keeps the order of its members, and thereby the order of columns.
+type object []member
+
+type member struct {
+	name  string
+	value json.RawMessage
+}
+
+// parseObject returns nil if data is not a JSON object.
+func parseObject(data []byte) object {
+	d := json.NewDecoder(bytes.NewReader(data))
+	if t, err := d.Token(); err != nil || t != json.Delim('{') {
+		return nil
+	}
+	o := object{}
+	for d.More() {
+		var m member
+		t, err := d.Token()
+		if err != nil || d.Decode(&m.value) != nil {
+			return nil
+		}
+		m.name, _ = t.(string) // the decoder accepts only strings as names
+		o = append(o, m)
+	}
+	return o
+}
+
+func (o object) get(name string) json.RawMessage {
+	if i := slices.IndexFunc(o, func(m member) bool { return m.name == name }); i >= 0 {
+		return o[i].value
+	}
+	return nil
+}
+
+func (o object) append(b []byte) []byte {
+	b = append(b, '{')
+	for i, m := range o {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = append(append(appendText(b, m.name), ':'), m.value...)
+	}
+	return append(b, '}')
+}
+
+// rowEvent is a row event that was decoded in order to remove values from it.
+type rowEvent struct {
+	envelope      object
+	source        object   // without the formFields
+	before, after []column // nil if the image is null
+}
+
+// column is an encoded value of a row image.
+type column struct {
+	columnForm
+	value json.RawMessage
+}
+
+// parseRow decodes a row event. It returns false for any other input.
+func parseRow(event []byte) (e rowEvent, ok bool) {
+	e.envelope = parseObject(event)
+	source := parseObject(e.envelope.get("source"))
+	e.before = parseImage(e.envelope.get("before"), source, beforeSuffix)
+	e.after = parseImage(e.envelope.get("after"), source, "")
+	for _, field := range formFields {
+		source = slices.DeleteFunc(source, func(m member) bool { return strings.TrimSuffix(m.name, beforeSuffix) == field.name })
+	}
+	e.source = source
+	return e, e.before != nil || e.after != nil
+}
+
+// parseImage decodes a row image. It takes the forms from the members of source with the given suffix, or
+// else from those without it.
+func parseImage(data []byte, source object, suffix string) []column {
+	row := parseObject(data)
+	if row == nil {
+		return nil
+	}
+	decode := func(name string, into any) {
+		value := source.get(name + suffix)
+		if value == nil {
+			value = source.get(name)
+		}
+		_ = json.Unmarshal(value, into) // a missing member names no columns
+	}
+	var base64, unavailable []string
+	var types map[string]string
+	decode("base64", &base64)
+	decode("types", &types)
+	decode("unavailable", &unavailable)
+	columns := make([]column, len(row))
+	for i, m := range row {
+		f := form{slices.Contains(base64, m.name), types[m.name], slices.Contains(unavailable, m.name)}
+		columns[i] = column{columnForm{m.name, f}, m.value}
+	}
+	return columns
+}
+
+// encode returns the event as JSON, with formFields that match its images.
+func (e rowEvent) encode() []byte {
+	before, was := encodeImage(e.before)
+	after, now := encodeImage(e.after)
+	if e.after == nil {
+		now = was
+	} else if e.before == nil {
+		was = now
+	}
+	source := e.source.append(nil)
+	if len(e.source) > 0 {
+		source = append(appendForms(source[:len(source)-1], was, now), '}')
+	}
+	out := slices.Clone(e.envelope)
+	for i, m := range out {
+		switch m.name {
+		case "before":
+			out[i].value = before
+		case "after":
+			out[i].value = after
+		case "source":
+			out[i].value = source
+		}
+	}
+	return out.append(nil)
+}
+
+func encodeImage(columns []column) (data []byte, forms []columnForm) {
+	if columns == nil {
+		return []byte("null"), nil
+	}
+	row := make(object, len(columns))
+	for i, c := range columns {
+		row[i], forms = member{c.name, c.value}, append(forms, c.columnForm)
+	}
+	return row.append(nil), forms
+}
