@@ -31,5 +31,8 @@
 //
 // A reader that needs all rows reads them from the private copy in chunks, between transactions,
 // interleaved with the changes. Event IDs carry the snapshot's progress, so an interrupted snapshot can
-// resume on any node.
+// resume on any node. If a transaction moves unread rows behind that position, the snapshot goes back.
+//
+// A backfill is a snapshot of some tables only, without a [Begin] event. A reader gets one on request (see
+// [WithBackfill]) and when a table is renamed into its [Filter].
 package changelog

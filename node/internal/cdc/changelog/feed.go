@@ -129,6 +129,9 @@ func (f *Feed) Run(ctx context.Context) {
 		if ctx.Err() != nil {
 			break
 		}
+		if f.store != nil { // events expire even while the feed is stalled
+			err = errors.Join(err, f.store.expire(f.cfg.KeepBytes, f.cfg.KeepFor))
+		}
 		f.publishState(err)
 		f.cfg.Logger.Warn("the list of changes stands still", "database", f.cfg.Name, "error", err)
 		if time.Since(begun) > time.Minute {
@@ -310,8 +313,8 @@ func (f *Feed) replay(c *privateCopy, from, to walstream.Position) error {
 	return nil
 }
 
-// flush syncs the change log and then writes the pending pages to the copy. It also takes a checkpoint if
-// one is due or force is set.
+// flush syncs the change log and then writes the pending pages to the copy. It also applies the retention
+// limits, and takes a checkpoint if one is due or force is set.
 func (f *Feed) flush(force bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -331,14 +334,16 @@ func (f *Feed) flush(force bool) error {
 	} else {
 		f.copy.spool.reset() // release memory while idle
 	}
+	if err := f.store.expire(f.cfg.KeepBytes, f.cfg.KeepFor); err != nil {
+		return err
+	}
 	if f.checkpointPos == f.at || !force && f.unsynced < checkpointBytes && time.Since(f.checkpointTime) < checkpointInterval {
 		return nil
 	}
 	return f.checkpoint()
 }
 
-// checkpoint syncs the private copy, records its position, and applies the retention limits to the change
-// log. The caller must hold f.mu.
+// checkpoint syncs the private copy and records its position. The caller must hold f.mu.
 func (f *Feed) checkpoint() error {
 	if err := f.copy.sync(); err != nil {
 		return err
@@ -351,7 +356,7 @@ func (f *Feed) checkpoint() error {
 		return err
 	}
 	f.checkpointPos, f.checkpointTime, f.unsynced = f.at, time.Now(), 0
-	return f.store.trim(f.cfg.KeepBytes, f.cfg.KeepFor)
+	return nil
 }
 
 // Remove deletes a feed's directory with its change log and private copy.

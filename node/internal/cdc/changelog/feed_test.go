@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -221,13 +222,16 @@ func TestBeginsOnce(t *testing.T) {
 
 func TestID(t *testing.T) {
 	at := walstream.Position{Epoch: 3, TXID: 9, Checksum: walstream.ChecksumFlag | 5}
-	for _, i := range []id{{at: at}, {at: at, event: 17}, {at: at, mergedEvent: 17}, {at: at, scan: &scanPos{}}, {at: at, event: 2, scan: &scanPos{table: `it's "odd"`, begun: true, rowid: -42}}} {
+	for _, i := range []id{{at: at}, {at: at, event: 17}, {at: at, mergedEvent: 17}, {at: at, scan: &scanPos{}}, {at: at, event: 2, scan: &scanPos{table: `it's "odd"`, begun: true, rowid: -42}},
+		{at: at, scan: &scanPos{table: "t", begun: true, key: "\x00-"}}, {at: at, scan: &scanPos{table: "t", backfill: true}},
+		{at: at, event: 1, scan: &scanPos{backfill: true, queue: []string{"a_b", "c-d"}}}} {
 		back, err := parseID(i.String())
-		if err != nil || back.String() != i.String() || back.at != at || back.event != i.event || back.mergedEvent != i.mergedEvent || (i.scan != nil && *back.scan != *i.scan) {
+		if err != nil || back.String() != i.String() || back.at != at || back.event != i.event || back.mergedEvent != i.mergedEvent || !reflect.DeepEqual(back.scan, i.scan) {
 			t.Errorf("%s came back as %+v, %v", i, back, err)
 		}
 	}
-	for _, s := range []string{"", "x", "lsb1-", at.Bookmark() + "-", at.Bookmark() + "--1", at.Bookmark() + "-3.4", at.Bookmark() + "-0.0", at.Bookmark() + "-1-2", at.Bookmark() + "-1-zz-", at.Bookmark() + "-1--5x", at.Bookmark() + "-1-2-3-4"} {
+	for _, s := range []string{"", "x", "lsb1-", at.Bookmark() + "-", at.Bookmark() + "--1", at.Bookmark() + "-3.4", at.Bookmark() + "-0.0", at.Bookmark() + "-1-2", at.Bookmark() + "-1-zz-", at.Bookmark() + "-1--5x", at.Bookmark() + "-1-2-3-4",
+		at.Bookmark() + "-0-61-k", at.Bookmark() + "-0-61--x", at.Bookmark() + "-0-61--b_z", at.Bookmark() + "-0-61--b-"} {
 		if i, err := parseID(s); err == nil {
 			t.Errorf("%q is %+v", s, i)
 		}

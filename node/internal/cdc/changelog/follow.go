@@ -8,13 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/nudge"
-	"github.com/lsnode/lsnode/walstream/rows"
 )
 
 // Event is a change log event as delivered to a reader.
@@ -34,9 +31,15 @@ const heartbeat = 10 * time.Second
 // events only. If tables is not empty, it selects the tables to report. If the change log cannot continue
 // from since, the reader gets a [Begin] event and then all rows.
 //
-// Follow returns when ctx is canceled, when send returns an error, or if since is invalid.
+// Follow returns when ctx is canceled, when send returns an error, if since is invalid, or if the change
+// log or a table cannot be read.
 func (f *Feed) Follow(ctx context.Context, since string, tables []string, send func(Event) error) error {
-	r := &reader{feed: f, tables: tables, send: send}
+	return f.FollowFilter(ctx, since, Filter{Tables: tables}, send)
+}
+
+// FollowFilter is like [Feed.Follow], with a [Filter] in place of the list of tables.
+func (f *Feed) FollowFilter(ctx context.Context, since string, filter Filter, send func(Event) error) error {
+	r := &reader{feed: f, filter: filter, send: send}
 	select {
 	case <-f.ready:
 	case <-ctx.Done():
@@ -49,10 +52,11 @@ func (f *Feed) Follow(ctx context.Context, since string, tables []string, send f
 	defer f.readers.Add(-1)
 	defer func() { r.at.close() }()
 	r.at = f.store.end()
+	r.connected, _ = f.cfg.Database.Final()
 	switch since {
 	case "":
 		r.id.at = f.store.position()
-		r.after, _ = f.cfg.Database.Final() // the change log may lag behind the committed position
+		r.after = r.connected // the change log may lag behind the committed position
 	case Start:
 		if err := r.startSnapshot("all rows were asked for"); err != nil {
 			return err
@@ -90,17 +94,18 @@ func (l *store) position() walstream.Position {
 
 // reader holds the state of one call to Follow.
 type reader struct {
-	feed    *Feed
-	tables  []string
-	send    func(Event) error
-	at      cursor
-	id      id                 // ID of the last event, or the starting point
-	after   walstream.Position // skip transactions up to here, which committed before the reader connected
-	skipTxn bool               // the current transaction is being skipped
-	head    head               // header of the current transaction
-	skip    int                // leading events of the transaction that the consumer got before it resumed
-	sent    int                // events of the current transaction that the consumer has
-	event   int                // number of the last event read in the current transaction
+	feed      *Feed
+	filter    Filter
+	connected walstream.Position // committed position when the reader connected
+	send      func(Event) error
+	at        cursor
+	id        id                 // ID of the last event, or the starting point
+	after     walstream.Position // skip transactions up to here, which committed before the reader connected
+	skipTxn   bool               // the current transaction is being skipped
+	head      head               // header of the current transaction
+	skip      int                // leading events of the transaction that the consumer got before it resumed
+	sent      int                // events of the current transaction that the consumer has
+	event     int                // number of the last event read in the current transaction
 }
 
 // waitTimeout is how long a reader waits for the change log to open, or to advance toward a requested
@@ -144,6 +149,7 @@ func (r *reader) startSnapshot(reason string) error {
 	r.at = r.feed.store.end()
 	r.id = id{at: r.feed.store.position(), scan: &scanPos{}}
 	r.skip, r.sent, r.event = 0, 0, 0
+	r.after = walstream.Position{} // the snapshot needs every later transaction
 	data, err := json.Marshal(map[string]string{"reason": reason})
 	if err != nil {
 		return err
@@ -159,6 +165,9 @@ func (r *reader) run(ctx context.Context) error {
 	for {
 		grown := r.feed.store.grown()
 		if err := r.drain(ctx, r.feed.store.end()); err != nil {
+			return err
+		}
+		if err := r.warnUnknown(); err != nil {
 			return err
 		}
 		if r.id.scan != nil {
@@ -190,7 +199,7 @@ func (r *reader) drain(ctx context.Context, end cursor) error {
 			return nil
 		}
 		if errors.Is(err, errBehind) {
-			err = r.startSnapshot("this reader was so slow that the list of changes begins later by now")
+			return r.startSnapshot("this reader fell behind the retained part of the change log")
 		}
 		if err == nil {
 			err = r.handleEntry(kind, data)
@@ -223,6 +232,7 @@ func (r *reader) handleEntry(kind byte, data []byte) error {
 		return r.startSnapshot(h.Reason)
 	}
 	r.head, r.id.at, r.skipTxn = h, h.Post, h.Post.Compare(r.after) <= 0
+	r.id.scan = r.id.scan.after(h)
 	if h.Merged {
 		r.id.at = h.Pre
 	}
@@ -246,16 +256,14 @@ func (r *reader) sendPart(data []byte) error {
 		if err := json.Unmarshal(names, &table); err != nil || !ok {
 			return errCorrupt
 		}
-		if !r.wants(table[0]) && (table[1] == "" || !r.wants(table[1])) {
+		event, err := r.route(string(kind), table[0], table[1], event)
+		if errors.Is(err, errRestart) {
+			// The event is not sent, because a consumer that disconnected right after it would resume the old snapshot.
+			return r.startSnapshot(fmt.Sprintf("%s was altered while rows were being read", table[0]))
+		} else if err != nil {
+			return err
+		} else if event == nil {
 			continue
-		}
-		if p := r.id.scan; p != nil && table[1] == "" && rows.Fold(table[0]) > p.table {
-			continue // the snapshot will read this table later, with the change included
-		}
-		// A rename or renumbering invalidates the snapshot's progress. Restart without sending the event, because a
-		// consumer that disconnected right after it would resume the old snapshot.
-		if r.id.scan != nil && (table[1] != "" || string(kind) == Renumbered) {
-			return r.startSnapshot(fmt.Sprintf("%s was altered while its rows were read", table[0]))
 		}
 		if r.id.event = r.event; r.head.Merged {
 			r.id.event, r.id.mergedEvent = 0, r.event
@@ -266,9 +274,4 @@ func (r *reader) sendPart(data []byte) error {
 		}
 	}
 	return nil
-}
-
-func (r *reader) wants(table string) bool {
-	return len(r.tables) == 0 || slices.ContainsFunc(r.tables,
-		func(name string) bool { return strings.EqualFold(name, table) })
 }

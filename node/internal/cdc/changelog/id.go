@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/rows"
 )
 
 // id identifies an event on every node, by the bookmark of its transaction and its number within that
@@ -17,6 +18,10 @@ import (
 //	lsb1-…-0.17  the 17th event of a merged transaction that follows the bookmark
 //	lsb1-…-17-6f726465-800000000000002a
 //	             event 17, during a snapshot that has read table "orde" up to rowid 42
+//	lsb1-…-0-746167-k0161
+//	             a snapshot that has read the WITHOUT ROWID table "tag" up to a key
+//	lsb1-…-0-61--b_62_63
+//	             a backfill that has started table "a", with "b" and "c" to follow
 //
 // Other nodes may have several transactions in place of a merged one, so a reader that disconnects inside
 // it resumes at the bookmark.
@@ -27,14 +32,6 @@ type id struct {
 	scan        *scanPos // nil unless a snapshot is in progress
 }
 
-// scanPos is the progress of a snapshot. Tables are read in name order, so all tables that sort before
-// table are complete.
-type scanPos struct {
-	table string // name folded by rows.Fold; empty before the first table
-	begun bool   // some rows of the table have been read
-	rowid int64  // last rowid read
-}
-
 func (i id) String() string {
 	s := i.at.Bookmark()
 	if i.event > 0 || i.mergedEvent > 0 || i.scan != nil {
@@ -43,10 +40,24 @@ func (i id) String() string {
 	if i.mergedEvent > 0 {
 		s += "." + strconv.Itoa(i.mergedEvent)
 	}
-	if p := i.scan; p != nil {
-		s += "-" + hex.EncodeToString([]byte(p.table)) + "-"
-		if p.begun {
-			s += fmt.Sprintf("%016x", uint64(p.rowid)^1<<63)
+	if i.scan != nil {
+		s += "-" + i.scan.String()
+	}
+	return s
+}
+
+// String returns the snapshot's part of an event ID.
+func (p *scanPos) String() string {
+	s := hex.EncodeToString([]byte(p.table)) + "-"
+	if p.key != "" {
+		s += "k" + hex.EncodeToString([]byte(p.key))
+	} else if p.begun {
+		s += fmt.Sprintf("%016x", uint64(p.rowid)^1<<63)
+	}
+	if p.backfill {
+		s += "-b"
+		for _, name := range p.queue {
+			s += "_" + hex.EncodeToString([]byte(name))
 		}
 	}
 	return s
@@ -69,24 +80,42 @@ func parseID(s string) (i id, err error) {
 			return id{}, bad
 		}
 	}
-	switch len(parts) {
-	case 2, 3:
-		return i, nil
-	case 5:
-	default:
-		return id{}, bad
-	}
-	table, err := hex.DecodeString(parts[3])
-	if err != nil {
-		return id{}, bad
-	}
-	i.scan = &scanPos{table: string(table)}
-	if parts[4] != "" {
-		n, err := strconv.ParseUint(parts[4], 16, 64)
-		if err != nil {
+	if len(parts) > 3 {
+		if i.scan = parseScan(parts[3:]); i.scan == nil {
 			return id{}, bad
 		}
-		i.scan.begun, i.scan.rowid = true, int64(n^1<<63)
 	}
 	return i, nil
+}
+
+// parseScan parses the dash-separated fields of [scanPos.String]. It returns nil if they are invalid.
+func parseScan(fields []string) *scanPos {
+	valid := len(fields) == 2 || len(fields) == 3
+	if !valid {
+		return nil
+	}
+	decode := func(s string) string {
+		b, err := hex.DecodeString(s)
+		valid = valid && err == nil
+		return string(b)
+	}
+	p := &scanPos{table: decode(fields[0]), begun: fields[1] != "", backfill: len(fields) == 3}
+	if key, ok := strings.CutPrefix(fields[1], "k"); ok {
+		p.key = rows.Cursor(decode(key))
+		valid = valid && key != ""
+	} else if p.begun {
+		n, err := strconv.ParseUint(fields[1], 16, 64)
+		p.rowid, valid = int64(n^1<<63), valid && err == nil
+	}
+	if p.backfill {
+		names := strings.Split(fields[2], "_")
+		valid = valid && names[0] == "b"
+		for _, name := range names[1:] {
+			p.queue = append(p.queue, decode(name))
+		}
+	}
+	if !valid {
+		return nil
+	}
+	return p
 }

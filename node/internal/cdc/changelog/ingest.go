@@ -84,7 +84,7 @@ func (f *Feed) ingestTxn(txn *walstream.Txn, merged bool) error {
 	w := newWriter(f, txn)
 	w.head.Merged = merged
 	defer w.deferred.reset()
-	keyed := rows.Keyed{Emit: w.emit, Most: maxKeyedRows}
+	keyed := rows.Keyed{Emit: w.emit, Moved: w.moved, Most: maxKeyedRows}
 	err = f.tracker.Next(f.copy, after, after.written, keyed.Add)
 	if err == nil {
 		err = keyed.Flush()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/lsnode/lsnode/node/internal/cdc/debezium"
@@ -15,15 +16,14 @@ const (
 	// read.
 	readRows  = 1000
 	readBytes = 1 << 20
-	// maxWithoutRowidBytes limits the snapshot of a WITHOUT ROWID table, which must be read in a single chunk.
-	maxWithoutRowidBytes = 256 << 20
 )
 
 // snapshotChunk holds consecutive snapshot events, all read at the same point in the change log.
 type snapshotChunk struct {
-	end    cursor  // the rows reflect every entry before this cursor
-	scan   scanPos // snapshot progress after the chunk
-	done   bool    // this is the last chunk
+	end    cursor   // the rows reflect every entry before this cursor
+	scan   *scanPos // snapshot progress after the chunk
+	bytes  int      // size of the events
+	done   bool     // this is the last chunk
 	events []snapshotEvent
 }
 
@@ -31,14 +31,14 @@ type snapshotChunk struct {
 type snapshotEvent struct {
 	kind string
 	data []byte
-	scan scanPos
+	scan *scanPos
 }
 
 // sendChunk reads the next snapshot chunk, sends the changes that precede it, and then sends its rows. A
 // change may arrive before the snapshot has reached its row. That is harmless if the consumer upserts,
 // because the snapshot later sends the row's state at that time.
 func (r *reader) sendChunk(ctx context.Context) error {
-	next, err := r.feed.readChunk(*r.id.scan, r.wants)
+	next, err := r.feed.readChunk(r.id.scan, r.filter)
 	if errors.Is(err, errNoCopy) {
 		select { // wait for the copy to be reopened or rebuilt; a rebuild restarts the snapshot
 		case <-r.feed.store.grown():
@@ -57,15 +57,15 @@ func (r *reader) sendChunk(ctx context.Context) error {
 		return err
 	}
 	if r.id.scan != scan {
-		return nil // drain restarted the snapshot, so the chunk is obsolete
+		return nil // drain restarted, rewound or extended the snapshot, so the chunk is obsolete
 	}
 	for _, e := range next.events {
-		r.id.scan = &e.scan
+		r.id.scan = e.scan
 		if err := r.send(Event{ID: r.id.String(), Type: e.kind, Data: e.data}); err != nil {
 			return err
 		}
 	}
-	if r.id.scan = &next.scan; !next.done {
+	if r.id.scan = next.scan; !next.done {
 		return nil
 	}
 	r.id.scan = nil
@@ -80,51 +80,62 @@ var errNoCopy = errors.New("the private copy is being made")
 
 // readChunk reads the snapshot chunk after from. It holds f.mu, so the rows are consistent with the end of
 // the change log.
-func (f *Feed) readChunk(from scanPos, wants func(string) bool) (*snapshotChunk, error) {
+func (f *Feed) readChunk(from *scanPos, filter Filter) (*snapshotChunk, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.copy == nil {
 		return nil, errNoCopy
 	}
 	out := &snapshotChunk{end: f.store.end(), scan: from}
-	source := debezium.Source{Database: f.cfg.Name, TXID: uint64(f.at.TXID), Snapshot: true, Time: f.time}
-	bytes := 0
-	for _, t := range f.tracker.Tables() {
-		name := rows.Fold(t.Name)
-		if t.Internal || !wants(t.Name) || name < from.table || name == from.table && from.begun && t.WithoutRowid {
+	source := &debezium.Source{Database: f.cfg.Name, TXID: uint64(f.at.TXID), Snapshot: true, Time: f.time}
+	tables := slices.DeleteFunc(f.tracker.Tables(), func(t *rows.Table) bool { return t.Internal || !filter.Wants(t.Name) })
+	// The current table comes first, because the queue of a backfill may hold names that sort before it.
+	if i := slices.IndexFunc(tables, func(t *rows.Table) bool { return from.reading(t.Name) }); i >= 0 {
+		if err := f.readTable(out, source, tables[i]); err != nil || out.full() {
+			return out, err
+		}
+	}
+	for _, t := range tables {
+		if !from.pending(t.Name) {
 			continue
 		}
-		var after *int64
-		if name == from.table && from.begun {
-			after = &from.rowid
-		} else if name != from.table {
-			out.add(Schema, source.AppendSchema(nil, &rows.Event{Op: rows.TableCreated, Table: t}), scanPos{table: name})
-		}
-		err := f.tracker.Read(f.copy, t, after, func(rowid int64, row []rows.Value) (bool, error) {
-			data := append(source.AppendRow(nil, &rows.Event{Op: debezium.Read, Table: t, Rowid: rowid, After: row}),
-				debezium.End...)
-			out.add(Change, data, scanPos{table: name, begun: !t.WithoutRowid, rowid: rowid})
-			if bytes += len(data); t.WithoutRowid && bytes > maxWithoutRowidBytes {
-				return false,
-					fmt.Errorf("read table %q: it has no rowids, so that it is read at once, and is larger than %d MB: name the other tables with tables=",
-						t.Name, maxWithoutRowidBytes>>20)
-			}
-			return t.WithoutRowid || len(out.events) < readRows && bytes < readBytes, nil
-		})
-		if err != nil {
-			return nil, err
-		}
-		if t.WithoutRowid {
-			out.scan = scanPos{table: name, begun: true}
-		}
-		if len(out.events) >= readRows || bytes >= readBytes {
-			return out, nil
+		out.add(Schema, source.AppendSchema(nil, &rows.Event{Op: rows.TableCreated, Table: t}), out.scan.enter(rows.Fold(t.Name)))
+		if err := f.readTable(out, source, t); err != nil || out.full() {
+			return out, err
 		}
 	}
 	out.done = true
 	return out, nil
 }
 
-func (r *snapshotChunk) add(kind string, data []byte, after scanPos) {
-	r.events, r.scan = append(r.events, snapshotEvent{kind, data, after}), after
+// readTable adds the rows of t that follow out.scan, until the chunk is full. The caller must hold f.mu.
+func (f *Feed) readTable(out *snapshotChunk, source *debezium.Source, t *rows.Table) (err error) {
+	from := *out.scan
+	add := func(rowid int64, key rows.Cursor, row []rows.Value) (bool, error) {
+		at := from
+		at.begun, at.rowid, at.key = true, rowid, key
+		data := source.AppendRow(nil, &rows.Event{Op: debezium.Read, Table: t, Rowid: rowid, After: row})
+		out.add(Change, append(data, debezium.End...), &at)
+		return !out.full(), nil
+	}
+	switch {
+	case !t.WithoutRowid:
+		var after *int64
+		if from.begun && from.key == "" {
+			after = &from.rowid
+		}
+		err = f.tracker.Read(f.copy, t, after, func(rowid int64, row []rows.Value) (bool, error) { return add(rowid, "", row) })
+	case !from.begun || from.key != "":
+		err = f.tracker.ReadByKey(f.copy, t, from.key, func(key rows.Cursor, row []rows.Value) (bool, error) { return add(0, key, row) })
+	}
+	if err != nil {
+		return fmt.Errorf("read all rows of table %q: %w; select the other tables to continue without it", t.Name, err)
+	}
+	return nil
 }
+
+func (c *snapshotChunk) add(kind string, data []byte, after *scanPos) {
+	c.events, c.scan, c.bytes = append(c.events, snapshotEvent{kind, data, after}), after, c.bytes+len(data)
+}
+
+func (c *snapshotChunk) full() bool { return len(c.events) >= readRows || c.bytes >= readBytes }

@@ -22,8 +22,9 @@ import (
 //
 //	length (4) | CRC-32C of kind and data (4) | kind (1) | data
 //
-// A transaction is an entryHead, one or more entryParts, and an entryEnd. Recovery truncates an incomplete
-// transaction at the end of the last segment.
+// A transaction is an entryHead, one or more entryParts, and an entryEnd. If it moved rows (see [move]), the
+// entryHead is repeated with the moves before the entryEnd, and the entryParts may be missing. Recovery
+// truncates an incomplete transaction at the end of the last segment.
 const (
 	entryMark       = 'P' // records a position; starts every segment that is not a reset
 	entryReset      = 'A' // the change log restarts at a position; readers need all rows
@@ -46,6 +47,10 @@ type head struct {
 	// other nodes may have several transactions in place of this one
 	Merged bool   `json:"merged,omitempty"`
 	Reason string `json:"reason,omitempty"` // why the change log was reset
+
+	// TracksMoves is false in entries of earlier versions, which did not record Moves.
+	TracksMoves bool   `json:"tracks_moves,omitempty"`
+	Moves       []move `json:"moves,omitempty"` // set only in the second entryHead of a transaction
 }
 
 // formatVersion is the version of the segment format.
@@ -64,6 +69,8 @@ type store struct {
 	buf  []byte   // entries not yet written to file
 	size int64    // size of the last segment, including uncommitted entries and buf
 	at   walstream.Position
+	// oldest is the time of the first transaction in the last segment, or zero if it has none.
+	oldest time.Time
 
 	mu        sync.Mutex
 	segments  []*segment         // oldest first, never empty; guarded by mu
@@ -136,7 +143,9 @@ func (l *store) readSegmentHeader(f *segment) error {
 		return fmt.Errorf("its version is %d, this program knows %d: a later lsnode wrote it, upgrade this one", h.Version,
 			formatVersion)
 	}
-	f.first = h.Post
+	if f.first = h.Post; h.Time != 0 {
+		f.created = time.UnixMilli(h.Time)
+	}
 	return nil
 }
 
@@ -162,7 +171,9 @@ func (l *store) recover() error {
 			if err := json.Unmarshal(data, &h); err != nil {
 				break
 			}
-			open = h.Post
+			if open = h.Post; kind == entryHead && l.oldest.IsZero() {
+				l.oldest = time.UnixMilli(h.Time)
+			}
 		}
 		if kind != entryHead && kind != entryPart {
 			validSize, l.at = off, open
@@ -230,6 +241,9 @@ func (l *store) addHead(kind byte, h head) error {
 	if err != nil {
 		return err
 	}
+	if kind == entryHead && l.oldest.IsZero() {
+		l.oldest = time.Now()
+	}
 	return l.add(kind, data)
 }
 
@@ -274,7 +288,7 @@ func (l *store) mark(at walstream.Position) error {
 	if at == l.at {
 		return nil
 	}
-	if err := l.addHead(entryMark, head{Post: at}); err != nil {
+	if err := l.addHead(entryMark, head{Post: at, TracksMoves: true}); err != nil {
 		return err
 	}
 	return l.commit(at)
@@ -302,7 +316,8 @@ func (l *store) rotate(at walstream.Position, reason string) (err error) {
 	if reason != "" {
 		kind = entryReset
 	}
-	data, err := json.Marshal(head{Version: formatVersion, Post: at, Reason: reason})
+	data, err := json.Marshal(head{Version: formatVersion, Post: at, Time: next.created.UnixMilli(), Reason: reason,
+		TracksMoves: true})
 	if err != nil {
 		return err
 	}
@@ -321,12 +336,22 @@ func (l *store) rotate(at walstream.Position, reason string) (err error) {
 	if l.file != nil {
 		_ = l.file.Close() // already synced
 	}
-	l.file, l.size, l.at = file, next.size, at
+	l.file, l.size, l.at, l.oldest = file, next.size, at, time.Time{}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.segments, l.published = append(l.segments, next), at
 	l.more.Notify()
 	return nil
+}
+
+// expire applies the retention limits. Only whole segments can be removed, so it starts a new segment once
+// the last one has held a transaction for an eighth of age. An event is thus retained for at most 9/8 of age,
+// however little is written. No entries may be uncommitted.
+func (l *store) expire(bytes int64, age time.Duration) error {
+	if err := l.trim(bytes, age); err != nil || l.oldest.IsZero() || time.Since(l.oldest) <= age/8 {
+		return err
+	}
+	return l.rotate(l.at, "")
 }
 
 // trim removes the oldest segments while the change log exceeds the size or age limit. It never removes the

@@ -17,7 +17,8 @@ const (
 	Renumbered  = "renumbered"  // the rows of a table without a primary key got new rowids
 	Transaction = "transaction" // end of a transaction
 	Begin       = "begin"       // a snapshot of all rows follows; discard all earlier data
-	Complete    = "complete"    // end of the snapshot; only changes follow
+	Complete    = "complete"    // end of a snapshot or backfill; only changes follow
+	Warning     = "warning"     // the request may be mistaken; see Filter.WarnUnknown
 )
 
 // writer encodes the events of one transaction. Within each table it writes the deletes first, so that a
@@ -33,6 +34,7 @@ type writer struct {
 	total  int
 	bytes  int64
 	row    []byte
+	moves  []move
 	*writerBuffers
 }
 
@@ -47,7 +49,7 @@ func newWriter(f *Feed, txn *walstream.Txn) *writer {
 		f.buffers.part = nil
 	}
 	w := &writer{feed: f, writerBuffers: &f.buffers,
-		head: head{Pre: txn.Pre, Post: txn.Post, Time: txn.Time.UnixMilli()}}
+		head: head{Pre: txn.Pre, Post: txn.Post, Time: txn.Time.UnixMilli(), TracksMoves: true}}
 	w.source = debezium.Source{Database: f.cfg.Name, TXID: uint64(txn.Post.TXID), Time: txn.Time}
 	if !txn.Uncounted {
 		w.source.Commits = uint64(txn.Post.TXID - txn.Pre.TXID)
@@ -89,6 +91,18 @@ func (w *writer) emit(e rows.Event) error {
 	}
 	_, err := w.deferred.Write(w.row)
 	return err
+}
+
+// moved records that a row of t has a new rowid and is otherwise unchanged.
+func (w *writer) moved(t *rows.Table, from, to int64) {
+	if t.Internal || to > from {
+		return
+	}
+	if n := len(w.moves); n == 0 || w.moves[n-1].Table != t.Name {
+		w.moves = append(w.moves, move{t.Name, from, to})
+	}
+	m := &w.moves[len(w.moves)-1]
+	m.From, m.To = max(m.From, from), min(m.To, to)
 }
 
 // writeChange appends a row event's sequence numbers and writes it.
@@ -156,13 +170,18 @@ func (w *writer) flush() error {
 	return err
 }
 
-// end commits the transaction to the change log, unless it produced no events.
+// end commits the transaction to the change log, unless it produced neither events nor moves.
 func (w *writer) end() error {
-	if err := w.endTable(); err != nil || !w.begun {
+	if err := w.endTable(); err != nil || !w.begun && w.moves == nil {
 		return err
 	}
 	if len(w.part) > 0 {
 		if err := w.flush(); err != nil {
+			return err
+		}
+	}
+	if w.head.Moves = w.moves; w.moves != nil {
+		if err := w.feed.store.addHead(entryHead, w.head); err != nil {
 			return err
 		}
 	}

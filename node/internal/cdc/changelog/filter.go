@@ -1,0 +1,56 @@
+package changelog
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/lsnode/lsnode/walstream/rows"
+)
+
+// Filter selects the tables that a reader receives. Names are compared without regard to case.
+type Filter struct {
+	Tables      []string // empty selects all tables
+	Exclude     []string // takes precedence over Tables
+	WarnUnknown bool     // send a [Warning] event for each name in Tables that the database does not have
+}
+
+// Wants reports whether the filter selects table.
+func (f Filter) Wants(table string) bool {
+	same := func(name string) bool { return strings.EqualFold(name, table) }
+	return (len(f.Tables) == 0 || slices.ContainsFunc(f.Tables, same)) && !slices.ContainsFunc(f.Exclude, same)
+}
+
+// warnUnknown sends the warnings that Filter.WarnUnknown requests, once. It does nothing until the change
+// log has the transactions that were committed when the reader connected, which may create the tables.
+func (r *reader) warnUnknown() error {
+	if !r.filter.WarnUnknown || r.feed.store.position().Compare(r.connected) < 0 {
+		return nil
+	}
+	unknown, ok := r.feed.unknownTables(r.filter.Tables)
+	r.filter.WarnUnknown = !ok
+	for _, name := range unknown {
+		data, _ := json.Marshal(map[string]string{"table": name, "message": fmt.Sprintf( // strings always marshal
+			"database %s has no ordinary table %q: check the name; if the table is created later, its changes follow",
+			r.feed.cfg.Name, name)})
+		if err := r.send(Event{ID: r.id.String(), Type: Warning, Data: data}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// unknownTables returns the names that match no captured table. ok is false while the private copy is
+// unavailable.
+func (f *Feed) unknownTables(names []string) (unknown []string, ok bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.copy == nil {
+		return nil, false
+	}
+	tables := f.tracker.Tables()
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		return slices.ContainsFunc(tables, func(t *rows.Table) bool { return !t.Internal && strings.EqualFold(name, t.Name) })
+	}), true
+}
