@@ -31,6 +31,9 @@ func parseObject(data []byte) object {
 		m.name, _ = t.(string) // the decoder accepts only strings as names
 		o = append(o, m)
 	}
+	if _, err := d.Token(); err != nil { // the closing brace
+		return nil
+	}
 	return o
 }
 
