@@ -54,3 +54,13 @@ func (f *Feed) unknownTables(names []string) (unknown []string, ok bool) {
 		return slices.ContainsFunc(tables, func(t *rows.Table) bool { return !t.Internal && strings.EqualFold(name, t.Name) })
 	}), true
 }
+
+// HasTable reports whether the database has a captured table with the given name, as of the end of the change
+// log. It returns [ErrNoLog] while the private copy is unavailable.
+func (f *Feed) HasTable(name string) (bool, error) {
+	unknown, ok := f.unknownTables([]string{name})
+	if !ok {
+		return false, ErrNoLog
+	}
+	return len(unknown) == 0, nil
+}

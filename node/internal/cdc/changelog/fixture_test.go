@@ -18,7 +18,9 @@ type fixture struct{ *cdctest.Source }
 func newFixture(t *testing.T) *fixture { return &fixture{cdctest.New(t)} }
 
 // startFeed runs a feed in dir until the returned function is called.
-func (w *fixture) startFeed(dir string) (*Feed, func()) { return w.startFeedKeeping(dir, 7*24*time.Hour) }
+func (w *fixture) startFeed(dir string) (*Feed, func()) {
+	return w.startFeedKeeping(dir, 7*24*time.Hour)
+}
 
 // startFeedKeeping is like startFeed, with the given retention.
 func (w *fixture) startFeedKeeping(dir string, keep time.Duration) (*Feed, func()) {
