@@ -11,10 +11,6 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// maxKeyedRows limits how many rows one transaction may change in a table whose primary key is not its
-// rowid. Those rows are buffered in memory.
-const maxKeyedRows = 1_000_000
-
 // ingest processes the logged transactions up to the committed position. It bridges a gap in the
 // transaction log with catchUpByDiff, and resets the change log if a transaction cannot be converted to
 // events.
@@ -30,8 +26,7 @@ func (f *Feed) ingest(ctx context.Context, committed walstream.Position) error {
 		return f.catchUpByDiff(ctx)
 	case errors.Is(err, rows.ErrReplaced):
 		return f.reset(ctx, f.store, f.at, "the database has pages of another size")
-	case errors.Is(err, rows.ErrCorrupt), errors.Is(err, rows.ErrMany), errors.Is(err, errLarge),
-		errors.Is(err, rows.ErrDefault):
+	case errors.Is(err, rows.ErrCorrupt), errors.Is(err, errLarge), errors.Is(err, rows.ErrDefault):
 		return f.reset(ctx, f.store, f.at, err.Error())
 	}
 	return err
@@ -84,7 +79,9 @@ func (f *Feed) ingestTxn(txn *walstream.Txn, merged bool) error {
 	w := newWriter(f, txn)
 	w.head.Merged = merged
 	defer w.deferred.reset()
-	keyed := rows.Keyed{Emit: w.emit, Moved: w.moved, Most: maxKeyedRows}
+	keyed := rows.Keyed{Emit: w.emit, Moved: w.moved, TempDir: f.cfg.Dir}
+	defer keyed.Close()
+	f.tracker.TempDir = f.cfg.Dir
 	err = f.tracker.Next(f.copy, after, after.written, keyed.Add)
 	if err == nil {
 		err = keyed.Flush()
