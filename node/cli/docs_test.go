@@ -46,7 +46,7 @@ func pages(t *testing.T) (all []page) {
 	if err != nil || len(paths) < 7 {
 		t.Fatalf("pages of docs: %v, %v", paths, err)
 	}
-	for _, path := range append(paths, root+"/README.md") {
+	for _, path := range append(paths, root+"/README.md", root+"/CONTRIBUTING.md") {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
