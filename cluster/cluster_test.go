@@ -81,6 +81,9 @@ func newHost() string {
 }
 
 func newTestCluster(t *testing.T) *testCluster {
+	if testing.Short() {
+		t.Skip("runs a real cluster")
+	}
 	w := &testCluster{t: t, dir: t.TempDir(), host: newHost(), timing: stableTiming, referee: newReferee(t), token: secure.NewToken()}
 	t.Cleanup(func() {
 		for _, n := range w.nodes {

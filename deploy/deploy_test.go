@@ -47,6 +47,9 @@ var (
 // returns the output.
 func check(t *testing.T, stdin string, args ...string) string {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("builds tools/deploycheck")
+	}
 	path, err := deploycheck()
 	if err != nil {
 		t.Fatal(err)
@@ -69,6 +72,9 @@ func read(t *testing.T, path string) string {
 // helpOf returns the --help output of an lsnode command.
 func helpOf(t *testing.T, command string) string {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("builds lsnode")
+	}
 	path, err := lsnode()
 	if err != nil {
 		t.Fatal(err)
@@ -211,6 +217,9 @@ func TestComposeFileForHosts(t *testing.T) {
 // This test runs the tests of tools/deploycheck, which check that the alerts fire and that the dashboard's
 // expressions return results.
 func TestAlertsAndDashboard(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds tools/deploycheck")
+	}
 	if _, err := deploycheck(); err != nil { // makes the test cache depend on the module's sources
 		t.Fatal(err)
 	}

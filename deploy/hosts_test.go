@@ -43,6 +43,9 @@ var names = []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}
 
 func newHosts(t *testing.T) *hosts {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("runs real nodes in namespaces")
+	}
 	if out, err := exec.CommandContext(t.Context(), "unshare", "--user", "--map-root-user", "--mount", "true").CombinedOutput(); err != nil {
 		t.Skipf("there are no namespaces for hosts: %v: %s", err, out)
 	}

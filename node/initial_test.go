@@ -27,6 +27,9 @@ type founders struct {
 // startFounders starts one host per element of rows. Each host has a copy of the same file, to which its
 // row is added unless the row is 1.
 func startFounders(t *testing.T, rows ...int) *founders {
+	if testing.Short() {
+		t.Skip("starts real nodes")
+	}
 	f, dir := &founders{t: t, nodes: make([]*Running, len(rows))}, t.TempDir()
 	original := filepath.Join(dir, "app.db")
 	dbtest.SQLite(t, original, "CREATE TABLE t(a); INSERT INTO t VALUES(1)")

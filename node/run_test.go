@@ -41,6 +41,9 @@ func start(t *testing.T, cfg Config) *testNode {
 // startWith is like start but uses the addresses and logger in cfg.
 func startWith(t *testing.T, cfg Config) *testNode {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("starts real nodes")
+	}
 	dbtest.Must(t, durable.Remove(filepath.Join(cfg.DataDir, "http.json"))) // left by an earlier run
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)

@@ -41,6 +41,9 @@ type trioNode struct {
 // cause a failover.
 func newTrio(t *testing.T) *trio {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("starts real nodes")
+	}
 	w := &trio{t: t, parent: t, dir: t.TempDir()}
 	for i := range 3 {
 		n := &trioNode{path: filepath.Join(w.dir, fmt.Sprintf("app%d", i+1), "app.db")}

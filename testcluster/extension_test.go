@@ -378,6 +378,9 @@ func TestExtensionConnections(t *testing.T) {
 // TestExtensionPath checks that SQLite can load the extension from the path that "lsnode extension" chooses
 // by default.
 func TestExtensionPath(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds lsnode")
+	}
 	t.Parallel()
 	program, err := build()
 	if err != nil {

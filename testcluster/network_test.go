@@ -13,6 +13,9 @@ import (
 
 // TestNetwork checks the faults that the partition tests rely on, and that Close removes all namespaces.
 func TestNetwork(t *testing.T) {
+	if testing.Short() {
+		t.Skip("creates network namespaces")
+	}
 	t.Parallel()
 	if why := NetworkMissing(); why != "" {
 		t.Skip(why)

@@ -314,6 +314,9 @@ func TestPowerFailsOnSoleVoter(t *testing.T) {
 
 // TestDiskLosesPower checks that a Disk that loses power keeps fsynced data and sometimes loses other data.
 func TestDiskLosesPower(t *testing.T) {
+	if testing.Short() {
+		t.Skip("mounts a file system")
+	}
 	t.Parallel()
 	if why := testcluster.DiskMissing(); why != "" {
 		t.Skip(why)

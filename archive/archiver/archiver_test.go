@@ -295,6 +295,9 @@ func TestNewestIsRemoved(t *testing.T) {
 // TestRetention checks that expired objects and old merged segments are deleted, and that the whole
 // retention period stays restorable.
 func TestRetention(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a long run of the archiver")
+	}
 	inWorld(t, func(w *world) {
 		t := w.t
 		p := Policy{

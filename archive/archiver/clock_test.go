@@ -39,6 +39,9 @@ func (b skewedStore) List(ctx context.Context, prefix, after string, delimited b
 // TestStoreTells checks that object ages are measured by the store's clock, even if this host's clock is
 // far ahead.
 func TestStoreTells(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a long run of the archiver")
+	}
 	inWorld(t, func(w *world) {
 		w.skew = 40 * 24 * time.Hour
 		p := sweepPolicy()
@@ -61,6 +64,9 @@ func TestStoreTells(t *testing.T) {
 // TestNothingGoesInDoubt checks that deletions stop whenever the clocks disagree and resume when they
 // agree.
 func TestNothingGoesInDoubt(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a long run of the archiver")
+	}
 	inWorld(t, func(w *world) {
 		w.newTerm(sweepPolicy())
 		for range 2 {

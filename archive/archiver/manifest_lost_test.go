@@ -11,6 +11,9 @@ import (
 // TestEncryptedManifestLost checks that an encrypted folder becomes restorable again, including to earlier
 // times, soon after its manifest is deleted or corrupted.
 func TestEncryptedManifestLost(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a long run of the archiver")
+	}
 	keys := newKey(t).keys(t)
 	for name, bad := range map[string][]byte{"deleted": nil, "emptied": {}, "zeros": make([]byte, 100)} {
 		inWorld(t, func(w *world) {

@@ -17,6 +17,9 @@ func TestHeals(t *testing.T) { heals(t, nil) }
 func TestHealsEncrypted(t *testing.T) { heals(t, newKey(t).keys(t)) }
 
 func heals(t *testing.T, keys *sealed.Keys) {
+	if testing.Short() {
+		t.Skip("simulates a long run of the archiver")
+	}
 	inWorld(t, func(w *world) {
 		t := w.t
 		w.sealKeys = keys

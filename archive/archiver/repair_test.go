@@ -50,6 +50,9 @@ func (w *world) problems() (all []string) {
 // TestLostIsWrittenAgain checks that missing or damaged segments and manifests are rebuilt without a
 // snapshot while the log has their data. This includes repeated loss and loss just before a failover.
 func TestLostIsWrittenAgain(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a long run of the archiver")
+	}
 	for name, keys := range map[string]*sealed.Keys{"plain": nil, "encrypted": newKey(t).keys(t)} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {

@@ -22,6 +22,9 @@ func sweepPolicy() Policy {
 // TestDeletesWait checks that nothing is deleted before the deletion is reported to the cluster and its
 // grace period has passed.
 func TestDeletesWait(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a long run of the archiver")
+	}
 	inWorld(t, func(w *world) {
 		t := w.t
 		w.newTerm(sweepPolicy())
@@ -73,6 +76,9 @@ func (w *world) deletionAllowed(key string, grace time.Duration) bool {
 // TestMergedGo checks that merged segments are deleted once they are old enough, even after a long idle
 // period.
 func TestMergedGo(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a long run of the archiver")
+	}
 	inWorld(t, func(w *world) {
 		w.newTerm(sweepPolicy())
 		time.Sleep(10 * time.Minute)
@@ -92,6 +98,9 @@ func TestMergedGo(t *testing.T) {
 // TestKeptWithoutDelete checks that archiving continues without errors while deletions are denied, and that
 // cleanup resumes once they are allowed.
 func TestKeptWithoutDelete(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a long run of the archiver")
+	}
 	inWorld(t, func(w *world) {
 		w.store.Inject(store.Fault{Kind: store.KindDelete, Err: store.ErrDenied})
 		w.newTerm(sweepPolicy())

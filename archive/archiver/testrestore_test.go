@@ -101,6 +101,9 @@ func TestFindsWrongByte(t *testing.T) {
 // TestRenewed checks that the objects needed to restore an idle database never get older than twice the
 // retention period, and that it stays restorable if the store fails while the snapshot is being replaced.
 func TestRenewed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a long run of the archiver")
+	}
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
 		w.commit()

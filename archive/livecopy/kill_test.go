@@ -34,6 +34,9 @@ func TestMain(m *testing.M) {
 // A reader never sees a torn or an earlier state, however often the follower is killed. A new follower
 // resumes from the files left behind and reaches the newest state.
 func TestFollowKilled(t *testing.T) {
+	if testing.Short() {
+		t.Skip("kills a process repeatedly")
+	}
 	archive := t.TempDir()
 	st, err := dir.New(archive, nil)
 	must(t, err)

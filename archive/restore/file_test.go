@@ -213,6 +213,9 @@ func TestFileOnAFullDisk(t *testing.T) {
 
 // A file restored by File survives a power loss, regardless of which unsynced writes reached the disk.
 func TestFileSurvivesPowerLoss(t *testing.T) {
+	if testing.Short() {
+		t.Skip("mounts a file system")
+	}
 	if why := testcluster.DiskMissing(); why != "" {
 		t.Skip(why)
 	}

@@ -90,6 +90,9 @@ func (b *busyArchive) work() {
 // A plan made from an outline equals one made from a full listing but lists far fewer objects. The plans
 // must also agree after new epochs, snapshots and lost objects.
 func TestPlanFromOutline(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a long run of the archiver")
+	}
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	b := &busyArchive{t: t, rng: rand.New(rand.NewPCG(seed, 0)), st: store.NewMemory(nil)}

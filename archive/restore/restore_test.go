@@ -321,6 +321,9 @@ func TestRestoreLargeObjects(t *testing.T) {
 
 // A restore's memory use stays far below the size of the database.
 func TestRestoreInBoundedMemory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restores a large database")
+	}
 	const pageSize, pages = 4096, 40_000
 	st, err := dir.New(t.TempDir(), nil)
 	if err != nil {

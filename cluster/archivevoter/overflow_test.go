@@ -18,6 +18,9 @@ import (
 // With thousands of databases the record is too large for one compare-and-swap. Its content then moves to
 // overflow objects, which are rewritten only when the content changes and deleted when it is replaced.
 func TestLargeRecord(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes a large record")
+	}
 	forEachStore(t, func(t *testing.T, st store.Store) {
 		p := newPair(t, st)
 		beside := func() (keys string) {

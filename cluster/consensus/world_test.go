@@ -86,6 +86,9 @@ type node struct {
 }
 
 func newWorld(t *testing.T) *world {
+	if testing.Short() {
+		t.Skip("runs a real Raft cluster")
+	}
 	return &world{
 		t: t, heartbeat: 3 * time.Second, token: secure.NewToken(), dirs: make(map[string]string),
 		addresses: make(map[string]string),

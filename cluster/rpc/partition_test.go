@@ -38,6 +38,9 @@ func run(t *testing.T, command string) {
 
 // twoHosts returns two hosts connected by a veth pair.
 func twoHosts(t *testing.T) (a, b host) {
+	if testing.Short() {
+		t.Skip("creates network namespaces")
+	}
 	if _, err := exec.LookPath("ip"); err != nil || os.Geteuid() != 0 {
 		t.Skip("network namespaces need root and iproute2")
 	}

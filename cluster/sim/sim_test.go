@@ -12,12 +12,16 @@ import (
 // long reports whether LSNODE_LONG=1 enables the long tests.
 func long() bool { return os.Getenv("LSNODE_LONG") == "1" }
 
-// schedules returns the number of schedules to run: short, or 250 times as many with LSNODE_LONG=1.
-func schedules(short int) int {
-	if long() {
-		return 250 * short
+// schedules returns the number of schedules to run: normal, a quarter of that with -short, or 250 times as many
+// with LSNODE_LONG=1.
+func schedules(normal int) int {
+	switch {
+	case long():
+		return 250 * normal
+	case testing.Short():
+		return normal / 4
 	}
-	return short
+	return normal
 }
 
 // search is the maximum number of schedules to run in search of a violation.

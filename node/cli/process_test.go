@@ -55,6 +55,9 @@ func (o *output) String() string {
 // when the test ends.
 func startProgram(t *testing.T, args ...string) (cmd *exec.Cmd, log *output) {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("starts a real node")
+	}
 	log = new(output)
 	cmd = exec.Command(os.Args[0], args...)
 	cmd.Env = append(os.Environ(), asProgram+"=1")

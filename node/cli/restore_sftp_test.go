@@ -14,6 +14,9 @@ import (
 
 // An archive written over SFTP can be restored over SFTP, and directly from the server's directory.
 func TestRestoreOverSFTP(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts an SSH server")
+	}
 	server, err := sshserver.Start(t.TempDir(), "internal-sftp")
 	if errors.Is(err, sshserver.ErrMissing) {
 		t.Skip(err)

@@ -13,6 +13,9 @@ import (
 // module creates a module with one command, ./say, that prints word.
 func module(t *testing.T, word string) string {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("builds binaries")
+	}
 	dir := t.TempDir()
 	write(t, filepath.Join(dir, "go.mod"), "module example.com/said\n\ngo 1.26\n")
 	write(t, filepath.Join(dir, "say", "word.txt"), word)

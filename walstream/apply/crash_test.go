@@ -149,6 +149,8 @@ func TestKilledApplier(t *testing.T) {
 	kills, steps := 12, 2400
 	if long() {
 		kills, steps = 200, 100000
+	} else if testing.Short() {
+		kills, steps = 3, 600
 	}
 	s, first := newSource(t, 1024, ledgerTables...)
 	path := create(t, t.TempDir(), first)

@@ -53,6 +53,8 @@ func TestReaders(t *testing.T) {
 	steps := 4000
 	if long() {
 		steps = 150000
+	} else if testing.Short() {
+		steps = 1000
 	}
 	s, first := newSource(t, 1024, ledgerTables...)
 	c := open(t, create(t, t.TempDir(), first), func(c *apply.Config) { c.CheckpointFrames = 50 })
@@ -201,6 +203,9 @@ func python(t testing.TB, script string, args ...string) *exec.Cmd {
 // Continuously overlapping readers delay WAL restarts only briefly, even if each read lasts longer than the
 // initial pause timeout.
 func TestOverlappingReaders(t *testing.T) {
+	if testing.Short() {
+		t.Skip("keeps four reader processes busy")
+	}
 	for mode, restarts := range map[string]uint64{"busy": 5, "linger": 2} {
 		t.Run(mode, func(t *testing.T) { testOverlappingReaders(t, mode, restarts) })
 	}

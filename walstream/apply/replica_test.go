@@ -16,7 +16,11 @@ const bigInsert = `with recursive n(i) as (select 1 union all select i+1 from n 
 
 // Inserts, updates, deletes, schema changes and VACUUM replicate correctly at every page size.
 func TestApplyPageSizes(t *testing.T) {
-	for _, size := range []int{512, 1024, 2048, 4096, 8192, 16384, 32768, 65536} {
+	sizes := []int{512, 1024, 2048, 4096, 8192, 16384, 32768, 65536}
+	if testing.Short() {
+		sizes = []int{512, 65536}
+	}
+	for _, size := range sizes {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			s, first := newSource(t, size, "create table t(k integer primary key, v)")
 			c := open(t, create(t, t.TempDir(), first), func(c *apply.Config) { c.CheckpointFrames = 50 })

@@ -12,11 +12,15 @@ import (
 // long reports whether LSNODE_LONG enables the long tests.
 func long() bool { return os.Getenv("LSNODE_LONG") != "" }
 
-func scale(short, full int) int {
-	if long() {
+// scale returns the size of a workload: normal, half of that with -short, or full with LSNODE_LONG.
+func scale(normal, full int) int {
+	switch {
+	case long():
 		return full
+	case testing.Short():
+		return normal / 2
 	}
-	return short
+	return normal
 }
 
 func newSeed(t testing.TB) int64 {

@@ -286,7 +286,7 @@ func TestRandom(t *testing.T) {
 			}
 		})
 	}
-	for i := range uint64(*seeds) {
+	for i := range historyCount(*seeds) {
 		if t.Failed() {
 			break
 		}
@@ -296,6 +296,14 @@ func TestRandom(t *testing.T) {
 	all.Wait()
 	t.Logf("%d steps compared, %d events, in %v", txns.Load(), events.Load(), time.Since(began))
 	t.Logf("names: %d tables had changes, %d were named; all pages were read %d times", touched.Load(), named.Load(), scans.Load())
+}
+
+// historyCount returns the number of random histories to run: n, or at most two with -short.
+func historyCount(n int) uint64 {
+	if testing.Short() {
+		n = min(n, 2)
+	}
+	return uint64(n)
 }
 
 func runRandomHistory(t *testing.T, seed uint64) *fixture {

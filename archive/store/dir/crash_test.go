@@ -176,6 +176,9 @@ func TestForeign(t *testing.T) {
 
 // Put fails on a full disk and leaves no files behind.
 func TestFull(t *testing.T) {
+	if testing.Short() {
+		t.Skip("mounts a file system")
+	}
 	if os.Getuid() != 0 {
 		t.Skip("needs root to mount a small file system")
 	}

@@ -30,7 +30,7 @@ func TestCredentialsRenewed(t *testing.T) {
 	// a different access key, or the same key with an old secret
 	for _, old := range []string{"former", s3server.AccessKey} {
 		write(old, "formersecret")
-		s := open(t, options(server.Endpoint()))
+		s := open(t, options(serverEndpoint(t)))
 		write(s3server.AccessKey, s3server.SecretKey)
 		var g errgroup.Group
 		for i := range 4 {

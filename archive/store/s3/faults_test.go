@@ -26,7 +26,7 @@ func proxied(t *testing.T, change func(*s3.Options)) (*s3server.Proxy, *s3.Store
 	t.Helper()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	p, err := s3server.StartProxy(server.Endpoint(), seed, nil)
+	p, err := s3server.StartProxy(serverEndpoint(t), seed, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -301,7 +301,7 @@ func TestUnconditional(t *testing.T) {
 }
 
 func TestNoBucket(t *testing.T) {
-	o := options(server.Endpoint())
+	o := options(serverEndpoint(t))
 	o.Bucket = "absent"
 	s := open(t, o)
 	if err := s.Put(t.Context(), "x", store.Bytes(nil), nil); !errors.Is(err, store.ErrNoBucket) {
@@ -322,13 +322,13 @@ func TestNoBucket(t *testing.T) {
 
 func TestDenied(t *testing.T) {
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "wrong")
-	s := open(t, options(server.Endpoint()))
+	s := open(t, options(serverEndpoint(t)))
 	if _, err := s.Stat(t.Context(), "x"); !errors.Is(err, store.ErrDenied) {
 		t.Errorf("stat with a wrong key: %v", err)
 	}
 	t.Setenv("AWS_ACCESS_KEY_ID", "")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "")
-	s = open(t, options(server.Endpoint()))
+	s = open(t, options(serverEndpoint(t)))
 	err := s.Put(t.Context(), "x", store.Bytes(nil), nil)
 	if !errors.Is(err, store.ErrDenied) || !strings.Contains(err.Error(), "AWS_ACCESS_KEY_ID") {
 		t.Errorf("put without a key: %v", err)
@@ -337,7 +337,7 @@ func TestDenied(t *testing.T) {
 
 // A write that is being retried succeeds once the server has restarted, and earlier objects survive.
 func TestServerAway(t *testing.T) {
-	o := options(server.Endpoint())
+	o := options(serverEndpoint(t))
 	o.Attempts, o.MaxBackoff = 100, 100*time.Millisecond
 	s := open(t, o)
 	if err := s.Put(t.Context(), "before", store.Bytes(body(10)), nil); err != nil {

@@ -75,7 +75,7 @@ func TestRaceOneWriteASecond(t *testing.T) {
 // CheckRace detects a server that evaluates conditions only before reading the body, as Versity's gateway
 // did before 1.8.0. Such a server handles sequential writes correctly but accepts two concurrent ones.
 func TestRace(t *testing.T) {
-	if err := store.CheckRace(t.Context(), open(t, options(server.Endpoint()))); err != nil {
+	if err := store.CheckRace(t.Context(), open(t, options(serverEndpoint(t)))); err != nil {
 		t.Errorf("Versity's gateway: %v", err)
 	}
 	for again, wantText := range map[string]string{"": "If-None-Match", "If-None-Match": "If-Match"} {

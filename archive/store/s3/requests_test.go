@@ -18,7 +18,7 @@ import (
 // respond itself or modify the request before it is forwarded.
 func interceptedStore(t *testing.T, front func(w http.ResponseWriter, r *http.Request) (answered bool)) *s3.Store {
 	t.Helper()
-	target, err := url.Parse(server.Endpoint())
+	target, err := url.Parse(serverEndpoint(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,6 +2,7 @@ package s3_test
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -25,6 +26,16 @@ func run(m *testing.M) int {
 	if os.Getenv(childURL) != "" {
 		return m.Run() // child process of TestCertificateAuthority
 	}
+	for _, pair := range s3server.Env() {
+		name, value, _ := strings.Cut(pair, "=")
+		if err := os.Setenv(name, value); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			return 1
+		}
+	}
+	if flag.Parse(); testing.Short() {
+		return m.Run() // serverEndpoint skips the tests that need the server
+	}
 	dir, err := os.MkdirTemp("", "s3-*")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -40,12 +51,6 @@ func run(m *testing.M) int {
 }
 
 func start(dir string) (*s3server.Server, error) {
-	for _, pair := range s3server.Env() {
-		name, value, _ := strings.Cut(pair, "=")
-		if err := os.Setenv(name, value); err != nil {
-			return nil, err
-		}
-	}
 	module, err := filepath.Abs("../../..")
 	if err != nil {
 		return nil, err
@@ -55,6 +60,15 @@ func start(dir string) (*s3server.Server, error) {
 		return nil, err
 	}
 	return s3server.Start(context.Background(), binary, dir)
+}
+
+// serverEndpoint returns the URL of the shared S3 server. With -short there is none, and it skips the test.
+func serverEndpoint(t *testing.T) string {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("needs an S3 server")
+	}
+	return server.Endpoint()
 }
 
 var prefixes atomic.Int64
@@ -78,14 +92,14 @@ func open(t *testing.T, o s3.Options) *s3.Store {
 
 func TestConformance(t *testing.T) {
 	storetest.Run(t, func(t *testing.T) (first, second store.Store) {
-		o := options(server.Endpoint())
+		o := options(serverEndpoint(t))
 		return open(t, o), open(t, o)
 	}, storetest.Options{Large: 12<<20 + 12345})
 }
 
 // The endpoint can be set through AWS_ENDPOINT_URL_S3 alone, as with other AWS tools.
 func TestEndpointOfEnvironment(t *testing.T) {
-	t.Setenv("AWS_ENDPOINT_URL_S3", strings.Replace(server.Endpoint(), "127.0.0.1", "localhost", 1))
+	t.Setenv("AWS_ENDPOINT_URL_S3", strings.Replace(serverEndpoint(t), "127.0.0.1", "localhost", 1))
 	o := options("")
 	o.PathStyle = false
 	if err := store.Check(t.Context(), open(t, o)); err != nil {

@@ -82,7 +82,7 @@ func TestCertificateAuthority(t *testing.T) {
 		return
 	}
 	bundle, certificate := authority(t)
-	p, err := s3server.StartProxy(server.Endpoint(), 1, &certificate)
+	p, err := s3server.StartProxy(serverEndpoint(t), 1, &certificate)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,6 +15,9 @@ import (
 // staged, and the directory that both use.
 func storeWithHeldClaim(t *testing.T, key string) (*Store, *claim, string) {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("starts an SSH server")
+	}
 	server, err := sshserver.Start(t.TempDir(), "internal-sftp")
 	if errors.Is(err, sshserver.ErrMissing) {
 		t.Skip(err)

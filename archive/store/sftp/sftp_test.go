@@ -27,6 +27,9 @@ func TestAnchored(t *testing.T) {
 // serve starts a server.
 func serve(t *testing.T, command string) *sshserver.Server {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("starts an SSH server")
+	}
 	s, err := sshserver.Start(t.TempDir(), command)
 	if errors.Is(err, sshserver.ErrMissing) {
 		t.Skip(err)

@@ -37,6 +37,9 @@ func longestOutage(seed uint64, closing time.Duration, r rules) (longest time.Du
 // Partitioned hosts do not keep disrupting each other's elections, even slow ones, because each backs off
 // while the other is campaigning.
 func TestElectionsAreLeftAlone(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs long schedules")
+	}
 	const limit, seeds = 10 * time.Second, 60
 	for _, closing := range []time.Duration{0, 700 * ms, 1500 * ms} {
 		var with, without time.Duration

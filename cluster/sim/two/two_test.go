@@ -5,12 +5,16 @@ import (
 	"testing"
 )
 
-// schedules returns the number of schedules to run: short, or 100 times as many with LSNODE_LONG=1.
-func schedules(short int) uint64 {
-	if os.Getenv("LSNODE_LONG") == "1" {
-		return uint64(100 * short)
+// schedules returns the number of schedules to run: normal, a tenth of that with -short, or 100 times as many
+// with LSNODE_LONG=1.
+func schedules(normal int) uint64 {
+	switch {
+	case os.Getenv("LSNODE_LONG") == "1":
+		return uint64(100 * normal)
+	case testing.Short():
+		return uint64(normal / 10)
 	}
-	return uint64(short)
+	return uint64(normal)
 }
 
 // search is the maximum number of schedules to run in search of a violation.
