@@ -51,6 +51,7 @@ type Database struct {
 	flushWaiters    waiters          // callers waiting for an upload to finish
 	testWaiters     waiters          // callers waiting for a test restore to finish
 	uploadedSizes   map[string]int64 // sizes, by key, of the objects uploaded since the last restorability check
+	checked         checked          // the result of the last successful check, for [Archiver.FlushVerified]
 
 	// Used only by the running job of the upload lane:
 	retryEnd walstream.TXID // last TXID of a segment whose upload must be retried; 0 if none
@@ -105,6 +106,9 @@ func (a *Archiver) Database(name string) *Database {
 	if last := a.cfg.Log.Last(name); last.TXID != lastReport.TXID || last.Checksum != lastReport.Checksum {
 		d.touchLocked(now)
 	}
+	if lastReport.TXID != 0 {
+		d.plan.proveBy(now.Add(a.idleIntervalLocked()))
+	}
 	if a.cfg.Encrypted && lastReport.TXID != 0 {
 		d.plan.proveBy(now.Add(proveAfter)) // check the recipients even if the database is idle
 	}
@@ -112,8 +116,8 @@ func (a *Archiver) Database(name string) *Database {
 	return d
 }
 
-// Forget unregisters a database that is no longer replicated. It does not interrupt running jobs. It does
-// nothing if a is nil.
+// Forget unregisters a database that is no longer replicated. It does not interrupt running jobs, but
+// callers that wait for one get [ErrUnknown]. It does nothing if a is nil.
 func (a *Archiver) Forget(name string) {
 	if a == nil {
 		return
@@ -132,6 +136,8 @@ func (a *Archiver) Forget(name string) {
 		t.starved = false
 	}
 	d.snapshotWaiters.notify(ErrUnknown)
+	d.flushWaiters.notify(ErrUnknown)
+	d.testWaiters.notify(ErrUnknown)
 }
 
 // Touch notifies the archiver that a transaction of the given size was logged. It is cheap and blocks only

@@ -47,8 +47,9 @@ func TestArchive(t *testing.T) {
 		time.Sleep(time.Hour) // let the pending jobs finish
 		puts, lists := w.requestCount(store.KindPut), w.requestCount(store.KindList)
 		time.Sleep(10 * time.Hour)
-		if n := w.requestCount(store.KindPut) - puts + w.requestCount(store.KindList) - lists; n != 0 {
-			t.Errorf("%d requests in 10 idle hours", n)
+		puts, lists = w.requestCount(store.KindPut)-puts, w.requestCount(store.KindList)-lists
+		if puts != 0 || lists > 2*10 { // the hourly restorability check takes two lists
+			t.Errorf("%d puts and %d lists in 10 idle hours", puts, lists)
 		}
 	})
 }

@@ -21,7 +21,7 @@ const (
 	proofReportInterval = time.Hour
 )
 
-// Expired returns an error if the restorability check (due daily while the database is idle) or the test
+// Expired returns an error if the restorability check (due at least daily) or the test
 // restore is overdue by more than its grace period. A check that fell due before since, when no node could
 // run it, counts as due at since. A missing proof is not an error: the report comes from an earlier version
 // or from a new archive.

@@ -15,8 +15,10 @@ import (
 const (
 	// proveAfter is the delay between an upload and the next restorability check.
 	proveAfter = 15 * time.Second
-	// proveIdle is the interval between checks while nothing is being archived.
-	proveIdle = 24 * time.Hour
+	// proveIdleEach is the interval between checks while nothing is being archived, per registered database, so
+	// that the rate of requests does not grow with the number of databases. proveIdle is the longest interval.
+	proveIdleEach = time.Hour
+	proveIdle     = 24 * time.Hour
 	// fullListInterval is how often a check lists all objects. Other checks list only the objects of the
 	// previous plan and newer ones.
 	fullListInterval = time.Hour
@@ -37,10 +39,14 @@ func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error 
 	var plan *restore.Plan
 	var outline *restore.Outline
 	var good map[string]int64
+	archived := a.expectedEnd(d)
 	err := a.withRepair(ctx, s, d, func() (err error) {
 		plan, outline, good, err = restore.NewSource(s, d.name).Prove(ctx, d.outline, a.trustedSizes(d))
 		return err
 	})
+	if err == nil {
+		err = checkReaches(plan, archived)
+	}
 	if Unusable(err) {
 		a.cfg.Observe(Event{Database: d.name, Kind: KindError, Time: time.Now()})
 		d.proven, d.outline, d.heal = nil, nil, true
@@ -55,8 +61,39 @@ func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error 
 		err = a.repairLevelGaps(ctx, s, d, plan)
 	}
 	d.proven, d.outline = good, outline
-	a.update(d, func(p *planner, now time.Time) { p.proved(plan.TXID, now) })
+	a.update(d, func(p *planner, now time.Time) {
+		p.proved(plan.TXID, now)
+		p.proveBy(now.Add(a.idleIntervalLocked()))
+		d.checked = checked{outline, good}
+	})
 	return errors.Join(err, a.renewManifests(ctx, s, plan), a.snapshotForNewRecipients(ctx, s, d, plan))
+}
+
+// expectedEnd returns the last transaction of this node's timeline that is known to have been archived, in this
+// term or an earlier one, or zero.
+func (a *Archiver) expectedEnd(d *Database) walstream.TXID {
+	a.mu.Lock()
+	r := d.plan.report()
+	a.mu.Unlock()
+	if !a.logConfirms(d, r.TXID, r.Checksum) {
+		return 0
+	}
+	return r.TXID
+}
+
+// checkReaches returns an error if plan ends before a transaction that was archived. No object refers to the
+// newest objects, so only the archiver can notice their loss.
+func checkReaches(plan *restore.Plan, archived walstream.TXID) error {
+	if plan.TXID < archived {
+		return fmt.Errorf("%w: the archive ends at transaction %d, but %d was archived", restore.ErrMissing, plan.TXID,
+			archived)
+	}
+	return nil
+}
+
+// idleIntervalLocked returns the interval between restorability checks of an idle database.
+func (a *Archiver) idleIntervalLocked() time.Duration {
+	return min(time.Duration(max(1, len(a.databases)))*proveIdleEach, proveIdle)
 }
 
 // trustedSizes returns the sizes, by key, of the objects that a check need not open if the store lists the

@@ -73,7 +73,7 @@ const (
 // [api.ArchiveSyncer].
 func (a *Archives) Archived(ctx context.Context, name string) error {
 	return a.WithArchiver(ctx, "archive", name, func(ctx context.Context, a *fanout.Archiver) error {
-		return a.Flush(ctx, name)
+		return a.FlushVerified(ctx, name)
 	})
 }
 

@@ -103,6 +103,14 @@ func (a *Archiver) Flush(ctx context.Context, name string) error {
 	return err
 }
 
+// FlushVerified is like [Archiver.Flush], using [archiver.Archiver.FlushVerified].
+func (a *Archiver) FlushVerified(ctx context.Context, name string) error {
+	_, err := a.firstSuccess(ctx, func(ctx context.Context, p Destination) (walstream.Position, error) {
+		return walstream.Position{}, p.FlushVerified(ctx, name)
+	})
+	return err
+}
+
 // Snapshot starts a snapshot of the database at every destination. It returns the URL and the position of
 // the first one that completes.
 func (a *Archiver) Snapshot(ctx context.Context, name string) (url string, pos walstream.Position, err error) {

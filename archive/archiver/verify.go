@@ -1,0 +1,95 @@
+package archiver
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// Limits of the backoff between checks while FlushVerified waits for a repair.
+const (
+	recheckFirst   = 250 * time.Millisecond
+	recheckLongest = 8 * time.Second
+)
+
+// checked is the result of a successful restorability check. It makes the next check cheaper, and is never
+// modified.
+type checked struct {
+	outline *restore.Outline
+	sizes   map[string]int64 // of the plan's objects, by key
+}
+
+// FlushVerified is like [Archiver.Flush], but does not succeed without contacting the store. If there is nothing
+// to upload, it checks that the archive is restorable up to the end of the log. If it is not, FlushVerified
+// starts the repair and waits for it.
+func (a *Archiver) FlushVerified(ctx context.Context, name string) error {
+	goal := a.cfg.Log.Last(name).TXID
+	a.mu.Lock()
+	d := a.databases[name]
+	// Flush may find the end of the archive in the last report, without an upload.
+	uploads := d != nil && d.plan.report().TXID < goal
+	a.mu.Unlock()
+	if err := a.Flush(ctx, name); err != nil || uploads || goal == 0 {
+		return err
+	}
+	for wait := recheckFirst; ; wait = min(2*wait, recheckLongest) {
+		err := a.verify(ctx, name, goal)
+		if err == nil {
+			return nil
+		}
+		if !Unusable(err) {
+			return fmt.Errorf("check the archive of %s: %w", name, err)
+		}
+		select {
+		case <-time.After(wait):
+		case <-ctx.Done():
+			return fmt.Errorf("wait for the repair of the archive of %s: %w: %w", name, ctx.Err(), err)
+		}
+	}
+}
+
+// verify checks that the archive is restorable up to goal, and otherwise schedules the job that repairs it. It
+// only reads and runs outside the lanes, because a snapshot can occupy the maintenance lane for minutes.
+func (a *Archiver) verify(ctx context.Context, name string, goal walstream.TXID) error {
+	d, last := a.lastChecked(name)
+	if d == nil {
+		return ErrUnknown
+	}
+	s, err := a.cfg.Node.Store(ctx)
+	if err != nil {
+		return err
+	}
+	plan, outline, sizes, err := restore.NewSource(s, name).Prove(ctx, last.outline, last.sizes)
+	if err == nil {
+		err = checkReaches(plan, goal)
+	}
+	a.update(d, func(p *planner, now time.Time) {
+		switch {
+		case err == nil:
+			d.checked = checked{outline, sizes}
+		case Unusable(err) && p.healAt.IsZero(): // otherwise the repair is already scheduled, with its backoff
+			p.proveBy(now)
+			a.scheduleLocked(d, now)
+		}
+	})
+	return err
+}
+
+// lastChecked returns a database, or nil if it is not registered, and the result of its last check together
+// with the objects uploaded since.
+func (a *Archiver) lastChecked(name string) (*Database, checked) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	d := a.databases[name]
+	if d == nil {
+		return nil, checked{}
+	}
+	sizes := map[string]int64{}
+	maps.Copy(sizes, d.checked.sizes)
+	maps.Copy(sizes, d.uploadedSizes)
+	return d, checked{d.checked.outline, sizes}
+}
