@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 
@@ -74,7 +75,11 @@ func (c *Consensus) start() error {
 	if err != nil {
 		return fmt.Errorf("open snapshots: %w", err)
 	}
-	cache, err := raft.NewLogCache(256, notifyingLog{c.store, &c.fsm.logChanged})
+	log := reservedLog{c.store, filepath.Join(c.config.Dir, logFile)}
+	if err := reserve(log.path); err != nil {
+		c.config.Logger.Debug("reserve disk space for the Raft log", "error", err)
+	}
+	cache, err := raft.NewLogCache(256, notifyingLog{log, &c.fsm.logChanged})
 	if err != nil {
 		return err
 	}

@@ -13,10 +13,13 @@ import (
 	"go.etcd.io/bbolt"
 )
 
+// logFile is the name of the Raft log in its directory.
+const logFile = "raft.db"
+
 // openStore opens the Raft log in dir.
 func openStore(dir string) (*raftboltdb.BoltStore, error) {
 	store, err := raftboltdb.New(raftboltdb.Options{
-		Path: filepath.Join(dir, "raft.db"),
+		Path: filepath.Join(dir, logFile),
 		BoltOptions: &bbolt.Options{
 			// The data directory lock already excludes other processes. This timeout only turns a mistake into an error
 			// instead of a hang.

@@ -1,0 +1,48 @@
+package consensus
+
+import (
+	"errors"
+	"os"
+
+	"github.com/hashicorp/raft"
+	"golang.org/x/sys/unix"
+)
+
+// reserveBytes is how much disk space is allocated beyond the end of the log's file. A failover appends a few
+// small entries.
+const reserveBytes = 1 << 20
+
+// reservedLog is a log store that allocates disk space before it needs it. A new primary must commit log
+// entries on a quorum, so a voter that cannot append because its disk is full would block the failover.
+//
+// The reserve does not change the file's size or content. It is best effort: a copy-on-write file system
+// needs free space for every write.
+type reservedLog struct {
+	raft.LogStore
+	path string
+}
+
+// StoreLog implements [raft.LogStore].
+func (l reservedLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
+
+// StoreLogs implements [raft.LogStore].
+func (l reservedLog) StoreLogs(entries []*raft.Log) error {
+	err := l.LogStore.StoreLogs(entries)
+	_ = reserve(l.path) // fails while the disk is full, and is retried after the next append
+	return err
+}
+
+// reserve allocates the holes of a file, which bbolt grows sparsely, and reserveBytes beyond its end. bbolt
+// locks the file with flock, so closing this second descriptor does not release the lock.
+func reserve(path string) (err error) {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	var st unix.Stat_t
+	if err := unix.Fstat(int(f.Fd()), &st); err != nil || st.Blocks*512 >= st.Size+reserveBytes {
+		return err
+	}
+	return unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, st.Size+reserveBytes)
+}

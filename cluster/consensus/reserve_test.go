@@ -1,0 +1,33 @@
+package consensus
+
+import (
+	"errors"
+	"path/filepath"
+	"testing"
+
+	"github.com/hashicorp/raft"
+	"golang.org/x/sys/unix"
+)
+
+// The reserve stays ahead of a growing log.
+func TestLogKeepsAReserve(t *testing.T) {
+	dir := t.TempDir()
+	store, err := openStore(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	log := reservedLog{store, filepath.Join(dir, logFile)}
+	if err := reserve(log.path); errors.Is(err, unix.EOPNOTSUPP) {
+		t.Skip("the file system cannot allocate space in advance")
+	}
+	for index := range uint64(4) {
+		if err := log.StoreLog(&raft.Log{Index: index + 1, Data: make([]byte, reserveBytes/2)}); err != nil {
+			t.Fatal(err)
+		}
+		var st unix.Stat_t
+		if err := unix.Stat(log.path, &st); err != nil || st.Blocks*512 < st.Size+reserveBytes {
+			t.Fatalf("%d bytes are allocated for a file of %d: %v", st.Blocks*512, st.Size, err)
+		}
+	}
+}
