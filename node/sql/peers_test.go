@@ -1,0 +1,54 @@
+package sql
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"testing/synctest"
+)
+
+// requestCancel sends /cancel for a request number, and returns the status of the response.
+func requestCancel(s *Service, number string) int {
+	w := httptest.NewRecorder()
+	s.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/cancel?number="+number, nil))
+	return w.Code
+}
+
+// A forwarding node sends /cancel when its client's token is revoked. That interrupts this request and no other.
+func TestCancelInterruptsForwardedRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Service{peerRequests: map[string]*peerRequest{}}
+		ended := make(chan string, 2)
+		for _, number := range []string{"1", "2"} {
+			go func() {
+				_, _ = s.runOnce(number, func(ctx context.Context) (*outcome, error) {
+					<-ctx.Done()
+					ended <- number
+					return nil, ctx.Err()
+				})
+			}()
+		}
+		synctest.Wait()
+		for _, number := range []string{"2", "1"} {
+			requestCancel(s, number)
+			synctest.Wait()
+			if len(ended) != 1 || <-ended != number {
+				t.Fatalf("cancel %s did not end exactly that request", number)
+			}
+		}
+	})
+}
+
+// A request that arrives after its cancellation does not run.
+func TestCancelOvertakesForwardedRequest(t *testing.T) {
+	s := &Service{peerRequests: map[string]*peerRequest{}}
+	if code := requestCancel(s, "1"); code != http.StatusMisdirectedRequest {
+		t.Errorf("status %d", code)
+	}
+	_, err := s.runOnce("1", func(context.Context) (*outcome, error) { return &outcome{}, nil })
+	if !errors.Is(err, errRefused) {
+		t.Errorf("the request ran: %v", err)
+	}
+}
