@@ -126,7 +126,7 @@ func (v *appendView) show(st api.Status) error {
 
 func (v *appendView) showUnreachable(cause error) error {
 	if !v.outageReported {
-		fmt.Fprintf(v.err, "lsnode: %v: asking again\n", cause)
+		fmt.Fprintf(v.err, "lsnode: %s: asking again\n", printable(cause.Error()))
 	}
 	v.outageReported = true
 	return nil

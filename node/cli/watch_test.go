@@ -166,7 +166,7 @@ func TestWatchNodeAway(t *testing.T) {
 	defer cancel()
 	var out, errOut bytes.Buffer
 	a := &app{ctx: ctx, out: &out, err: &errOut}
-	away := errors.New("away")
+	away := errors.New("away\x1b")
 	err := a.watch(time.Millisecond, &appendView{w: &out, err: &errOut}, func() (api.Status, error) { return api.Status{}, away })
 	if !errors.Is(err, away) {
 		t.Errorf("never there: %v", err)
@@ -181,7 +181,7 @@ func TestWatchNodeAway(t *testing.T) {
 		}
 		return api.Status{}, away
 	})
-	if err != nil || strings.Count(out.String(), "cluster c1") != 2 || errOut.String() != "lsnode: away: asking again\n" {
+	if err != nil || strings.Count(out.String(), "cluster c1") != 2 || errOut.String() != "lsnode: away?: asking again\n" {
 		t.Errorf("%v, stdout %s, stderr %s", err, out.String(), errOut.String())
 	}
 }
