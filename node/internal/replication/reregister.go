@@ -40,16 +40,25 @@ func (o *Peers) CheckNoneAhead(ctx context.Context, name string) error {
 	return checkNoNewerData(o.Cluster.State().Nodes, name, lastTxns(o.Shared.TXLog)[name], o.inventories(ctx))
 }
 
-// NoneHasFile reports whether all other nodes are alive and none of them reports a replica or an ordinary
-// file of the database.
+// NoneHasFile reports whether all other nodes that store databases have responded, and none of them has a
+// replica or an ordinary file of the database.
 func (o *Peers) NoneHasFile(ctx context.Context, name string) bool {
-	all := o.inventories(ctx)
+	return noneHasFile(o.Cluster.State().Nodes, o.Cluster.Self(), name, o.inventories(ctx))
+}
+
+// noneHasFile is [Peers.NoneHasFile] for the given responses.
+func noneHasFile(nodes map[string]state.Node, self, name string, all map[string]quorum.Inventory) bool {
+	for id, n := range nodes {
+		if _, answered := all[id]; !answered && id != self && !n.Witness {
+			return false
+		}
+	}
 	for _, has := range all {
 		if _, logged := has.Databases[name]; logged && !slices.Contains(has.Lacks, name) || slices.Contains(has.Used, name) {
 			return false
 		}
 	}
-	return o.AllAlive()
+	return true
 }
 
 // checkNoNewerData returns an error if a node in all may have newer data of the database than this node,

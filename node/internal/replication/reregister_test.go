@@ -36,3 +36,20 @@ func TestWhoHasANewerCopy(t *testing.T) {
 		}
 	}
 }
+
+// A node that did not respond may have the file.
+func TestNoneHasFileNeedsEveryResponse(t *testing.T) {
+	nodes := map[string]state.Node{"a": {}, "b": {}, "c": {}, "w": {Witness: true}}
+	for what, c := range map[string]struct {
+		all  map[string]quorum.Inventory
+		want bool
+	}{
+		"no files":    {map[string]quorum.Inventory{"b": {}, "c": {}}, true},
+		"no response": {map[string]quorum.Inventory{"b": {}}, false},
+		"a file":      {map[string]quorum.Inventory{"b": {}, "c": {Used: []string{"app"}}}, false},
+	} {
+		if got := noneHasFile(nodes, "a", "app", c.all); got != c.want {
+			t.Errorf("%s: %v", what, got)
+		}
+	}
+}
