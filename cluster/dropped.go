@@ -31,6 +31,10 @@ func (c *Cluster) CheckRecovery(ctx context.Context) {
 	}
 }
 
+// MissedRecovery reports whether this node knows that the cluster was recovered without it, and has not joined
+// the recovered cluster yet.
+func (c *Cluster) MissedRecovery() bool { return c.joining.Missed() }
+
 // rejectDropped returns the response to a position request from a candidate that does not continue from this
 // node's last recovery. For any other candidate it returns nil, nil.
 func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionResponse, error) {

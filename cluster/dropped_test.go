@@ -121,12 +121,18 @@ func TestDroppedNodesLearnFromArchive(t *testing.T) {
 		})
 		neverPrimary(t, old, terms)
 		for _, n := range old {
+			w.eventually(n.name+" reports the recovery", n.c.MissedRecovery)
+		}
+		for _, n := range old {
 			n.stop()
 		}
 	}
 	archived.Store(&cluster.ArchivedRecovery{Recovery: first})
 	awaitCandidate()
 	archived.Store(nil)
+	old[0].start()
+	w.eventually("a node without a quorum reports the recovery", old[0].c.MissedRecovery)
+	old[0].stop()
 	awaitCandidate()
 
 	old[0].recover()
@@ -134,5 +140,8 @@ func TestDroppedNodesLearnFromArchive(t *testing.T) {
 	old[0].start()
 	if second := w.primary().c.State().Recovered; !state.FromRecovery(second, first.Epoch) {
 		t.Errorf("the second recovery has epoch %d, the first %d", second, first.Epoch)
+	}
+	if old[0].c.MissedRecovery() {
+		t.Error("the recovered node reports a missed recovery")
 	}
 }

@@ -30,10 +30,11 @@ func (n *Node) Status(context.Context) api.Status {
 	report.Primary, report.Awaits = s.Nodes[primary].Name, s.Nodes[n.cluster.Awaits()].Name
 	voters := n.cluster.Voters()
 	for _, m := range s.Members() {
+		gossiped, _ := n.cluster.Gossip(m.ID)
 		report.Nodes = append(report.Nodes, api.Node{
 			Name: m.Name, ID: m.ID, Address: m.Address, HTTP: m.HTTP, Role: n.roles.MemberRole(m.ID, primary),
 			Voter: slices.Contains(voters, m.ID), Alive: m.ID == n.cluster.Self() || n.cluster.Alive(m.ID),
-			Version: n.cluster.Version(m.ID),
+			Version: n.cluster.Version(m.ID), DiskFull: gossiped.Alive && gossiped.DiskFull,
 		})
 	}
 	report.Timing = status.Timing(n.cluster.Timing(), s)
@@ -47,6 +48,9 @@ func (n *Node) Status(context.Context) api.Status {
 	report.Voters = api.CountVoters(report.Nodes, report.Archive.Vote)
 	if vote := report.Archive.Vote; vote != nil {
 		vote.MayFail = report.Voters.MayFail
+	}
+	if primary == "" && n.cluster.MissedRecovery() {
+		report.SetMissedRecovery()
 	}
 	report.Databases = n.databases.Status(now)
 	n.feeds.Status(report.Databases)

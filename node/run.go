@@ -325,6 +325,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	group.Go(func() error { return n.reloadLoop(runCtx) })
 	group.Go(func() error { return n.newWatcher().Run(runCtx) })
 	group.Go(func() error { return n.logWhenReady(runCtx) })
+	n.disks.Announce = n.cluster.AnnounceDiskFull
 	group.Go(func() error { return n.disks.Run(runCtx) })
 	group.Go(func() error { return n.archives.WatchPrimary(runCtx) })
 	if !n.cfg.Witness {

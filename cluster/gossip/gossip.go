@@ -87,9 +87,19 @@ func (g *Gossip) Changed() <-chan struct{} { return g.members.changed.Next() }
 
 // Announce publishes this node's role and epoch asynchronously. The role is truncated to 32 bytes.
 func (g *Gossip) Announce(role string, epoch uint64) {
-	if !g.members.setRole(role[:min(len(role), maxRole)], epoch) {
-		return
+	if g.members.setRole(role[:min(len(role), maxRole)], epoch) {
+		g.wakeAnnouncer()
 	}
+}
+
+// AnnounceDiskFull advertises whether a disk of this node is full. It does not block.
+func (g *Gossip) AnnounceDiskFull(full bool) {
+	if g.members.setDiskFull(full) {
+		g.wakeAnnouncer()
+	}
+}
+
+func (g *Gossip) wakeAnnouncer() {
 	select {
 	case g.announce <- struct{}{}:
 	default: // a signal is already pending and covers this change too

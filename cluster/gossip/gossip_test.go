@@ -122,6 +122,14 @@ func TestConvergesAndSeesADeath(t *testing.T) {
 		return m.Role == "primary" && m.Epoch == 7
 	})
 
+	for _, full := range []bool{true, false} {
+		nodes[1].AnnounceDiskFull(full)
+		nodes[0].until(t, "the state of the disk", func() bool {
+			m, _ := nodes[0].Member("b")
+			return m.DiskFull == full
+		})
+	}
+
 	begin := time.Now()
 	nodes[2].stop()
 	nodes[0].until(t, "the death", func() bool { return !nodes[0].Alive("c") })

@@ -18,25 +18,27 @@ import (
 
 // Member is the last known state of a node.
 type Member struct {
-	ID      string
-	Name    string // display name
-	Address string // node-to-node address, "host:port"
-	HTTP    string // address of its HTTP interface
-	Version string // lsnode version
-	Role    string // as last announced
-	Epoch   uint64 // as last announced
-	Alive   bool   // as far as gossip knows
+	ID       string
+	Name     string // display name
+	Address  string // node-to-node address, "host:port"
+	HTTP     string // address of its HTTP interface
+	Version  string // lsnode version
+	Role     string // as last announced
+	Epoch    uint64 // as last announced
+	Alive    bool   // as far as gossip knows
+	DiskFull bool   // one of its disks is full; earlier versions never report it
 }
 
 // meta is the metadata that a node publishes about itself, as JSON of at most 512 bytes. Later versions may
 // add fields.
 type meta struct {
-	Name    string `json:"n,omitempty"`
-	Address string `json:"a,omitempty"`
-	HTTP    string `json:"h,omitempty"`
-	Version string `json:"v,omitempty"`
-	Role    string `json:"r,omitempty"`
-	Epoch   uint64 `json:"e,omitempty"`
+	Name     string `json:"n,omitempty"`
+	Address  string `json:"a,omitempty"`
+	HTTP     string `json:"h,omitempty"`
+	Version  string `json:"v,omitempty"`
+	Role     string `json:"r,omitempty"`
+	Epoch    uint64 `json:"e,omitempty"`
+	DiskFull bool   `json:"f,omitempty"`
 }
 
 // members records memberlist's events and supplies this node's metadata. memberlist calls it while holding
@@ -90,7 +92,7 @@ func parseIncarnation(node *memberlist.Node) (incarnation, bool) {
 	var metadata meta
 	if err := json.Unmarshal(node.Meta, &metadata); err == nil {
 		m.Name, m.HTTP, m.Version, m.Role, m.Epoch = metadata.Name, metadata.HTTP, metadata.Version, metadata.Role, metadata.Epoch
-		m.Address = cmp.Or(metadata.Address, m.Address)
+		m.Address, m.DiskFull = cmp.Or(metadata.Address, m.Address), metadata.DiskFull
 	}
 	return incarnation{at: at, member: m}, true
 }
@@ -177,14 +179,22 @@ func (m *members) setRole(role string, epoch uint64) bool {
 	return true
 }
 
-// publish calls update until memberlist reflects this node's current role and epoch, at most five times.
+// setDiskFull records whether a disk of this node is full, and reports whether that has changed.
+func (m *members) setDiskFull(full bool) (changed bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	changed, m.self.DiskFull = m.self.DiskFull != full, full
+	return changed
+}
+
+// publish calls update until memberlist reflects this node's current metadata, at most five times.
 // memberlist drops an update that races with refuting a report of this node's death.
 func (m *members) publish(update func()) {
 	for range 5 {
 		update()
 		m.mu.Lock()
 		known := m.last[m.nodeID]
-		done := known.Role == m.self.Role && known.Epoch == m.self.Epoch
+		done := known.Role == m.self.Role && known.Epoch == m.self.Epoch && known.DiskFull == m.self.DiskFull
 		m.mu.Unlock()
 		if done {
 			return
@@ -206,7 +216,7 @@ func (m *members) NodeMeta(limit int) []byte {
 // check returns an error if the metadata could exceed memberlist's size limit with the longest role and
 // epoch.
 func (s meta) check() error {
-	s.Role, s.Epoch = strings.Repeat("x", maxRole), 1<<63
+	s.Role, s.Epoch, s.DiskFull = strings.Repeat("x", maxRole), 1<<63, true
 	data, err := json.Marshal(s)
 	if err != nil {
 		return err

@@ -86,6 +86,17 @@ func (j *Joining) AwaitCurrent(ctx context.Context) error {
 // recovery since.
 func (j *Joining) Replaced() bool { return j.replaced.Load() }
 
+// Missed reports whether this node is without a primary and knows of a recovery that replaced its cluster.
+// That includes a recovery that it learned of before a restart, which a node without a quorum cannot check again.
+func (j *Joining) Missed() bool {
+	if !j.Interrupted() {
+		return false
+	}
+	s := j.member.State()
+	missed, err := recovery.LoadMissed(j.config.DataDir) // a candidate logs the error
+	return j.Replaced() || err == nil && s.DroppedBy(missed, j.primaries.Heard(s), time.Now())
+}
+
 // CheckRecovery asks the archive and the other nodes whether a recovery has replaced this node's cluster. If
 // a node of the recovered cluster responds, this node is dropped ([member.ErrDropped]) and joins it.
 func (j *Joining) CheckRecovery(ctx context.Context) (replaced bool) {

@@ -107,6 +107,13 @@ func (m *Member) AnnounceRole(role string, epoch uint64) {
 	}
 }
 
+// AnnounceDiskFull advertises by gossip whether a disk of this node is full.
+func (m *Member) AnnounceDiskFull(full bool) {
+	if g := m.gossiping.Load(); g != nil {
+		g.gossip.AnnounceDiskFull(full)
+	}
+}
+
 // Rekey changes the token that gossip encrypts with, and the additional tokens that it accepts.
 func (m *Member) Rekey(use secure.Token, accept []secure.Token) error {
 	if g := m.gossiping.Load(); g != nil {

@@ -61,6 +61,9 @@ type Status struct {
 	// Awaits names the previous primary if this node could become primary but is waiting for that node, which
 	// may hold the only copy of the newest commits. It is omitted otherwise.
 	Awaits string `json:"awaits,omitempty"`
+	// MissedRecovery means that the cluster was recovered without this node, which waits for the recovered host.
+	// Voters.Note then has the operator's next step.
+	MissedRecovery bool `json:"missed_recovery,omitempty"`
 	// Token is the status of the cluster token. It does not reveal the token.
 	Token Token `json:"token"`
 	// Newer names the live nodes that run a newer version than this node. It is omitted if there are none.
@@ -79,6 +82,8 @@ type Node struct {
 	Voter   bool   `json:"voter"`
 	Alive   bool   `json:"alive"`
 	Version string `json:"version"` // the lsnode version that it last reported; empty if unknown
+	// DiskFull means that the node is alive and reports a full disk. Older versions never report it.
+	DiskFull bool `json:"disk_full,omitempty"`
 }
 
 // Database is the status of one database on the responding node.

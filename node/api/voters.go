@@ -11,7 +11,8 @@ type Voters struct {
 	MayFail int `json:"may_fail"`
 	// Dead names the voters that are not alive. They count toward the quorum size until they are removed.
 	Dead []string `json:"dead,omitempty"`
-	// Note is human-readable advice about the dead voters. It is omitted if there are none.
+	// Note is human-readable advice about voters that are dead or whose disk is full, or about a missed
+	// recovery. It is omitted if there is none.
 	Note string `json:"note,omitempty"`
 }
 
@@ -25,7 +26,11 @@ func CountVoters(nodes []Node, vote *ArchiveVote) (v Voters) {
 			alive++
 		}
 	}
+	var full []string
 	for _, n := range nodes {
+		if n.Voter && n.DiskFull {
+			full = append(full, n.Name)
+		}
 		if n.Voter {
 			count(n.Alive)
 		}
@@ -38,10 +43,25 @@ func CountVoters(nodes []Node, vote *ArchiveVote) (v Voters) {
 	}
 	spare := alive - all/2 - 1
 	v.MayFail = max(0, spare)
+	var notes []string
 	if len(v.Dead) > 0 {
-		v.Note = deadNote(v.Dead, spare)
+		notes = append(notes, deadNote(v.Dead, spare))
 	}
+	if len(full) > 0 && all > 1 {
+		notes = append(notes, "A voter's disk is full on "+strings.Join(full, ", ")+
+			": a failover may not be possible, and sync cannot count on that voter. Free some space there")
+	}
+	v.Note = strings.Join(notes, ". ")
 	return v
+}
+
+// SetMissedRecovery marks the status of a node whose cluster was recovered without it. It replaces the advice
+// to remove absent nodes, because the recovered host is one of them.
+func (s *Status) SetMissedRecovery() {
+	s.MissedRecovery, s.Awaits, s.Voters.MayFail = true, "", 0
+	s.Voters.Note = "the cluster was recovered without this node, and the recovered host is unreachable: start that " +
+		"host or repair the network, and this node joins it. If that host is permanently lost, stop all nodes, and " +
+		"either start from the archive or run lsnode recover on one, which discards the commits since the recovery"
 }
 
 // deadNote returns the text of Voters.Note. spare is how many more voters can fail; it is negative if the

@@ -47,3 +47,24 @@ func TestCountVoters(t *testing.T) {
 		}
 	}
 }
+
+func TestFullVoterIsNoted(t *testing.T) {
+	for nodes, want := range map[string]bool{"vvv": true, "vvx": true, "rvv": false, "v": false} {
+		all := makeNodes(nodes)
+		all[0].DiskFull = true
+		note := CountVoters(all, nil).Note
+		if strings.Contains(note, "full on n1: a failover may not be possible") != want {
+			t.Errorf("%s: %q", nodes, note)
+		}
+	}
+}
+
+// The absent voter may be the recovered host, so the status must not suggest removing it.
+func TestMissedRecoveryReplacesAdvice(t *testing.T) {
+	s := Status{Awaits: "n3", Voters: CountVoters(makeNodes("vvx"), nil)}
+	s.SetMissedRecovery()
+	if s.Awaits != "" || strings.Contains(s.Voters.Note, "lsnode remove") ||
+		!strings.Contains(s.Voters.Note, "recovered without this node") {
+		t.Errorf("%+v", s)
+	}
+}

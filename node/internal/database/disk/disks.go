@@ -37,6 +37,9 @@ const (
 
 // Disks monitors the file systems that a node writes to. It is safe for concurrent use.
 type Disks struct {
+	// Announce, if set, receives the result of [Disks.Full] after each periodic probe. Set it before Run.
+	Announce func(full bool)
+
 	dirs  func() []string
 	check func(dir string) error
 
@@ -63,7 +66,10 @@ func New(dirs func() []string) *Disks { return &Disks{dirs: dirs, check: checkWr
 func (d *Disks) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		d.startProbes()
-		d.Full() // refresh the result that Full falls back on if a measurement is slow
+		full := d.Full() // also refreshes the result that Full falls back on if a measurement is slow
+		if d.Announce != nil {
+			d.Announce(full)
+		}
 		backoff.SleepAligned(ctx, ProbeInterval)
 	}
 	return nil
