@@ -7,16 +7,18 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/walstream/durable"
 )
 
 // NewToken returns the text of a new cluster token.
 func NewToken() string { return secure.NewToken().Reveal() }
 
-// EnsureToken writes a new cluster token to a file that only its owner can read, and syncs the file. made
+// EnsureToken writes a new cluster token to a file that only its owner can read, durably. made
 // reports whether it created the file. An existing file is never modified; it is an error if that file does
 // not contain a valid token.
 func EnsureToken(path string) (made bool, err error) {
@@ -53,7 +55,8 @@ func AddSQLToken(path string, opens []string) (token string, err error) {
 		return "", fmt.Errorf("make token: %w", err)
 	}
 	token = NewHTTPToken()
-	if err := errors.Join(appendLine(f, token+" "+strings.Join(opens, " ")), f.Sync(), f.Close()); err != nil {
+	writeErr := appendLine(f, token+" "+strings.Join(opens, " "))
+	if err := errors.Join(writeErr, f.Sync(), f.Close(), durable.SyncDir(filepath.Dir(path))); err != nil {
 		return "", fmt.Errorf("write token: %w", err)
 	}
 	return token, nil
@@ -89,7 +92,7 @@ func ensureTokenFile(path, token string, check func() error) (made bool, err err
 		return false, fmt.Errorf("make token: %w", err)
 	}
 	_, writeErr := f.WriteString(token + "\n")
-	if err := errors.Join(writeErr, f.Sync(), f.Close()); err != nil {
+	if err := errors.Join(writeErr, f.Sync(), f.Close(), durable.SyncDir(filepath.Dir(path))); err != nil {
 		// Remove the file, because a partial token would make every later attempt fail.
 		return false, fmt.Errorf("write token: %w", errors.Join(err, os.Remove(path)))
 	}
