@@ -81,7 +81,11 @@ func (c *Capture) snapshotLocked(ctx context.Context) (s *sqlitedb.Snapshot, err
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, lock.Release()) }()
+	defer func() {
+		if err = errors.Join(err, lock.Release()); err != nil && s != nil {
+			s, err = nil, errors.Join(err, s.Close())
+		}
+	}()
 	if ok, err := c.readPendingLocked(ctx); !ok || err != nil {
 		return nil, err
 	}

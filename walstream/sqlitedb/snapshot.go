@@ -43,14 +43,16 @@ func (db *DB) Snapshot(ctx context.Context, writeLocked bool) (_ *Snapshot, err 
 	if s.conn, err = db.Conn(ctx); err != nil {
 		return nil, err
 	}
+	var lock *WriteLock
 	if !writeLocked {
-		lock, err := db.LockWrite(ctx)
-		if err != nil {
+		if lock, err = db.LockWrite(ctx); err != nil {
 			return nil, errors.Join(err, s.conn.Close())
 		}
-		defer func() { err = errors.Join(err, lock.Release()) }()
 	}
-	if err := s.begin(ctx); err != nil {
+	if err = s.begin(ctx); lock != nil {
+		err = errors.Join(err, lock.Release())
+	}
+	if err != nil {
 		return nil, errors.Join(err, s.conn.Close())
 	}
 	return s, nil
@@ -91,9 +93,11 @@ func (db *DB) RecentSnapshot(ctx context.Context) (_ *Snapshot, err error) {
 		}
 	}
 	if s.count = s.header.PageCount; s.header.MaxFrame == 0 {
-		s.count, err = db.filePageCount()
+		if s.count, err = db.filePageCount(); err != nil {
+			return nil, err
+		}
 	}
-	return s, err
+	return s, nil
 }
 
 // begin starts the snapshot. The write lock must be held, so that the header cannot change.
