@@ -39,6 +39,21 @@ func TestFailOver(t *testing.T) {
 	}
 }
 
+// TestRunReportsFailedFence checks that Run returns an error if the databases cannot be fenced at shutdown.
+func TestRunReportsFailedFence(t *testing.T) {
+	t.Parallel()
+	n := startThreeLAN(t).primary()
+	n.data.mu.Lock()
+	n.data.zombie = true
+	n.data.mu.Unlock()
+	n.cancel()
+	err := <-n.done
+	n.done <- nil // for the cleanup
+	if err == nil {
+		t.Error("Run returned nil")
+	}
+}
+
 // TestAllRestart kills and restarts every node. No node may become primary before the last lease expires,
 // and no acknowledged commit may be lost.
 func TestAllRestart(t *testing.T) {

@@ -24,6 +24,12 @@ var (
 	errOvertaken      = errors.New("a node outside of the cluster has reached a later epoch")
 )
 
+// termError is an error from [Data].RunPrimary, which means that some databases may not be fenced.
+type termError struct{ error }
+
+// Unwrap returns the underlying error.
+func (e *termError) Unwrap() error { return e.error }
+
 // primary is this node's state during a term as primary. It wraps Data.RunPrimary. Request handlers reach
 // it through currentTerm.
 type primary struct {
@@ -100,7 +106,7 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 	wg.Wait()
 	t.keeper.Resign()
 	if err != nil {
-		err = fmt.Errorf("end term %d: %w", t.epoch, err)
+		err = &termError{fmt.Errorf("end term %d: %w", t.epoch, err)}
 	}
 	return switched, context.Cause(ctx), err
 }

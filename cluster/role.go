@@ -39,7 +39,7 @@ type RoleChange struct {
 // Run runs this node's roles, one at a time, until ctx is done, the node is removed ([ErrRemoved],
 // [ErrDropped]), or it meets state that only a newer version can read ([ErrUpgrade]). On return the node
 // has given up its role and its lease. Its databases are fenced, unless it is the sole voter or fencing
-// failed. Run must be called only once.
+// failed, in which case Run returns that error. Run must be called only once.
 func (c *Cluster) Run(ctx context.Context, data Data) error {
 	if c.Fresh() {
 		return errors.New("run cluster: the data dir belongs to no cluster yet: bootstrap or join first")
@@ -67,8 +67,9 @@ func (c *Cluster) Run(ctx context.Context, data Data) error {
 	defer c.setData(nil)
 
 	var p retry.Backoff
+	var err error
 	for ctx.Err() == nil {
-		err := c.runRole(ctx, data)
+		err = c.runRole(ctx, data)
 		if err == nil || ctx.Err() != nil {
 			p.Reset()
 			continue
@@ -79,6 +80,9 @@ func (c *Cluster) Run(ctx context.Context, data Data) error {
 	c.setRole(RoleFenced, 0, "stopped")
 	if why := c.Removal(); why != nil && errors.Is(context.Cause(ctx), why) {
 		return why
+	}
+	if unfenced, ok := errors.AsType[*termError](err); ok && !errors.Is(unfenced, context.Canceled) {
+		return unfenced
 	}
 	return nil
 }
