@@ -396,6 +396,7 @@ func (n *Node) close() error {
 	var errs []error
 	ctx, cancel := context.WithTimeout(context.Background(), catalog.FenceWait)
 	defer cancel()
+	fence := n.stopStarted.Load() != nil && !n.cluster.SoleVoter()
 	n.initial.Close() // must come first: closing the cluster waits for pending requests
 	if n.cluster != nil {
 		errs = append(errs, n.cluster.Close())
@@ -408,7 +409,11 @@ func (n *Node) close() error {
 		n.archives.Close()
 	}
 	for _, d := range n.databases.All() {
-		errs = append(errs, d.Thaw(), d.Close(ctx))
+		closeDatabase := d.Close
+		if fence {
+			closeDatabase = d.CloseFenced
+		}
+		errs = append(errs, d.Thaw(), closeDatabase(ctx))
 	}
 	if n.shared.TXLog != nil {
 		errs = append(errs, n.shared.TXLog.Close())

@@ -96,6 +96,9 @@ type Database struct {
 	Bookmark string `json:"bookmark"` // its position as opaque text
 	State    State  `json:"state"`
 	Error    string `json:"error"` // why it is not served; empty: no error
+	// Warning reports that a single voter's file went back or was replaced, so that commits may have been dropped. It
+	// stays until a rollback or a restart.
+	Warning string `json:"warning,omitempty"`
 	// LagMS is the replication lag: the milliseconds since this node last knew that it was at the primary's
 	// position. It does not depend on synchronized clocks, and is 0 on the primary.
 	LagMS float64 `json:"lag_ms"`

@@ -133,6 +133,9 @@ func writeDatabases(b *strings.Builder, p palette, databases []api.Database) {
 		if db.Error != "" {
 			fmt.Fprintf(b, "\n%s: %s\n", printable(db.Name), printable(db.Error))
 		}
+		if db.Warning != "" {
+			fmt.Fprintf(b, "\n%s: %s\n", printable(db.Name), printable(db.Warning))
+		}
 		if db.DamagedPages > 0 {
 			fmt.Fprintf(b, "\n%s: %d pages are damaged: another node repairs them; if there is none, lsnode rollback does\n",
 				printable(db.Name), db.DamagedPages)

@@ -96,6 +96,9 @@ func (c *Conn) Close() error {
 // IsReadonly reports whether err is SQLite's error for a write to a read-only database.
 func IsReadonly(err error) bool { return isCode(err, sqlite3.ErrReadonly) }
 
+// IsCantOpen reports whether err is SQLITE_CANTOPEN, which a connection gets while lsnode locks all clients out.
+func IsCantOpen(err error) bool { return isCode(err, sqlite3.ErrCantOpen) }
+
 // IsBusy reports whether err is SQLITE_BUSY or SQLITE_LOCKED, including the extended codes that require
 // restarting the transaction.
 func IsBusy(err error) bool {

@@ -72,7 +72,7 @@ var (
 		if err == nil {
 			err = app.Prepare(d.path, a.Accounts)
 		}
-		if app.IsReadonly(err) || app.IsBusy(err) { // the node restored the file first
+		if app.IsReadonly(err) || app.IsBusy(err) || app.IsCantOpen(err) { // the node restored the file first
 			return nil
 		}
 		return errors.Join(err, a.writeForeignCommits(d, d.path))

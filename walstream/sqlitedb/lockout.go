@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 
+	"github.com/mattn/go-sqlite3"
 	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/walstream/durable"
@@ -135,12 +137,35 @@ func (l *Lockout) Header() (sqlitefile.DBHeader, error) {
 	return sqlitefile.ParseDBHeader(b[:n])
 }
 
-// Mark durably writes the read-only mark into the locked file itself, which has a valid header.
+// Mark durably writes the read-only mark into the locked file itself. It converts a file in another journal mode to WAL
+// mode, which SQLite cannot do once the file is read-only. The error wraps [sqlitefile.ErrNotDatabase] if the file has
+// no complete page 1.
 func (l *Lockout) Mark() error {
-	if err := errors.Join(sqlitefile.WriteMark(l.files.main, sqlitefile.MarkFenced), l.files.main.Sync()); err != nil {
+	h, err := l.Header()
+	if err == nil && h.ReadVersion < sqlitefile.MarkWAL {
+		err = l.convertMarked(h.PageSize)
+	} else if err == nil {
+		err = sqlitefile.WriteMark(l.files.main, sqlitefile.MarkFenced)
+	}
+	if err = errors.Join(err, l.files.main.Sync()); err != nil {
 		return fmt.Errorf("mark %s: %w", l.files.path, err)
 	}
 	return nil
+}
+
+// convertMarked rewrites page 1 in WAL mode and with the read-only mark.
+func (l *Lockout) convertMarked(pageSize uint32) error {
+	page1 := make([]byte, pageSize)
+	if _, err := l.files.main.ReadAt(page1, 0); err == io.EOF {
+		return sqlitefile.ErrNotDatabase
+	} else if err != nil {
+		return err
+	}
+	_, version, _ := sqlite3.Version()
+	sqlitefile.ConvertToWAL(page1, uint32(version))
+	sqlitefile.SetMark(page1, sqlitefile.MarkFenced)
+	_, err := l.files.main.WriteAt(page1, 0)
+	return err
 }
 
 // RemoveIndex unlinks the revoked -shm file. The next connection rebuilds the index from the WAL; existing connections

@@ -39,6 +39,10 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 			d.MarkOverwritten(ctx)
 			return reason
 		}
+		if d.LostWAL() {
+			r.drainLostWAL(ctx, c)
+			return errWALLost
+		}
 		d.RemoveStaleWAL()
 		return errors.Join(reason, d.AwaitReplacement(ctx))
 	}
@@ -51,6 +55,31 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 		return r.refuse(reason)
 	}
 	return r.stepDown(ctx, c, r.refuse(reason))
+}
+
+// errWALLost ends the capture of a sole voter whose WAL must be restored from the log.
+var errWALLost = errors.New("the -wal or -shm file was removed or damaged: applications must reconnect")
+
+// lostWALWait limits how long drainLostWAL waits for a write transaction.
+const lostWALWait = 2 * time.Second
+
+// drainLostWAL logs the commits that are still readable in a lost WAL, and stops further ones. If that fails, they are
+// quarantined later.
+func (r *Primary) drainLostWAL(ctx context.Context, c *capture.Capture) {
+	d := r.Database
+	d.Progress.SetState(api.StateRefused, errWALLost)
+	if d.File.Check() != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, lostWALWait)
+	defer cancel()
+	lock, err := c.Drain(ctx)
+	if err == nil {
+		err = d.Replica.FenceHeld(ctx, lock)
+	}
+	if err != nil {
+		d.Logger.Debug("capture the last commits of a lost WAL", "database", d.Name, "error", err)
+	}
 }
 
 // refuse marks the database as refused, logs why another node must become primary, and returns an error

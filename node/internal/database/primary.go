@@ -84,6 +84,7 @@ func NewPrimary(d *Database, term *Session) *Primary { return &Primary{Database:
 func (r *Primary) Run(ctx context.Context) error {
 	wait, last := backoff.MinDelay, ""
 	for ctx.Err() == nil {
+		began := time.Now()
 		err := r.runOnce(ctx)
 		if ctx.Err() != nil {
 			return nil
@@ -106,6 +107,9 @@ func (r *Primary) Run(ctx context.Context) error {
 		if why != last { // log each reason once; the status keeps showing it
 			r.logRefused(err)
 			last = why
+		}
+		if errors.Is(err, sqlitedb.ErrMalformed) { // each attempt reads the whole file
+			backoff.Sleep(ctx, time.Since(began))
 		}
 		wait = backoff.Wait(ctx, wait)
 	}
@@ -158,6 +162,10 @@ func (r *Primary) runOnce(ctx context.Context) (err error) {
 	release()
 	if err == nil {
 		err = r.runCapture(ctx, c)
+	}
+	if errors.Is(err, errWALLost) {
+		valid := func() bool { return r.Session.Sole() || r.Session.mayWrite() }
+		err = errors.Join(err, r.Database.RestoreLostWAL(ctx, valid))
 	}
 	switch {
 	case ctx.Err() != nil, errors.Is(err, dbfile.ErrDeposed), errors.Is(err, capture.ErrFenced):

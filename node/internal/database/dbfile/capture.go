@@ -114,6 +114,9 @@ type CaptureOptions struct {
 // file contains everything that was logged. If pages were changed outside SQLite and another node can
 // become primary, Resume returns [ErrDisplaced].
 func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.Header) (*capture.Capture, error) {
+	if w.Sole {
+		w.Sink = soleSink{Sink: w.Sink, d: d, last: last}
+	}
 	c, err := capture.New(capture.Config{
 		DB: d.File, Name: d.Name, Epoch: w.Epoch, Start: last.Post, Place: last.Place,
 		Table: d.Table, Sink: w.Sink, Logger: d.Logger, Watcher: d.Watcher, Later: aligned.Later,
@@ -151,9 +154,13 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 			d.Logger.Warn("shipped what had changed meanwhile as one transaction", "database", d.Name, "pages", pages)
 		}
 	}
+	if malformed, ok := errors.AsType[*malformedError](err); ok {
+		err = malformed
+	}
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
+	d.lostWAL = false
 	return c, nil
 }
 

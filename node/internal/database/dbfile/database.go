@@ -99,6 +99,10 @@ type Database struct {
 	handover atomic.Pointer[handoverRecord] // set by a switchover, cleared by Unfence
 
 	unusable *unusable // set while all clients are locked out of the open files; used by the role
+	// wasPrimary is set from the moment the open file becomes writable until it is settled or closed.
+	wasPrimary  atomic.Bool
+	replacement *replacement // set while writers are kept out of another file at the path; used by the role
+	lostWAL     bool         // a sole voter's WAL was lost and not restored, and capture has not resumed; used by the role
 
 	Parts
 }
@@ -197,6 +201,11 @@ func (d *Database) Close(ctx context.Context) error {
 	if d.unusable != nil {
 		return d.closeUnusable(ctx, d.quarantineOpenFiles(ctx))
 	}
+	return errors.Join(d.closeFiles(ctx), d.releasePath())
+}
+
+// closeFiles closes the parts of the database, if it is open.
+func (d *Database) closeFiles(ctx context.Context) error {
 	d.content.Lock()
 	defer d.content.Unlock()
 	if d.opened == nil {
@@ -212,6 +221,7 @@ func (d *Database) Close(ctx context.Context) error {
 	if d.Replica.Overwritten() { // too recently for a periodic check to have noticed
 		err = d.noteOverwritten(ctx)
 	}
+	d.wasPrimary.Store(false)
 	err = errors.Join(err, d.Replica.Close(ctx), d.Table.Close(), d.File.Close())
 	d.opened, d.Parts = nil, Parts{}
 	d.openCount.Add(-1)
@@ -250,6 +260,9 @@ func (d *Database) fenceOnce(ctx context.Context) error {
 		if err := d.lockOut(ctx); err != nil {
 			return err
 		}
+		if err := d.holdPath(ctx); err != nil {
+			return err
+		}
 		d.Counts.Fences.Inc()
 		d.setWritable(false)
 		return nil
@@ -260,10 +273,15 @@ func (d *Database) fenceOnce(ctx context.Context) error {
 	if err := d.resetUnusable(ctx); err != nil {
 		return err
 	}
-	logged := !d.TXLog.Last(d.Name).IsZero()
-	if logged && !d.matchesRecord() && !d.writable.Load() {
+	if !d.TXLog.Last(d.Name).IsZero() && !d.matchesRecord() && !d.writable.Load() {
 		return d.Guard.Closed(d.Name)
 	}
+	return d.openAndFence(ctx)
+}
+
+// openAndFence fences the file at the path. It first records an unfenced file as possibly written to.
+func (d *Database) openAndFence(ctx context.Context) error {
+	logged := !d.TXLog.Last(d.Name).IsZero()
 	err := d.openReplica(ctx)
 	if unreadable(err) && logged && d.writable.Load() {
 		return d.evictUnreadable(ctx)
@@ -281,8 +299,8 @@ func (d *Database) fenceOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !d.IsOpen() { // markDirty removed a stale WAL and closed the database
-		return d.Guard.Closed(d.Name)
+	if !d.IsOpen() { // markDirty removed a stale WAL and closed the database; the record is up to date now
+		return d.openAndFence(ctx)
 	}
 	return d.fenceOpenFile(ctx)
 }

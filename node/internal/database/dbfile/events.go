@@ -38,6 +38,7 @@ func (d *Database) setWritable(open bool) {
 	change := events.ChangeClosed
 	if open {
 		change = events.ChangeOpened
+		d.wasPrimary.Store(true)
 		now := time.Now()
 		d.OpenedAt.Store(&now)
 	}

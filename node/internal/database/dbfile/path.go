@@ -70,7 +70,11 @@ func (d *Database) quarantineOpenFiles(ctx context.Context) error {
 		d.Logger.Debug("count the commits in a file that was replaced", "database", d.Name, "error", err)
 		s.commits, s.exact = 1, false // count unknown: quarantine whatever is readable
 	}
-	if from := d.replicatedUpTo(s.last); s.commits > 0 || d.lostCommits(from, s.last) > 0 {
+	from := d.replicatedUpTo(s.last)
+	if d.unusable != nil && d.unusable.sole { // a sole voter's log is never truncated
+		from = s.last
+	}
+	if s.commits > 0 || d.lostCommits(from, s.last) > 0 {
 		return d.quarantineSnapshot(ctx, from, &s)
 	}
 	return nil
@@ -116,13 +120,17 @@ func (d *Database) closeIfReplaced(ctx context.Context) error {
 	if d.unusable != nil || d.needsLockout() {
 		return d.recoverUnusable(ctx)
 	}
+	if err := d.fenceDisplaced(ctx); err != nil {
+		return err
+	}
 	d.FenceReplaced(ctx)
 	d.RemoveStaleWAL()
+	waitErr := d.AwaitReplacement(ctx) // before Close, which ends the hold on the path
 	// The file's content may no longer be the replica's, so Close must not record it as clean.
 	if err := errors.Join(d.Replica.Suspect(), d.Close(ctx)); err != nil {
 		return fmt.Errorf("close a copy that was replaced: %w", err)
 	}
-	return d.AwaitReplacement(ctx)
+	return waitErr
 }
 
 // CheckTampering returns an error if the replica was replaced or overwritten, in which case it must be
@@ -165,30 +173,6 @@ func (d *Database) fenceIfRowless(ctx context.Context) (bool, error) {
 	}
 	return true, nil
 }
-
-// inUse reports whether an application has the file open. This node must not have it open.
-func (d *Database) inUse() (bool, error) {
-	if d.Embedded { // closing any descriptor of the file would drop the application's locks
-		return true, nil
-	}
-	f, err := os.OpenFile(d.Path, os.O_RDWR, 0)
-	if err != nil {
-		return false, fmt.Errorf("see who uses the file: %w", err)
-	}
-	free, err := sqlitefile.TryLockMain(f)
-	// A child process that is being started briefly inherits this process's descriptors.
-	for attempt := 0; !free && err == nil && attempt < childRetries; attempt++ {
-		time.Sleep(childRetryInterval)
-		free, err = sqlitefile.TryLockMain(f)
-	}
-	return !free, errors.Join(err, f.Close())
-}
-
-// Retry count and interval for waiting until a starting child process has closed its inherited descriptors.
-const (
-	childRetries       = 5
-	childRetryInterval = 10 * time.Millisecond
-)
 
 // Rowless reports whether the open database has no application rows.
 func (d *Database) Rowless(ctx context.Context) (rowless bool, err error) {

@@ -23,6 +23,7 @@ type Progress struct {
 	state            api.State
 	err              string
 	undecided        *Undecided         // the current error, if it is an Undecided
+	warning          string             // see [api.Database].Warning
 	checkpointErr    string             // error of the last checkpoint, if it failed
 	visible          walstream.Position // position that local readers see
 	applying         walstream.Position // position being applied, which readers may already see
@@ -190,6 +191,13 @@ func (p *Progress) SetDamaged(pages int) {
 	p.damaged = pages
 }
 
+// SetWarning sets the warning in the database's status, or clears it if text is empty.
+func (p *Progress) SetWarning(text string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.warning = text
+}
+
 // SetCopied records the progress of a seed or repair.
 func (p *Progress) SetCopied(copied api.Progress) {
 	p.mu.Lock()
@@ -220,7 +228,7 @@ func (p *Progress) Status(name, path string, now time.Time) api.Database {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	d := api.Database{
-		Name: name, Path: path, State: p.state, Error: cmp.Or(p.err, p.checkpointErr),
+		Name: name, Path: path, State: p.state, Error: cmp.Or(p.err, p.checkpointErr), Warning: p.warning,
 		Epoch: uint64(p.visible.Epoch), WALBytes: p.wal, Quarantined: p.quarantined, DamagedPages: p.damaged,
 	}
 	if copied := p.copied; copied.Total > 0 && (p.state == api.StateSeeding || p.state == api.StateRepairing) {

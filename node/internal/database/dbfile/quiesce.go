@@ -33,10 +33,14 @@ func (d *Database) AwaitReplacement(ctx context.Context) error {
 	return d.pollPath(ctx, sqlitedb.NewPlacing(replaceTimeout, d.Path, d.Path+"-wal").Ended)
 }
 
+// pollPath blocks until ended returns true. Meanwhile it extends a hold on the path to each file that appears there.
 func (d *Database) pollPath(ctx context.Context, ended func() bool) error {
 	for !ended() {
 		if !backoff.Sleep(ctx, pathPollInterval) {
 			return fmt.Errorf("wait until %s is in its place: %w", d.Path, ctx.Err())
+		}
+		if err := d.renewHold(ctx); err != nil {
+			d.Logger.Debug("lock writers out of the file that replaced the database", "database", d.Name, "error", err)
 		}
 	}
 	return nil

@@ -93,3 +93,9 @@ func checkUnopened(path string) error {
 		time.Sleep(childRetryInterval) // a child that is being started inherits descriptors for a moment
 	}
 }
+
+// Retry count and interval for waiting until a starting child process has closed its inherited descriptors.
+const (
+	childRetries       = 5
+	childRetryInterval = 10 * time.Millisecond
+)

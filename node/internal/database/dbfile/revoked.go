@@ -30,6 +30,7 @@ import (
 type unusable struct {
 	lockout *sqlitedb.Lockout
 	emptied bool // the file was seen empty, so the WAL does not belong to its next content
+	sole    bool // this node is the sole voter, so only uncaptured commits need a quarantine
 }
 
 // lockOut revokes the wal-index of an open database (step 1). The lockout lasts until the database is
@@ -59,6 +60,9 @@ func (d *Database) needsLockout() bool {
 // 4). It can be retried after an error.
 func (d *Database) recoverUnusable(ctx context.Context) error {
 	if err := d.lockOut(ctx); err != nil {
+		return err
+	}
+	if err := d.holdPath(ctx); err != nil {
 		return err
 	}
 	if err := d.awaitRefilled(ctx, d.unusable.lockout); err != nil {

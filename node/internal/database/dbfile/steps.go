@@ -105,6 +105,7 @@ func (d *Database) finishSettle(ctx context.Context, s *observation) error {
 	if s.MaybeDirty {
 		return nil
 	}
+	d.wasPrimary.Store(false)
 	if d.tableAt(s.last) == nil {
 		if err := d.Rescan(ctx); err != nil {
 			return err
@@ -138,6 +139,10 @@ func (d *Database) noteOverwritten(ctx context.Context) error {
 	}
 	if _, serr := d.recordDirty(ctx); serr != nil { // the new content may be incomplete or no database
 		err = errors.Join(err, d.Replica.Suspect())
+	}
+	// Connections that still use the unlinked WAL could commit through it once the write lock is released.
+	if unlinked, _ := d.File.Replaced(); unlinked {
+		err = errors.Join(err, d.Replica.Revoke(ctx))
 	}
 	return err
 }

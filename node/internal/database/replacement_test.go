@@ -1,0 +1,84 @@
+package database
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+)
+
+// otherDatabase returns a database with row 77 in the given journal mode.
+func otherDatabase(t *testing.T, mode string) string {
+	t.Helper()
+	other := filepath.Join(t.TempDir(), "other.db")
+	dbtest.SQLite(t, other, "PRAGMA journal_mode="+mode+"; CREATE TABLE t(a); CREATE TABLE u(a); INSERT INTO t VALUES(77)")
+	return other
+}
+
+// After a switchover, Fence must not return while a file that was moved over the primary's file is writable: the next
+// primary starts then.
+func TestFenceCoversTheFileAtThePath(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []string{"wal", "delete", "removed"} {
+		t.Run(mode, func(t *testing.T) {
+			t.Parallel()
+			old, next, app, stop := followed(t)
+			stop()
+			lock, err := old.d.File.LockWrite(t.Context())
+			dbtest.Must(t, err)
+			if mode == "removed" {
+				removeAll(t, old.path)
+			} else {
+				dbtest.Run(t, "mv", otherDatabase(t, mode), old.path)
+			}
+			dbtest.Must(t, old.d.FenceHeld(t.Context(), lock))
+			dbtest.Must(t, old.d.Fence(t.Context()))
+			old.wantLockedOut(app)
+
+			line := timelineOf(old.d.TXLog.Last("app"))
+			defer next.lead(2)()
+			dbtest.SQLite(t, next.path, "INSERT INTO t VALUES(4)")
+			old.follow(next, 2, line, next.reach(5))
+			dbtest.WantRows(t, old.path, "1 2 3 4")
+			if mode != "removed" && !old.quarantined("77") {
+				t.Error("the other database is not in quarantine")
+			}
+		})
+	}
+}
+
+// A file that replaces a follower's file right before a stop is read-only afterwards, and is still quarantined.
+func TestStopFencesTheFileAtThePath(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ command, mode string }{{"cp", "wal"}, {"cp", "delete"}, {"mv", "wal"}, {"mv", "delete"}} {
+		t.Run(c.command+" "+c.mode, func(t *testing.T) {
+			t.Parallel()
+			primary, s, app, stop := followed(t)
+			defer stop()
+			dbtest.Must(t, s.d.Fence(t.Context())) // opens the database, in case the follower stopped before doing so
+			dbtest.Run(t, c.command, otherDatabase(t, c.mode), s.path)
+			dbtest.Must(t, s.d.CloseFenced(t.Context()))
+			s.close()
+			if output := dbtest.TrySQLite(s.path, "INSERT INTO t VALUES(78)"); !strings.Contains(output, "readonly") {
+				t.Errorf("a write after the stop: %q", output)
+			}
+			s.open()
+			app.Insert(4)
+			s.follow(primary, 1, timelineOf(), primary.reach(5))
+			dbtest.WantRows(t, s.path, "1 2 3 4")
+			s.wantQuarantined("77")
+		})
+	}
+}
+
+// A stop fails if the file that was copied over the replica is incomplete, and so cannot be fenced.
+func TestStopFailsIfTheFileCannotBeFenced(t *testing.T) {
+	t.Parallel()
+	_, s, _, stop := followed(t)
+	defer stop()
+	dbtest.Run(t, "sh", "-c", `head -c 4096 "$1" >"$2"`, "sh", otherDatabase(t, "wal"), s.path)
+	if err := s.d.CloseFenced(t.Context()); err == nil {
+		t.Error("the stop succeeded")
+	}
+}

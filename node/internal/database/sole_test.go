@@ -1,0 +1,95 @@
+package database
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// soleWithWAL returns a sole voter whose rows 1 to 3 are in the WAL and the log, but not in the main file.
+func soleWithWAL(t *testing.T) (s *testNode, app *dbtest.Application, stop func()) {
+	t.Helper()
+	s = newTestNode(t)
+	dbtest.CreateTable(t, s.path)
+	app = dbtest.NewApplication(t, s.path)
+	dbtest.NewApplication(t, s.path).Run("BEGIN; SELECT * FROM t;") // prevents checkpoints
+	stop = s.lead(1)
+	for row := range 3 {
+		app.Insert(row + 1)
+		s.reach(walstream.TXID(row + 2))
+	}
+	return s, app, stop
+}
+
+// A sole voter restores the commits of a lost WAL from its log, and ships nothing for that.
+func TestSoleVoterRestoresLostWAL(t *testing.T) {
+	t.Parallel()
+	for name, script := range map[string]string{
+		"WAL removed": `rm $1-wal`, "WAL emptied": `: >$1-wal`, "WAL and index removed": `rm $1-wal $1-shm`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, app, _ := soleWithWAL(t)
+			before := s.d.TXLog.Last("app")
+			s.spoil(script)
+			s.until("the loss", func() bool { return s.status().State == api.StateRefused })
+			s.until("capture", func() bool { return s.status().State == api.StatePrimary })
+			app.Quit() // must not checkpoint its old WAL
+			if last := s.d.TXLog.Last("app"); last != before || s.status().Warning != "" {
+				t.Errorf("the log went from %s to %s: %+v", before, last, s.status())
+			}
+			dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(4)")
+			s.reach(5)
+			dbtest.WantRows(t, s.path, "1 2 3 4")
+			s.wantQuarantined("")
+		})
+	}
+}
+
+// A file that is put in place of a sole voter's file wins, with a warning that names the way back.
+func TestSoleVoterWarnsOfAnotherFile(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ script, warning, rows string }{
+		"older state": {`rm $1-wal $1-shm`, "went back to transaction 1", ""},
+		"replaced":    {`rm $1-wal $1-shm; sqlite3 $2 'INSERT INTO t VALUES(77)'; mv $2 $1`, "was replaced", "77"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, _, stop := soleWithWAL(t)
+			stop()
+			s.close()
+			s.spoil(c.script)
+			s.open()
+			s.lead(2)
+			if got := s.status().Warning; !strings.Contains(got, c.warning) || !strings.Contains(got, "rollback app --txid 4") {
+				t.Errorf("the warning is %q", got)
+			}
+			dbtest.WantRows(t, s.path, c.rows)
+		})
+	}
+}
+
+// A sole voter does not ship a malformed file, and continues once an intact one is in its place.
+func TestSoleVoterRefusesMalformedFile(t *testing.T) {
+	t.Parallel()
+	s, _, _ := soleWithWAL(t)
+	before := s.d.TXLog.Last("app")
+	malformed := filepath.Join(t.TempDir(), "malformed.db")
+	dbtest.CreateTable(t, malformed)
+	dbtest.Run(t, "dd", "if=/dev/zero", "of="+malformed, "bs=4096", "seek=1", "count=1", "conv=notrunc")
+	s.spoil(fmt.Sprintf("mv %q $1", malformed))
+	s.until("the refusal", func() bool {
+		status := s.status()
+		return status.State == api.StateRefused && strings.Contains(status.Error, "is malformed")
+	})
+	if last := s.d.TXLog.Last("app"); last != before {
+		t.Errorf("the log went from %s to %s", before, last)
+	}
+	s.spoil(`rm -f $1-wal $1-shm; mv $2 $1`)
+	s.reach(before.TXID + 1)
+}
