@@ -50,6 +50,7 @@ type Member struct {
 	joinedBy  atomic.Pointer[[]string]     // the peers that this process joined through
 	gossiping atomic.Pointer[gossipRunner] // set once, when the cluster's ID is known
 	adopted   atomic.Int32                 // a lease.Level; see AdoptLease
+	rejoined  rejoined                     // dropped nodes that are known to have rejoined
 
 	// Set by Start, and not changed afterwards.
 	keys      *secure.Keyring
@@ -90,13 +91,14 @@ func (m *Member) Start(ctx context.Context, keys *secure.Keyring, ready <-chan s
 	m.Client = rpc.NewMuxClient(m.Mux)
 	m.Server = rpc.NewServer(m.logger)
 	m.registerPing()
+	m.registerRecovered()
 	AnswerAtLeader(m, methodPropose, m.propose)
 	m.Raft, err = consensus.Open(consensus.Config{
 		Dir:       filepath.Join(m.config.DataDir, "raft"),
 		Mux:       m.Mux,
 		Advertise: m.advertise,
 		Resolve:   m.resolve,
-		Refuse:    m.Dropped,
+		Refuse:    m.rejectsRaft,
 		Witness:   func(id string) bool { return m.State().IsWitness(id) },
 		Ready:     ready,
 		Machine:   m.Machine,
