@@ -215,6 +215,9 @@ func TestUnregisteredInSpiteOfFlags(t *testing.T) {
 // Nodes that start with equivalent configurations bootstrap a single cluster automatically. It adopts the
 // existing database file, whichever node has it.
 func TestStartedAlike(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts real nodes")
+	}
 	t.Parallel()
 	dir := t.TempDir()
 	token := "lsn1-" + strings.Repeat("a", 52)

@@ -63,6 +63,9 @@ func (u uploads) want(name, text string, hosts ...string) {
 
 // The script in docs/applications.md copies uploaded files between hosts, even while one host is down.
 func TestPagesUploads(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs rsync repeatedly")
+	}
 	if _, err := exec.LookPath("rsync"); err != nil {
 		t.Skip(err)
 	}

@@ -74,7 +74,11 @@ func ship(t *testing.T, w *sqlitefile.Writer, pageSize int, old, now []byte) {
 // The Writer replays another database's transactions, which grow it, shrink it and span several index
 // blocks. Both the sqlite3 shell and the linked SQLite must read the result.
 func TestWriterPageSizes(t *testing.T) {
-	for _, size := range []string{"512", "1024", "4096", "65536"} {
+	sizes := []string{"512", "1024", "4096", "65536"}
+	if testing.Short() {
+		sizes = []string{"4096"}
+	}
+	for _, size := range sizes {
 		t.Run(size, func(t *testing.T) {
 			f, s := openFiles(t, size), newSource(t, size)
 			w := f.writer(t)
