@@ -43,6 +43,9 @@ func TestJoinUnderLoad(t *testing.T) {
 // TestAwayLongerThanTheLog checks that a restarted follower catches up even if it missed more commits than
 // the other nodes' logs retain.
 func TestAwayLongerThanTheLog(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds lsnode")
+	}
 	t.Parallel()
 	binary, err := build()
 	if err != nil {

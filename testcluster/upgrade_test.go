@@ -49,6 +49,9 @@ var versions = sync.OnceValues(func() (map[string]string, error) {
 })
 
 func newUpgradeCluster(t *testing.T) *upgradeCluster {
+	if testing.Short() {
+		t.Skip("builds lsnode")
+	}
 	programs, err := versions()
 	if err != nil {
 		t.Fatal(err)
