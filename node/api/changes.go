@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -26,7 +27,7 @@ type Changes interface {
 	// Changes calls send for each change after the event since, until ctx is done or send fails. It reports the
 	// given tables of db, or all tables if none are given. It calls send as soon as the request is accepted,
 	// and then at least every ten seconds. Errors before the first call: [ErrUnknownDatabase], [ErrRefused],
-	// [ErrNotServed], [ErrInvalid].
+	// [ErrNotServed], [ErrInvalid]. A later error, other than a cancellation, reaches the client as an "error" event.
 	Changes(ctx context.Context, db, since string, tables []string, send func(Change) error) error
 }
 
@@ -73,18 +74,41 @@ func (s *Server) changes(w http.ResponseWriter, r *http.Request) {
 	since := cmp.Or(r.Header.Get("Last-Event-ID"), query.Get("since")) // a reconnecting browser sends both
 
 	var out *eventStream // nil until the first change arrives, so that errors can still set the status code
-	err := s.cfg.Changes.Changes(r.Context(), query.Get("changes"), since, listParam(r, "tables"), func(c Change) error {
+	var sendErr error
+	err := s.cfg.Changes.Changes(r.Context(), query.Get("changes"), since, tablesParam(r), func(c Change) error {
 		if revoked(r.Context()) { // a reader that is catching up may never wait, and so never notice
-			return ErrRevoked
+			sendErr = ErrRevoked
+			return sendErr
 		}
 		if out == nil {
 			out = newEventStream(w)
 		}
-		return out.change(c)
+		sendErr = out.change(c)
+		return sendErr
 	})
-	if out == nil && err != nil && !rejectRevoked(w, r) {
-		writeError(w, statusCodeOf(err), err.Error())
+	switch {
+	case err == nil:
+	case out == nil:
+		if !rejectRevoked(w, r) {
+			writeError(w, statusCodeOf(err), err.Error())
+		}
+	case sendErr == nil && r.Context().Err() == nil && !errors.Is(err, context.Canceled):
+		// The client is still there and the node is not stopping, so reconnecting would hit the same error.
+		s.cfg.Logger.Error("change stream failed", "database", query.Get("changes"), "client", r.RemoteAddr, "error", err)
+		out.fail(err)
 	}
+}
+
+// streamFailure is the data of an "error" event, which ends a change stream.
+type streamFailure struct {
+	Message string `json:"message"`
+}
+
+// fail sends an "error" event. It has no ID, so the client's position stays at the last change.
+func (o *eventStream) fail(err error) {
+	data, _ := json.Marshal(streamFailure{err.Error()}) // a string always marshals
+	o.buf = fmt.Appendf(o.buf, "event: error\ndata: %s\n\n", data)
+	_ = o.flush() // the stream ends either way
 }
 
 func (o *eventStream) change(c Change) error {
@@ -106,7 +130,8 @@ const maxChange = 128 << 20
 // Changes calls each for every change to the given tables of db, or to all tables if none are given. It
 // starts after since, which is an event ID or a bookmark. If since is "start", all existing rows come
 // first; if it is empty, the stream starts with the next change. Changes requires the cluster token. It
-// returns under the same conditions as [Client.Events].
+// returns under the same conditions as [Client.Events], and returns an [*Error] if the node reports that the
+// stream cannot continue. A table that the database does not have causes an event of type "warning".
 func (c *Client) Changes(ctx context.Context, db, since string, tables []string, each func(Change) error) error {
 	return c.acrossRotations(func() (lost bool, err error) {
 		var stopped error
@@ -125,7 +150,8 @@ func (c *Client) streamChanges(ctx context.Context, db, since string, tables []s
 		query.Set("since", since)
 	}
 	if len(tables) > 0 {
-		query.Set("tables", strings.Join(tables, ","))
+		query.Set("tables", strings.Join(tables, ",")) // earlier versions know only this parameter
+		query["table"] = tables
 	}
 	stream, err := c.openEvents(ctx, query)
 	if err != nil {
@@ -153,6 +179,11 @@ func readChanges(r io.Reader, each func(Change) error) error {
 		case "data":
 			change.Data = value
 		case "":
+			if change.Type == "error" {
+				failure := streamFailure{Message: string(change.Data)}
+				_ = json.Unmarshal(change.Data, &failure) // otherwise the raw data is the message
+				return &Error{Code: http.StatusInternalServerError, Message: failure.Message}
+			}
 			if change.ID != "" {
 				if err := each(change); err != nil {
 					return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"strings"
 	"testing"
@@ -26,11 +27,11 @@ func TestChanges(t *testing.T) {
 	c, stop := start(t, Config{Backend: &fakeBackend{}, Events: eventLog(t, 1), Changes: fakeChanges{}, Tokens: clusterTokens(testToken)})
 	c.Token = testToken
 	var got []string
-	err := c.Changes(t.Context(), "app", "x-5", []string{"orders", "notes"}, func(c Change) error {
+	err := c.Changes(t.Context(), "app", "x-5", []string{"orders", "sales, 2025"}, func(c Change) error {
 		got = append(got, fmt.Sprintf("%s %s %.60s", c.ID, c.Type, c.Data))
 		return nil
 	})
-	want := []string{"a  ", `b-1 change {"since":"x-5","tables":"orders+notes"}`, `b transaction {"long":"` + strings.Repeat("x", 51)}
+	want := []string{"a  ", `b-1 change {"since":"x-5","tables":"orders+sales, 2025"}`, `b transaction {"long":"` + strings.Repeat("x", 51)}
 	if err != io.EOF || fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("%v\n%q\nwant %q", err, got, want)
 	}
@@ -40,6 +41,31 @@ func TestChanges(t *testing.T) {
 	}
 	if err := stop(); err != nil {
 		t.Error(err)
+	}
+}
+
+// failingChanges returns its error after the first event.
+type failingChanges struct{ err error }
+
+func (f failingChanges) Changes(_ context.Context, _, _ string, _ []string, send func(Change) error) error {
+	return errors.Join(send(Change{ID: "a-1", Type: "change", Data: []byte("{}")}), f.err)
+}
+
+// An error after the first event is sent and logged. A cancellation only ends the stream, so that the client
+// reconnects.
+func TestChangesFailure(t *testing.T) {
+	for failure, reported := range map[error]bool{errors.New("table \"t\"\nis unreadable"): true, context.Canceled: false} {
+		var log strings.Builder
+		s := guardedServer(t, &fakeBackend{}, Tokens{})
+		s.cfg.Changes, s.cfg.Logger = failingChanges{failure}, slog.New(slog.NewTextHandler(&log, nil))
+		events := 0
+		err := readChanges(serveWithAuth(s, http.MethodGet, "/v1/events?changes=app", "Bearer "+testToken).Body,
+			func(Change) error { events++; return nil })
+		got, ok := errors.AsType[*Error](err)
+		if ok != reported || ok && (got.Message != failure.Error() || events != 1) ||
+			strings.Contains(log.String(), "change stream failed") != reported {
+			t.Errorf("%q: %d events, then %v; log: %s", failure, events, err, &log)
+		}
 	}
 }
 

@@ -42,7 +42,7 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer release()
-	out := &eventWriter{eventStream: newEventStream(w), types: listParam(r, "types"), tables: listParam(r, "tables")}
+	out := &eventWriter{eventStream: newEventStream(w), types: listParam(r, "types"), tables: tablesParam(r)}
 	if out.wants(events.Commit) {
 		defer s.cfg.Events.Attend()()
 	}
@@ -76,6 +76,15 @@ func listParam(r *http.Request, name string) []string {
 		return strings.Split(list, ",")
 	}
 	return nil
+}
+
+// tablesParam returns the tables that a request selects. ?table= takes one name, which may contain commas, and
+// can be repeated. It takes precedence over the comma-separated ?tables=.
+func tablesParam(r *http.Request) []string {
+	if names := r.URL.Query()["table"]; len(names) > 0 {
+		return names
+	}
+	return listParam(r, "tables")
 }
 
 // eventWriter filters a node's events and writes them to a stream.

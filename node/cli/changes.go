@@ -24,7 +24,7 @@ type changesCmd struct {
 }
 
 // Run implements "lsnode changes". Without --to it streams changes until it is interrupted, and reconnects
-// if the node restarts.
+// if the node restarts. It fails if the node reports that the stream cannot continue.
 func (c *changesCmd) Run(a *app) error {
 	if c.To != "" {
 		return c.diffArchive(a)
@@ -42,6 +42,10 @@ func (c *changesCmd) Run(a *app) error {
 		err := client.Changes(a.ctx, c.Database, since, c.Table, func(change api.Change) error {
 			received()
 			since = change.ID
+			if change.Type == "warning" {
+				a.messagef("lsnode: warning: %s\n", describeChange(change.Type, change.Data))
+				return nil
+			}
 			return c.print(a.out, change)
 		})
 		if answer := new(api.Error); errors.As(err, &answer) && answer.Code == http.StatusServiceUnavailable {
@@ -69,6 +73,7 @@ type changeEvent struct {
 	Key           json.RawMessage
 	Before, After json.RawMessage
 	Reason        string
+	Message       string
 	DDL           string
 	Source        struct {
 		Table string
@@ -90,6 +95,8 @@ func describeChange(kind string, data []byte) string {
 		return ""
 	case "begin":
 		return printable("all rows follow: " + e.Reason)
+	case "warning":
+		return printable(e.Message)
 	case "complete":
 		return "these were all rows; from now on there are changes only"
 	case "schema":

@@ -85,6 +85,8 @@ func TestChangedRows(t *testing.T) {
 	expectStream(t, h, "changes app --data-dir /var/lib/lsnode --from start --json", `"type":"begin"`, `"type":"schema"`, `"after":{"v":"hi"},"op":"r","key":{"rowid":1}`, `"type":"complete"`)
 	run(`lsnode changes app --archive file:///mnt/backup/lsnode --from "$(date -u -d @$(cat before) +%Y-%m-%dT%H:%M:%S.%NZ)" --to now 2>&1`,
 		"orders 7: status open → paid", "orders 8 deleted: id=8, status=open", "notes 1 added: v=hi")
+	run(`lsnode changes app --archive file:///mnt/backup/lsnode --from "$(date -u -d @$(cat before) +%Y-%m-%dT%H:%M:%S.%NZ)" --to now --table odrers 2>&1`,
+		`warning: neither state has an ordinary table "odrers"`)
 
 	// Unregistering a database ends its change streams, so that consumers do not hang.
 	client.Token, err = api.ReadToken(filepath.Join(h.mapPaths("/var/lib/lsnode"), api.TokenFile))
@@ -123,7 +125,7 @@ func expectStream(t *testing.T, h host, line string, want ...string) {
 	cmd := exec.CommandContext(ctx, os.Args[0], shellWords(h.mapPaths(line))...)
 	cmd.Env = append(os.Environ(), asProgram+"=1")
 	out, err := cmd.StdoutPipe()
-	if err == nil {
+	if cmd.Stderr = cmd.Stdout; err == nil {
 		err = cmd.Start()
 	}
 	if err != nil {

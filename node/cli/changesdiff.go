@@ -81,6 +81,7 @@ func (c *changesCmd) printDiff(a *app, before, after filePages, txid uint64) (co
 	if err != nil {
 		return 0, err
 	}
+	tables := tracker.Tables()
 	// The time of each change is unknown. A zero Unix time omits it from the text output.
 	source := debezium.Source{Database: c.Database, TXID: txid, Time: time.UnixMilli(0)}
 	keyed := rows.Keyed{Emit: func(e rows.Event) error {
@@ -99,7 +100,17 @@ func (c *changesCmd) printDiff(a *app, before, after filePages, txid uint64) (co
 	if err := tracker.Next(before, after, changed, keyed.Add); err != nil {
 		return count, err
 	}
+	c.warnUnknownTables(a, append(tables, tracker.Tables()...))
 	return count, keyed.Flush()
+}
+
+// warnUnknownTables prints a warning for each --table that matches none of the given tables.
+func (c *changesCmd) warnUnknownTables(a *app, tables []*rows.Table) {
+	for _, name := range c.Table {
+		if !slices.ContainsFunc(tables, func(t *rows.Table) bool { return !t.Internal && strings.EqualFold(t.Name, name) }) {
+			a.messagef("lsnode: warning: neither state has an ordinary table %q: check the name\n", name)
+		}
+	}
 }
 
 func (c *changesCmd) includesTable(table string) bool {
