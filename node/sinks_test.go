@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -92,4 +93,39 @@ func TestChangesAreSent(t *testing.T) {
 	in.setStatus(200)
 	reload <- cfg
 	n1.waitFor("a new beginning", func() bool { return in.count(`"after":{"a":4713}`) == 2 && receiver(n1).Error == "" })
+}
+
+// A new sink skips the existing rows. It gets them on request, and with a reset after the database was
+// registered again.
+func TestSinkGetsExistingRows(t *testing.T) {
+	t.Parallel()
+	in := &testWebhook{status: 200}
+	server := httptest.NewServer(in)
+	t.Cleanup(server.Close)
+	dir := t.TempDir()
+	path := filepath.Join(dir, "app.db")
+	dbtest.CreateTable(t, path)
+	dbtest.SQLite(t, path, "INSERT INTO t VALUES(4711)")
+	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}, Changes: []string{"*"},
+		ChangesTo: []string{"crm=" + server.URL + "#secret=whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"}}
+	n1 := start(t, cfg)
+	n1.waitFor("a cursor", func() bool { return strings.Contains(n1.get("/v1/status"), `"id":"lsb1-`) })
+	token, err := os.ReadFile(filepath.Join(cfg.DataDir, api.TokenFile))
+	dbtest.Must(t, err)
+	client := &api.Client{Address: strings.TrimPrefix(n1.url, "http://"), Token: strings.TrimSpace(string(token))}
+	received := func(rows, begins int) func() bool {
+		return func() bool { return in.count(`"after":{"a":4711}`) == rows && in.count(`"event":"begin"`) == begins }
+	}
+	if err := client.Backfill(t.Context(), "app", "crm", []string{"typo"}, dbtest.Soon); err == nil ||
+		!strings.Contains(err.Error(), `no table "typo"`) {
+		t.Errorf("backfill of an unknown table: %v", err)
+	}
+	dbtest.Must(t, client.Backfill(t.Context(), "app", "crm", []string{"t"}, dbtest.Soon))
+	n1.waitFor("the backfill", received(1, 0))
+	dbtest.Must(t, client.Unregister(t.Context(), "app", dbtest.Soon))
+	n1.stop()
+	n1 = start(t, cfg)
+	client.Address = strings.TrimPrefix(n1.url, "http://")
+	n1.waitFor("registration", func() bool { return client.Register(t.Context(), "app", path, dbtest.Soon) == nil })
+	n1.waitFor("the reset", received(2, 1))
 }

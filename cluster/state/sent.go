@@ -59,7 +59,34 @@ func (s *State) recordSent(c Sent) error {
 			ErrManySent, len(next), MaxSent)
 	}
 	s.Sent = next
+	s.recordSinks(c.Receivers)
 	return nil
+}
+
+// recordSinks adds names to the known sinks. If there are too many, only names remain.
+func (s *State) recordSinks(names []string) {
+	known := s.Sinks
+	if len(known) > MaxSent {
+		known = nil
+	}
+	all := slices.Concat(known, names)
+	slices.Sort(all)
+	s.Sinks = slices.Compact(all)
+}
+
+// IsNewSink reports whether the state proves that no primary has ever run the named sink. A cluster that was
+// recreated from its archive has lost its cursors and cannot prove that for any sink. Such a cluster is
+// recognized by its first epoch, which comes from [Beyond].
+func (s *State) IsNewSink(name string) bool {
+	if s.Began() >= epochStep || slices.Contains(s.Sinks, name) {
+		return false
+	}
+	for key := range s.Sent {
+		if strings.HasPrefix(key, name+"/") {
+			return false
+		}
+	}
+	return true
 }
 
 // Knows reports whether the state already contains all cursors in sent, ignoring unregistered databases.

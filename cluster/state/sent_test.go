@@ -63,3 +63,23 @@ func TestSentIsBounded(t *testing.T) {
 		t.Errorf("%v; %d are kept", err, len(s.Sent))
 	}
 }
+
+// A sink stays known when its last cursor is deleted, and no sink is new after the state was lost.
+func TestIsNewSink(t *testing.T) {
+	s := &State{Databases: []string{"app"}, Primary: Primary{Epoch: 1}, History: []Term{{Epoch: 1}}}
+	if err := s.recordSent(*sentIn(1, map[string]string{"crm/app": "a"}, "crm").Sent); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.removeDatabase(RemoveDatabase{Name: "app"}); err != nil {
+		t.Fatal(err)
+	}
+	if len(s.Sent) != 0 || s.IsNewSink("crm") || !s.IsNewSink("cr") {
+		t.Errorf("after unregister: cursors %v, sinks %v", s.Sent, s.Sinks)
+	}
+	if old := (&State{Sent: map[string]string{"crm/app": "a"}}); old.IsNewSink("crm") || !old.IsNewSink("cr") {
+		t.Error("a snapshot of an older version is misjudged")
+	}
+	if recreated := (&State{History: []Term{{Epoch: Beyond(3, "n1") + 1}}}); recreated.IsNewSink("crm") {
+		t.Error("a sink is new in a cluster that was recreated from its archive")
+	}
+}

@@ -67,6 +67,9 @@ type State struct {
 
 	// Sent maps each [SentKey] to the ID of the last row change that the sink accepted.
 	Sent map[string]string `json:"sent,omitempty"`
+	// Sinks is the sorted list of sinks that a primary has reported in a [Sent] command. Unlike a cursor, a name
+	// outlives the databases. Older binaries drop this field until the next such command.
+	Sinks []string `json:"sinks,omitempty"`
 
 	// TimingChanges are the newest changes of the timing level, oldest first. The last one is in force.
 	TimingChanges []TimingChange `json:"timingChanges,omitempty"`

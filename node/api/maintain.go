@@ -66,6 +66,7 @@ func (s *Server) addMaintenanceRoutes(add func(path string, h http.HandlerFunc))
 	act("/v1/databases/{name}/unregister", func(ctx context.Context, r *http.Request) error {
 		return b.Unregister(ctx, r.PathValue("name"))
 	})
+	act("/v1/databases/{name}/backfill", s.backfill)
 }
 
 // Pause disables automatic failover until [Client.Resume] is called.

@@ -290,6 +290,7 @@ func TestChanging(t *testing.T) {
 func TestChangingNeedsTheToken(t *testing.T) {
 	for _, target := range []string{"/v1/switchover", "/v1/databases/app/rollback?txid=0000000000000007", "/v1/databases/app/snapshot", "/v1/databases/app/test-archive", "/v1/leave", "/v1/remove?node=n2", "/v1/drill?kind=kill",
 		"/v1/pause", "/v1/resume", "/v1/reseed?node=n2", "/v1/databases/app/register?path=/x", "/v1/databases/app/unregister",
+		"/v1/databases/app/backfill?sink=crm&table=t",
 	} {
 		for _, header := range []string{
 			"X: ", "Authorization: ", "Authorization: Bearer", "Authorization: Bearer ", "Authorization: Bearer wrong",

@@ -25,6 +25,7 @@ type cli struct {
 	Health     healthCmd     `cmd:"" help:"Exit with status 0 if a node serves all its databases, as primary or follower: for health checks of containers. Databases that no application has made yet don't count."`
 	Events     eventsCmd     `cmd:"" help:"Follow what happens on a node: roles, commits, members, archive, repairs."`
 	Changes    changesCmd    `cmd:"" help:"Follow which rows change in a database, by every process that writes it, as far as no failover can take it back."`
+	Backfill   backfillCmd   `cmd:"" help:"On the primary: send all rows of a table to a webhook or NATS sink again."`
 	Sync       syncCmd       `cmd:"" help:"On the primary: wait until a majority has everything on disk that was committed, and show the bookmark."`
 	Wait       waitCmd       `cmd:"" help:"Wait until a node shows the commit of a bookmark."`
 	SQL        sqlCmd        `cmd:"" name:"sql" help:"Run SQL on a database, through any node: reads run on its copy, writes on the primary, and are answered when a majority has them."`

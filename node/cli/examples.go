@@ -47,6 +47,10 @@ var examples = map[string][]example{
 		{"lsnode changes app --archive s3://bucket/app --from 10h --to now",
 			"what has changed since last night, by the archive alone"},
 	},
+	"backfill": {
+		{"lsnode backfill app --sink crm --table orders --data-dir /var/lib/lsnode",
+			"on the primary's host: the sink crm gets all rows of orders again"},
+	},
 	"sync": {
 		{"lsnode sync app --data-dir /var/lib/lsnode", "on the primary's host: no failover loses what was committed so far"},
 	},

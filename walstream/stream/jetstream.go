@@ -21,6 +21,12 @@ const (
 // ErrNotKept means that no JetStream stream on the server stores the subject.
 var ErrNotKept = errors.New("no stream of NATS keeps it")
 
+// ErrMaxMsgSize means that a stream rejected a message because it exceeds the stream's max_msg_size.
+var ErrMaxMsgSize = errors.New("the message exceeds the stream's size limit")
+
+// codeMaxMsgSize is JetStream's error code for [ErrMaxMsgSize].
+const codeMaxMsgSize jetstream.ErrorCode = 10054
+
 // Keeper publishes messages to JetStream streams on an external NATS server. It is safe for concurrent use.
 type Keeper struct {
 	ctx   context.Context // canceling it closes the connection
@@ -77,6 +83,9 @@ func (k *Keeper) Keep(ctx context.Context, subject, id string, header map[string
 	_, err = js.PublishMsg(ctx, &nats.Msg{Subject: subject, Header: header, Data: data}, jetstream.WithMsgID(id))
 	if errors.Is(err, jetstream.ErrNoStreamResponse) {
 		err = ErrNotKept
+	}
+	if rejected, ok := errors.AsType[*jetstream.APIError](err); ok && rejected.ErrorCode == codeMaxMsgSize {
+		err = ErrMaxMsgSize
 	}
 	if err != nil {
 		return fmt.Errorf("publish on %s: %w", subject, err)

@@ -48,10 +48,16 @@ type runningFeed struct {
 
 // Follow is like [changelog.Feed.Follow], but also returns when the feed is stopped.
 func (k *runningFeed) Follow(ctx context.Context, since string, tables []string, send func(changelog.Event) error) error {
+	return k.FollowFilter(ctx, since, changelog.Filter{Tables: tables}, send)
+}
+
+// FollowFilter is like [changelog.Feed.FollowFilter], but also returns when the feed is stopped.
+func (k *runningFeed) FollowFilter(ctx context.Context, since string, filter changelog.Filter,
+	send func(changelog.Event) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(k.ctx, cancel)()
-	return k.Feed.Follow(ctx, since, tables, send)
+	return k.Feed.FollowFilter(ctx, since, filter, send)
 }
 
 // enabled reports whether change data capture is configured for the named database.

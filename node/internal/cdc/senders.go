@@ -2,7 +2,8 @@ package cdc
 
 import (
 	"context"
-	"strings"
+	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -12,12 +13,13 @@ import (
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
 	"github.com/lsnode/lsnode/node/internal/cdc/sink"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
-	"github.com/lsnode/lsnode/walstream"
 )
 
 // senders delivers row changes to the sinks while this node is primary.
 type senders struct {
 	feeds *Feeds
+
+	primary primaryCheck
 
 	mu           sync.Mutex
 	specs        []string      // sink specifications from the configuration; guarded by mu
@@ -47,17 +49,32 @@ func (s *senders) Receivers() []string {
 	return s.specs
 }
 
+// newSender returns the sender for the term of epoch, or an idle sender if epoch is zero.
 func (s *senders) newSender(epoch uint64) *sink.Sender {
 	receivers, _ := sink.ParseReceivers(s.specs) // already validated with the configuration
 	n := senderNode{Feeds: s.feeds, epoch: epoch}
+	now, startAtEnd := (*state.State)(nil), map[sink.Pair]bool{}
+	if epoch != 0 {
+		now = s.feeds.Cluster.State()
+	}
 	for _, r := range receivers {
 		n.receivers = append(n.receivers, r.Name)
+		if now != nil && now.IsNewSink(r.Name) {
+			for _, db := range now.Databases {
+				startAtEnd[sink.Pair{Receiver: r.Name, Database: db}] = true
+			}
+		}
 	}
-	return sink.New(sink.Config{Receivers: receivers, Node: n, Logger: s.feeds.Shared.Logger})
+	return sink.New(sink.Config{Receivers: receivers, Node: n, Logger: s.feeds.Shared.Logger, Epoch: epoch,
+		StartAtEnd: startAtEnd})
 }
 
 // Send delivers changes to the sinks whenever this node is primary, until ctx is canceled.
 func (s *senders) Send(ctx context.Context) error {
+	s.feeds.Cluster.Server.Handle(methodSinks, s.handleSinks)
+	var checker sync.WaitGroup
+	defer checker.Wait()
+	checker.Go(func() { s.checkPrimary(ctx) })
 	for ctx.Err() == nil {
 		s.mu.Lock()
 		wanted, reconfigured := len(s.specs) > 0, s.reconfigured
@@ -114,11 +131,11 @@ func (s *senders) receiversOf(db string) (all []api.ChangesReceiver) {
 	s.mu.Unlock()
 	for _, is := range sender.Status(db) {
 		r := api.ChangesReceiver{Name: is.Receiver, URL: is.URL, ID: is.Offset}
-		if parts := strings.SplitN(is.Offset, "-", 3); len(parts) > 1 {
-			// a newer version may use an ID format that does not parse
-			if at, err := walstream.ParseBookmark(parts[0] + "-" + parts[1]); err == nil {
-				r.TXID = at.TXID.String()
-			}
+		if at := sink.Position(is.Offset); !at.IsZero() {
+			r.TXID = at.TXID.String()
+		}
+		if is.Err == nil {
+			is.Since, is.Err = s.primary.problem(s.feeds.Cluster.State().Primary.Epoch, is.Receiver, db)
 		}
 		if is.Err != nil {
 			r.Error, r.Since = is.Err.Error(), is.Since.UTC().Format(time.RFC3339)
@@ -126,6 +143,33 @@ func (s *senders) receiversOf(db string) (all []api.ChangesReceiver) {
 		all = append(all, r)
 	}
 	return all
+}
+
+// Backfill implements [api.Backfiller].
+func (s *senders) Backfill(ctx context.Context, db, receiver string, tables []string) error {
+	if _, err := s.feeds.Serving(ctx); err != nil {
+		return err
+	}
+	if !s.feeds.Databases.ClusterDatabases()[db] {
+		return api.ErrUnknownDatabase
+	}
+	if k := s.feeds.lookup(db); k != nil {
+		for _, table := range tables {
+			if found, err := k.HasTable(table); err != nil {
+				return fmt.Errorf("%w: %w", api.ErrNotServed, err)
+			} else if !found {
+				return fmt.Errorf("%w: the change log has no table %q; check the name", api.ErrRefused, table)
+			}
+		}
+	}
+	s.mu.Lock()
+	sender := s.sender
+	s.mu.Unlock()
+	err := sender.Backfill(ctx, sink.Pair{Receiver: receiver, Database: db}, tables)
+	if errors.Is(err, sink.ErrBackfill) {
+		return fmt.Errorf("%w: %w", api.ErrRefused, err)
+	}
+	return err
 }
 
 // senderNode implements [sink.Node] for one term as primary.
@@ -139,12 +183,13 @@ type senderNode struct {
 func (s senderNode) Databases() map[string]bool { return s.names() }
 
 // Follow implements [sink.Node].
-func (s senderNode) Follow(ctx context.Context, db, since string, tables []string, each func(changelog.Event) error) error {
+func (s senderNode) Follow(ctx context.Context, db, since string, filter changelog.Filter,
+	each func(changelog.Event) error) error {
 	k := s.lookup(db)
 	if k == nil {
 		return changelog.ErrNoLog
 	}
-	return k.Follow(ctx, since, tables, each)
+	return k.FollowFilter(ctx, since, filter, each)
 }
 
 // Offset implements [sink.Node].

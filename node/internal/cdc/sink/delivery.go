@@ -1,12 +1,9 @@
 package sink
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"math/rand/v2"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -25,37 +22,16 @@ const (
 	maxRetryAfter = 24 * time.Hour
 )
 
-// offset records a receiver's progress in a change log.
-type offset struct {
-	id       string // last acknowledged event ID; empty if none; [changelog.Start] if the receiver needs all rows
-	begins   int    // number of begin events sent
-	complete bool   // all rows were delivered, but the complete event is still due
-}
-
-// String encodes the offset for storage in the cluster state.
-func (p offset) String() string {
-	switch {
-	case p.complete:
-		return p.id + "/" + strconv.Itoa(p.begins) + "/" + changelog.Complete
-	case p.begins > 0:
-		return p.id + "/" + strconv.Itoa(p.begins)
-	}
-	return p.id
-}
-
-func parseOffset(s string) offset {
-	s, complete := strings.CutSuffix(s, "/"+changelog.Complete)
-	id, begins, _ := strings.Cut(s, "/")
-	n, _ := strconv.Atoi(begins) // a missing count means 0
-	return offset{id, n, complete}
-}
-
 // delivery sends the changes of one database to one receiver.
 type delivery struct {
 	to       *target
 	database string
 	sender   *Sender
 	stop     context.CancelFunc
+	done     <-chan struct{} // closed when the delivery is stopped
+
+	backfills chan backfillRequest
+	blocked   bool // the next event cannot be redacted; used only by the event handler
 
 	mu     sync.Mutex
 	offset offset    // guarded by mu
@@ -63,13 +39,30 @@ type delivery struct {
 	since  time.Time // when the stall started; guarded by mu
 }
 
-// run delivers events, retrying after errors, until ctx is canceled.
+// run delivers events until ctx is canceled. It interrupts the delivery for each backfill request.
 func (d *delivery) run(ctx context.Context) {
-	defer func() {
-		if errors.Is(context.Cause(ctx), errGone) {
-			d.recordResult(errGone)
+	for ctx.Err() == nil {
+		following, interrupt := context.WithCancel(ctx)
+		var follower sync.WaitGroup
+		follower.Go(func() { d.followWithRetries(following) })
+		var request backfillRequest
+		select {
+		case <-ctx.Done():
+		case request = <-d.backfills:
 		}
-	}()
+		interrupt()
+		follower.Wait()
+		if request.saved != nil {
+			request.saved <- d.startBackfill(ctx, request.tables)
+		}
+	}
+	if errors.Is(context.Cause(ctx), errGone) {
+		d.recordResult(errGone)
+	}
+}
+
+// followWithRetries delivers events, retrying after errors, until ctx is canceled.
+func (d *delivery) followWithRetries(ctx context.Context) {
 	for failed := 0; ctx.Err() == nil; failed++ {
 		began := time.Now()
 		err := d.follow(ctx, d.currentOffset())
@@ -84,18 +77,19 @@ func (d *delivery) run(ctx context.Context) {
 	}
 }
 
-// follow delivers the events after the offset at.
+// follow delivers the events after the offset at. It saves the offset first, because the message IDs depend
+// on it.
 func (d *delivery) follow(ctx context.Context, at offset) error {
-	handle := d.eventHandler(ctx, at.begins)
+	if err := d.persistOffset(ctx, at); err != nil {
+		return err
+	}
+	handle := d.eventHandler(ctx, at)
 	if at.complete {
 		if err := handle(changelog.Completed(at.id)); err != nil {
 			return err
 		}
 	}
-	if at.id == "" && d.to.start {
-		at.id = changelog.Start
-	}
-	return d.sender.cfg.Node.Follow(ctx, d.database, at.id, d.to.tables, handle)
+	return d.sender.cfg.Node.Follow(ctx, d.database, at.id, d.to.selection.filter(), handle)
 }
 
 // eventHandler returns the callback that receives events from the change log and batches them. A batch is
@@ -110,30 +104,39 @@ func (d *delivery) follow(ctx context.Context, at offset) error {
 //     the meantime could otherwise remain at the receiver forever.
 //   - All rows were sent. Changes have different IDs after the snapshot, so a node that resumed the
 //     snapshot would resend them as if they were new.
-func (d *delivery) eventHandler(ctx context.Context, begins int) func(changelog.Event) error {
+func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.Event) error {
 	var batch []message
-	size, names := 0, keyGenerator{database: d.database, begins: begins}
+	size, keys := 0, keyGenerator{receiver: d.to.Name, database: d.database}
 	flush := func() error {
 		messages := batch
 		batch, size = nil, 0
 		return d.deliver(ctx, messages)
 	}
 	return func(e changelog.Event) (err error) {
-		key := names.next(e)
+		first := at.id == "" // a new receiver learns its starting point
 		switch e.Type {
 		case changelog.Begin:
-			err = d.persistOffset(ctx, offset{id: changelog.Start, begins: names.begins - 1})
+			at.id, at.tagEpoch, at.complete = changelog.Start, 0, false
+			err = d.persistOffset(ctx, at)
+			at.begins++
+			batch, size = nil, 0 // the receiver would discard these events
 		case changelog.Complete:
 			if err = flush(); err == nil {
-				err = d.persistOffset(ctx, offset{e.ID, names.begins, true})
+				at.id, at.complete = e.ID, true
+				err = d.persistOffset(ctx, at)
 			}
 		}
 		if err != nil {
 			return err
 		}
-		if e.Type != "" {
-			batch = append(batch, message{d.database, key, e.ID, e.Type, bytes.Clone(e.Data)})
-			size += len(e.Data)
+		if key := keys.next(e, at); e.Type != "" {
+			data, err := d.to.selection.redact(e)
+			if err != nil {
+				d.blocked = true
+				return err
+			}
+			batch = append(batch, message{d.database, key, time.Now(), e.ID, e.Type, data})
+			size += len(data)
 		}
 		if e.Type == changelog.Change && len(batch) < d.to.maxBatch && size < batchBytes {
 			return nil
@@ -141,9 +144,12 @@ func (d *delivery) eventHandler(ctx context.Context, begins int) func(changelog.
 		if err := flush(); err != nil {
 			return err
 		}
-		d.recordResult(nil)
-		at := offset{id: e.ID, begins: names.begins}
-		if e.Type == changelog.Begin || e.Type == changelog.Schema {
+		if e.Type != "" || !d.blocked { // each retry starts with a heartbeat, before the event that blocks it
+			d.blocked = false
+			d.recordResult(nil)
+		}
+		at.id, at.complete = e.ID, false
+		if first || e.Type == changelog.Begin || e.Type == changelog.Schema {
 			return d.persistOffset(ctx, at)
 		}
 		d.setOffset(at)
@@ -154,11 +160,14 @@ func (d *delivery) eventHandler(ctx context.Context, begins int) func(changelog.
 // persistOffset advances to at and blocks until that offset is saved in the cluster state.
 func (d *delivery) persistOffset(ctx context.Context, at offset) error {
 	if len(at.String()) > maxOffsetLen {
-		return errors.New("a table's name is too long to keep how far its rows were sent: leave it out, by naming the others with table=NAME behind the URL")
+		return errors.New("a table's name is too long to keep how far its rows were sent: add exclude-table=NAME to the sink's options")
 	}
 	d.setOffset(at)
-	for failed := 0; d.sender.cfg.Node.Offset(Pair{d.to.Name, d.database}) != at.String(); failed++ {
-		if err := d.sender.saveOffsets(ctx); err != nil {
+	want := at.String()
+	saved := func() bool { return d.sender.cfg.Node.Offset(Pair{d.to.Name, d.database}) == want }
+	for failed := 0; !saved(); failed++ {
+		// A save can succeed without this offset, for example if the database was just unregistered.
+		if err := d.sender.saveOffsetsUnless(ctx, saved); err != nil || failed > 0 && !saved() {
 			d.waitToRetry(ctx, failed, err)
 		}
 		if ctx.Err() != nil {
@@ -226,11 +235,10 @@ func (d *delivery) recordResult(err error) {
 		d.since = time.Now()
 	}
 	d.mu.Unlock()
-	log := d.sender.cfg.Logger.With("receiver", d.to.Name, "database", d.database)
-	switch {
+	switch log := d.sender.cfg.Logger; {
 	case was == nil && err != nil:
-		log.Warn("changed rows can't be sent, and wait", "error", err)
+		log.Warn("changed rows can't be sent, and wait", "receiver", d.to.Name, "database", d.database, "error", err)
 	case was != nil && err == nil:
-		log.Info("changed rows are sent again")
+		log.Info("changed rows are sent again", "receiver", d.to.Name, "database", d.database)
 	}
 }

@@ -12,4 +12,8 @@
 //
 // Delivery is at least once. If a node dies before it has saved an offset, the next primary resends the
 // events since the last saved one. A resent event has the same ID on every node.
+//
+// A receiver gets either a continuous stream or a reset. A missing offset means a begin event and all rows,
+// unless the receiver is newly configured and the database is older than it. The offset also records which
+// tables and columns the receiver selected, so that tables that are added later can be backfilled.
 package sink

@@ -29,6 +29,9 @@ type cluster struct {
 	mu      sync.Mutex
 	offsets map[Pair]string // guarded by mu
 	err     error           // if set, SaveOffsets fails with it; guarded by mu
+
+	epoch      uint64        // for the next Sender
+	startAtEnd map[Pair]bool // for the next Sender
 }
 
 // member is a fake node with its own change log. It implements [Node].
@@ -39,8 +42,8 @@ type member struct {
 
 func (m member) Databases() map[string]bool { return map[string]bool{"app": true} }
 
-func (m member) Follow(ctx context.Context, _, since string, tables []string, each func(changelog.Event) error) error {
-	return m.feed.Follow(ctx, since, tables, each)
+func (m member) Follow(ctx context.Context, _, since string, filter changelog.Filter, each func(changelog.Event) error) error {
+	return m.feed.FollowFilter(ctx, since, filter, each)
 }
 
 func (c *cluster) Offset(p Pair) string {
@@ -86,7 +89,8 @@ func send(t *testing.T, m member, receivers ...string) (s *Sender, end func()) {
 	t.Helper()
 	all, err := ParseReceivers(receivers)
 	dbtest.Must(t, err)
-	s = New(Config{Receivers: all, Node: m, Logger: slog.New(slog.DiscardHandler), Wait: time.Millisecond})
+	s = New(Config{Receivers: all, Node: m, Logger: slog.New(slog.DiscardHandler), Wait: time.Millisecond,
+		Epoch: m.epoch, StartAtEnd: m.startAtEnd})
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { s.Run(ctx) })
@@ -161,11 +165,23 @@ func (s *shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(status)
 }
 
+type webhookBody struct {
+	Type      string
+	Timestamp time.Time
+	Data      struct {
+		Database string
+		Events   []message
+	}
+}
+
 // apply applies the events of a request, unless it is a duplicate.
 func (s *shop) apply(id string, body []byte) {
 	if had, again := s.applied[id]; again {
 		s.repeated++
-		// snapshot rows may be batched differently
+		// Snapshot rows may be batched differently, and begin and complete have the time at which they were read.
+		if strings.HasSuffix(id, "/begin") || strings.HasSuffix(id, "/complete") {
+			had, body = had[bytes.Index(had, []byte(`"data"`)):], body[bytes.Index(body, []byte(`"data"`)):]
+		}
 		if read := bytes.Contains(body, []byte(`"op":"r"`)); !read && !bytes.Equal(had, body) {
 			s.t.Errorf("%s came again as\n%.1000s\nand was\n%.1000s", id, body, had)
 		}
@@ -173,7 +189,8 @@ func (s *shop) apply(id string, body []byte) {
 	}
 	s.applied[id] = body
 	var b webhookBody
-	if err := json.Unmarshal(body, &b); err != nil || b.Type != "changes" || b.Data.Database != "app" || len(body) > 1<<20 {
+	if err := json.Unmarshal(body, &b); err != nil || b.Type != "changes" || b.Data.Database != "app" || len(body) > 1<<20 ||
+		b.Timestamp.Year() < 2025 {
 		s.t.Errorf("%.1000s: %v", body, err)
 	}
 	for _, e := range b.Data.Events {
@@ -195,3 +212,12 @@ func (s *shop) count() int {
 	defer s.mu.Unlock()
 	return len(s.requestTimes)
 }
+
+// received returns how often text occurs in the events that the shop has applied.
+func (s *shop) received(text string) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return strings.Count(strings.Join(s.copy.Stream, "\n"), text)
+}
+
+func accept(http.ResponseWriter) int { return 200 }

@@ -11,12 +11,14 @@ import (
 
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
 	"github.com/lsnode/lsnode/node/internal/cdc/debezium"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 // message is an event prepared for delivery.
 type message struct {
 	database string
-	key      string          // deduplication key, unique across databases
+	key      string          // deduplication key, unique across receivers and databases
+	read     time.Time       // when the event was read from the change log
 	ID       string          `json:"id"` // event ID in the change log
 	Event    string          `json:"event"`
 	Data     json.RawMessage `json:"data"`
@@ -40,28 +42,29 @@ type retryAfterError struct {
 
 // keyGenerator assigns deduplication keys to events.
 type keyGenerator struct {
-	database string
-	// number of begin events; part of the key, so that rows sent after a reset are not dropped as duplicates
-	begins   int
+	receiver, database string
+
 	last     string // ID of the previous event
-	repeated int    // further rows with that ID; snapshot rows of a WITHOUT ROWID table share one ID
+	repeated int    // further rows with that ID
 }
 
-// next returns the key of e. Dots are replaced because they separate the fields that a webhook signature
-// covers.
-func (n *keyGenerator) next(e changelog.Event) string {
+// next returns the key of e in the stream that at describes. The key includes the number of begin events, so
+// that rows sent after a reset are not dropped as duplicates. Dots are replaced because they separate the
+// fields that a webhook signature covers.
+func (n *keyGenerator) next(e changelog.Event, at offset) string {
 	if e.ID != n.last {
 		n.last, n.repeated = e.ID, 0
 	} else if e.Type == changelog.Change {
 		n.repeated++
 	}
-	if e.Type == changelog.Begin {
-		n.begins++
+	key := n.database
+	if at.tag != "" && (at.tagEpoch == 0 || uint64(Position(e.ID).Epoch) >= at.tagEpoch) {
+		key = n.receiver + ":" + at.tag + "/" + key
 	}
-	key := n.database + "/" + e.ID
-	if n.begins > 0 {
-		key = fmt.Sprintf("%s+%d/%s", n.database, n.begins, e.ID)
+	if at.begins > 0 {
+		key += "+" + strconv.Itoa(at.begins)
 	}
+	key += "/" + e.ID
 	if e.Type != changelog.Change {
 		key += "/" + e.Type
 	} else if n.repeated > 0 {
@@ -70,9 +73,19 @@ func (n *keyGenerator) next(e changelog.Event) string {
 	return strings.ReplaceAll(key, ".", "~")
 }
 
+// Position returns the position of the transaction that an event ID belongs to, or zero if id has none.
+func Position(id string) walstream.Position {
+	parts := strings.SplitN(id, "-", 3)
+	at, err := walstream.ParseBookmark(strings.Join(parts[:min(2, len(parts))], "-"))
+	if err != nil {
+		return walstream.Position{}
+	}
+	return at
+}
+
 // eventMeta holds the fields of an event's data that publishers need.
 type eventMeta struct {
-	Time   int64 `json:"ts_ms"` // set in transaction events
+	Time   int64 `json:"ts_ms"` // set in transaction and row events
 	Source struct {
 		Table *string `json:"table"`
 		Time  int64   `json:"ts_ms"`
@@ -91,7 +104,7 @@ func (m *message) fit(limit int) error {
 		m.Data = debezium.Shorten(m.Data, limit)
 	}
 	if len(m.Data) > limit {
-		return fmt.Errorf("a change has %d bytes without its long values, and %d are possible: leave its table out, by naming the others with table=NAME behind the URL",
+		return fmt.Errorf("a change has %d bytes without its long values, and %d are possible: add exclude-table=NAME to the sink's options",
 			len(m.Data), limit)
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/lsnode/lsnode/node/internal/cdc/debezium"
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
@@ -17,7 +18,7 @@ type natsStream struct {
 
 // publish implements [publisher]. messages must hold exactly one message.
 func (n *natsStream) publish(ctx context.Context, messages []message) error {
-	m := &messages[0]
+	m := messages[0] // a copy, so that a retry after a limit was raised has all values
 	limit, err := n.Most()
 	if err != nil {
 		return err
@@ -25,11 +26,23 @@ func (n *natsStream) publish(ctx context.Context, messages []message) error {
 	if err := m.fit(limit); err != nil {
 		return fmt.Errorf("%w, or raise max_payload of the NATS server", err)
 	}
-	err = n.Keep(ctx, n.subject(m), m.key, map[string][]string{"Lsnode-Event": {m.Event}, "Lsnode-Id": {m.ID}}, m.Data)
-	if errors.Is(err, stream.ErrNotKept) {
-		return fmt.Errorf("%w: make one, such as: nats stream add NAME --subjects '%s.>'", err, n.prefix)
+	subject, header := n.subject(&m), map[string][]string{"Lsnode-Event": {m.Event}, "Lsnode-Id": {m.ID}}
+	for data := m.Data; ; {
+		err := n.Keep(ctx, subject, m.key, header, data)
+		if errors.Is(err, stream.ErrNotKept) {
+			return fmt.Errorf("%w: make one, such as: nats stream add NAME --subjects '%s.>'", err, n.prefix)
+		}
+		if !errors.Is(err, stream.ErrMaxMsgSize) {
+			return err
+		}
+		// Reading the stream's limit needs a permission that a publisher may lack, so shrink until the event fits.
+		shorter := debezium.Shorten(messages[0].Data, len(data)*3/4)
+		if len(shorter) >= len(data) {
+			return fmt.Errorf("%w: the event has %d bytes without its long values: raise the stream's max_msg_size, or add exclude-table=NAME to the sink's options",
+				err, len(data))
+		}
+		data = shorter
 	}
-	return err
 }
 
 // subject returns PREFIX.DATABASE.TABLE, or PREFIX.DATABASE for an event without a table.

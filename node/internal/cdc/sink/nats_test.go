@@ -136,10 +136,30 @@ func TestFit(t *testing.T) {
 		t.Errorf("%s", m.Data)
 	}
 	m.Data = []byte(`{"key":{"a":"` + long + `"}}`)
-	if err := m.fit(2000); err == nil || !strings.Contains(err.Error(), "table=NAME") {
+	if err := m.fit(2000); err == nil || !strings.Contains(err.Error(), "exclude-table=NAME") {
 		t.Error(err)
 	}
 	if got := retryDelay(time.Second, 0, &retryAfterError{errDead, 100 * 24 * time.Hour}); got != maxRetryAfter {
 		t.Errorf("waits for %v", got)
 	}
+}
+
+// A stream's max_msg_size shortens a large row. If that is not enough, the status names the setting.
+func TestStreamMessageSize(t *testing.T) {
+	w, m, _, _ := newSetup(t, "INSERT INTO orders VALUES(1,'kept',printf('%.*c',100000,'x'))")
+	ns := natsServer(t, t.TempDir(), 0)
+	nc, err := nats.Connect(ns.ClientURL())
+	dbtest.Must(t, err)
+	defer nc.Close()
+	js, err := jetstream.New(nc)
+	dbtest.Must(t, err)
+	stream, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "s", Subjects: []string{"s.>"}, MaxMsgSize: 8 << 10})
+	dbtest.Must(t, err)
+	s, _ := send(t, m, "s="+ns.ClientURL()+"/s")
+	waitFor(t, "the shortened row", func() bool {
+		last, err := stream.GetLastMsgForSubject(t.Context(), "s.app.orders")
+		return err == nil && strings.Contains(string(last.Data), `"kept"`)
+	})
+	w.Commit("INSERT INTO named VALUES(printf('%.*c',10000,'k'),1)", false) // keys are never shortened
+	waitFor(t, "an error", func() bool { return strings.Contains(fmt.Sprint(s.Status("app")[0].Err), "max_msg_size") })
 }

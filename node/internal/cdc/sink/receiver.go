@@ -13,6 +13,7 @@ import (
 
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/rows"
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
@@ -22,9 +23,9 @@ type Receiver struct {
 
 	url       *url.URL
 	databases []string // name patterns; empty means every database with a change log
-	tables    []string // empty means all tables
-	start     bool     // send all rows first if there is no saved offset
-	secret    string   // webhook signing secrets, or the path of a file that holds them
+	selection selection
+	start     bool   // send the existing rows even if the receiver is new, and those of tables added later
+	secret    string // webhook signing secrets, or the path of a file that holds them
 	login     stream.Login
 	prefix    string // NATS subject prefix; empty for a webhook
 }
@@ -72,24 +73,33 @@ func (r *Receiver) bad(why string) error {
 }
 
 func (r *Receiver) option(text string) error {
-	key, value, _ := strings.Cut(text, "=")
-	value, err := url.PathUnescape(value)
+	key, raw, _ := strings.Cut(text, "=")
+	value, err := url.PathUnescape(raw)
 	one := map[string]*string{"secret": &r.secret, "credentials": &r.login.Credentials, "nkey": &r.login.Nkey,
 		"ca": &r.login.CA}[key]
-	many := map[string]*[]string{"db": &r.databases, "table": &r.tables}[key]
+	tables := map[string]*[]string{"table": &r.selection.tables, "exclude-table": &r.selection.excluded}[key]
+	dot := strings.LastIndexByte(raw, '.') // before unescaping, so that a column name can contain %2E
 	switch _, bad := path.Match(value, ""); {
-	case err != nil || value == "" || key == "db" && bad != nil:
+	case err != nil || value == "":
 	case one != nil:
 		*one = value
 		return nil
-	case many != nil:
-		*many = append(*many, value)
+	case tables != nil:
+		*tables = append(*tables, rows.Fold(value))
+		return nil
+	case key == "db" && bad == nil:
+		r.databases = append(r.databases, value)
+		return nil
+	case key == "exclude-column" && dot > 0 && dot < len(raw)-1:
+		table, _ := url.PathUnescape(raw[:dot]) // cannot fail: raw was unescaped above
+		column, _ := url.PathUnescape(raw[dot+1:])
+		r.selection.columns = append(r.selection.columns, columnKey(table, column))
 		return nil
 	case key == "from" && value == changelog.Start:
 		r.start = true
 		return nil
 	}
-	return r.bad("behind # want secret=FILE for a webhook, credentials=FILE, nkey=FILE or ca=FILE for NATS, and db=NAME, table=NAME and from=start, with & between them")
+	return r.bad("behind # want secret=FILE for a webhook, credentials=FILE, nkey=FILE or ca=FILE for NATS, and db=NAME, table=NAME, exclude-table=NAME, exclude-column=TABLE.COLUMN and from=start, with & between them")
 }
 
 // ParseReceivers parses all receivers of a node and rejects duplicate names.
@@ -164,3 +174,6 @@ func (r *Receiver) URL() string {
 func (r *Receiver) Wants(db string) bool {
 	return len(r.databases) == 0 || walstream.NameFits(db, r.databases)
 }
+
+// Databases returns the name patterns of the databases that the receiver subscribes to. Empty means all.
+func (r *Receiver) Databases() []string { return r.databases }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,8 +21,8 @@ type Pair struct{ Receiver, Database string }
 type Node interface {
 	// Databases returns the set of databases that have a change log on this node.
 	Databases() map[string]bool
-	// Follow calls [changelog.Feed.Follow] on the change log of db.
-	Follow(ctx context.Context, db, since string, tables []string, each func(changelog.Event) error) error
+	// Follow calls [changelog.Feed.FollowFilter] on the change log of db.
+	Follow(ctx context.Context, db, since string, filter changelog.Filter, each func(changelog.Event) error) error
 	// Offset returns the last saved offset, or "" if there is none.
 	Offset(Pair) string
 	// SaveOffsets stores offsets in the cluster state. Once it returns nil, any later primary sees them. With
@@ -35,6 +36,11 @@ type Config struct {
 	Node      Node          // required
 	Logger    *slog.Logger  // required
 	Wait      time.Duration // delay before the first retry; default 1s
+	Epoch     uint64        // epoch of the term
+	// StartAtEnd holds the pairs that may skip the existing rows: those of a newly configured receiver and a
+	// database that existed before it. Any other pair without a saved offset gets a begin event and all rows.
+	// The Sender modifies the map.
+	StartAtEnd map[Pair]bool
 }
 
 // Sender delivers row changes to all receivers during one term. Call [Sender.Run] at most once.
@@ -117,17 +123,37 @@ func (s *Sender) syncDeliveries(targets []*target, deliveries *sync.WaitGroup) {
 				continue
 			}
 			ctx, stop := context.WithCancel(t.ctx)
-			d := &delivery{to: t, database: db, sender: s, stop: stop, offset: parseOffset(s.cfg.Node.Offset(pair))}
+			d := &delivery{to: t, database: db, sender: s, stop: stop, done: ctx.Done(),
+				backfills: make(chan backfillRequest), offset: t.firstOffset(s.resumeFacts(pair))}
+			delete(s.cfg.StartAtEnd, pair) // a database that is registered again is not older than the receiver
 			s.all[pair] = d
 			deliveries.Go(func() { d.run(ctx) })
 		}
 	}
 }
 
+// resumeFacts collects the facts that decide where the delivery for pair starts.
+func (s *Sender) resumeFacts(pair Pair) resumeFacts {
+	saved := func(receiver string) offset { return parseOffset(s.cfg.Node.Offset(Pair{receiver, pair.Database})) }
+	return resumeFacts{saved: saved(pair.Receiver), startAtEnd: s.cfg.StartAtEnd[pair], epoch: s.cfg.Epoch, tag: newTag(),
+		shared: slices.ContainsFunc(s.cfg.Receivers, func(other Receiver) bool {
+			return other.Name != pair.Receiver && other.Wants(pair.Database) && saved(other.Name).untagged()
+		})}
+}
+
 // saveOffsets stores the offsets that have changed in the cluster state.
 func (s *Sender) saveOffsets(ctx context.Context) error {
+	return s.saveOffsetsUnless(ctx, func() bool { return false })
+}
+
+// saveOffsetsUnless is like saveOffsets, but does nothing if saved reports that a concurrent save has done
+// the work. Thousands of deliveries can be waiting for the same save.
+func (s *Sender) saveOffsetsUnless(ctx context.Context, saved func() bool) error {
 	s.saveMu.Lock()
 	defer s.saveMu.Unlock()
+	if saved() {
+		return nil
+	}
 	moved := map[Pair]string{}
 	s.mu.Lock()
 	ready := s.ready

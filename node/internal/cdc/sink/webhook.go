@@ -6,7 +6,6 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -41,14 +40,32 @@ func newWebhook(r *Receiver) *webhook {
 	}}
 }
 
-type webhookBody struct {
-	Type string `json:"type"`
-	// Timestamp is the time of the newest commit in the batch. It is zero for begin and complete events.
-	Timestamp time.Time `json:"timestamp,omitzero"`
-	Data      struct {
-		Database string    `json:"database"`
-		Events   []message `json:"events"`
-	} `json:"data"`
+// requestBody returns the JSON body for messages. It copies the events verbatim: json.Marshal would escape
+// HTML, which can make them six times as large as they were measured. The timestamp is the commit time of
+// the last event or, for begin and complete events, the time at which the event was read.
+func requestBody(messages []message) []byte {
+	last := &messages[len(messages)-1]
+	when := last.read.Truncate(time.Millisecond)
+	if a := last.meta(); max(a.Time, a.Source.Time) > 0 {
+		when = time.UnixMilli(max(a.Time, a.Source.Time))
+	}
+	size := 256
+	for _, m := range messages {
+		size += len(m.ID) + len(m.Data) + 64
+	}
+	b := append(make([]byte, 0, size), `{"type":"changes","timestamp":"`...)
+	b = when.UTC().AppendFormat(b, time.RFC3339Nano)
+	// Database names, IDs and event types contain no characters that JSON escapes.
+	b = append(append(append(b, `","data":{"database":"`...), last.database...), `","events":[`...)
+	for i, m := range messages {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = append(append(b, `{"id":"`...), m.ID...)
+		b = append(append(b, `","event":"`...), m.Event...)
+		b = append(append(append(b, `","data":`...), m.Data...), '}')
+	}
+	return append(b, `]}}`...)
 }
 
 // publish implements [publisher].
@@ -59,12 +76,6 @@ func (w *webhook) publish(ctx context.Context, messages []message) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	last := &messages[len(messages)-1]
-	body := webhookBody{Type: "changes"}
-	body.Data.Database, body.Data.Events = last.database, messages
-	if a := last.meta(); a.Time+a.Source.Time > 0 {
-		body.Timestamp = time.UnixMilli(max(a.Time, a.Source.Time)).UTC()
-	}
 	for i := range messages {
 		if err := messages[i].fit(maxWebhookEvent); err != nil {
 			return err
@@ -74,11 +85,7 @@ func (w *webhook) publish(ctx context.Context, messages []message) error {
 	if err != nil {
 		return err
 	}
-	text, err := json.Marshal(body)
-	if err != nil {
-		return err
-	}
-	return w.post(ctx, keys, last.key, text)
+	return w.post(ctx, keys, messages[len(messages)-1].key, requestBody(messages))
 }
 
 // post sends one request.

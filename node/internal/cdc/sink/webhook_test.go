@@ -235,6 +235,7 @@ func TestParseReceiver(t *testing.T) {
 		"crm=https://h/#secret=a&tabel=t":    "behind # want",
 		"crm=https://h/#secret=a&db=[":       "behind # want",
 		"crm=https://h/#secret=a&from=here":  "behind # want",
+		"crm=nats://h/a#exclude-column=c":    "behind # want",
 		"crm=nats://h":                       "where SUBJECT is",
 		"crm=nats://h/a.>":                   "where SUBJECT is",
 		"crm=nats://u:hidden@h/a#secret=b":   "and no secret",
@@ -248,7 +249,7 @@ func TestParseReceiver(t *testing.T) {
 	}
 	r, err := ParseReceiver("crm=https://user:hidden@crm.example:8443/hidden?x=hidden#secret=" + secret + "&db=eu--*&db=app&table=a%26b")
 	dbtest.Must(t, err)
-	if r.URL() != "https://crm.example:8443" || r.Check() != nil || !r.Wants("eu--1") || !r.Wants("app") || r.Wants("us--1") || r.tables[0] != "a&b" {
+	if r.URL() != "https://crm.example:8443" || r.Check() != nil || !r.Wants("eu--1") || !r.Wants("app") || r.Wants("us--1") || r.selection.tables[0] != "a&b" {
 		t.Errorf("%+v, %v", r, r.Check())
 	}
 	for _, bad := range []string{"/absent", "whsec_c2hvcnQ=", "whsec_!"} {
@@ -257,4 +258,11 @@ func TestParseReceiver(t *testing.T) {
 			t.Errorf("%s: %v", bad, err)
 		}
 	}
+}
+
+// A value that is full of HTML arrives whole, in a request that the shop's size limit accepts.
+func TestHTMLIsNotEscaped(t *testing.T) {
+	w, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'page',printf('%.*c',500000,'<'))")
+	send(t, m, receiver)
+	waitFor(t, "the row", func() bool { return shop.matches(w) })
 }

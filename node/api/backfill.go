@@ -1,0 +1,36 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// Backfiller is implemented by a [Changes] that also delivers to sinks.
+type Backfiller interface {
+	// Backfill makes the named sink get all rows of the given tables of db again. It returns once the request
+	// is stored in the cluster state, and requires the primary. Errors: [ErrNotPrimary], [ErrUnknownDatabase],
+	// [ErrRefused], [ErrNotServed], ctx.Err().
+	Backfill(ctx context.Context, db, sink string, tables []string) error
+}
+
+func (s *Server) backfill(ctx context.Context, r *http.Request) error {
+	query := r.URL.Query()
+	if query.Get("sink") == "" || len(query["table"]) == 0 {
+		return fmt.Errorf("%w: a backfill requires the parameters sink and table", ErrInvalid)
+	}
+	b, ok := s.cfg.Changes.(Backfiller)
+	if !ok {
+		return fmt.Errorf("%w: this node has no sinks", ErrRefused)
+	}
+	return b.Backfill(ctx, r.PathValue("name"), query.Get("sink"), query["table"])
+}
+
+// Backfill makes the named sink get all rows of the given tables of db again. The node must be the primary.
+// Backfill returns before the rows are delivered.
+func (c *Client) Backfill(ctx context.Context, db, sink string, tables []string, timeout time.Duration) error {
+	return c.do(ctx, http.MethodPost, databasePath(db, "backfill"),
+		url.Values{"sink": {sink}, "table": tables, "timeout": {timeout.String()}})
+}

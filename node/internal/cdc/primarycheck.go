@@ -1,0 +1,137 @@
+package cdc
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/node/internal/cdc/sink"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// methodSinks is the RPC method by which a follower asks the primary which sinks it delivers to.
+const methodSinks = "changes.sinks"
+
+// primaryCheckInterval is how often a follower that has sinks calls [methodSinks]. The primary can reload
+// its configuration at any time.
+const primaryCheckInterval = 3 * time.Second
+
+// sinksResponse is the response to [methodSinks].
+type sinksResponse struct {
+	Changes []string            `json:"changes"` // name patterns of the databases that have a change log
+	Sinks   map[string][]string `json:"sinks"`   // name patterns of each sink's databases; empty means all
+}
+
+// missing returns the setting that the responding node lacks to deliver db to a sink, or "".
+func (r sinksResponse) missing(receiver, db string) string {
+	patterns, configured := r.Sinks[receiver]
+	switch {
+	case !configured:
+		return "--changes-to " + receiver
+	case len(patterns) > 0 && !walstream.NameFits(db, patterns):
+		return "db=" + db + " in --changes-to " + receiver
+	case !walstream.NameFits(db, r.Changes):
+		return "--changes " + db
+	}
+	return ""
+}
+
+// handleSinks serves [methodSinks].
+func (s *senders) handleSinks(context.Context, string, []byte) (any, error) {
+	response := sinksResponse{Changes: s.feeds.Config.Changes, Sinks: map[string][]string{}}
+	receivers, _ := sink.ParseReceivers(s.Receivers()) // already validated with the configuration
+	for _, r := range receivers {
+		response.Sinks[r.Name] = r.Databases()
+	}
+	return response, nil
+}
+
+// primaryCheck holds a follower's knowledge of the primary's sinks. Only the primary delivers, and a primary
+// that lacks a sink cannot report that itself.
+type primaryCheck struct {
+	mu       sync.Mutex
+	epoch    uint64                  // term of the response; zero if there is none; guarded by mu
+	name     string                  // name of the primary; guarded by mu
+	response sinksResponse           // guarded by mu
+	since    map[sink.Pair]time.Time // when each pair was first found to be undelivered; guarded by mu
+}
+
+// problem returns why the primary of epoch does not deliver db to a sink, and since when. The error is nil
+// if no such problem is known.
+func (c *primaryCheck) problem(epoch uint64, receiver, db string) (time.Time, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	since, found := c.since[sink.Pair{Receiver: receiver, Database: db}]
+	if !found || c.epoch != epoch {
+		return time.Time{}, nil
+	}
+	return since, fmt.Errorf("the primary, %s, runs without %s and delivers nothing: add that setting there, or switch over to a node that has it",
+		c.name, c.response.missing(receiver, db))
+}
+
+// record stores the primary's response. It reports whether one of the pairs is newly undelivered.
+func (c *primaryCheck) record(epoch uint64, name string, response sinksResponse, pairs []sink.Pair) (worse bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	since := map[sink.Pair]time.Time{}
+	for _, pair := range pairs {
+		if response.missing(pair.Receiver, pair.Database) == "" {
+			continue
+		}
+		if since[pair] = c.since[pair]; since[pair].IsZero() {
+			since[pair], worse = time.Now(), true
+		}
+	}
+	c.epoch, c.name, c.response, c.since = epoch, name, response, since
+	return worse
+}
+
+// checkPrimary compares this node's sinks with the primary's until ctx is canceled.
+func (s *senders) checkPrimary(ctx context.Context) {
+	for {
+		s.mu.Lock()
+		specs, reconfigured := s.specs, s.reconfigured
+		s.mu.Unlock()
+		var poll <-chan time.Time
+		if len(specs) > 0 {
+			s.queryPrimary(ctx, specs)
+			poll = aligned.After(primaryCheckInterval)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-reconfigured:
+		case <-poll:
+		}
+	}
+}
+
+func (s *senders) queryPrimary(ctx context.Context, specs []string) {
+	now := s.feeds.Cluster.State()
+	name := now.Nodes[now.Primary.Node].Name
+	if now.Primary.Node == s.feeds.Cluster.Self() {
+		s.primary.record(now.Primary.Epoch, name, sinksResponse{}, nil)
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, primaryCheckInterval)
+	defer cancel()
+	var response sinksResponse
+	if s.feeds.Cluster.Call(ctx, now.Primary.Node, methodSinks, struct{}{}, &response) != nil {
+		return // the primary is unreachable, which the status reports, or runs an older version
+	}
+	var pairs []sink.Pair
+	receivers, _ := sink.ParseReceivers(specs) // already validated with the configuration
+	for db := range s.feeds.names() {
+		for _, r := range receivers {
+			if r.Wants(db) {
+				pairs = append(pairs, sink.Pair{Receiver: r.Name, Database: db})
+			}
+		}
+	}
+	if s.primary.record(now.Primary.Epoch, name, response, pairs) {
+		s.feeds.Shared.Logger.Warn("the primary does not deliver to a sink that is configured on this node; see lsnode status",
+			"primary", name)
+	}
+}

@@ -1,0 +1,62 @@
+package sink
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// ErrBackfill means that a backfill was rejected.
+var ErrBackfill = errors.New("cannot backfill")
+
+// backfillRequest asks a delivery to send tables again.
+type backfillRequest struct {
+	tables []string
+	saved  chan error // buffered; receives the result of saving the new offset
+}
+
+// Backfill makes a receiver get all rows of some tables again, in between the changes. It returns once the
+// request is saved in the cluster state, from where any later primary continues it.
+func (s *Sender) Backfill(ctx context.Context, pair Pair, tables []string) error {
+	i := slices.IndexFunc(s.cfg.Receivers, func(r Receiver) bool { return r.Name == pair.Receiver })
+	if i < 0 || !s.cfg.Receivers[i].Wants(pair.Database) {
+		return fmt.Errorf("%w: the primary has no sink %q for this database; see lsnode status", ErrBackfill, pair.Receiver)
+	}
+	filter := s.cfg.Receivers[i].selection.filter()
+	for _, table := range tables {
+		if !filter.Wants(table) {
+			return fmt.Errorf("%w: sink %s does not receive table %q; change its options first", ErrBackfill,
+				pair.Receiver, table)
+		}
+	}
+	s.mu.Lock()
+	d := s.all[pair]
+	s.mu.Unlock()
+	if d == nil || d.currentOffset().id == "" {
+		return fmt.Errorf("%w: delivery to sink %s has not started; see lsnode status", ErrBackfill, pair.Receiver)
+	}
+	request := backfillRequest{tables, make(chan error, 1)}
+	select {
+	case d.backfills <- request:
+	case <-d.done:
+		return fmt.Errorf("%w: delivery to sink %s has stopped; see lsnode status", ErrBackfill, pair.Receiver)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	select {
+	case err := <-request.saved:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// startBackfill adds tables to the offset and saves it. The delivery must not be following the change log.
+func (d *delivery) startBackfill(ctx context.Context, tables []string) error {
+	at, err := d.currentOffset().withBackfill(tables)
+	if err != nil {
+		return err
+	}
+	return d.persistOffset(ctx, at)
+}

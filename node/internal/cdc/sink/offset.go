@@ -1,0 +1,115 @@
+package sink
+
+import (
+	"crypto/rand"
+	"strconv"
+	"strings"
+
+	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
+)
+
+// offset records a receiver's progress in a change log. It is stored in the cluster state as
+//
+//	ID[/BEGINS[/TAG;EPOCH;SELECTION][/complete]]
+//
+// Older versions do not write the third part. They read an offset that has it as one with zero begins, and
+// resume at the same event.
+type offset struct {
+	id       string // last acknowledged event ID; empty if none; [changelog.Start] if the receiver needs all rows
+	begins   int    // number of begin events sent and of backfills started
+	complete bool   // all rows were delivered, but the complete event is still due
+
+	// tag is a random part of the message IDs. It separates this stream from those of other receivers, and from
+	// earlier streams of the same receiver whose offset was deleted. Offsets from older versions have none.
+	tag string
+	// tagEpoch is the first epoch whose events carry the tag. An older version may have sent earlier events.
+	tagEpoch uint64
+	// selection is the receiver's [selection.String] as of id.
+	selection string
+}
+
+// String encodes the offset for storage in the cluster state.
+func (p offset) String() string {
+	hasOptions := p.tag != "" || p.selection != ""
+	if p.id == "" || p.begins == 0 && !p.complete && !hasOptions {
+		return p.id
+	}
+	s := p.id + "/" + strconv.Itoa(p.begins)
+	if hasOptions {
+		s += "/" + p.tag + ";" + strconv.FormatUint(p.tagEpoch, 10) + ";" + p.selection
+	}
+	if p.complete {
+		s += "/" + changelog.Complete
+	}
+	return s
+}
+
+// parseOffset is the inverse of String. Missing and malformed parts are zero.
+func parseOffset(s string) (p offset) {
+	s, p.complete = strings.CutSuffix(s, "/"+changelog.Complete)
+	p.id, s, _ = strings.Cut(s, "/")
+	begins, s, _ := strings.Cut(s, "/")
+	p.tag, s, _ = strings.Cut(s, ";")
+	epoch, selection, _ := strings.Cut(s, ";")
+	p.begins, _ = strconv.Atoi(begins)
+	p.tagEpoch, _ = strconv.ParseUint(epoch, 10, 64)
+	p.selection = selection
+	return p
+}
+
+// untagged reports whether the offset comes from an older version and still uses its message IDs.
+func (p offset) untagged() bool { return p.id != "" && p.tag == "" }
+
+func newTag() string { return strings.ToLower(rand.Text()[:8]) }
+
+// withBackfill returns the offset from which the receiver also gets the given tables again.
+func (p offset) withBackfill(tables []string) (_ offset, err error) {
+	if p.id, err = changelog.WithBackfill(p.id, tables...); err != nil {
+		return offset{}, err
+	}
+	// A repeated backfill of an unchanged database has the same event IDs, and must not look like a duplicate.
+	// The backfill's own complete event replaces one that is still due.
+	p.begins, p.tagEpoch, p.complete = p.begins+1, 0, false
+	if len(p.String()) > maxOffsetLen {
+		p.id = changelog.Start
+	}
+	return p, nil
+}
+
+// resumeFacts holds the facts that decide where a delivery starts.
+type resumeFacts struct {
+	saved      offset // from the cluster state; zero if there is none
+	startAtEnd bool   // the receiver is newly configured, and the database is older than it
+	shared     bool   // another receiver uses untagged message IDs for the same database
+	epoch      uint64 // epoch of the current term
+	tag        string // an unused tag
+}
+
+// firstOffset returns the offset at which a delivery to r starts. Unless r is new, the result either
+// continues the saved offset or requests all rows.
+func (r *Receiver) firstOffset(f resumeFacts) offset {
+	at := f.saved
+	at.selection = r.selection.String()
+	if at.id == "" {
+		if at.tag = f.tag; r.start || !f.startAtEnd {
+			at.id = changelog.Start
+		}
+		return at
+	}
+	// A receiver that collides with no other keeps its IDs, which older nodes in the cluster also generate.
+	if at.untagged() && f.shared {
+		at.tag, at.tagEpoch = f.tag, f.epoch
+	}
+	if !r.start {
+		return at
+	}
+	tables, known := r.selection.addedSince(f.saved.selection)
+	if known && len(tables) == 0 {
+		return at
+	}
+	if next, err := at.withBackfill(tables); known && err == nil {
+		return next
+	}
+	at.id, at.complete = changelog.Start, false
+	return at
+}

@@ -1,0 +1,100 @@
+package sink
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/cdc/cdctest"
+	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
+)
+
+// newSetup returns a database with the test tables after script, a node, a shop, and the shop's
+// specification.
+func newSetup(t *testing.T, script string) (*cdctest.Source, member, *shop, string) {
+	w := cdctest.New(t)
+	w.Commit(cdctest.Tables+";"+script, false)
+	m := (&cluster{offsets: map[Pair]string{}}).newMember(t, w)
+	waitFor(t, "the change log", func() bool { return m.feed.State().At == w.At() })
+	shop := newShop(t, accept)
+	return w, m, shop, "shop=" + shop.url + "#secret=" + secret
+}
+
+var shopApp = Pair{"shop", "app"}
+
+// Only a new receiver skips the existing rows. Once its offset is lost it gets all of them, under IDs that
+// it has not seen, even if the database has not changed.
+func TestMissingOffset(t *testing.T) {
+	w, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'old',2)")
+	m.startAtEnd = map[Pair]bool{shopApp: true}
+	_, end := send(t, m, receiver)
+	waitFor(t, "an offset", func() bool { return m.Offset(shopApp) != "" })
+	end()
+	if shop.count() != 0 {
+		t.Fatalf("a new receiver got %d requests", shop.count())
+	}
+	for round := 1; round <= 2; round++ {
+		clear(m.offsets) // as unregistering the database does
+		_, end = send(t, m, receiver)
+		waitFor(t, "all rows", func() bool { return shop.received(" complete ") == round && shop.matches(w) })
+		end()
+	}
+}
+
+// Two receivers at one endpoint never share an ID, except for the events that an older version may have sent.
+func TestMessageIDs(t *testing.T) {
+	for name, c := range map[string]struct {
+		receivers []string
+		epoch     uint64 // the change is of epoch 1
+		upgraded  bool
+		plain     bool // the ID is the older version's
+	}{
+		"new receivers":         {[]string{"a", "b"}, 1, false, false},
+		"pending at an upgrade": {[]string{"a", "b"}, 2, true, true},
+		"after an upgrade":      {[]string{"a", "b"}, 1, true, false},
+		"sole receiver":         {[]string{"a"}, 1, true, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, m, shop, receiver := newSetup(t, "")
+			m.epoch, m.startAtEnd = c.epoch, map[Pair]bool{}
+			var specs []string
+			for _, name := range c.receivers {
+				specs = append(specs, name+strings.TrimPrefix(receiver, "shop"))
+				if m.startAtEnd[Pair{name, "app"}] = true; c.upgraded {
+					m.offsets[Pair{name, "app"}] = w.At().Bookmark()
+				}
+			}
+			s, end := send(t, m, specs...)
+			waitFor(t, "offsets", func() bool {
+				return !slices.ContainsFunc(s.Status("app"), func(is Status) bool { return is.Offset == "" })
+			})
+			w.Commit("CREATE TABLE more(x)", false)
+			waitFor(t, "the transaction", func() bool { return shop.count() == 2*len(specs) })
+			end()
+			want := 2 * len(specs)
+			if c.plain {
+				want = 2
+			}
+			if len(shop.applied) != want || c.plain && shop.applied["app/"+w.At().Bookmark()+"/transaction"] == nil {
+				t.Errorf("IDs: %q", slices.Sorted(maps.Keys(shop.applied)))
+			}
+		})
+	}
+}
+
+func TestOffsetEncoding(t *testing.T) {
+	filter := selection{tables: []string{"a/complete;b"}}.String()
+	for text, want := range map[string]offset{
+		"":                                   {},
+		"start":                              {id: changelog.Start},
+		"id/2":                               {id: "id", begins: 2},
+		"id/0/complete":                      {id: "id", complete: true},
+		"id/0/tag;0;":                        {id: "id", tag: "tag"},
+		"id/1/tag;7;" + filter + "/complete": {"id", 1, true, "tag", 7, filter},
+	} {
+		if got := parseOffset(text); got != want || want.String() != text {
+			t.Errorf("%q: parsed as %+v, encoded as %q", text, got, want)
+		}
+	}
+}

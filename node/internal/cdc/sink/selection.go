@@ -1,0 +1,173 @@
+package sink
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
+	"github.com/lsnode/lsnode/node/internal/cdc/debezium"
+	"github.com/lsnode/lsnode/walstream/rows"
+)
+
+// selection is the part of a database that a receiver gets. All names are folded by [rows.Fold].
+type selection struct {
+	tables   []string // empty means all tables
+	excluded []string // excluded tables
+	columns  []string // excluded columns, each as returned by columnKey
+}
+
+const (
+	// anyTable as the table of an excluded column matches every table.
+	anyTable = "*"
+	// maxSelectionLen limits the part of an offset that records the selection.
+	maxSelectionLen = 400
+)
+
+// columnKey joins the names with a NUL byte, which SQLite does not allow in a name.
+func columnKey(table, column string) string { return rows.Fold(table) + "\x00" + rows.Fold(column) }
+
+func (s selection) filter() changelog.Filter {
+	return changelog.Filter{Tables: s.tables, Exclude: s.excluded}
+}
+
+func (s selection) excludes(table, column string) bool {
+	return slices.Contains(s.columns, columnKey(table, column)) || slices.Contains(s.columns, columnKey(anyTable, column))
+}
+
+// String encodes the selection for an offset. It is empty if everything is selected, and only a digest if
+// the names are too long.
+func (s selection) String() string {
+	sorted := func(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }
+	text := url.Values{"t": sorted(s.tables), "x": sorted(s.excluded), "c": sorted(s.columns)}.Encode()
+	if len(text) > maxSelectionLen {
+		sum := sha256.Sum256([]byte(text))
+		return "digest=" + hex.EncodeToString(sum[:12])
+	}
+	return text
+}
+
+// addedSince returns the tables of which s selects more than the encoded earlier selection did. known is
+// false if those tables cannot be listed.
+func (s selection) addedSince(encoded string) (tables []string, known bool) {
+	if encoded == s.String() {
+		return nil, true
+	}
+	v, err := url.ParseQuery(encoded)
+	was := selection{tables: v["t"], excluded: v["x"], columns: v["c"]}
+	if err != nil || v.Has("digest") || len(was.tables) > 0 && len(s.tables) == 0 {
+		return nil, false
+	}
+	before, now := was.filter(), s.filter()
+	for _, table := range slices.Concat(s.tables, was.excluded) {
+		if now.Wants(table) && !before.Wants(table) {
+			tables = append(tables, table)
+		}
+	}
+	for _, key := range was.columns {
+		switch table, column, _ := strings.Cut(key, "\x00"); {
+		case s.excludes(table, column):
+		case table == anyTable:
+			return nil, false
+		case now.Wants(table):
+			tables = append(tables, table)
+		}
+	}
+	slices.Sort(tables)
+	return slices.Compact(tables), true
+}
+
+// redact returns a copy of an event's data without the excluded columns. It fails rather than reveal one of
+// their values.
+func (s selection) redact(e changelog.Event) ([]byte, error) {
+	if len(s.columns) == 0 || e.Type != changelog.Change && e.Type != changelog.Schema {
+		return slices.Clone(e.Data), nil
+	}
+	var event struct {
+		Key    map[string]json.RawMessage
+		Source struct{ Table string }
+	}
+	if err := json.Unmarshal(e.Data, &event); err != nil {
+		return nil, fmt.Errorf("exclude columns from event %s: %w", e.ID, err)
+	}
+	table := event.Source.Table
+	if e.Type == changelog.Schema {
+		return s.redactSchema(table, e.Data)
+	}
+	for column := range event.Key {
+		if s.excludes(table, column) {
+			return nil, fmt.Errorf("column %q of table %q is part of the key and cannot be excluded: remove its exclude-column option, or use exclude-table",
+				column, table)
+		}
+	}
+	return slices.Clone(debezium.WithoutColumns(e.Data, func(column string) bool { return s.excludes(table, column) })), nil
+}
+
+// tableChange is the element of a schema event's "tableChanges".
+type tableChange struct {
+	Type string `json:"type"`
+	ID   string `json:"id"`
+	From *struct {
+		ID      string    `json:"id"`
+		Columns []*string `json:"columns"` // previous name of each column; nil for a new column
+	} `json:"from,omitempty"`
+	Table map[string]json.RawMessage `json:"table,omitempty"`
+}
+
+// redactSchema removes the excluded columns from the column lists of a schema event, so that they match the
+// rows. The DDL is unchanged.
+func (s selection) redactSchema(table string, data []byte) ([]byte, error) {
+	var event map[string]json.RawMessage
+	var changes []tableChange
+	if err := json.Unmarshal(data, &event); err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(event["tableChanges"], &changes); err != nil {
+		return nil, err
+	}
+	for _, change := range changes {
+		if change.Table == nil {
+			continue
+		}
+		if err := s.redactColumnLists(table, change); err != nil {
+			return nil, err
+		}
+	}
+	event["tableChanges"], _ = json.Marshal(changes) // cannot fail: it was decoded from JSON
+	return json.Marshal(event)
+}
+
+func (s selection) redactColumnLists(table string, change tableChange) error {
+	var columns []json.RawMessage
+	if err := json.Unmarshal(change.Table["columns"], &columns); err != nil {
+		return err
+	}
+	kept, keptFrom := []json.RawMessage{}, []*string{}
+	for i, definition := range columns {
+		var column struct{ Name string }
+		if err := json.Unmarshal(definition, &column); err != nil {
+			return err
+		}
+		if s.excludes(table, column.Name) {
+			continue
+		}
+		var was *string
+		if change.From != nil && i < len(change.From.Columns) {
+			was = change.From.Columns[i]
+		}
+		if was != nil && s.excludes(change.From.ID, *was) {
+			return fmt.Errorf("the excluded column %s.%s was renamed to %s.%s: add an exclude-column option for the new name, or remove the old one",
+				change.From.ID, *was, table, column.Name)
+		}
+		kept, keptFrom = append(kept, definition), append(keptFrom, was)
+	}
+	if change.From != nil {
+		change.From.Columns = keptFrom
+	}
+	change.Table["columns"], _ = json.Marshal(kept) // cannot fail: it was decoded from JSON
+	return nil
+}

@@ -1,0 +1,99 @@
+package sink
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+)
+
+func TestAddedSince(t *testing.T) {
+	long := "table=" + strings.Repeat("x", maxSelectionLen)
+	for _, c := range [][3]string{
+		{"table=a&table=b", "table=B&table=a", "[] true"},
+		{"table=a", "table=a&table=b", "[b] true"},
+		{"", "table=a", "[] true"},
+		{"table=a", "", "[] false"},
+		{"exclude-table=a&exclude-table=b", "exclude-table=b", "[a] true"},
+		{"exclude-table=a", "table=b", "[] true"},
+		{"exclude-column=a.x", "", "[a] true"},
+		{"exclude-column=a.x", "exclude-column=*.x", "[] true"},
+		{"exclude-column=*.x", "exclude-column=a.x", "[] false"},
+		{long, long, "[] true"},
+		{long, long + "&table=b", "[] false"},
+	} {
+		parse := func(options string) selection {
+			r, err := ParseReceiver("s=nats://h/s#" + options)
+			dbtest.Must(t, err)
+			return r.selection
+		}
+		if got := fmt.Sprint(parse(c[1]).addedSince(parse(c[0]).String())); got != c[2] {
+			t.Errorf("from %.40q to %.40q: %s, want %s", c[0], c[1], got, c[2])
+		}
+	}
+}
+
+// Excluded values reach the receiver neither in a snapshot nor in a change, nor after a rename. They are
+// backfilled without a reset once the options are removed.
+func TestExclusion(t *testing.T) {
+	w, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'open','hidden'); INSERT INTO loose VALUES('hidden')")
+	receiver += "&from=start"
+	s, end := send(t, m, receiver+"&exclude-table=LOOSE&exclude-column=orders.Note")
+	waitFor(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
+	w.Commit("ALTER TABLE orders ADD COLUMN extra", false)
+	w.Commit("UPDATE orders SET status='paid', note='hidden too'; INSERT INTO loose VALUES('hidden')", false)
+	w.Commit("ALTER TABLE orders RENAME note TO remark", false)
+	w.Commit("UPDATE orders SET status='sent'", false)
+	waitFor(t, "an error", func() bool { return strings.Contains(fmt.Sprint(s.Status("app")[0].Err), "renamed to orders.remark") })
+	end()
+	if shop.received("hidden") > 0 || shop.received(`"note"`) > 0 || shop.received(`"paid"`) != 1 {
+		t.Fatalf("received:\n%s", strings.Join(shop.copy.Stream, "\n"))
+	}
+	send(t, m, receiver)
+	waitFor(t, "the backfill", func() bool { return shop.received(" complete ") == 2 && shop.matches(w) })
+	if n := shop.received(" begin "); n != 1 {
+		t.Errorf("%d begin events", n)
+	}
+}
+
+func TestExcludedKeyBlocksDelivery(t *testing.T) {
+	_, m, shop, receiver := newSetup(t, "INSERT INTO named VALUES('hidden',1)")
+	s, _ := send(t, m, receiver+"&exclude-column=*.name")
+	waitFor(t, "an error", func() bool { return strings.Contains(fmt.Sprint(s.Status("app")[0].Err), "part of the key") })
+	if shop.received("hidden") > 0 {
+		t.Error("the key was delivered")
+	}
+}
+
+// A table that is added to a receiver arrives with its rows, and so does a table on request, each time,
+// even if the primary changes first.
+func TestBackfill(t *testing.T) {
+	_, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'order',2); INSERT INTO loose VALUES('added')")
+	receiver += "&from=start&table=orders"
+	_, end := send(t, m, receiver)
+	waitFor(t, "all rows", func() bool { return shop.received(" complete ") == 1 })
+	end()
+	receiver += "&table=loose"
+	s, end := send(t, m, receiver)
+	waitFor(t, "the added table", func() bool { return shop.received(" complete ") == 2 })
+	dbtest.Must(t, s.Backfill(t.Context(), shopApp, []string{"loose"}))
+	waitFor(t, "the requested table", func() bool { return shop.received(" complete ") == 3 })
+	for pair, table := range map[Pair]string{shopApp: "named", {"other", "app"}: "loose"} {
+		if err := s.Backfill(t.Context(), pair, []string{table}); !errors.Is(err, ErrBackfill) {
+			t.Errorf("%v, %s: %v", pair, table, err)
+		}
+	}
+	dbtest.Must(t, s.Backfill(t.Context(), shopApp, []string{"loose"}))
+	m.setSaveError(errDead)
+	end()
+	m.setSaveError(nil)
+	send(t, m, receiver)
+	waitFor(t, "the next primary", func() bool { return shop.received(" complete ") == 4 })
+	for text, want := range map[string]int{" begin ": 1, `"order"`: 1, `"added"`: 3} {
+		if n := shop.received(text); n != want {
+			t.Errorf("received %s %d times, want %d", text, n, want)
+		}
+	}
+}
