@@ -65,7 +65,7 @@ func (b *bench) changeLogCost(ctx context.Context, size int, hook string) (err e
 	}
 	all := []contender{{name: "without lists, " + name},
 		{name: "with lists of changed rows, " + name, aims: []aim{atLeast("ratio", least)}},
-		{name: "with lists and a webhook, " + name}}
+		{name: "with lists and a webhook, " + name, aims: []aim{atLeast("ratio", 0.9)}}}
 	var primaries, followers []int
 	for i, args := range [][]string{nil, {"--changes", "*"}, {"--changes", "*", "--changes-to", hook}} {
 		c, err := b.startCluster(ctx, fmt.Sprintf("changes-%d-%d", size, i), testcluster.Options{Size: size, Args: args})

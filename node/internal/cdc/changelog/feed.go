@@ -161,6 +161,9 @@ func (f *Feed) run(ctx context.Context) (err error) {
 		} else if err := f.ingest(ctx, committed); err != nil {
 			return err
 		}
+		if f.at.Compare(committed) == 0 {
+			grown = nil // new transactions are not committed yet, and reading them on every append slows the writer
+		}
 		f.publishState(nil)
 		var late <-chan time.Time
 		if !f.pendingSince.IsZero() {

@@ -244,6 +244,8 @@ func (r *reader) sendPart(data []byte) error {
 	if r.skipTxn {
 		return nil
 	}
+	var table [2]string
+	var decoded []byte // the JSON of table; consecutive events mostly share it
 	for line := range bytes.Lines(data) {
 		r.event++
 		if r.event <= r.skip {
@@ -252,10 +254,10 @@ func (r *reader) sendPart(data []byte) error {
 		}
 		kind, rest, _ := bytes.Cut(bytes.TrimSuffix(line, []byte("\n")), []byte("\t"))
 		names, event, ok := bytes.Cut(rest, []byte("\t"))
-		var table [2]string
-		if err := json.Unmarshal(names, &table); err != nil || !ok {
+		if !ok || (decoded == nil || !bytes.Equal(names, decoded)) && json.Unmarshal(names, &table) != nil {
 			return errCorrupt
 		}
+		decoded = names
 		event, err := r.route(string(kind), table[0], table[1], event)
 		if errors.Is(err, errRestart) {
 			// The event is not sent, because a consumer that disconnected right after it would resume the old snapshot.
