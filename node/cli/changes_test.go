@@ -87,6 +87,7 @@ func TestChangedRows(t *testing.T) {
 		"orders 7: status open → paid", "orders 8 deleted: id=8, status=open", "notes 1 added: v=hi")
 	run(`lsnode changes app --archive file:///mnt/backup/lsnode --from "$(date -u -d @$(cat before) +%Y-%m-%dT%H:%M:%S.%NZ)" --to now --table odrers 2>&1`,
 		`warning: neither state has an ordinary table "odrers"`)
+	expectStream(t, h, "changes app --data-dir /var/lib/lsnode --table odrers", `warning: database app has no ordinary table "odrers"`)
 
 	// Unregistering a database ends its change streams, so that consumers do not hang.
 	client.Token, err = api.ReadToken(filepath.Join(h.mapPaths("/var/lib/lsnode"), api.TokenFile))

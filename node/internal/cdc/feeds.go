@@ -46,11 +46,6 @@ type runningFeed struct {
 	done sync.WaitGroup
 }
 
-// Follow is like [changelog.Feed.Follow], but also returns when the feed is stopped.
-func (k *runningFeed) Follow(ctx context.Context, since string, tables []string, send func(changelog.Event) error) error {
-	return k.FollowFilter(ctx, since, changelog.Filter{Tables: tables}, send)
-}
-
 // FollowFilter is like [changelog.Feed.FollowFilter], but also returns when the feed is stopped.
 func (k *runningFeed) FollowFilter(ctx context.Context, since string, filter changelog.Filter,
 	send func(changelog.Event) error) error {
@@ -183,7 +178,8 @@ func (f *Feeds) Changes(ctx context.Context, db, since string, tables []string, 
 		return fmt.Errorf("changes of %s: %w: this node keeps no list of them: start it with --changes %s, or ask a node that was",
 			db, api.ErrRefused, db)
 	}
-	err := k.Follow(ctx, since, tables, func(e changelog.Event) error { return send(api.Change(e)) })
+	filter := changelog.Filter{Tables: tables, WarnUnknown: true}
+	err := k.FollowFilter(ctx, since, filter, func(e changelog.Event) error { return send(api.Change(e)) })
 	switch {
 	case errors.Is(err, changelog.ErrNoLog):
 		err = fmt.Errorf("%w: %w", api.ErrNotServed, err)
