@@ -1,0 +1,221 @@
+package mirror_test
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+// consumer keeps a mirror of one database from events alone. It is safe for concurrent use.
+type consumer struct {
+	name     string
+	database string
+	filter   []string // nil selects all tables
+
+	mu        sync.Mutex
+	tables    tables
+	lastID    string
+	lastRow   string    // table and key of the previous event, if that was a row
+	lastEvent time.Time // when the previous event arrived
+	recent    []string  // the last events other than rows, for failure messages
+	violation error     // the first event that was wrong by itself
+	lost      error     // why the last connection ended
+}
+
+func newConsumer(name, database string, filter []string) *consumer {
+	return &consumer{name: name, database: database, filter: filter, tables: tables{}}
+}
+
+// apply applies an event to the mirror and returns its decoded data.
+func (c *consumer) apply(change api.Change) (e event) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	previousID, previousRow := c.lastID, c.lastRow
+	if c.lastID = cmp.Or(change.ID, c.lastID); change.Type == "" {
+		return e
+	}
+	err := decodeJSON(change.Data, &e)
+	if err == nil {
+		err = c.tables.apply(change.Type, e)
+	}
+	c.lastEvent, c.lastRow = time.Now(), ""
+	if change.Type == "change" {
+		c.lastRow = e.Source.Table + " " + e.Key.String()
+		if change.ID == previousID && previousRow != "" && previousRow != c.lastRow {
+			err = fmt.Errorf("the rows %s and %s share an event ID", previousRow, c.lastRow)
+		}
+	} else if change.Type != "transaction" {
+		text := fmt.Sprintf("%s %s %.80s", change.ID, change.Type, change.Data)
+		for _, t := range e.TableChanges {
+			text = fmt.Sprintf("%s %s %s %s", change.ID, t.Type, t.From.ID, t.ID)
+		}
+		c.recent = append(c.recent[max(0, len(c.recent)-7):], text)
+	}
+	if err != nil && c.violation == nil {
+		c.violation = fmt.Errorf("event %s: %w", change.ID, err)
+	}
+	return e
+}
+
+// quietLimit is how long a mirror that has the last commit may differ from the database without receiving an
+// event. That commit does not end the wait, because a snapshot may still be in progress.
+const quietLimit = 15 * time.Second
+
+// compare returns an error if the mirror differs from want. final reports that waiting longer is pointless.
+func (c *consumer) compare(want tables) (final bool, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.violation != nil {
+		return true, fmt.Errorf("%s of %s: %w", c.name, c.database, c.violation)
+	}
+	diff := c.tables.diff(want, c.filter)
+	if diff == "" {
+		return true, nil
+	}
+	current := tables{markerTable: c.tables[markerTable]}.diff(want, []string{markerTable}) == ""
+	return current && time.Since(c.lastEvent) > quietLimit,
+		fmt.Errorf("%s of %s: %s\n\tat %s, has the last commit: %t, last connection: %v\n\t%s",
+			c.name, c.database, diff, c.lastID, current, c.lost, strings.Join(c.recent, "\n\t"))
+}
+
+// errEnough ends a connection on the consumer's side.
+var errEnough = errors.New("disconnected on purpose")
+
+// read applies events from one connection until enough returns true or the connection ends.
+func (c *consumer) read(ctx context.Context, node *api.Client, enough func(kind string, e event) bool) error {
+	c.mu.Lock()
+	since := cmp.Or(c.lastID, "start")
+	c.mu.Unlock()
+	err := node.Changes(ctx, c.database, since, c.filter, func(change api.Change) error {
+		if enough(change.Type, c.apply(change)) {
+			return errEnough
+		}
+		return nil
+	})
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lost = err
+	return err
+}
+
+// follow reads the stream until ctx is done. It moves to a random node after a random number of events.
+func (c *consumer) follow(ctx context.Context, nodes []*api.Client, rng *rand.Rand) {
+	for ctx.Err() == nil {
+		left := 2 + rng.IntN(400)
+		err := c.read(ctx, nodes[rng.IntN(len(nodes))], func(string, event) bool { left--; return left == 0 })
+		if !errors.Is(err, errEnough) {
+			time.Sleep(20 * time.Millisecond) // the node is down or does not have the database yet
+		}
+	}
+}
+
+// sink is one --changes-to setting.
+type sink struct {
+	name      string
+	filter    []string
+	fromStart bool
+	delay     time.Duration // before each response, so that commits overtake a snapshot
+}
+
+// service is the webhook endpoint of all sinks. Like a JetStream stream that several sinks share, it has a single
+// set of message IDs for dropping duplicates.
+type service struct {
+	sinks []sink
+
+	mu        sync.Mutex
+	seen      map[string]bool
+	consumers map[[2]string]*consumer // by sink and database
+	stalled   chan struct{}           // closed when responses resume; nil if they are not stalled
+	allowance int                     // number of responses before the stall takes effect
+}
+
+// stall makes the service withhold its responses after some more requests, until resume is called. It still applies
+// the events, so a sender that is interrupted meanwhile leaves it ahead of the saved offsets.
+func (s *service) stall(requests int) (resume func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stalled, s.allowance = make(chan struct{}), requests
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		close(s.stalled)
+		s.stalled = nil
+	}
+}
+
+// delay blocks until the service may respond to a request of k.
+func (s *service) delay(k sink) {
+	time.Sleep(k.delay)
+	s.mu.Lock()
+	s.allowance--
+	stalled, allowed := s.stalled, s.allowance >= 0
+	s.mu.Unlock()
+	if stalled != nil && !allowed {
+		<-stalled
+	}
+}
+
+// flags returns the node flags that send changes to the service at url.
+func (s *service) flags(url string) (flags []string) {
+	for _, k := range s.sinks {
+		spec := fmt.Sprintf("%s=%s/%[1]s#secret=whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", k.name, url)
+		for _, table := range k.filter {
+			spec += "&table=" + table
+		}
+		if k.fromStart {
+			spec += "&from=start"
+		}
+		flags = append(flags, "--changes-to", spec)
+	}
+	return flags
+}
+
+// consumer returns the mirror that a sink feeds for a database.
+func (s *service) consumer(k sink, database string) *consumer {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	key := [2]string{k.name, database}
+	if s.consumers[key] == nil {
+		s.consumers[key] = newConsumer("sink "+k.name, database, k.filter)
+	}
+	return s.consumers[key]
+}
+
+// handler returns the endpoint of one sink.
+func (s *service) handler(k sink) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		var body struct {
+			Data struct {
+				Database string
+				Events   []struct {
+					ID, Event string
+					Data      json.RawMessage
+				}
+			}
+		}
+		if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest) // the sender was killed during the request
+			return
+		}
+		defer s.delay(k)
+		c, id := s.consumer(k, body.Data.Database), r.Header.Get("webhook-id")
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.seen[id] {
+			return
+		}
+		s.seen[id] = true
+		for _, e := range body.Data.Events {
+			c.apply(api.Change{ID: e.ID, Type: e.Event, Data: e.Data})
+		}
+	}
+}

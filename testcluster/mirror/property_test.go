@@ -1,0 +1,369 @@
+package mirror_test
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	_ "github.com/mattn/go-sqlite3" // the application's driver
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster"
+)
+
+var seedFlag = flag.Uint64("seed", 0, "seed of TestMirrorsMatchDatabase; default: random")
+
+// stepLimit bounds one step. It allows for a busy machine.
+const stepLimit = 90 * time.Second
+
+// TestMirrorsMatchDatabase checks that consumers that see only events end up with exactly the rows of the database.
+//
+// Three lsnode processes serve stream readers, which keep moving between the nodes, and three webhook sinks. Each
+// step creates a random table, stops two new snapshots in the middle of it, applies a migration and random writes,
+// and compares every mirror with the database. Some steps also disturb the cluster. A pass runs every migration and
+// every disturbance in random order and pairing. There are two passes, or twenty with LSNODE_LONG=1.
+//
+// -seed repeats the SQL and the order of the steps, but not the timing. Steps are subtests, so -run selects them.
+func TestMirrorsMatchDatabase(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts real processes")
+	}
+	seed := cmp.Or(*seedFlag, rand.Uint64())
+	t.Logf("-seed %d", seed)
+	w := newWorld(t, seed)
+	passes := 2
+	if os.Getenv("LSNODE_LONG") == "1" {
+		passes = 20
+	}
+	for range passes {
+		steps := []step{
+			{name: "failover", disturb: (*world).failover},
+			{name: "switchover", disturb: (*world).switchover},
+			{name: "new database", disturb: (*world).addDatabase},
+			{name: "register again", disturb: (*world).registerAgain},
+		}
+		for i := range steps {
+			steps[i].migration = pick(w.rng, migrations)
+			steps[i].name += " and " + steps[i].migration.name
+		}
+		for _, m := range migrations {
+			steps = append(steps, step{name: m.name, migration: m})
+		}
+		w.rng.Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
+		for _, s := range steps {
+			if !t.Run(s.name, func(t *testing.T) { w.run(t, s) }) {
+				return
+			}
+		}
+	}
+}
+
+type step struct {
+	name      string
+	migration migration
+	disturb   func(*world, *database) // runs right after the migration; may be nil
+}
+
+// world is the cluster with its databases and consumers.
+type world struct {
+	*testcluster.Cluster
+	t         *testing.T      // the current step
+	ctx       context.Context // ends with the current step
+	test      context.Context // ends with the whole test
+	rng       *rand.Rand
+	clients   []*api.Client // one for each node
+	primary   *testcluster.Node
+	service   *service
+	databases []*database
+	readers   sync.WaitGroup
+}
+
+// database is a replicated database with the consumers that follow it for the whole test.
+type database struct {
+	name string
+	schema
+	consumers []*consumer
+}
+
+func newWorld(t *testing.T, seed uint64) *world {
+	w := &world{t: t, test: t.Context(), rng: rand.New(rand.NewPCG(seed, 0))}
+	binary, err := testcluster.Build(t.Context(), "../..")
+	w.must(err)
+	w.service = &service{seen: map[string]bool{}, consumers: map[[2]string]*consumer{}, sinks: []sink{
+		{name: "all"}, {name: "some", filter: someTables}, {name: "slow", fromStart: true, delay: 3 * time.Millisecond}}}
+	mux := http.NewServeMux()
+	for _, k := range w.service.sinks {
+		mux.Handle("/"+k.name, w.service.handler(k))
+	}
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	// With WAN timing a busy machine causes no unplanned failover, which could undo a migration.
+	w.Cluster, err = testcluster.New(testcluster.Options{Binary: binary, Dir: t.TempDir(), Accounts: 2, Nice: -10,
+		Args: append(w.service.flags(server.URL), "--changes", "*", "--timing", "wan")})
+	w.must(err)
+	t.Cleanup(func() {
+		w.readers.Wait()
+		if t.Failed() {
+			t.Log(w.Logs(4 << 10))
+		}
+		if err := w.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	for _, n := range w.Nodes {
+		n.Args = append(n.Args, "--db-dir", filepath.Dir(n.DB(testcluster.DatabaseName)))
+		w.clients = append(w.clients, &api.Client{Address: n.HTTP, TokenFile: filepath.Join(n.DataDir, api.TokenFile)})
+	}
+	var cancel context.CancelFunc
+	w.ctx, cancel = context.WithTimeout(t.Context(), stepLimit)
+	defer cancel()
+	w.must(w.Start(w.ctx))
+	w.settle()
+	w.emptyFirstDatabase()
+	return w
+}
+
+// emptyFirstDatabase waits until the sinks are set up, and then drops the tables that the cluster started with.
+// Sinks without from=start do not receive the rows of those tables.
+func (w *world) emptyFirstDatabase() {
+	w.await("set up the sinks", func() error {
+		st, err := w.client(w.primary).Status(w.ctx)
+		if err != nil || len(st.Databases) == 0 || st.Databases[0].Changes == nil {
+			return cmp.Or(err, errors.New("no change log"))
+		}
+		sinks := st.Databases[0].Changes.Receivers
+		if len(sinks) == 0 || slices.ContainsFunc(sinks, func(r api.ChangesReceiver) bool { return r.ID == "" }) {
+			return fmt.Errorf("%+v", sinks)
+		}
+		return nil
+	})
+	d := w.newDatabase(testcluster.DatabaseName)
+	for name := range w.read(d) {
+		w.exec(d, d.drop(name))
+	}
+	w.exec(d, createMarker)
+}
+
+var createMarker = []string{"CREATE TABLE " + markerTable + "(id INTEGER PRIMARY KEY, n)",
+	"INSERT INTO " + markerTable + " VALUES(1, 0)"}
+
+// newDatabase starts the consumers of a database, which need not exist yet.
+func (w *world) newDatabase(name string) *database {
+	d := &database{name: name, schema: schema{rng: w.rng}}
+	d.consumers = []*consumer{newConsumer("reader", name, nil), newConsumer("filtered reader", name, someTables)}
+	for _, c := range d.consumers {
+		w.follow(w.test, c)
+	}
+	for _, k := range w.service.sinks {
+		d.consumers = append(d.consumers, w.service.consumer(k, name))
+	}
+	w.databases = append(w.databases, d)
+	return d
+}
+
+func (w *world) follow(ctx context.Context, c *consumer) {
+	rng := rand.New(rand.NewPCG(w.rng.Uint64(), 0))
+	w.readers.Go(func() { c.follow(ctx, w.clients, rng) })
+}
+
+// run runs one step on a random database.
+func (w *world) run(t *testing.T, s step) {
+	ctx, cancel := context.WithTimeout(t.Context(), stepLimit)
+	defer cancel()
+	w.t, w.ctx = t, ctx
+	d, rows := pick(w.rng, w.databases), 60+w.rng.IntN(60)
+	if w.rng.IntN(15) == 0 {
+		rows = 1800 // more than one chunk of a snapshot
+	}
+	name, key := cmp.Or(s.migration.table, pick(w.rng, tableNames)), cmp.Or(s.migration.key, pick(w.rng, keys))
+	t.Logf("database %s, table %s with %d rows, key %q", d.name, name, rows, key)
+	table, statements := d.create(name, key, rows)
+	w.exec(d, statements, d.writes(3))
+	slow := []*consumer{newConsumer("slow snapshot", d.name, nil),
+		newConsumer("filtered slow snapshot", d.name, someTables)}
+	for _, c := range slow {
+		w.readInto(c, name, rows/6+w.rng.IntN(rows/6))
+	}
+	w.migrate(d, table, s)
+	for _, c := range slow {
+		w.follow(ctx, c)
+	}
+	w.exec(d, d.writes(5))
+	w.check(d, slow...)
+	if s.disturb != nil {
+		for _, d := range w.databases {
+			w.check(d)
+		}
+	}
+}
+
+// migrate applies a step's migration and disturbance. The disturbance finds the sinks in the middle of a delivery.
+func (w *world) migrate(d *database, t *table, s step) {
+	if s.disturb != nil {
+		resume := w.service.stall(w.rng.IntN(20))
+		defer resume()
+	}
+	w.exec(d, d.writes(w.rng.IntN(3)), s.migration.statements(&d.schema, t))
+	if s.disturb != nil {
+		s.disturb(w, d)
+	}
+}
+
+// readInto starts a snapshot of the current state on a random node, and disconnects after some rows of a table. If
+// the consumer's filter excludes the table, it reads the whole snapshot.
+func (w *world) readInto(c *consumer, table string, rows int) {
+	node, bookmark := pick(w.rng, w.clients), w.sync(c.database)
+	w.await("start a snapshot", func() error {
+		// A stream that resumes at a bookmark starts only when the node's change log has reached it.
+		err := node.Changes(w.ctx, c.database, bookmark, nil, func(api.Change) error { return errEnough })
+		if errors.Is(err, errEnough) {
+			err = c.read(w.ctx, node, func(kind string, e event) bool {
+				if e.Op == "r" && e.Source.Table == table {
+					rows--
+				}
+				return rows <= 0 || kind == "complete"
+			})
+		}
+		if errors.Is(err, errEnough) {
+			return nil
+		}
+		return err
+	})
+}
+
+// check commits a marker and waits until every mirror of d equals the database.
+func (w *world) check(d *database, more ...*consumer) {
+	w.exec(d, []string{"UPDATE " + markerTable + " SET n = n + 1"})
+	want := w.read(d)
+	for _, c := range slices.Concat(d.consumers, more) {
+		final, err := c.compare(want)
+		for ; !final && w.ctx.Err() == nil; final, err = c.compare(want) {
+			time.Sleep(20 * time.Millisecond)
+		}
+		if err != nil {
+			w.t.Error(err)
+		}
+	}
+	if w.t.Failed() {
+		w.t.FailNow()
+	}
+}
+
+// failover kills the primary while it replicates and delivers commits. The last writes may be lost.
+func (w *world) failover(d *database) {
+	w.sync(d.name) // the migration must survive, because the workload depends on it
+	w.exec(d, d.writes(5))
+	old := w.primary
+	old.Kill()
+	w.settle()
+	w.exec(d, d.writes(3))
+	w.must(w.StartNode(old))
+	w.settle()
+}
+
+func (w *world) switchover(*database) {
+	_, err := w.client(w.primary).Switchover(w.ctx, "", stepLimit)
+	w.must(err)
+	w.settle()
+}
+
+// addDatabase creates a database in the watched directory and writes to it without waiting for lsnode.
+func (w *world) addDatabase(*database) {
+	d := w.newDatabase(fmt.Sprint("tenant", len(w.databases)))
+	_, statements := d.create("orders", pick(w.rng, keys), 300)
+	w.exec(d, []string{"PRAGMA journal_mode = WAL"}, createMarker, statements, d.writes(10))
+	w.Databases = append(w.Databases, d.name)
+	w.settle()
+}
+
+// registerAgain unregisters a database, changes its file, and registers it again.
+func (w *world) registerAgain(d *database) {
+	client := w.client(w.primary)
+	w.must(client.Unregister(w.ctx, d.name, stepLimit))
+	w.await("release the file", func() error {
+		_, err := w.primary.Exec(w.ctx, "release", w.path(d))
+		return err
+	})
+	w.exec(d, d.writes(5), []string{d.insert(pick(w.rng, d.tables), 3)})
+	w.must(client.Register(w.ctx, d.name, w.path(d), stepLimit))
+	w.exec(d, d.writes(5))
+	w.settle()
+}
+
+// settle waits until the running nodes serve all databases, and records the primary.
+func (w *world) settle() {
+	w.must(w.WaitSettled(w.ctx))
+	var err error
+	w.primary, err = w.WaitPrimary(w.ctx)
+	w.must(err)
+}
+
+// sync waits until a quorum has all commits of a database, and returns the bookmark of the last.
+func (w *world) sync(database string) string {
+	synced, err := w.client(w.primary).Sync(w.ctx, database, stepLimit)
+	w.must(err)
+	return synced.Bookmark
+}
+
+func (w *world) client(n *testcluster.Node) *api.Client { return w.clients[slices.Index(w.Nodes, n)] }
+
+func (w *world) path(d *database) string {
+	return filepath.Join(filepath.Dir(w.primary.DB(testcluster.DatabaseName)), d.name+".db")
+}
+
+// open connects to the primary's file. Connections are short-lived, because the primary changes.
+func (w *world) open(d *database) *sql.DB {
+	db, err := sql.Open("sqlite3", w.path(d)+"?_busy_timeout=30000&_synchronous=OFF")
+	w.must(err)
+	return db
+}
+
+// exec commits each statement by itself.
+func (w *world) exec(d *database, statements ...[]string) {
+	w.t.Helper()
+	db := w.open(d)
+	defer db.Close()
+	for _, text := range slices.Concat(statements...) {
+		if _, err := db.ExecContext(w.ctx, text); err != nil {
+			w.t.Fatalf("%s: %.500s: %v", d.name, text, err)
+		}
+	}
+}
+
+func (w *world) read(d *database) tables {
+	db := w.open(d)
+	defer db.Close()
+	all, err := readTables(w.ctx, db)
+	w.must(err)
+	return all
+}
+
+// await retries try until it succeeds or the step's time is up.
+func (w *world) await(what string, try func() error) {
+	w.t.Helper()
+	for err := try(); err != nil; err = try() {
+		if w.ctx.Err() != nil {
+			w.t.Fatalf("%s: %v", what, err)
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+func (w *world) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
