@@ -224,8 +224,9 @@ var migrations = []migration{
 		return transaction(slices.Concat(s.rename(t, "swapped"), s.rename(other, a), s.rename(t, b))...)
 	}},
 	{"add a virtual table", "search_history", "", func(s *schema, t *table) []string {
-		return []string{"CREATE VIRTUAL TABLE IF NOT EXISTS notes USING fts4(body)", "INSERT INTO notes VALUES('some words')",
-			"DROP TABLE IF EXISTS search", "CREATE VIRTUAL TABLE search USING fts4aux(notes)", s.insert(t, 1)}
+		return []string{"CREATE VIRTUAL TABLE IF NOT EXISTS notes USING fts4(body)",
+			"INSERT INTO notes VALUES('some words')", "DROP TABLE IF EXISTS search",
+			"CREATE VIRTUAL TABLE search USING fts4aux(notes)", s.insert(t, 1)}
 	}},
 	{"add columns", "", "", func(s *schema, t *table) []string {
 		return []string{s.addColumn(t, setDefaultAction), s.addColumn(t, pick(s.rng, defaultTypes)),
