@@ -107,10 +107,9 @@ func (a *Archiver) Database(name string) *Database {
 		d.touchLocked(now)
 	}
 	if lastReport.TXID != 0 {
-		d.plan.proveBy(now.Add(a.idleIntervalLocked()))
-	}
-	if a.cfg.Encrypted && lastReport.TXID != 0 {
-		d.plan.proveBy(now.Add(proveAfter)) // check the recipients even if the database is idle
+		// An idle database uploads nothing, so only a check shows that the store has it, with the right
+		// recipients if it is encrypted.
+		d.plan.proveBy(now.Add(proveFirst + time.Duration(len(a.databases))*proveFirstEach))
 	}
 	a.scheduleLocked(d, now)
 	return d
@@ -371,7 +370,8 @@ func (a *Archiver) Status(name string) Status {
 	}
 	s := Status{TXID: d.plan.archived.TXID, Checksum: d.plan.archived.Checksum, Time: d.plan.at, Since: d.plan.dirty,
 		Proven: d.plan.proven.TXID, ProvenAt: d.plan.proven.At, Tested: d.plan.tests.last,
-		Found: !d.plan.archived.IsZero(), Err: errors.Join(append(d.errs[:], d.plan.expired(time.Now()))...)}
+		Found: !d.plan.archived.IsZero() || d.checked.outline != nil,
+		Err:   errors.Join(append(d.errs[:], d.plan.expired(time.Now()))...)}
 	if s.TXID == 0 {
 		s.TXID, s.Checksum, s.Time = d.plan.lastReport.TXID, d.plan.lastReport.Checksum, d.plan.lastReport.Time
 	}

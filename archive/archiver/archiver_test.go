@@ -55,7 +55,7 @@ func TestArchive(t *testing.T) {
 }
 
 // TestTerms checks that each term continues in its own folder without a new snapshot, and that a term
-// without commits creates no folder and sends no requests.
+// without commits writes nothing and sends no request after its first restorability check.
 func TestTerms(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -71,13 +71,18 @@ func TestTerms(t *testing.T) {
 		if n := w.eventCount(KindSnapshot); n != 1 {
 			t.Errorf("%d snapshots, want the first one only", n)
 		}
-		before, puts := len(w.store.Keys()), w.requestCount(store.Kinds()...)
+		objects, puts := len(w.store.Keys()), w.requestCount(store.KindPut)
 		for range 5 {
 			w.newTerm(testPolicy())
+			time.Sleep(2 * proveFirst)
+			checked := w.requestCount(store.Kinds()...)
 			time.Sleep(time.Minute)
+			if more := w.requestCount(store.Kinds()...) - checked; more != 0 {
+				t.Errorf("idle term: %d requests after the first check", more)
+			}
 		}
-		if after, asked := len(w.store.Keys()), w.requestCount(store.Kinds()...); after != before || asked != puts {
-			t.Errorf("idle terms: %d objects more, %d requests", after-before, asked-puts)
+		if after, written := len(w.store.Keys()), w.requestCount(store.KindPut); after != objects || written != puts {
+			t.Errorf("idle terms: %d objects more, %d writes", after-objects, written-puts)
 		}
 	})
 }

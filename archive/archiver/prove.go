@@ -15,6 +15,10 @@ import (
 const (
 	// proveAfter is the delay between an upload and the next restorability check.
 	proveAfter = 15 * time.Second
+	// proveFirst is the delay before a term's first check. Each further database adds proveFirstEach, so that a
+	// failover with many databases does not flood the store.
+	proveFirst     = 2 * time.Second
+	proveFirstEach = 250 * time.Millisecond
 	// proveIdleEach is the interval between checks while nothing is being archived, per registered database, so
 	// that the rate of requests does not grow with the number of databases. proveIdle is the longest interval.
 	proveIdleEach = time.Hour

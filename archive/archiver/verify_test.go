@@ -83,3 +83,20 @@ func TestForgetWakesWaiters(t *testing.T) {
 		}
 	})
 }
+
+// A new term confirms the archive of an idle database without waiting for a commit.
+func TestNewTermFindsIdleDatabase(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.newTerm(testPolicy())
+		w.commit()
+		time.Sleep(time.Hour)
+		w.newTerm(testPolicy())
+		if w.archiver.Status(testDB).Found {
+			w.t.Error("found before any check")
+		}
+		time.Sleep(2 * proveFirst)
+		if s := w.archiver.Status(testDB); !s.Found || s.Err != nil {
+			w.t.Errorf("status %+v", s)
+		}
+	})
+}
