@@ -178,7 +178,7 @@ func (f *Feeds) Changes(ctx context.Context, db, since string, tables []string, 
 		return fmt.Errorf("changes of %s: %w: this node keeps no list of them: start it with --changes %s, or ask a node that was",
 			db, api.ErrRefused, db)
 	}
-	filter := changelog.Filter{Tables: tables, WarnUnknown: true}
+	filter := changelog.Filter{Tables: k.SplitLists(tables), WarnUnknown: true}
 	err := k.FollowFilter(ctx, since, filter, func(e changelog.Event) error { return send(api.Change(e)) })
 	switch {
 	case errors.Is(err, changelog.ErrNoLog):

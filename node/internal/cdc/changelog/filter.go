@@ -64,3 +64,23 @@ func (f *Feed) HasTable(name string) (bool, error) {
 	}
 	return len(unknown) == 0, nil
 }
+
+// SplitLists replaces each name that contains commas by its parts, unless the database has a table of exactly
+// that name. Clients pass both "orders,customers" and "sales, 2025" as one name. While the private copy is
+// unavailable, the result selects both readings, so that no row is missed.
+func (f *Feed) SplitLists(names []string) (tables []string) {
+	for _, name := range names {
+		if !strings.Contains(name, ",") {
+			tables = append(tables, name)
+			continue
+		}
+		found, err := f.HasTable(name)
+		if found || err != nil {
+			tables = append(tables, name)
+		}
+		if !found {
+			tables = append(tables, strings.Split(name, ",")...)
+		}
+	}
+	return tables
+}

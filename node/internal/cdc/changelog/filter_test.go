@@ -1,0 +1,20 @@
+package changelog
+
+import (
+	"slices"
+	"testing"
+)
+
+// A name with commas selects the table of that name if there is one, and is a list of tables otherwise.
+func TestSplitLists(t *testing.T) {
+	w := newFixture(t)
+	w.Commit(`CREATE TABLE a(v); CREATE TABLE b(v); CREATE TABLE "sales, 2025"(v)`, false)
+	f, _ := w.startFeed(t.TempDir())
+	c := newConsumer(t)
+	c.last = Start
+	c.read(f, Filter{}, nth(1, Complete))
+	got := f.SplitLists([]string{"a,b", "sales, 2025", "c"})
+	if want := []string{"a", "b", "sales, 2025", "c"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
