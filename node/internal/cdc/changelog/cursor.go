@@ -81,19 +81,25 @@ func (c *cursor) close() {
 // sameContent reports whether a database has the same content at p and q. It ignores the epoch.
 func sameContent(p, q walstream.Position) bool { return p.TXID == q.TXID && p.Checksum == q.Checksum }
 
-// find returns a cursor at the first entry after pos or, if within is set, at the start of the transaction
-// that ends at pos. It returns [errBehind] if the change log starts after pos, and [errUnknownPosition] if
-// pos is not a transaction boundary in it.
-func (l *store) find(pos walstream.Position, within bool) (_ cursor, err error) {
+// find returns a cursor at the first entry after the event from or, if that event is inside a transaction, at
+// the start of the transaction. It returns [errBehind] if the change log starts later, and
+// [errUnknownPosition] unless from is provably part of this change log's history.
+//
+// The order of positions proves nothing: a commit that was lost with the end of its epoch still sorts between
+// two entries. The proof is a recorded position with the same checksum. Transactions without events may have
+// no entry, so for those find calls logged, which reports whether the transaction log contains a position.
+func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, error) {
+	pos, within := from.at, from.event > 0
 	c := cursor{store: l, no: l.segmentFor(pos, within)}
 	if c.no == 0 {
 		return c, errBehind
 	}
 	defer c.close()
+	matched := false // the previous entry ends with the content of pos
 	for {
 		here := cursor{store: l, no: c.no, off: c.off}
 		kind, data, err := c.next()
-		if err == io.EOF && !within {
+		if err == io.EOF && matched && !within && from.mergedEvent == 0 {
 			return here, nil
 		}
 		if err == io.EOF {
@@ -110,13 +116,20 @@ func (l *store) find(pos walstream.Position, within bool) (_ cursor, err error) 
 			return c, errCorrupt
 		}
 		switch {
-		case within && kind == entryHead && sameContent(h.Post, pos):
+		case within && kind == entryHead && h.Post == pos && !h.Merged: // a merged transaction has other events
 			return here, nil
 		case h.Post.Compare(pos) <= 0:
-		case kind == entryHead && !h.follows(pos) || within:
+			matched = sameContent(h.Post, pos)
+		case within:
 			return c, errUnknownPosition
-		default: // if this entry is a reset, the reader gets a Begin event from it
+		case kind == entryReset: // the reader gets a Begin event from this entry
 			return here, nil
+		case from.mergedEvent > 0 && !h.Merged: // the reader has changes up to a position that its ID does not name
+			return c, errUnknownPosition
+		case matched || h.follows(kind, pos, logged):
+			return here, nil
+		default:
+			return c, errUnknownPosition
 		}
 	}
 }
@@ -134,11 +147,16 @@ func (l *store) segmentFor(pos walstream.Position, within bool) (no uint64) {
 	return no
 }
 
-// follows reports whether a reader at pos can continue with h, the first transaction that ends after pos,
-// without missing a change. It is false if pos is inside h or was lost in a failover.
-func (h *head) follows(pos walstream.Position) bool {
-	return sameContent(h.Pre, pos) || h.Pre.Compare(pos) > 0 && pos.TXID < h.Pre.TXID
+// follows reports whether a reader at pos can continue with h, the first transaction or mark that ends after
+// pos. It is false if pos is inside h, or if nothing shows that pos is on the timeline that leads to h.
+func (h *head) follows(kind byte, pos walstream.Position, logged func(walstream.Position) bool) bool {
+	start := h.Pre
+	if kind == entryMark {
+		start = h.Post
+	}
+	return sameContent(start, pos) || pos.Compare(start) < 0 && logged(pos)
 }
 
-// errUnknownPosition means that a position is not a transaction boundary in this change log.
-var errUnknownPosition = errors.New("the list of changes has no such place: it is of another database, commits were merged there, or a failover has left them behind")
+// errUnknownPosition means that a position is not known to be a transaction boundary in this change log.
+var errUnknownPosition = errors.New("the change log does not contain this position: " +
+	"its commit was lost in a failover, recovery or restore, was merged with others, or belongs to another database")

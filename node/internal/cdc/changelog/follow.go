@@ -127,10 +127,7 @@ func (r *reader) resume(ctx context.Context, from id) error {
 		}
 		break
 	}
-	at, err := l.find(from.at, from.event > 0)
-	if err == nil && from.event == 0 && from.at.Compare(l.position()) > 0 && !sameContent(from.at, l.position()) {
-		err = errUnknownPosition
-	}
+	at, err := l.find(from, r.feed.logged)
 	if errors.Is(err, errBehind) || errors.Is(err, errUnknownPosition) {
 		return r.startSnapshot(err.Error())
 	}
@@ -140,6 +137,12 @@ func (r *reader) resume(ctx context.Context, from id) error {
 	from.mergedEvent = 0
 	r.at, r.id, r.skip = at, from, from.event
 	return nil
+}
+
+// logged reports whether the transaction log contains pos, with the same checksum.
+func (f *Feed) logged(pos walstream.Position) bool {
+	floor, ok := f.cfg.Log.Floor(f.cfg.Name, pos)
+	return ok && floor == pos
 }
 
 // startSnapshot moves the reader to the end of the change log and sends a Begin event with the given

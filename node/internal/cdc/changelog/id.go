@@ -23,8 +23,8 @@ import (
 //	lsb1-…-0-61--b_62_63
 //	             a backfill that has started table "a", with "b" and "c" to follow
 //
-// Other nodes may have several transactions in place of a merged one, so a reader that disconnects inside
-// it resumes at the bookmark.
+// A reader that disconnects inside a merged transaction resumes at the bookmark. On a node that has no merged
+// transaction there, the reader gets a [Begin] event.
 type id struct {
 	at          walstream.Position
 	event       int      // event number, or 0 for the end of the transaction
