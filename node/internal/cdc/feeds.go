@@ -42,7 +42,7 @@ func New(r *role.Roles, c *replication.Syncer) *Feeds {
 type runningFeed struct {
 	*changelog.Feed
 	ctx  context.Context // canceled when the feed is stopped
-	stop context.CancelFunc
+	stop context.CancelCauseFunc
 	done sync.WaitGroup
 }
 
@@ -53,6 +53,20 @@ func (k *runningFeed) FollowFilter(ctx context.Context, since string, filter cha
 	defer cancel()
 	defer context.AfterFunc(k.ctx, cancel)()
 	return k.Feed.FollowFilter(ctx, since, filter, send)
+}
+
+// errUnregistered is the cause with which the feed of an unregistered database is stopped.
+var errUnregistered = fmt.Errorf("%w: it was unregistered; register it again to stream its changes", api.ErrUnknownDatabase)
+
+// followClient is like FollowFilter, but returns [errUnregistered] if the feed was stopped for that reason. A
+// plain cancellation means that the node is stopping, and the client can resume later or on another node.
+func (k *runningFeed) followClient(ctx context.Context, since string, filter changelog.Filter,
+	send func(changelog.Event) error) error {
+	err := k.FollowFilter(ctx, since, filter, send)
+	if errors.Is(context.Cause(k.ctx), errUnregistered) {
+		return errUnregistered
+	}
+	return err
 }
 
 // enabled reports whether change data capture is configured for the named database.
@@ -68,7 +82,7 @@ func (f *Feeds) Run(ctx context.Context) error {
 	}
 	defer func() {
 		for name := range f.all { // no lock needed: only this goroutine modifies f.all
-			f.stopFeed(name)
+			f.stopFeed(name, context.Canceled)
 		}
 	}()
 	for {
@@ -81,7 +95,7 @@ func (f *Feeds) Run(ctx context.Context) error {
 		}
 		for name := range f.all {
 			if !ours[name] {
-				f.stopFeed(name)
+				f.stopFeed(name, errUnregistered)
 				if err := changelog.Remove(f.dir(name)); err != nil {
 					f.Shared.Logger.Warn("remove the list of changes of a database that is replicated no more", "database", name,
 						"error", err)
@@ -112,7 +126,7 @@ func (f *Feeds) removeDisabled() {
 }
 
 func (f *Feeds) startFeed(ctx context.Context, name string) {
-	ctx, stop := context.WithCancel(ctx)
+	ctx, stop := context.WithCancelCause(ctx)
 	k := &runningFeed{ctx: ctx, stop: stop, Feed: changelog.New(changelog.Config{
 		Dir: f.dir(name), Name: name, Log: f.Shared.TXLog, Database: feedSource{f, name}, Logger: f.Shared.Logger,
 		KeepFor: f.Config.ChangesKeep, KeepBytes: f.Config.ChangesBytes,
@@ -124,12 +138,12 @@ func (f *Feeds) startFeed(ctx context.Context, name string) {
 	f.all[name] = k
 }
 
-func (f *Feeds) stopFeed(name string) {
+func (f *Feeds) stopFeed(name string, cause error) {
 	f.mu.Lock()
 	k := f.all[name]
 	delete(f.all, name)
 	f.mu.Unlock()
-	k.stop()
+	k.stop(cause)
 	k.done.Wait()
 	if err := k.Close(); err != nil {
 		f.Shared.Logger.Warn("close a list of changes", "database", name, "error", err)
@@ -179,7 +193,7 @@ func (f *Feeds) Changes(ctx context.Context, db, since string, tables []string, 
 			db, api.ErrRefused, db)
 	}
 	filter := changelog.Filter{Tables: k.SplitLists(tables), WarnUnknown: true}
-	err := k.FollowFilter(ctx, since, filter, func(e changelog.Event) error { return send(api.Change(e)) })
+	err := k.followClient(ctx, since, filter, func(e changelog.Event) error { return send(api.Change(e)) })
 	switch {
 	case errors.Is(err, changelog.ErrNoLog):
 		err = fmt.Errorf("%w: %w", api.ErrNotServed, err)
