@@ -192,6 +192,15 @@ func (s senderNode) Follow(ctx context.Context, db, since string, filter changel
 	return k.FollowFilter(ctx, since, filter, each)
 }
 
+// Columns implements [sink.Node].
+func (s senderNode) Columns(db string) (map[string][]string, error) {
+	k := s.lookup(db)
+	if k == nil {
+		return nil, changelog.ErrNoLog
+	}
+	return k.Columns()
+}
+
 // Offset implements [sink.Node].
 func (s senderNode) Offset(p sink.Pair) string {
 	return s.Cluster.State().Sent[state.SentKey(p.Receiver, p.Database)]

@@ -36,6 +36,12 @@ func (s *Sender) Backfill(ctx context.Context, pair Pair, tables []string) error
 	if d == nil || d.currentOffset().id == "" {
 		return fmt.Errorf("%w: delivery to sink %s has not started; see lsnode status", ErrBackfill, pair.Receiver)
 	}
+	d.mu.Lock()
+	held := d.err
+	d.mu.Unlock()
+	if errors.Is(held, errExclusion) { // a backfill skips the table's pending events, including a rename
+		return fmt.Errorf("%w: %w", ErrBackfill, held)
+	}
 	request := backfillRequest{tables, make(chan error, 1)}
 	select {
 	case d.backfills <- request:

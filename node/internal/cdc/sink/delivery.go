@@ -31,7 +31,8 @@ type delivery struct {
 	done     <-chan struct{} // closed when the delivery is stopped
 
 	backfills chan backfillRequest
-	blocked   bool // the next event cannot be redacted; used only by the event handler
+	blocked   bool     // the next event cannot be redacted; used only by the event handler
+	warned    []string // selected tables that were logged as missing; used only by the event handler
 
 	mu     sync.Mutex
 	offset offset    // guarded by mu
@@ -107,6 +108,7 @@ func (d *delivery) follow(ctx context.Context, at offset) error {
 func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.Event) error {
 	var batch []message
 	size, keys := 0, keyGenerator{receiver: d.to.Name, database: d.database}
+	exclusions := exclusionCheck{delivery: d}
 	flush := func() error {
 		messages := batch
 		batch, size = nil, 0
@@ -127,6 +129,10 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 			}
 		}
 		if err != nil {
+			return err
+		}
+		if err := exclusions.check(e); err != nil {
+			d.blocked = true
 			return err
 		}
 		if key := keys.next(e, at); e.Type != "" {

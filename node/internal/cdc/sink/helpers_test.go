@@ -46,6 +46,8 @@ func (m member) Follow(ctx context.Context, _, since string, filter changelog.Fi
 	return m.feed.FollowFilter(ctx, since, filter, each)
 }
 
+func (m member) Columns(string) (map[string][]string, error) { return m.feed.Columns() }
+
 func (c *cluster) Offset(p Pair) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -74,6 +74,10 @@ func (r *Receiver) bad(why string) error {
 
 func (r *Receiver) option(text string) error {
 	key, raw, _ := strings.Cut(text, "=")
+	optional := key == "exclude-table"+ifExists || key == "exclude-column"+ifExists
+	if optional {
+		key = strings.TrimSuffix(key, ifExists)
+	}
 	value, err := url.PathUnescape(raw)
 	one := map[string]*string{"secret": &r.secret, "credentials": &r.login.Credentials, "nkey": &r.login.Nkey,
 		"ca": &r.login.CA}[key]
@@ -86,6 +90,9 @@ func (r *Receiver) option(text string) error {
 		return nil
 	case tables != nil:
 		*tables = append(*tables, rows.Fold(value))
+		if key == "exclude-table" && !optional {
+			r.selection.required = append(r.selection.required, exclusion{table: rows.Fold(value)})
+		}
 		return nil
 	case key == "db" && bad == nil:
 		r.databases = append(r.databases, value)
@@ -94,6 +101,9 @@ func (r *Receiver) option(text string) error {
 		table, _ := url.PathUnescape(raw[:dot]) // cannot fail: raw was unescaped above
 		column, _ := url.PathUnescape(raw[dot+1:])
 		r.selection.columns = append(r.selection.columns, columnKey(table, column))
+		if !optional {
+			r.selection.required = append(r.selection.required, exclusion{rows.Fold(table), rows.Fold(column)})
+		}
 		return nil
 	case key == "from" && value == changelog.Start:
 		r.start = true

@@ -19,6 +19,8 @@ type selection struct {
 	tables   []string // empty means all tables
 	excluded []string // excluded tables
 	columns  []string // excluded columns, each as returned by columnKey
+
+	required []exclusion // the exclusions that must match; not recorded in offsets
 }
 
 const (
@@ -160,8 +162,8 @@ func (s selection) redactColumnLists(table string, change tableChange) error {
 			was = change.From.Columns[i]
 		}
 		if was != nil && s.excludes(change.From.ID, *was) {
-			return fmt.Errorf("the excluded column %s.%s was renamed to %s.%s: add an exclude-column option for the new name, or remove the old one",
-				change.From.ID, *was, table, column.Name)
+			return fmt.Errorf("%w: the excluded column %s.%s was renamed to %s.%s: exclude the new name, and change the old option to exclude-column-if-exists",
+				errExclusion, change.From.ID, *was, table, column.Name)
 		}
 		kept, keptFrom = append(kept, definition), append(keptFrom, was)
 	}

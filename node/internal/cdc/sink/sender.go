@@ -23,6 +23,8 @@ type Node interface {
 	Databases() map[string]bool
 	// Follow calls [changelog.Feed.FollowFilter] on the change log of db.
 	Follow(ctx context.Context, db, since string, filter changelog.Filter, each func(changelog.Event) error) error
+	// Columns calls [changelog.Feed.Columns] on the change log of db.
+	Columns(db string) (map[string][]string, error)
 	// Offset returns the last saved offset, or "" if there is none.
 	Offset(Pair) string
 	// SaveOffsets stores offsets in the cluster state. Once it returns nil, any later primary sees them. With

@@ -1,0 +1,22 @@
+package changelog
+
+import "github.com/lsnode/lsnode/walstream/rows"
+
+// Columns returns the column names of each table as of the end of the change log. All names are folded by
+// [rows.Fold]. It returns [ErrNoLog] while the private copy is unavailable.
+func (f *Feed) Columns() (map[string][]string, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.copy == nil {
+		return nil, ErrNoLog
+	}
+	tables := map[string][]string{}
+	for _, t := range f.tracker.Tables() {
+		var names []string
+		for _, c := range t.Columns {
+			names = append(names, rows.Fold(c.Name))
+		}
+		tables[rows.Fold(t.Name)] = names
+	}
+	return tables, nil
+}

@@ -1,0 +1,139 @@
+package sink
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
+	"github.com/lsnode/lsnode/node/internal/cdc/debezium"
+	"github.com/lsnode/lsnode/walstream/rows"
+)
+
+// ifExists is the suffix of an exclusion option that may match nothing.
+const ifExists = "-if-exists"
+
+// errExclusion means that delivery is held because it might reveal excluded values.
+var errExclusion = errors.New("delivery is held to protect excluded values")
+
+// exclusion is an exclude-table or exclude-column option that must match. If it matches nothing, the name is
+// mistyped or the values may have moved to another name, so rows are not safe to send.
+type exclusion struct {
+	table, column string // folded; column is empty for exclude-table
+}
+
+// unmatched returns the error that holds delivery.
+func (x exclusion) unmatched(why string) error {
+	option, name := "exclude-table", x.table
+	if x.column != "" {
+		option, name = "exclude-column", x.table+"."+x.column
+	}
+	return fmt.Errorf("%w: %s=%s matches nothing (%s): correct the name, or exclude the new name if it was renamed; "+
+		"if the old name may be absent, change this option to %s%s=%s", errExclusion, option, name, why, option, ifExists, name)
+}
+
+// checkSchema returns an error if a database with the given tables lacks the table of x or, if x applies to
+// every table, its column.
+func (x exclusion) checkSchema(tables map[string][]string) error {
+	if x.table != anyTable || x.column == "" {
+		if _, ok := tables[x.table]; !ok {
+			return x.unmatched("the database has no such table")
+		}
+		return nil
+	}
+	for _, columns := range tables {
+		if slices.Contains(columns, x.column) {
+			return nil
+		}
+	}
+	return x.unmatched("no table has that column")
+}
+
+// checkEvent returns an error if e is a row that lacks an excluded column of its table, or if e drops such a
+// table, which is how a rename combined with other changes appears. The result depends only on the event, so
+// it is the same in a snapshot, a backfill and the stream, however far the delivery lags.
+func checkEvent(required []exclusion, e changelog.Event) error {
+	drop := e.Type == changelog.Schema && debezium.IsDrop(e.Data)
+	if e.Type != changelog.Change && !drop || !slices.ContainsFunc(required, func(x exclusion) bool { return x.column != "" }) {
+		return nil
+	}
+	var event struct {
+		Before, After map[string]json.RawMessage
+		Source        struct{ Table string }
+	}
+	if err := json.Unmarshal(e.Data, &event); err != nil {
+		return fmt.Errorf("check the exclusions for event %s: %w", e.ID, err)
+	}
+	row, table := event.After, rows.Fold(event.Source.Table)
+	if row == nil {
+		row = event.Before
+	}
+	for _, x := range required {
+		switch {
+		case x.table != table || x.column == "":
+		case drop:
+			return x.unmatched("the table was dropped or renamed")
+		case !hasColumn(row, x.column):
+			return x.unmatched("the next row of the table has no such column")
+		}
+	}
+	return nil
+}
+
+func hasColumn(row map[string]json.RawMessage, folded string) bool {
+	for name := range row {
+		if rows.Fold(name) == folded {
+			return true
+		}
+	}
+	return false
+}
+
+// exclusionCheck decides whether events are safe to send, during one call to [Node.Follow].
+type exclusionCheck struct {
+	*delivery
+	current bool  // the schema was checked after the last event that could introduce a table or a column
+	hold    error // why rows must not be sent, according to that check
+}
+
+// check returns an error if e must not be sent. A missing table holds only rows, so an empty database is not
+// an error.
+func (c *exclusionCheck) check(e changelog.Event) error {
+	s := c.to.selection
+	if len(s.required) == 0 && len(s.tables) == 0 {
+		return nil
+	}
+	if !c.current || e.Type == changelog.Schema || e.Type == changelog.Begin {
+		c.inspectSchema()
+	}
+	if err := checkEvent(s.required, e); err != nil {
+		return err
+	}
+	if e.Type == changelog.Change && len(s.required) > 0 {
+		return c.hold
+	}
+	return nil
+}
+
+// inspectSchema compares the options with the database's latest schema. It logs each selected table that does
+// not exist, once per delivery.
+func (c *exclusionCheck) inspectSchema() {
+	tables, err := c.sender.cfg.Node.Columns(c.database)
+	if c.current, c.hold = err == nil, nil; err != nil {
+		c.hold = fmt.Errorf("check the sink's exclusions: %w", err)
+		return
+	}
+	for _, x := range c.to.selection.required {
+		if c.hold = x.checkSchema(tables); c.hold != nil {
+			break
+		}
+	}
+	for _, name := range c.to.selection.tables {
+		if _, ok := tables[name]; !ok && len(tables) > 0 && !slices.Contains(c.warned, name) {
+			c.warned = append(c.warned, name)
+			c.sender.cfg.Logger.Warn("a sink's table= option matches no table; check the name",
+				"receiver", c.to.Name, "database", c.database, "table", name)
+		}
+	}
+}
