@@ -56,6 +56,8 @@ type ChangesReceiver struct {
 	// Error is the primary's reason why delivery is failing, and Since is when the failure began.
 	Error string `json:"error,omitempty"`
 	Since string `json:"since,omitempty"` // RFC 3339
+	// Warning describes a likely mistake in the sink's options that does not stop delivery.
+	Warning string `json:"warning,omitempty"`
 }
 
 // changes streams a database's row changes. They reveal table contents, so the caller must have checked for

@@ -165,6 +165,10 @@ func writeSinks(b *strings.Builder, p palette, databases []api.Database) {
 				waits += fmt.Sprintf("\n%s: changes of %s wait since %s: %s\n", p.paint(yellow, printable(r.Name)),
 					printable(db.Name), localTime(r.Since), printable(r.Error))
 			}
+			if r.Warning != "" {
+				waits += fmt.Sprintf("\n%s: database %s: %s\n", p.paint(yellow, printable(r.Name)), printable(db.Name),
+					printable(r.Warning))
+			}
 		}
 	}
 	if some {

@@ -130,7 +130,7 @@ func (s *senders) receiversOf(db string) (all []api.ChangesReceiver) {
 	sender := s.sender
 	s.mu.Unlock()
 	for _, is := range sender.Status(db) {
-		r := api.ChangesReceiver{Name: is.Receiver, URL: is.URL, ID: is.Offset}
+		r := api.ChangesReceiver{Name: is.Receiver, URL: is.URL, ID: is.Offset, Warning: is.Warning}
 		if at := sink.Position(is.Offset); !at.IsZero() {
 			r.TXID = at.TXID.String()
 		}

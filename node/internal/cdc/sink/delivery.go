@@ -31,13 +31,13 @@ type delivery struct {
 	done     <-chan struct{} // closed when the delivery is stopped
 
 	backfills chan backfillRequest
-	blocked   bool     // the next event cannot be redacted; used only by the event handler
-	warned    []string // selected tables that were logged as missing; used only by the event handler
+	blocked   bool // the next event cannot be redacted; used only by the event handler
 
-	mu     sync.Mutex
-	offset offset    // guarded by mu
-	err    error     // why delivery is stalled, or nil; guarded by mu
-	since  time.Time // when the stall started; guarded by mu
+	mu      sync.Mutex
+	offset  offset    // guarded by mu
+	err     error     // why delivery is stalled, or nil; guarded by mu
+	since   time.Time // when the stall started; guarded by mu
+	warning string    // see Status.Warning; guarded by mu
 }
 
 // run delivers events until ctx is canceled. It interrupts the delivery for each backfill request.

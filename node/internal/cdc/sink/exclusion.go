@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
 	"github.com/lsnode/lsnode/node/internal/cdc/debezium"
@@ -116,8 +117,7 @@ func (c *exclusionCheck) check(e changelog.Event) error {
 	return nil
 }
 
-// inspectSchema compares the options with the database's latest schema. It logs each selected table that does
-// not exist, once per delivery.
+// inspectSchema compares the options with the database's latest schema.
 func (c *exclusionCheck) inspectSchema() {
 	tables, err := c.sender.cfg.Node.Columns(c.database)
 	if c.current, c.hold = err == nil, nil; err != nil {
@@ -129,11 +129,26 @@ func (c *exclusionCheck) inspectSchema() {
 			break
 		}
 	}
-	for _, name := range c.to.selection.tables {
-		if _, ok := tables[name]; !ok && len(tables) > 0 && !slices.Contains(c.warned, name) {
-			c.warned = append(c.warned, name)
-			c.sender.cfg.Logger.Warn("a sink's table= option matches no table; check the name",
-				"receiver", c.to.Name, "database", c.database, "table", name)
-		}
+	c.warnMissingTables(tables)
+}
+
+// warnMissingTables reports the table= options that match none of tables, in the status and the log.
+func (d *delivery) warnMissingTables(tables map[string][]string) {
+	missing := slices.DeleteFunc(slices.Clone(d.to.selection.tables), func(name string) bool {
+		_, ok := tables[name]
+		return ok
+	})
+	warning := ""
+	if len(missing) > 0 {
+		warning = fmt.Sprintf("table=%s matches no table: check the name; if the table is created later, its changes follow",
+			strings.Join(missing, "&table="))
+	}
+	d.mu.Lock()
+	was := d.warning
+	d.warning = warning
+	d.mu.Unlock()
+	if warning != "" && warning != was {
+		d.sender.cfg.Logger.Warn("a sink selects a table that does not exist", "receiver", d.to.Name,
+			"database", d.database, "warning", warning)
 	}
 }

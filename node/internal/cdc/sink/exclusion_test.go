@@ -87,6 +87,14 @@ func TestRenameDuringSnapshotHoldsDelivery(t *testing.T) {
 	wantHeld(t, s, shop, "exclude-column=orders.note matches nothing")
 }
 
+func TestMissingSelectedTableWarns(t *testing.T) {
+	w, m, _, receiver := newSetup(t, hiddenRows)
+	s, _ := send(t, m, receiver+"&from=start&table=later&table=loose")
+	waitFor(t, "a warning", func() bool { return strings.Contains(s.Status("app")[0].Warning, "table=later matches") })
+	w.Commit("CREATE TABLE later(v)", false)
+	waitFor(t, "the warning to end", func() bool { return s.Status("app")[0].Warning == "" })
+}
+
 func TestHoldEndsWhenTableIsCreated(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, "INSERT INTO loose VALUES('public')")
 	s, _ := send(t, m, receiver+"&from=start&exclude-table=later")

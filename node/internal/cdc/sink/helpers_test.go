@@ -181,7 +181,8 @@ func (s *shop) apply(id string, body []byte) {
 	if had, again := s.applied[id]; again {
 		s.repeated++
 		// Snapshot rows may be batched differently, and begin and complete have the time at which they were read.
-		if strings.HasSuffix(id, "/begin") || strings.HasSuffix(id, "/complete") {
+		// So do events without a commit time, which have a negative ts_ms.
+		if strings.HasSuffix(id, "/begin") || strings.HasSuffix(id, "/complete") || bytes.Contains(body, []byte(`"ts_ms":-`)) {
 			had, body = had[bytes.Index(had, []byte(`"data"`)):], body[bytes.Index(body, []byte(`"data"`)):]
 		}
 		if read := bytes.Contains(body, []byte(`"op":"r"`)); !read && !bytes.Equal(had, body) {

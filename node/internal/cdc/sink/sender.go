@@ -189,6 +189,7 @@ type Status struct {
 	Offset   string // last acknowledged event ID; empty if none; [changelog.Start] if the receiver needs all rows
 	Err      error
 	Since    time.Time // when the failures started, if Err is set
+	Warning  string    // a likely mistake in the options that does not stop delivery
 }
 
 // Status returns the status of each receiver that subscribes to db.
@@ -207,6 +208,7 @@ func (s *Sender) Status(db string) (all []Status) {
 			if is.Offset = d.offset.id; d.err != nil {
 				is.Err, is.Since = d.err, d.since
 			}
+			is.Warning = d.warning
 			d.mu.Unlock()
 		}
 		all = append(all, is)
