@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"regexp"
 	"strings"
@@ -38,7 +39,7 @@ func (l *life) markLogs() error {
 }
 
 // checkLogs returns an error if a node has logged the same warning or error during maxRepeats consecutive
-// checks.
+// checks. Warnings about a member that the scenario keeps down are correct and do not count.
 func (l *life) checkLogs() error {
 	for _, n := range l.Nodes {
 		w := l.logs[n.LogFile]
@@ -49,6 +50,7 @@ func (l *life) checkLogs() error {
 		if err != nil {
 			return err
 		}
+		maps.DeleteFunc(now, func(_, line string) bool { return l.away != nil && strings.Contains(line, l.away.Listen) })
 		for text := range w.repeats {
 			if now[text] == "" {
 				delete(w.repeats, text)
