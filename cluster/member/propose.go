@@ -2,10 +2,12 @@ package member
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/lsnode/lsnode/cluster/internal/retry"
+	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
@@ -94,6 +96,10 @@ func AtLeader[In, Out any](ctx context.Context, m *Member, from, name string, in
 		return out, errNotLeader
 	}
 	err := m.Call(ctx, leader, name, in, &out)
+	if from != "" && errors.Is(err, rpc.ErrUnreachable) {
+		// Only this package's errors have a wire code. Without one the sender would not retry.
+		err = fmt.Errorf("%w: %w", ErrUnreachable, err)
+	}
 	return out, err
 }
 
