@@ -101,7 +101,8 @@ func (l *life) checkLedger(ctx context.Context, b *ledger) error {
 	if err != nil {
 		return fmt.Errorf("sync on %s: %w", primary, err)
 	}
-	m.until, m.at = app.Clock(), time.Now()
+	m.at = time.Now() // first, so that a pause between the two clocks cannot put until before at
+	m.until = app.Clock()
 	copies := map[*testcluster.Node]map[oracle.Key]uint32{}
 	for _, n := range l.Nodes {
 		if _, err := client(n).Wait(ctx, b.name, synced.Bookmark, checkTimeout); err != nil {
