@@ -12,9 +12,9 @@ import (
 // recordPayload is the amount of encoded page data at which Encode starts a new record.
 const recordPayload = 256 << 10
 
-// Encode encodes a transaction as one or more records, each with at most 256 KiB of page data plus one
-// page, and passes them to emit, which must not retain the slice. Memory use does not depend on the size of
-// the transaction.
+// Encode encodes a transaction as one or more records and calls emit for each record. emit must not retain
+// the slice. A record holds at most 256 KiB of encoded pages plus one page, so memory use does not depend
+// on the size of the transaction.
 //
 // Encode reads t.Post.Checksum after iterating over the pages, so the iterator may set it. Errors from the
 // iterator and from emit are returned unwrapped. After an error, the records already emitted do not form a
@@ -43,7 +43,8 @@ func Encode(t *Txn, emit func(record []byte) error) error {
 	return emit(e.finish(t, true))
 }
 
-// EncodeOne is like [EncodeWithin], but returns a copy of the record.
+// EncodeOne encodes a transaction as a single record of at most max bytes. whole is false if the
+// transaction does not fit. Unlike [EncodeWithin], it returns a copy that the caller may keep.
 func EncodeOne(t *Txn, max int) (record []byte, whole bool, err error) {
 	whole, err = EncodeWithin(t, max, func(b []byte) error {
 		record = slices.Clone(b)

@@ -23,9 +23,9 @@ const (
 	flagUncounted = 1 << 63
 )
 
-// Validate checks the rules that the log, the wire protocol and replicas rely on: a valid name, a valid
-// SQLite page size, and positions that advance. Errors wrap [ErrHeader]. It ignores Post.Checksum, which
-// may be unknown until the pages have been read.
+// Validate checks the rules that the log, the wire protocol and replicas rely on: a valid name, a known
+// kind, and a page size, page count and positions that suit the kind. Errors wrap [ErrHeader]. It ignores
+// Post.Checksum, which may be unknown until the pages have been read.
 func (h *Header) Validate() error {
 	switch {
 	case !ValidName(h.Database):

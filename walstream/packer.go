@@ -26,7 +26,7 @@ const (
 	packSkip        = 15 // pages skipped after each further failure
 )
 
-// Reset clears the compression history, so that the next page is tried again.
+// Reset forgets earlier compression failures, so that Append tries to compress the next page.
 func (p *Packer) Reset() { p.failed, p.skip = 0, 0 }
 
 // Append appends a page to b.

@@ -35,7 +35,7 @@ func (t *TXID) UnmarshalText(text []byte) (err error) {
 	return err
 }
 
-// Epoch numbers the terms of primaries. It only increases during the lifetime of a cluster's data. Zero
+// Epoch is the number of a primary's term of office. Each new primary of a cluster gets a higher one. Zero
 // means "none".
 type Epoch uint64
 
@@ -57,10 +57,11 @@ func (e *Epoch) UnmarshalText(text []byte) (err error) {
 	return err
 }
 
-// Checksum is the checksum of one page or, XORed over all pages, of a whole
-// database, as the LTX format defines it: CRC-64/ISO with the highest bit set.
-// Page 1 is normalised first (byte 18 is 2); the lock-byte page is left out.
-// Zero means "none".
+// Checksum is the checksum of one page, or the XOR of the checksums of all pages of a database. As in the
+// LTX format, it is a CRC-64/ISO with the highest bit set. Zero means "none".
+//
+// Page 1 is checksummed with byte 18 set to 2, so that the read-only mark of a replica makes no difference.
+// The page that holds SQLite's lock bytes is left out.
 type Checksum uint64
 
 // ChecksumFlag is set in every checksum, so that none is zero.

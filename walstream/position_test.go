@@ -53,7 +53,8 @@ func TestBookmark(t *testing.T) {
 			t.Errorf("ParseBookmark(%s): %v, %v", text, got, err)
 		}
 	}
-	for i := len("lsb1-"); i < len(mark); i++ { // a changed character is detected, except in the padding bits of the last
+	// Changing one character must never yield a valid bookmark for a different position.
+	for i := len("lsb1-"); i < len(mark); i++ {
 		changed := []byte(mark)
 		changed[i] = map[bool]byte{true: 'b', false: 'a'}[changed[i] == 'a']
 		if got, err := ParseBookmark(string(changed)); err == nil && got != pos {

@@ -57,8 +57,9 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // NameHash returns the hash of a database name as it is stored in record headers. See [RecordDatabase].
 func NameHash(database string) uint32 { return crc32.Checksum([]byte(database), castagnoli) }
 
-// RecordSize returns the total size of the record at the start of b, of which it needs [RecordHeaderSize]
-// bytes. It returns an error if that header is damaged or the size exceeds [MaxRecordSize].
+// RecordSize returns the total size of the record at the start of b. It returns an error if b is shorter
+// than [RecordHeaderSize], if the header is damaged or has an unknown version, or if the size exceeds
+// [MaxRecordSize].
 func RecordSize(b []byte) (int, error) {
 	switch {
 	case len(b) < RecordHeaderSize:

@@ -284,7 +284,7 @@ func TestDecodeRecordStructure(t *testing.T) {
 		}
 	}
 	b := smallRecord(t)
-	b[len(b)-1] ^= 0xff // in the second page, which is compressed
+	b[len(b)-1] ^= 0xff // damage the second page, which is compressed
 	b[len(b)-2] ^= 0xff
 	r, err := DecodeRecord(fixChecksums(b))
 	if err != nil {

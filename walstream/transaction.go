@@ -15,21 +15,22 @@ const (
 	// KindEpoch is an epoch record, the first record of a new primary. It has no pages, and raises the epoch
 	// without changing the TXID or checksum.
 	KindEpoch Kind = 2
-	// KindBase restarts a database's log at a position whose content came from outside the log, because the
-	// file was adopted, seeded or repaired. It has no pages and is never shipped.
+	// KindBase is a base record, which restarts a database's log at a new position. The content at that
+	// position came from outside the log: an existing file, a full copy or a repair. A base record has no pages
+	// and is never sent to other nodes.
 	KindBase Kind = 3
 )
 
-// Place is the location in the primary's WAL at which a transaction ends. It is logged with the transaction
-// and is meaningful only on the capturing node, which uses it to prove on resuming that no commit was
-// missed. The zero value means "not captured on this node".
+// Place is the location in the primary's WAL at which a transaction ends. It is logged with the
+// transaction, but is meaningful only on the node that captured it. When capture resumes, that node uses it
+// to verify that no commit was missed. The zero value means "not captured on this node".
 type Place struct {
 	BootID  [16]byte // the kernel's boot ID
 	Device  uint64   // device number of the database file
 	Inode   uint64   // inode number of the database file
 	Salt    [2]uint32
 	Frame   uint32    // the transaction's last frame, from 1; 0 if the WAL is empty
-	FrameCk [2]uint32 // that frame's running checksum
+	FrameCk [2]uint32 // WAL checksum stored in that frame
 }
 
 // Header holds all of a transaction's data except its pages.
@@ -47,7 +48,8 @@ type Header struct {
 	Uncounted bool
 }
 
-// Page is the newest image of one page. Page 1 is normalised (byte 18 is 2).
+// Page is the newest image of one page. In page 1, byte 18 is always 2 (WAL mode), never the read-only mark
+// of a replica.
 type Page struct {
 	No   uint32
 	Data []byte // exactly one page long

@@ -118,9 +118,9 @@ func (r *Replica) checkpoint(ctx context.Context, idle bool) (blocked bool, err 
 	if !r.Fenced() {
 		return false, nil
 	}
-	// Another database may have been copied over this file. If we wrote WAL pages or the fence mark into it, it
-	// would look like a damaged replica and would not be quarantined. So leave the file alone until it has been
-	// verified, unless the WAL grows too long.
+	// Another database may have been copied over this file. If we wrote WAL pages or the fence mark into that
+	// database, it would look like a damaged replica and would not be quarantined. So leave the file alone
+	// until it has been verified, unless the WAL grows too long.
 	if touched, err := r.c.DB.StillTouched(); err != nil || (touched || r.needsFullVerify()) &&
 		r.walFrames() < 8*r.c.CheckpointFrames {
 		return true, err
@@ -131,8 +131,8 @@ func (r *Replica) checkpoint(ctx context.Context, idle bool) (blocked bool, err 
 		return false, err
 	}
 	restarted, pause := false, idle || r.walFrames() >= 4*r.c.CheckpointFrames
-	// A reader that lags by more than this is a long-running one, and pausing would not outlast it. The
-	// threshold grows with the WAL, just as pauseTimeout grows with time.
+	// If a reader lags by more frames than this, it is probably long-running, and a short pause would not help.
+	// The threshold grows with the length of the WAL.
 	if behind <= max(r.c.CheckpointFrames, r.walFrames()/25) {
 		restarted, err = r.restart(ctx, pause)
 	}
@@ -170,7 +170,7 @@ func (r *Replica) copyConcurrently(ctx context.Context) (behind uint32, err erro
 // copyFrames syncs the log and checkpoints the WAL up to frame end, as far as readers allow. It does
 // nothing if the files have been replaced, so as not to mix WAL pages into another database.
 func (r *Replica) copyFrames(ctx context.Context, end uint32) error {
-	if replaced, _ := r.c.DB.Replaced(); replaced { // the caller's own check of the path reports this
+	if replaced, _ := r.c.DB.Replaced(); replaced { // the owner of the Replica detects and reports the replacement
 		return nil
 	}
 	if err := r.c.SyncLog(ctx); err != nil {
@@ -181,9 +181,10 @@ func (r *Replica) copyFrames(ctx context.Context, end uint32) error {
 }
 
 // restart restarts the WAL if all frames are copied and no reader needs them. Apply is blocked meanwhile.
-// If pause is set, restart also copies the remaining frames and waits for readers: new readers then use the
-// newest read mark, or read lock 0 once everything is copied, so the number of blocking readers can only
-// fall.
+//
+// If pause is set, restart also copies the remaining frames and waits for readers. Readers that start
+// during the wait use the newest read mark, or read lock 0 once everything is copied, so the number of
+// blocking readers can only fall.
 func (r *Replica) restart(ctx context.Context, pause bool) (bool, error) {
 	r.apply.Lock()
 	defer r.apply.Unlock()
@@ -221,9 +222,9 @@ func (r *Replica) walSizeLimit() int64 {
 	return min(r.c.KeepWAL, max(r.c.KeepWAL/2, needed+needed/2))
 }
 
-// pauseTimeout returns how long Apply may be paused to wait for readers. It grows with the time for which
-// readers have prevented a restart, because on a machine that is short of CPU some reader is always
-// descheduled in the middle of a read.
+// pauseTimeout returns how long Apply may be paused to wait for readers. The longer readers have prevented
+// a restart, the longer the timeout. On a machine that is short of CPU, some reader is always descheduled
+// in the middle of a read, so a fixed short timeout would never suffice.
 func (r *Replica) pauseTimeout() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -240,9 +241,9 @@ func (r *Replica) syncMain() error {
 	return nil
 }
 
-// copyRemainingLocked waits up to pauseTimeout for readers on older read marks to finish, and then copies
-// the rest of the WAL. No frames are added meanwhile, so syncing the log first ensures that the file does
-// not get ahead of it.
+// copyRemainingLocked waits up to pauseTimeout for readers of older snapshots to finish, and then
+// checkpoints the rest of the WAL as far as readers allow. It syncs the log first. No frames are added
+// meanwhile, so the database file cannot get ahead of the log.
 func (r *Replica) copyRemainingLocked(ctx context.Context) error {
 	end := r.apply.w.Header().MaxFrame
 	if r.files.Index.Backfill() == end {

@@ -10,8 +10,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// ErrNotOneLine is wrapped by the error of [Coalesce] if the transactions cannot be merged because of a
-// gap, a change of page size, or a base record.
+// ErrNotOneLine is wrapped by the error of [Coalesce] if the transactions cannot be merged: they have a
+// gap, belong to different databases, differ in page size, or include a base record. The merged
+// transaction's page iterator also returns it if pages are missing when the input is reread.
 var ErrNotOneLine = errors.New("transactions do not follow each other")
 
 // DefaultCoalesceMemory is the default limit, in bytes, on the page images that Coalesce buffers.
@@ -44,8 +45,8 @@ type coalescer struct {
 
 	header     walstream.Header
 	count      int               // transactions read
-	newest     map[uint32]int    // page number to the index (from 1) of the last transaction that wrote it
-	images     map[uint32][]byte // page number to its newest image; nil once the memory limit is exceeded
+	newest     map[uint32]int    // maps a page number to the index (from 1) of the last transaction that wrote the page
+	images     map[uint32][]byte // maps a page number to its newest image; nil once the memory limit is exceeded
 	imageBytes int               // total size of images
 }
 

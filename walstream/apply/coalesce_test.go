@@ -92,7 +92,7 @@ func TestCoalesce(t *testing.T) {
 		{"epoch between", script(words("1a", "=1"), words("epoch"), words("1b", "=1")), "kind 1 1b =1 1/10-2/12"},
 		{"epoch first", script(words("epoch"), words("1b", "=1")), "kind 1 1b =1 1/10-2/11"},
 	} {
-		for _, memory := range []int{0, 512} { // all pages cached, and one page per pass
+		for _, memory := range []int{0, 512} { // with 0 all pages are cached; with 512 each pass loads one page
 			got, err := apply.Coalesce(seq(tt.in...), memory)
 			if err != nil {
 				t.Errorf("%s: %v", tt.name, err)

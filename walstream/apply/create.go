@@ -19,8 +19,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// ErrExists is wrapped by the error of [Create] if a file already exists at the path, or a -wal or -journal
-// file that SQLite would associate with the new database.
+// ErrExists is wrapped by the error of [Create] if the path is occupied by anything but a placeholder or an
+// unused empty file, or if the path has a -wal or -journal file.
 var ErrExists = errors.New("a file is in the way")
 
 // tempPrefix is the file name prefix of replicas and placeholders under construction.
@@ -29,9 +29,9 @@ const tempPrefix = ".lsnode-new-"
 // CreateOptions configures [Create], which builds the replica in a hidden temporary file next to its final
 // path.
 type CreateOptions struct {
-	// From optionally names an existing file to use instead of a new temporary file; fill sees its content. The
-	// file is moved only if the replica is created successfully. If the path is on another file system, the
-	// error wraps [unix.EXDEV].
+	// From optionally names an existing file in which to build the replica, instead of a new temporary file.
+	// Its content is kept unless overwritten. The file is moved to the replica's path only on success. If that
+	// path is on another file system, the error wraps [unix.EXDEV].
 	From string
 	// FileMode and FileGroup are the mode and group of the new file. By default it inherits mode, group and
 	// owner from the file that it replaces, or else gets 0644 and the process's group.
@@ -39,17 +39,19 @@ type CreateOptions struct {
 	FileGroup int
 	// Table, if not nil, receives the page checksums and the position.
 	Table *pagesum.Table
-	// StatePath optionally names a state file. The replica is recorded there as clean at its position before it
-	// appears at its path.
+	// StatePath optionally names a state file. Before the replica appears at its path, its position is recorded
+	// there as if after a clean shutdown.
 	StatePath string
 }
 
-// Create creates a new replica: a fenced database of h.PageCount pages, in which any page missing from
-// pages is zero. The file is built under a temporary name, verified against h.Post.Checksum, synced, and
-// atomically moved to path.
+// Create creates a new replica: a fenced database of h.PageCount pages. Pages that the iterator does not
+// yield are filled with zeros. The file is built under a temporary name, verified against h.Post.Checksum,
+// synced, and atomically moved to path.
 //
-// Create replaces only a placeholder (see [CreatePlaceholder]) or an unused empty file, which many clients create when
-// they open a database that does not exist yet. Errors wrap [ErrExists], [ErrChecksum] or [ErrMalformed].
+// Create replaces only a placeholder (see [CreatePlaceholder]) or an unused empty file, which many clients
+// create when they open a database that does not exist yet. Errors include [ErrExists], [ErrChecksum],
+// [ErrMalformed], [ErrPageSize] if o.Table has another page size, and those of the iterator, ctx and the
+// file system.
 func Create(ctx context.Context, path string, h *walstream.Header, pages walstream.Pages, o CreateOptions) error {
 	return CreateWith(ctx, path, o, func(w io.WriterAt) (*walstream.Header, *pagesum.Table, error) {
 		if err := checkSize(h); err != nil {
@@ -124,8 +126,8 @@ func checkSize(h *walstream.Header) error {
 	return nil
 }
 
-// install moves the finished file name to path. It first creates a placeholder there, so that the move can
-// be a plain rename, which every file system supports.
+// install moves the finished replica from name to path. If path does not exist, install first creates a
+// placeholder there, so that the move can be a plain rename, which every file system supports.
 func install(name, path string) error {
 	if err := checkNoConflict(path); err != nil {
 		return err
@@ -139,9 +141,9 @@ func install(name, path string) error {
 	return replaceEmpty(name, path)
 }
 
-// replaceEmpty replaces the empty file at path with the finished file name. It takes all of SQLite's locks
-// on the empty file, so no client is reading or writing it. Afterwards it makes the old file read-only to
-// SQLite, because a client that still has it open would otherwise write to an unlinked file and lose the
+// replaceEmpty moves the finished replica from name over the empty file at path. It takes all of SQLite's
+// locks on the empty file, so that no client is using it. Afterwards it makes the old file read-only to
+// SQLite. Otherwise a client that still has the old file open would write to an unlinked file and lose the
 // data. Such a client finds the replica when it reopens the path.
 func replaceEmpty(name, path string) (err error) {
 	f, err := os.OpenFile(path, os.O_RDWR|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
@@ -172,10 +174,10 @@ func replaceEmpty(name, path string) (err error) {
 	return errors.Join(err, os.Remove(name))
 }
 
-// replaceLocked is replaceEmpty for file systems without RENAME_EXCHANGE, such as NFS and many FUSE file
-// systems. It first turns the locked empty file into a placeholder, so that clients that have it open
-// become read-only before the replica appears, and a crash leaves a valid placeholder. The only race is
-// that a file moved to path between the check and the rename is lost.
+// replaceLocked replaces the locked empty file f on file systems without RENAME_EXCHANGE, such as NFS and
+// many FUSE file systems. It first turns f into a placeholder. Clients that have f open thus become
+// read-only before the replica appears, and a crash leaves a valid placeholder. One race remains: a file
+// moved to path between the check and the rename is lost.
 func replaceLocked(f *os.File, name, path string) error {
 	locked, err := f.Stat()
 	if err != nil {
@@ -190,8 +192,8 @@ func replaceLocked(f *os.File, name, path string) error {
 	return os.Rename(name, path)
 }
 
-// checkNoConflict returns an error that wraps ErrExists if path has a -wal or -journal file, or is itself
-// anything but absent, an empty file or a placeholder.
+// checkNoConflict returns an error that wraps ErrExists if path has a -wal or -journal file, or if path
+// exists and is neither an empty file nor a placeholder.
 func checkNoConflict(path string) error {
 	for _, suffix := range []string{"", "-wal", "-journal"} {
 		st, err := os.Lstat(path + suffix)

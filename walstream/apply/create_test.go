@@ -64,8 +64,8 @@ func TestCreate(t *testing.T) {
 	}
 }
 
-// Unlike a replica after a reboot, a new replica needs no full verification. That would read the whole
-// file, and block writers meanwhile if the node is becoming primary.
+// A newly created replica starts as clean and needs no full verification. Verifying would read the whole
+// file, and would delay writers if the node is becoming primary.
 func TestCreatedInThisBoot(t *testing.T) {
 	_, first := newSource(t, 4096, "create table t(k)")
 	c, err := tryOpen(create(t, t.TempDir(), first), nil)
@@ -359,7 +359,7 @@ func TestFullDisk(t *testing.T) {
 		sql, leave := "insert into t values(null, hex(randomblob(100)))", int64(8192)
 		near := c.Stats().Frames > 4040 && c.Stats().Frames < 4070
 		if i == 100 {
-			sql, leave = bigInsert, 65536 // fails in the middle of the frames
+			sql, leave = bigInsert, 65536 // the disk fills up partway through this transaction's frames
 		} else if c.Stats().Frames < 3900 {
 			sql = "insert into t select null, hex(randomblob(100)) from t limit 20; insert into t values(null,1)"
 		}

@@ -26,7 +26,7 @@ type EmergencyFence struct {
 	lockHeld bool // the write lock is held directly, not through w
 
 	former  []*os.File        // -shm files of replaced databases that other processes still used; opened without locks
-	lockout *sqlitedb.Lockout // set if SQLite cannot open the file at the path
+	lockout *sqlitedb.Lockout // keeps writers out if SQLite cannot open the file at the path; otherwise nil
 }
 
 // NewEmergencyFence returns an EmergencyFence for path without opening anything. The calling process must
@@ -108,7 +108,7 @@ func (e *EmergencyFence) Fence(ctx context.Context) error {
 }
 
 func (e *EmergencyFence) fence(ctx context.Context) error {
-	if e.Stale() { // before open releases the write lock
+	if e.Stale() { // Revoke the old file's wal-index now, because open releases its write lock.
 		if err := revokeIndex(ctx, e.db.Shm()); err != nil {
 			return err
 		}
@@ -143,8 +143,9 @@ func (e *EmergencyFence) fence(ctx context.Context) error {
 	return e.revoke(ctx, err)
 }
 
-// revoke revokes the wal-index of the open database because cause prevents the mark from being committed. It releases
-// the write lock afterwards, since the node needs that lock to repair the database.
+// revoke locks clients out by revoking the wal-index of the open database. cause is the error that
+// prevented committing the fence mark. On success revoke releases the write lock, which the node needs to
+// repair the database.
 func (e *EmergencyFence) revoke(ctx context.Context, cause error) error {
 	if err := revokeIndex(ctx, e.db.Shm()); err != nil {
 		return errors.Join(cause, err)
@@ -193,7 +194,9 @@ func sameFile(a, b *os.File) bool {
 	return errA == nil && errB == nil && os.SameFile(sa, sb)
 }
 
-// lockOut keeps writers out of the file at the path, which could not be opened as a database because of cause.
+// lockOut keeps writers out of a file that could not be opened as a database. cause is the error from that
+// attempt. lockOut only returns cause if the file is missing, not regular or exclusively locked, or if
+// cause is not a [*sqlitedb.Refusal].
 func (e *EmergencyFence) lockOut(ctx context.Context, cause error) (err error) {
 	switch sqlitedb.Refused(cause) {
 	case "", sqlitedb.NotFound, sqlitedb.NotRegular, sqlitedb.Exclusive:
@@ -242,8 +245,8 @@ func (e *EmergencyFence) open(ctx context.Context) (err error) {
 	return nil
 }
 
-// retire closes a database that was replaced. It keeps a descriptor of the -shm file, which may have no name any more:
-// applications can continue to commit through it.
+// retire closes a database whose file was replaced. It keeps the -shm file open in e.former, because
+// applications can still commit through that file even if it has been unlinked.
 func (e *EmergencyFence) retire() error {
 	shm, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", e.db.Shm().Fd()), os.O_RDWR, 0)
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 )
 
 // Fence makes this Replica the database's only writer. It acquires and keeps the write lock, waiting for an
-// open write transaction until ctx is done, and durably writes the fence mark to page 1. Fencing a fenced
-// Replica does nothing.
+// open write transaction until ctx is done. It then durably writes the fence mark to page 1, which makes
+// SQLite treat the file as read-only. Fencing a fenced Replica only rechecks the files and the mark.
 //
 // Writers are kept out even if the mark cannot be committed. If the disk rejects the write (it is full),
 // Fence returns that error, keeps the lock, and can be retried. If the files are too damaged to accept a
@@ -90,7 +90,7 @@ func (r *Replica) acquireLocked(ctx context.Context, held *sqlitedb.WriteLock) (
 	if r.apply.w.Held() {
 		return nil
 	}
-	if held == nil { // a failed revocation may have kept the lock
+	if held == nil { // a failed Revoke may have left the lock in r.apply.lock
 		held, r.apply.lock = r.apply.lock, nil
 	}
 	for range 10 {
@@ -144,7 +144,8 @@ func writeMark(w *sqlitefile.Writer, buf []byte, mark byte) error {
 		return nil
 	}
 	if _, err := sqlitefile.ParseDBHeader(buf); err != nil {
-		return err // in the WAL this page would hide the header of a file that is still being written
+		// The file may still be being written. A copy of this invalid page in the WAL would hide its final header.
+		return err
 	}
 	sqlitefile.SetMark(buf, mark)
 	return writePage1(w, buf)

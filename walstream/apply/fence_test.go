@@ -223,7 +223,7 @@ func TestRelease(t *testing.T) {
 		if got, err := tryShell(p, "insert into t values(2,'two')"); err == nil || !strings.Contains(got, readonly) {
 			t.Fatalf("%v %s", err, got)
 		}
-		for range 2 { // the second time there is nothing to do
+		for range 2 { // releasing an already released file must succeed
 			if err := apply.Release(t.Context(), p); err != nil {
 				t.Fatal(err)
 			}

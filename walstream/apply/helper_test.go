@@ -71,7 +71,7 @@ func (s *source) exec(t testing.TB, statements ...string) {
 	}
 }
 
-// step runs statements and returns what they committed as one transaction.
+// step runs the statements on the source and returns their changes as one transaction.
 func (s *source) step(t testing.TB, statements ...string) *walstream.Txn {
 	t.Helper()
 	s.exec(t, statements...)
@@ -230,8 +230,8 @@ func (c *testReplica) run(t testing.TB) (stop func()) {
 	return stop
 }
 
-// shell runs a script in the sqlite3 shell: another process, another version of
-// SQLite.
+// shell runs a script in the sqlite3 shell, a separate process with its own SQLite library, and returns the
+// output.
 func shell(t testing.TB, path, script string) string {
 	t.Helper()
 	out, err := tryShell(path, script)

@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// A database that grows across the page with SQLite's lock bytes, at 1 GiB, and
+// A replica stays intact when the database grows past the page with SQLite's lock bytes, at 1 GiB, and
 // shrinks again.
 func TestLockBytePage(t *testing.T) {
 	if !long() {

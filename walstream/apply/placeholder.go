@@ -15,9 +15,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// CreatePlaceholder creates a placeholder at the path of a future replica: an empty database that SQLite treats as
-// read-only. Without it, an application that starts early would create its own database there. CreatePlaceholder does
-// nothing if a file already exists. [Create] replaces the placeholder with the replica.
+// CreatePlaceholder creates a placeholder at the path of a future replica: an empty database that SQLite
+// treats as read-only. Without it, an application that starts early would create its own database there.
+// CreatePlaceholder does nothing if the path, its -wal file or its -journal file already exists. [Create]
+// replaces the placeholder with the replica.
 func CreatePlaceholder(path string, mode os.FileMode) error {
 	return createPlaceholder(path, func(f *os.File) error { return f.Chmod(cmp.Or(mode, defaultMode)) })
 }
@@ -92,7 +93,8 @@ func invalidatePlaceholder(f *os.File) error {
 	return err
 }
 
-// replacePlaceholder renames the finished file name over the placeholder at path.
+// replacePlaceholder moves the finished replica from name over the placeholder at path, and invalidates the
+// placeholder.
 func replacePlaceholder(name, path string) error {
 	f, err := os.OpenFile(path, os.O_RDWR|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 	if err != nil {

@@ -74,7 +74,7 @@ func TestReaders(t *testing.T) {
 		lines := strings.Split(out, "\n")
 		return len(lines) == 4 && strings.HasPrefix(lines[0], "1|") && strings.HasPrefix(lines[1], "1|") && strings.HasPrefix(lines[2], "1|")
 	})
-	// Readers that keep both processors busy make restarts rare, not impossible.
+	// Busy readers make WAL restarts rare, so run up to 20 times longer to see three of them.
 	for i := 0; i < steps || i < 20*steps && c.Stats().Restarts < 3; i++ {
 		txn := s.step(t, transfer(rng))
 		if i%1000 == 500 {
@@ -200,8 +200,8 @@ func python(t testing.TB, script string, args ...string) *exec.Cmd {
 	return exec.Command("python3", append([]string{"-c", script}, args...)...)
 }
 
-// Continuously overlapping readers delay WAL restarts only briefly, even if each read lasts longer than the
-// initial pause timeout.
+// The WAL still restarts while readers overlap continuously, even if each read lasts longer than the
+// default MaxPause.
 func TestOverlappingReaders(t *testing.T) {
 	if testing.Short() {
 		t.Skip("keeps four reader processes busy")

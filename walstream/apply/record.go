@@ -75,14 +75,14 @@ func (r *Replica) Suspect() error {
 	return r.invalidatePosition(func(s *state) { s.maybeDirty = true })
 }
 
-// NoteOdd records that the file has content that no application committed. The file does not count as the
-// database until its content is known again.
+// NoteOdd records that the file has content that no application committed. It also resets the applied
+// position, so the file is not used as the database until its content is known again.
 func (r *Replica) NoteOdd() error {
 	return r.invalidatePosition(func(s *state) { s.maybeDirty, s.tainted = true, true })
 }
 
-// Forget fences the file and clears its record. Call it when the content is no longer needed because
-// anything of value has been saved elsewhere.
+// Forget writes the fence mark to the file and clears its entry in the state file. Call it when the content
+// is no longer needed because anything of value has been saved elsewhere.
 func (r *Replica) Forget(ctx context.Context) error {
 	if err := r.c.DB.MarkFile(ctx, sqlitefile.MarkFenced); err != nil {
 		return err
@@ -91,8 +91,8 @@ func (r *Replica) Forget(ctx context.Context) error {
 	return r.invalidatePosition(func(s *state) { *s = state{} })
 }
 
-// invalidatePosition applies change to the recorded state and resets the applied position, because the
-// file's content is no longer known.
+// invalidatePosition calls the function change on the recorded state and stores the result. It then resets
+// the applied position, because the file's content is no longer known.
 func (r *Replica) invalidatePosition(change func(*state)) error {
 	r.record.Lock()
 	defer r.record.Unlock()
@@ -130,8 +130,8 @@ func (r *Replica) shutdownStampLocked(ctx context.Context) (sqlitedb.Written, er
 	return r.c.DB.Written()
 }
 
-// releasedAttr is the extended attribute that marks a released file, to which applications may have
-// written. It is removed when lsnode manages the file again.
+// releasedAttr is the extended attribute that [Release] sets on a former replica when it makes the file
+// writable. The attribute is removed when lsnode manages the file again.
 const releasedAttr = "user.lsnode.released"
 
 // markReleased sets releasedAttr on f, if the file system supports extended attributes.
@@ -155,7 +155,8 @@ func (r *Replica) clearReleased() {
 	}
 }
 
-// RecordOpen is like [Replica.Suspect] for a file that this process does not have open.
+// RecordOpen records in the state file that applications may have written to the database at path. Unlike
+// [Replica.Suspect], it is for a database that this process does not have open.
 func RecordOpen(statePath, path string) error {
 	id, err := identify(path)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable/durabletest"
 )
 
-// The Create tests also pass on a file system that does not support renameat2 flags.
+// The Create tests named below also pass on a file system that does not support renameat2 flags.
 func TestCreateWithoutRenameFlags(t *testing.T) {
 	durabletest.WithoutRenameFlags(t, "^TestCreate(|Refuses|ReplacesEmptyFile|From|LikeTheFileBefore)$")
 }

@@ -59,13 +59,14 @@ type Config struct {
 	// IdleAfter is how long after the last Apply the WAL is checkpointed and the position recorded. The default
 	// is 3 s.
 	IdleAfter time.Duration
-	// MaxPause limits each of the two waits for readers during which a WAL restart pauses Apply: first for them
-	// to leave older read marks, then to leave the WAL. It excludes the checkpoint's fsyncs. If readers have
-	// prevented restarts for a long time, the limit rises to a hundredth of that time, up to 40 times MaxPause.
-	// The default is 5 ms.
+	// MaxPause limits how long a WAL restart pauses Apply to wait for readers. It applies to each of two waits:
+	// for readers of older snapshots, and then for all readers of the WAL. The checkpoint's fsyncs are not
+	// counted. If readers have prevented restarts for a long time, the limit rises to a hundredth of that time,
+	// up to 40 times MaxPause. The default is 5 ms.
 	MaxPause time.Duration
-	// KeepWAL is the maximum size in bytes of the -wal file after a restart. The limit drops to as little as
-	// half if much less was in use. The default is the size of eight times CheckpointFrames frames.
+	// KeepWAL is the maximum size in bytes of the -wal file after a restart. If the WAL was much shorter than
+	// that, the file is truncated further, down to half of KeepWAL. The default is the size of
+	// 8*CheckpointFrames frames.
 	KeepWAL int64
 
 	// Checkpointed, if set, is called with the result of each checkpoint attempt in Run. The WAL keeps growing
@@ -100,8 +101,8 @@ type Start int
 const (
 	// StartUnknown means that no position is recorded for this file. It needs a scan or a repair.
 	StartUnknown Start = iota
-	// StartUnfenced means that the database was unfenced at or after the recorded position, and applications
-	// may have written to it since. The log shows which of those writes were captured.
+	// StartUnfenced means that the database was made writable at or after the recorded position, so
+	// applications may have written to it since. The log shows which of those writes were captured.
 	StartUnfenced
 	// StartClean means that the replica is exactly at the recorded position.
 	StartClean
@@ -112,7 +113,7 @@ const (
 	// recorded position and may be ahead of the log, so determine its position before applying anything.
 	StartRebooted
 	// StartTouched means that the file was modified after a clean shutdown, or that a required verification
-	// never happened. Handle it like StartRebooted.
+	// never happened. The caller must determine the replica's position before applying anything.
 	StartTouched
 )
 
@@ -164,14 +165,14 @@ type Replica struct {
 	start Start
 	kick  chan struct{} // wakes Run after an Apply or Fence
 
-	fenced atomic.Bool // mirrors whether apply.lock is held
+	fenced atomic.Bool // reports whether w holds the write lock; readable without the apply mutex
 
 	apply struct {
 		sync.Mutex                     // held while writing frames; guards the fields below
 		w          *sqlitefile.Writer  // holds the write lock while fenced
-		lock       *sqlitedb.WriteLock // in-process ownership of the same write lock
+		lock       *sqlitedb.WriteLock // excludes other users of the write lock in this process
 		update     *pagesum.Update     // reused between transactions
-		page1      []byte              // reused buffer; see bufferLocked
+		page1      []byte              // reused buffer for page 1; nil while idle
 		marked     bool                // the fence mark is durable on page 1; reset when the lock is released
 		clean      bool                // the state file records a clean shutdown; Fence clears it
 		doubt      Doubt               // verification needed before the applied position can be trusted
@@ -316,8 +317,8 @@ func (r *Replica) setApplied(pos walstream.Position) {
 // checkpoint.
 func (r *Replica) Sync(ctx context.Context) error { return r.recordPosition(ctx, false) }
 
-// Close records the position with a clean shutdown and releases the write lock. The fence mark remains. Run
-// must have returned, and the Replica cannot be used afterwards.
+// Close records the position with a clean shutdown, if the Replica is fenced, and releases the write lock.
+// The fence mark remains. Run must have returned, and the Replica cannot be used afterwards.
 func (r *Replica) Close(ctx context.Context) error {
 	var errs []error
 	r.apply.Lock()
@@ -339,8 +340,9 @@ func (r *Replica) Overwritten() bool {
 	return r.overwrittenLocked()
 }
 
-// overwrittenLocked relies on the order in recordPosition: a file is marked before it is recorded as a replica, so a
-// recorded replica without the mark has another file's content. r.record is held.
+// overwrittenLocked reports whether another file's content has been written over the replica.
+// recordPosition writes the fence mark before it records a file as a replica, so a recorded replica without
+// the mark must have been overwritten. The caller holds r.record.
 func (r *Replica) overwrittenLocked() bool {
 	if last := r.record.state.last; !last.isForFile(r.c.DB.Identity()) || last.maybeDirty || last.position.IsZero() {
 		return false
@@ -349,7 +351,8 @@ func (r *Replica) overwrittenLocked() bool {
 		return false
 	}
 	touched, err := r.c.DB.StillTouched()
-	return err != nil || touched || r.Doubt() != DoubtNothing // otherwise the caller has settled this content
+	// An untouched file whose content the caller has verified does not count as overwritten.
+	return err != nil || touched || r.Doubt() != DoubtNothing
 }
 
 // recordPosition makes the applied position durable, in the order described in the package comment. clean
@@ -385,8 +388,10 @@ func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
 	if err := unix.Fdatasync(int(r.files.Wal.Fd())); err != nil {
 		return fmt.Errorf("record position of %s: sync WAL: %w", r.c.DB.Path(), err)
 	}
-	if !overwritten { // with the mark, another database would pass for a damaged replica and not be quarantined
-		// a file recorded as a replica must carry the mark itself
+	// Do not mark an overwritten file: the other database would look like a damaged replica and would not be
+	// quarantined.
+	if !overwritten {
+		// A file recorded as a replica must have the mark in the database file, not only in the WAL.
 		if err := r.c.DB.MarkFile(ctx, sqlitefile.MarkFenced); err != nil {
 			return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), err)
 		}

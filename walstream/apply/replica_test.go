@@ -120,7 +120,7 @@ func TestApplyRefuses(t *testing.T) {
 	assertSameRows(t, s, c.path, "select * from t")
 }
 
-// Repair moves a replica from one timeline to another.
+// Repair accepts a transaction from a diverged history, which Apply rejects with ErrGap.
 func TestRepair(t *testing.T) {
 	s, first := newSource(t, 1024, "create table t(k integer primary key, v)")
 	c := open(t, create(t, t.TempDir(), first), nil)

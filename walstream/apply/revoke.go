@@ -34,8 +34,9 @@ func (r *Replica) revokeLocked(ctx context.Context) (err error) {
 	return r.releaseLocked()
 }
 
-// revokeInsteadLocked revokes the wal-index because cause prevents the mark from being committed. The error it returns
-// wraps [sqlitefile.ErrRevoked] if writers are locked out.
+// revokeInsteadLocked locks writers out by revoking the wal-index. cause is the error that prevented
+// committing the fence mark. The returned error wraps cause and, if the revocation succeeded,
+// [sqlitefile.ErrRevoked].
 func (r *Replica) revokeInsteadLocked(ctx context.Context, cause error) error {
 	if err := r.revokeLocked(ctx); err != nil {
 		return errors.Join(cause, err)

@@ -9,7 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// If the WAL and its index disagree, the mark cannot be committed. Fence locks clients out all the same.
+// If the WAL and its index disagree, the fence mark cannot be committed. Fence must then return ErrRevoked
+// and still lock clients out.
 func TestFenceRevokesIndexThatDisagreesWithWAL(t *testing.T) {
 	_, first := newSource(t, 4096)
 	c := open(t, create(t, t.TempDir(), first), nil)

@@ -45,7 +45,7 @@ type state struct {
 	position   walstream.Position // durable in the database; zero if the content is unknown
 	clean      bool               // nothing was applied or written after position
 	maybeDirty bool               // applications may have written after position
-	tainted    bool               // see [Record.Odd]
+	tainted    bool               // the file has content that no application committed
 	file       sqlitedb.Identity  // the file and boot that the state describes
 	end        sqlitedb.Written   // the file's modification time and size at a clean shutdown; zero if unknown
 }

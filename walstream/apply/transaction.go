@@ -14,8 +14,9 @@ import (
 // Apply applies t, which must start at the applied position. Every read that begins after Apply returns
 // sees t, but t is not yet durable.
 //
-// Errors wrap [ErrUnsettled], [ErrGap], [ErrChecksum], [ErrPageSize], [ErrMalformed], [ErrNotFenced], an
-// error from t.Pages, or a file system error. After any error the replica is unchanged and remains usable.
+// Errors include [ErrUnsettled], [ErrGap], [ErrChecksum], [ErrPageSize], [ErrMalformed], [ErrNotFenced],
+// and those of t.Pages, ctx and the file system. After an error, readers see no part of t and Apply may be
+// called again.
 func (r *Replica) Apply(ctx context.Context, t *walstream.Txn) error {
 	return r.applyTxn(ctx, t, false)
 }
@@ -119,8 +120,8 @@ func (r *Replica) writeLocked(ctx context.Context, t *walstream.Txn) error {
 				t.PageCount)
 		}
 		if last == 0 && p.No != 1 && r.apply.w.Header().MaxFrame == 0 {
-			// Start every WAL of a replica with the marked page 1. That distinguishes it from the WAL of another
-			// database whose file is put at this path.
+			// Start every WAL of a replica with page 1, which has the fence mark. The mark distinguishes this WAL from
+			// that of another database whose file is later put at this path.
 			if err := r.rewritePage1Locked(); err != nil {
 				return err
 			}

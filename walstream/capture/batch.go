@@ -41,7 +41,7 @@ type batch struct {
 	commits      int       // excludes lsnode's own fence and unfence commits
 	pageCount    uint32    // database size after the batch
 	minPageCount uint32    // smallest database size after any of its commits
-	marked       bool      // the final page 1 has a read-only mark
+	marked       bool      // the newest page 1 in the batch has the fence mark or another read-only mark
 	refs         []pageRef // one per page, sorted by page number
 	images       []byte    // page images in the order of refs, if inMemory
 	inMemory     bool
@@ -55,7 +55,7 @@ type reader struct {
 	memory int // limit on the bytes of page images held in memory
 	batch  batch
 	frames frames
-	page   []byte // see buffer
+	page   []byte // scratch page, allocated on first use by buffer
 }
 
 func newReader(db *sqlitedb.DB, memory int) *reader {
@@ -240,7 +240,7 @@ func (r *reader) load(b *batch) error {
 	return nil
 }
 
-// image reads the page of b.refs[i] into buf, normalising page 1.
+// image reads the page of b.refs[i] into buf. In page 1 it clears any read-only mark.
 func (b *batch) image(i int, buf []byte) error {
 	e := b.refs[i]
 	if e.frame == 0 {

@@ -33,17 +33,19 @@ type Capture struct {
 	at            walPoint
 	resumed       bool
 	pending       *batch // read into memory but not shipped yet; its frames may be gone from the WAL
-	unsealed      bool   // frames without checksums were captured; see resealLocked
+	unsealed      bool   // SQLite committed frames without checksums, and resealLocked has yet to add them
 	load          bulkLoad
 	forceBackoff  backoff
-	lastSizeCheck time.Time              // when the size of the -wal file was last checked
-	lastFileState fileState              // as of the last check for writes that bypass SQLite
-	suspect       bool                   // such a write is suspected, and no full comparison has passed since
-	tainted       *Rewritten             // set if a commit is based on a bad page; stops all further capture
-	ignored       []uint32               // bad pages that the caller chose to tolerate
-	forcedSalt    sqlitefile.Salt        // WAL generation of the last forced restart; zero if none
-	checkpoints   sync.WaitGroup         // background checkpoints started by Run
-	awaited       sqlitefile.IndexHeader // header at which awaitCopied last waited; used only by Run's loop
+	lastSizeCheck time.Time // when the size of the -wal file was last checked
+	lastFileState fileState // state of the database file at the last check for writes that bypass SQLite
+	// a write that bypassed SQLite is suspected, and no full comparison has passed since
+	suspect bool
+	// set if a commit is based on a page that was changed outside SQLite; stops all further capture
+	tainted     *Rewritten
+	ignored     []uint32               // pages changed outside SQLite that the caller chose to tolerate
+	forcedSalt  sqlitefile.Salt        // salt of the WAL at the last forced restart; zero if none
+	checkpoints sync.WaitGroup         // background checkpoints started by Run
+	awaited     sqlitefile.IndexHeader // header at which awaitCopied last waited; used only by Run's loop
 
 	mu struct {
 		sync.Mutex
@@ -62,8 +64,8 @@ type Stats struct {
 	Checkpoints  uint64        // checkpoints run by capture
 	Copying      time.Duration // total duration of those checkpoints
 	Forced       uint64        // times that writers were blocked so that the WAL could restart
-	Held         time.Duration // total time that writers were blocked for this
-	LongestHold  time.Duration // longest single such block
+	Held         time.Duration // total time that writers were blocked so that the WAL could restart
+	LongestHold  time.Duration // longest time that writers were blocked for one restart
 	Rests        uint64        // times that the resources of an idle database were released
 	WALFrames    uint32        // current number of frames in the WAL
 }
@@ -184,7 +186,7 @@ func (c *Capture) stepLocked(ctx context.Context) (pollResult, error) {
 	return l, c.tryResealLocked()
 }
 
-// tryResealLocked calls resealLocked if it is needed and the write lock is free.
+// tryResealLocked adds missing checksums to WAL frames, unless another writer holds the write lock.
 func (c *Capture) tryResealLocked() error {
 	if !c.unsealed {
 		return nil
@@ -200,8 +202,9 @@ func (c *Capture) tryResealLocked() error {
 // It reports whether the caller should poll again soon.
 func (c *Capture) switchReadLockLocked(h sqlitefile.IndexHeader) (again bool, err error) {
 	copied := c.db.Index().Backfill()
-	// A restart changes the header before it resets the backfill count. If the salt has changed, copied belongs
-	// to a new generation of which nothing has been captured, and only read lock 0 protects that.
+	// A WAL restart changes the header before it resets the count of checkpointed frames. If the salt has
+	// changed, the value of copied may refer to the restarted WAL, of which nothing has been captured. Keep
+	// read lock 0, which protects those frames.
 	if now, ok := c.db.Index().Header(); !ok || now.Salt != h.Salt {
 		return true, nil
 	}
@@ -279,7 +282,8 @@ func (c *Capture) shipLocked(ctx context.Context, b *batch) error {
 		c.advanceLocked(b.to, c.Position())
 		return nil
 	}
-	if c.db.Mixed() { // checked after reading the commits, so none of them can come from a mixture of two files
+	// Check this after reading the commits, to ensure that none of them mixes pages of two database files.
+	if c.db.Mixed() {
 		return fmt.Errorf("%w: another one has the path %s", ErrReplaced, c.db.Path())
 	}
 	u := c.table.Begin(b.pageCount, c.update)
@@ -315,7 +319,7 @@ func pointOf(p walstream.Place) walPoint {
 	return walPoint{sqlitefile.Salt(p.Salt), p.Frame, sqlitefile.Cksum(p.FrameCk)}
 }
 
-// advanceLocked sets the position and WAL location. No other method changes them.
+// advanceLocked sets the position and the WAL location, and counts a WAL restart if the salt has changed.
 func (c *Capture) advanceLocked(to walPoint, pos walstream.Position) {
 	restarted := to.salt != c.at.salt
 	c.at = to

@@ -14,7 +14,7 @@ import (
 
 // Limits for checkpoints and forced WAL restarts.
 const (
-	maxPasses       = 3                      // consecutive checkpoints, while each leaves fewer frames
+	maxPasses       = 3                      // maximum number of consecutive checkpoints in one background run
 	holdWait        = 250 * time.Millisecond // timeout for acquiring the write lock
 	longestHold     = 25 * time.Millisecond  // how long to wait for another process's checkpoint while writers are blocked
 	holdShare       = 10                     // after blocking writers, wait this many times as long before doing so again
@@ -47,7 +47,7 @@ func (k *checkpointer) running() bool {
 	return false
 }
 
-// idleFor reports whether no checkpoint has been running for longer than d.
+// idleFor reports whether no checkpoint is running and the last one ended more than d ago.
 func (k *checkpointer) idleFor(d time.Duration) bool {
 	if !k.TryLock() {
 		return false
@@ -56,8 +56,9 @@ func (k *checkpointer) idleFor(d time.Duration) bool {
 	return time.Since(k.last.at) > d
 }
 
-// due reports whether a checkpoint should start: the WAL has at least threshold frames, and some are not
-// copied yet. It returns false while a checkpoint is running.
+// due reports whether a checkpoint should start. The WAL must have at least threshold frames, some of them
+// uncopied, and no checkpoint may be running. If few frames are uncopied or readers blocked the last
+// checkpoint, a delay must also have passed.
 func (k *checkpointer) due(h sqlitefile.IndexHeader, copied, threshold uint32) bool {
 	if !k.TryLock() {
 		return false
@@ -75,7 +76,8 @@ func (k *checkpointer) due(h sqlitefile.IndexHeader, copied, threshold uint32) b
 	return h.MaxFrame-copied >= threshold && pause == nextPass || time.Since(k.last.at) > pause
 }
 
-// passes runs up to maxPasses checkpoints, until no frames remain or their number stops falling.
+// passes runs up to maxPasses checkpoints. It stops early if no frames remain, their number stops falling,
+// another checkpoint is running, or ctx is done.
 func (k *checkpointer) passes(ctx context.Context) error {
 	last := uint32(0)
 	for range maxPasses {
@@ -124,8 +126,8 @@ type backoff struct {
 
 func (b *backoff) ready() bool { return !time.Now().Before(b.next) }
 
-// succeeded resets the backoff and delays the next attempt in proportion to held, which limits the fraction
-// of time that writers are blocked.
+// succeeded resets the backoff after a restart that blocked writers for the duration held. It delays the
+// next attempt in proportion, which limits the fraction of time that writers are blocked.
 func (b *backoff) succeeded(held time.Duration) { *b = backoff{next: time.Now().Add(holdShare * held)} }
 
 func (b *backoff) failed() {
@@ -239,8 +241,8 @@ func (c *Capture) truncateWAL(ctx context.Context) error {
 }
 
 // restartLocked reads the remaining commits into memory, checkpoints them, and switches to read lock 0, so
-// that the next writer restarts the WAL. It reports whether it got that far. The caller blocks writers, so
-// no WAL reset can race with these steps.
+// that the next writer restarts the WAL. It reports whether all these steps succeeded. The caller blocks
+// writers, so the WAL cannot restart in between.
 func (c *Capture) restartLocked(ctx context.Context) (bool, error) {
 	if ok, err := c.readPendingLocked(ctx); !ok || err != nil {
 		return false, err

@@ -39,7 +39,8 @@ type Config struct {
 	Sink Sink
 	// Watcher wakes the Capture when the files change. If it is nil, Run creates its own.
 	Watcher *filewatch.Watcher
-	// Later, if set, may extend the poll delay of an idle database, so that many databases are polled together.
+	// Later, if set, adjusts the poll delay of an idle database. It may extend the delay so that many databases
+	// are polled together.
 	Later func(time.Duration) time.Duration
 	// Logger receives log messages. If it is nil, nothing is logged.
 	Logger *slog.Logger
@@ -121,8 +122,8 @@ var (
 // [ErrDiscontinuous].
 type Discontinuity struct {
 	What string
-	// SameFile reports that the file and the host's boot are unchanged. The file then contains everything
-	// captured earlier, and any difference is newer.
+	// SameFile reports that the database is still the same file and that the host has not rebooted. The file
+	// then contains everything captured earlier, and any difference is newer.
 	SameFile bool
 }
 

@@ -126,8 +126,8 @@ func (c *Capture) blockWritersLocked(ctx context.Context) (*sqlitedb.WriteLock, 
 }
 
 // Flush ships everything committed before the call and returns the resulting position. It waits for writers
-// only if SQLite committed frames without checksums. Those must be resealed first, or a power loss would
-// remove the commits from the file.
+// only to recover a torn wal-index, or to add checksums that SQLite left out of committed frames. Without
+// those checksums, a power loss would remove the commits from the file.
 func (c *Capture) Flush(ctx context.Context) (walstream.Position, error) {
 	if err := c.acquire(ctx); err != nil {
 		return walstream.Position{}, fmt.Errorf("flush %s: %w", c.cfg.Name, err)
@@ -148,7 +148,7 @@ func (c *Capture) Flush(ctx context.Context) (walstream.Position, error) {
 	return c.Position(), nil
 }
 
-// waitAndResealLocked acquires the write lock and calls resealLocked.
+// waitAndResealLocked waits for the write lock and then adds the missing checksums to WAL frames.
 func (c *Capture) waitAndResealLocked(ctx context.Context) error {
 	lock, err := c.blockWritersLocked(ctx)
 	if err != nil {

@@ -3,9 +3,10 @@ package capture
 import "time"
 
 const (
-	largeCommit = 100                   // average pages per commit that count as large
-	loadFrames  = 4000                  // WAL length at which the application may checkpoint again
-	loadPause   = 50 * time.Millisecond // time without commits that ends a bulk load
+	largeCommit = 100 // average pages per commit that count as large
+	// WAL length in frames at which the application may checkpoint even during a bulk load
+	loadFrames = 4000
+	loadPause  = 50 * time.Millisecond // time without commits that ends a bulk load
 )
 
 // bulkLoad detects a run of consecutive large transactions.
@@ -50,7 +51,7 @@ func (c *Capture) holdCheckpointsLocked(frames uint32) error {
 		return nil
 	case loads:
 		return c.db.HoldCheckpoints()
-	case c.ckpt.running(): // it wakes the loop when it finishes
+	case c.ckpt.running(): // the running checkpoint wakes Run's loop when it finishes
 		return nil
 	}
 	return c.db.AllowCheckpoints()

@@ -32,8 +32,8 @@ const (
 	loadWindow = 8
 )
 
-// An application that commits more than once per fullSpeed is CPU-bound. The poll interval is then
-// multiplied by fullSpeedFactor to leave it more CPU time.
+// An application whose commits are less than fullSpeed apart is considered CPU-bound. The poll interval is
+// then multiplied by fullSpeedFactor to leave the application more CPU time.
 const (
 	fullSpeed       = 100 * time.Microsecond
 	fullSpeedFactor = 4

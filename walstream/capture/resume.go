@@ -78,8 +78,8 @@ func (c *Capture) scanLocked(ctx context.Context, s *sqlitedb.Snapshot, h sqlite
 	return d.Len(), nil
 }
 
-// start resets the Capture, pins the WAL, and calls begin as holdLocked does. On error it releases the WAL
-// again.
+// start resets the Capture, pins the WAL with a read lock, and calls begin with the wal-index header and,
+// if requested, a snapshot. On error it releases the read lock.
 func (c *Capture) start(ctx context.Context, snapshot bool, begin beginFunc) (err error) {
 	if err := c.acquire(ctx); err != nil {
 		return err
@@ -101,8 +101,8 @@ func (c *Capture) start(ctx context.Context, snapshot bool, begin beginFunc) (er
 	return nil
 }
 
-// findUnsealedLocked checks for existing frames without checksums. They were committed while no capture was
-// running, or the previous capture died before it resealed them.
+// findUnsealedLocked sets c.unsealed if the WAL has frames without checksums. Such frames were committed
+// while no capture was running, or the previous capture died before adding the checksums.
 func (c *Capture) findUnsealedLocked(ctx context.Context) error {
 	h, err := c.db.Header(ctx)
 	if err == nil {
@@ -268,8 +268,8 @@ func page1At(db *sqlitedb.DB, frame uint32, table *pagesum.Table) (walstream.Che
 	return pagesum.Page(1, page), nil
 }
 
-// countCommits counts the commits that follow the frame after. before is the checksum of page 1 at that
-// frame, or 0 if it is unknown.
+// countCommits counts the commits in frames after+1 to h.MaxFrame, except fence and unfence commits. The
+// argument before is the checksum of page 1 before those frames, or 0 if it is unknown.
 func countCommits(db *sqlitedb.DB, after uint32, h sqlitefile.IndexHeader, before walstream.Checksum) (int, error) {
 	s, wal := commitScan{prevPage1Sum: before}, frames{db: db}
 	for frame := after + 1; frame <= h.MaxFrame; frame++ {
