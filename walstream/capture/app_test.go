@@ -86,7 +86,7 @@ func startApp(t testing.TB, s appSpec) (wait func() appResult) {
 	t.Cleanup(func() { cmd.Process.Kill() })
 	return func() appResult {
 		t.Helper()
-		in.Close() // signals it to stop
+		in.Close() // closing stdin tells the application to stop
 		var r appResult
 		if err := json.NewDecoder(bufio.NewReader(out)).Decode(&r); err != nil {
 			t.Errorf("result of the application: %v", err)
@@ -247,8 +247,8 @@ func (a *app) rollback() error {
 	return tx.Rollback()
 }
 
-// shell runs statements in the sqlite3 shell, another process and another
-// version of SQLite, and returns what it prints.
+// shell runs statements in the sqlite3 shell, a separate process with its own SQLite library, and returns
+// the output.
 func shell(t testing.TB, path string, script ...string) string {
 	t.Helper()
 	out, err := exec.Command("sqlite3", path, ".timeout 20000", strings.Join(script, ";\n")).CombinedOutput()

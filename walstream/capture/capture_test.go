@@ -70,7 +70,7 @@ func TestMixed(t *testing.T) {
 	}
 }
 
-// The application's own checkpoints succeed while capture runs.
+// The application's FULL, RESTART and TRUNCATE checkpoints never report busy while capture runs.
 func TestApplicationCheckpoints(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)

@@ -30,7 +30,8 @@ func TestCheckpointDue(t *testing.T) {
 		k := new(checkpointer)
 		k.last.at, k.last.salt, k.last.copied, k.last.stuck = time.Now().Add(-c.ago), salt, c.copied, c.stuck
 		if c.ago == 0 {
-			k.last.at = time.Now().Add(hour) // stays recent however slowly the test runs
+			// a future time keeps the last checkpoint recent, however slowly the test runs
+			k.last.at = time.Now().Add(hour)
 		}
 		if got := k.due(sqlitefile.IndexHeader{MaxFrame: c.frames, Salt: salt}, c.copied, threshold); got != c.want {
 			t.Errorf("%s: due is %v", c.name, got)

@@ -238,7 +238,7 @@ func (w *fixture) uncaptured() int {
 	if !proven && h.MaxFrame > 0 {
 		return -1
 	}
-	return n // an empty WAL is unproven, but it holds no commits either
+	return n // an empty WAL holds no commits, so continuity does not matter
 }
 
 // sinkBlocker returns functions that block and unblock the Sink.
@@ -292,7 +292,8 @@ func (w *fixture) finish(ids []int64) {
 	w.compare(ids)
 }
 
-// compare performs the checks of finish. This process must not have the database open.
+// compare checks that the oracle matches the database byte for byte and that its log table holds exactly
+// ids. This process must not have the database open.
 func (w *fixture) compare(ids []int64) {
 	w.t.Helper()
 	shell(w.t, w.path, "pragma wal_checkpoint(truncate)")

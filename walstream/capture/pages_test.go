@@ -47,9 +47,8 @@ func commitSizes(t *testing.T, w *fixture, sizes ...uint32) {
 	}
 }
 
-// Pages that are truncated away and come back within one capture, without a new frame, are shipped as
-// SQLite would read them: from older frames, from the file, or as zeros. The oracle requires every page by
-// which the database grows.
+// The database shrinks and grows again between two captures, without new frames for the regained pages.
+// Capture must ship those pages as SQLite would read them: from older frames, from the file, or as zeros.
 func TestShrinkAndGrow(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -101,8 +100,8 @@ func TestShrinkAndGrow(t *testing.T) {
 	}
 }
 
-// If the application closes the last connection, SQLite deletes the WAL. The new WAL is empty, just like
-// the captured one, but Resume must not treat that as continuity.
+// Resume returns ErrDiscontinuous if the WAL was deleted while capture was stopped, even though the old and
+// the new WAL are both empty. SQLite deletes the WAL when the last connection closes.
 func TestEmptyWALProvesNothing(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
@@ -125,7 +124,7 @@ func TestEmptyWALProvesNothing(t *testing.T) {
 	w.finish([]int64{1})
 }
 
-// A Rebase that finds nothing ships nothing.
+// If no page differs from the checksum table, Rebase ships nothing and the position stays the same.
 func TestRebaseWithoutDifference(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)

@@ -47,8 +47,8 @@ func (l logFile) Ship(_ context.Context, t *walstream.Txn) error {
 	return err
 }
 
-// openLog calls each for every complete transaction, truncates a torn tail, and returns the log positioned
-// for appending.
+// openLog reads the log at path and passes every complete transaction to the callback. It truncates a torn
+// tail and returns the log, ready for appending.
 func openLog(path string, each func(*walstream.Txn) error) (logFile, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -187,7 +187,8 @@ func TestKilled(t *testing.T) {
 	}
 	r := wait()
 	t.Logf("%d commits, captures: %v", len(r.IDs), words)
-	if words["resumed"]+words["rebased"] == 0 { // TestAway covers each case separately
+	// Either way of restarting will do; TestAway tests Resume and Rebase separately.
+	if words["resumed"]+words["rebased"] == 0 {
 		t.Errorf("no capture has gone on: %v", words)
 	}
 

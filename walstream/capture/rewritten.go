@@ -15,7 +15,7 @@ import (
 // commit changed them. Either a process bypassed SQLite or the disk is failing. It wraps [ErrRewritten].
 type Rewritten struct {
 	Pages []uint32           // differing pages in ascending order; at most the first 4096
-	Built bool               // an uncaptured commit is based on such a page
+	Built bool               // an uncaptured commit is based on a page that was overwritten
 	Sum   walstream.Checksum // checksum of the whole database with these pages as they are now
 }
 
@@ -33,9 +33,11 @@ func (r *Rewritten) Unwrap() error { return ErrRewritten }
 // maxMismatches limits the number of differing pages that are reported.
 const maxMismatches = 4096
 
-// Below samples the main database file and returns the pages that do not match table, the checksum table as
-// of the commit that ends at frame. It compares page 1 and about sampleSize evenly spaced pages. It skips
-// pages that have frames not yet checkpointed, because readers take those from the WAL.
+// Below samples the main database file and returns the pages that do not match their checksums in table.
+// The table must describe the commit that ends at the given WAL frame.
+//
+// Below compares page 1 and about sampleSize evenly spaced pages. It skips pages whose newest frame is not
+// checkpointed yet, because readers take those from the WAL, and pages that a later commit has changed.
 func Below(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Table,
 	sampleSize uint32) (mismatched []uint32, err error) {
 	conn, err := db.Conn(ctx)
@@ -61,8 +63,8 @@ func Below(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Ta
 	return mismatched, nil
 }
 
-// comparison compares the pages of a database file with table, their expected checksums as of the given WAL
-// frame.
+// comparison compares the pages of a database file with a checksum table. The table holds the expected
+// checksums as of the given WAL frame.
 type comparison struct {
 	db    *sqlitedb.DB
 	table *pagesum.Table
@@ -74,7 +76,8 @@ func (s comparison) sample(ctx context.Context, h sqlitefile.IndexHeader, sample
 	return s.compare(ctx, h, 1, max(s.table.PageCount()/max(sampleSize, 1), 1), buf)
 }
 
-// compare checks the pages first, first+step, and so on, and returns those that differ.
+// compare checks the pages first, first+step, and so on, and returns at most maxMismatches pages that
+// differ. It skips pages that are not checkpointed yet or that an uncaptured commit has changed.
 func (s comparison) compare(ctx context.Context, h sqlitefile.IndexHeader, first, step uint32,
 	buf []byte) (mismatched []uint32, err error) {
 	count := s.table.PageCount()
@@ -150,9 +153,10 @@ func (c *Capture) Ignored() []uint32 {
 }
 
 // rewrittenLocked returns a [*Rewritten] for the mismatched pages that are not ignored, or nil if there is
-// nothing to report. built means that a commit is already known to be based on a bad page.
+// nothing to report. The argument built is true if a commit is already known to be based on an overwritten
+// page.
 func (c *Capture) rewrittenLocked(ctx context.Context, mismatched []uint32, built bool) (err error) {
-	if !built { // such a commit may have arrived during the comparison
+	if !built { // A commit based on an overwritten page may have arrived during the comparison.
 		if built, err = c.commitOnBadPageLocked(ctx); err != nil {
 			return err
 		}
@@ -169,7 +173,7 @@ func (c *Capture) rewrittenLocked(ctx context.Context, mismatched []uint32, buil
 		update.Set(no, pagesum.Page(no, buf))
 	}
 	found := &Rewritten{Pages: mismatched, Built: built, Sum: update.Checksum()}
-	if built { // remember it, because the next checkpoint destroys the evidence
+	if built { // remember the finding, because the next checkpoint destroys the evidence
 		c.tainted = found
 	}
 	return found

@@ -18,8 +18,9 @@ import (
 )
 
 // Run captures commits until ctx is done, in which case it returns nil, or until an error occurs. The WAL
-// stays pinned, so Run may be called again, for example after a Sink error. Other errors wrap [ErrFenced],
-// [ErrReplaced], [ErrRewritten], [ErrPageSize], [ErrDiscontinuous], or an SQLite or I/O error.
+// stays pinned, so Run may be called again, for example after a Sink error. Other errors include
+// [ErrNotResumed], [ErrFenced], [ErrReplaced], [ErrRewritten], [ErrPageSize], [ErrDiscontinuous], WAL
+// frames that contradict the wal-index, and SQLite or I/O errors.
 func (c *Capture) Run(ctx context.Context) (err error) {
 	if !c.resumed {
 		return ErrNotResumed
@@ -48,10 +49,11 @@ func (c *Capture) Run(ctx context.Context) (err error) {
 	if ctx.Err() != nil && (err == nil || errors.Is(err, context.Cause(ctx)) || errors.Is(err, ctx.Err())) {
 		return nil
 	}
-	// A damaged WAL causes many kinds of errors, and a retry fixes none of them.
+	// A damaged WAL causes many kinds of errors that no retry can fix. Check for it, and report it as
+	// ErrReplaced.
 	if damaged := c.checkWAL(); errors.Is(damaged, ErrReplaced) && !errors.Is(err, ErrReplaced) {
 		if errors.Is(err, ErrRewritten) {
-			err = nil // pages that were compared through this WAL prove nothing about the file
+			err = nil // the mismatch was found using the damaged WAL, so it is not reliable
 		}
 		err = errors.Join(damaged, err)
 	}
@@ -96,8 +98,8 @@ func (c *Capture) pollUntilIdle(ctx context.Context, t *filewatch.Target, timer 
 			return 0, err
 		}
 		p.notePoll(int(c.Position().TXID - before))
-		// Arm after the poll, so as not to delay capturing the commit. nextPollDelay rechecks the wal-index for
-		// changes made in between.
+		// Arm the inotify watches after the poll, so as not to delay capturing the commit. nextPollDelay rechecks
+		// the wal-index for changes made in between.
 		p.arm(t, c.log.Warn)
 		if err := c.checkPath(t, p); err != nil {
 			return 0, err
@@ -206,7 +208,8 @@ func (c *Capture) releaseIdleResources(ctx context.Context, t *filewatch.Target)
 	return err
 }
 
-// pollLocked calls stepLocked if there is work to do, and otherwise only checks the database file.
+// pollLocked ships new commits and updates the read lock. If neither is needed, it only checks the database
+// file for writes that bypassed SQLite.
 func (c *Capture) pollLocked(ctx context.Context) (pollResult, error) {
 	h, ok := c.db.Index().Header()
 	copied := c.db.Index().Backfill()
@@ -302,8 +305,8 @@ func (c *Capture) nextPollDelay(l pollResult, resting bool, p *pacer, t *filewat
 // inProgressDelay returns wait, or a shorter delay if a writer or checkpointer is about to update the
 // wal-index, which causes no notification.
 func (c *Capture) inProgressDelay(l pollResult, p *pacer, wait time.Duration) (time.Duration, error) {
-	// Check even after a capture. The next commit's frames may have been written before the watch was armed,
-	// and its header update causes no notification.
+	// Check for an active writer even after a capture. The next commit's frames may have been written before
+	// the watch was armed, and its header update causes no notification.
 	writing, err := c.lockHeld(sqlitefile.LockWrite, true)
 	if err != nil {
 		return 0, err
@@ -330,14 +333,15 @@ func (c *Capture) inProgressDelay(l pollResult, p *pacer, wait time.Duration) (t
 	return wait, nil
 }
 
-// copying reports whether a checkpoint is running. It returns false without checking if matters is false or
-// if we hold the checkpoint lock, because our own checkpoints wake the loop when they finish.
+// copying reports whether the checkpoint lock is held, which means that a checkpoint is running. It returns
+// false without checking if the argument matters is false or if this DB holds the lock for a bulk load. Our
+// own checkpoints wake the loop when they finish.
 func (c *Capture) copying(matters bool) (bool, error) {
 	return c.lockHeld(sqlitefile.LockCheckpoint, matters && !c.db.HoldsCheckpoints())
 }
 
-// lockHeld reports whether the given wal-index lock is held. It returns false without checking if matters
-// is false.
+// lockHeld reports whether the given wal-index lock is held through another descriptor. If the argument
+// matters is false, it skips the system call and returns false.
 func (c *Capture) lockHeld(lock int64, matters bool) (bool, error) {
 	if !matters {
 		return false, nil

@@ -91,7 +91,8 @@ func TestSinkBlocks(t *testing.T) {
 	w.finish(r.IDs)
 }
 
-// Resume does not mistake an application's concurrent checkpoints for writes that bypass SQLite.
+// Resume, with Rebase as the fallback, keeps succeeding while an application commits and checkpoints. It
+// must not mistake the checkpoints for writes that bypass SQLite.
 func TestResumeUnderLoad(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
@@ -224,8 +225,8 @@ func TestAllMarksInUse(t *testing.T) {
 	w.finish([]int64{1, 2, 3, 4, 5})
 }
 
-// Transactions larger than MemoryBytes are read from the WAL on each iteration, while the application keeps
-// writing.
+// Transactions larger than MemoryBytes, whose pages are reread from the WAL, are captured correctly while
+// the application keeps writing.
 func TestLarge(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(func(c *capture.Config) { c.MemoryBytes = 20000 })
@@ -329,7 +330,7 @@ func TestRewritten(t *testing.T) {
 	w.finish(nil)
 }
 
-// A new primary term continues with its own epoch and no gap in the TXIDs.
+// After a restart with a higher epoch, the next commit is shipped with that epoch and the next TXID.
 func TestNextEpoch(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
@@ -401,9 +402,9 @@ func TestMisuse(t *testing.T) {
 	}
 }
 
-// Run fails if any field of the last frame header disagrees with the wal-index.
+// Run fails if the last frame's page number, database size, salt or checksum is damaged.
 func TestDamagedFrames(t *testing.T) {
-	for _, at := range []int64{0, 4, 8, 16} { // page number, commit, salt, checksum
+	for _, at := range []int64{0, 4, 8, 16} { // offsets of page number, database size, salt and checksum
 		w := newRebasedFixture(t, nil)
 		shell(t, w.path, "insert into log values(1)", "insert into log values(2)")
 		h, ok := w.db.Index().Header()
@@ -430,8 +431,8 @@ func TestDamagedFrames(t *testing.T) {
 	}
 }
 
-// If another file is moved over the database while the old WAL remains, new commits are based on a mixture
-// of both and are never shipped.
+// If another file is moved over the database while the old WAL remains, Drain returns ErrReplaced. New
+// commits are based on a mixture of both databases and must not be shipped.
 func TestMixtureIsNotShipped(t *testing.T) {
 	w := newRebasedFixture(t, nil)
 	before := w.c.Position()

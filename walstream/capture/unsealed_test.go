@@ -106,8 +106,8 @@ func (w *fixture) requireUnsealed() {
 	}
 }
 
-// Frames without checksums are resealed even if Snapshot, which was waiting for their commit, reads them
-// first.
+// Capture adds missing frame checksums even if Snapshot, which was waiting for the commit, is the first to
+// read those frames.
 func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 	t.Parallel()
 	w := newRebasedFixture(t, func(c *capture.Config) { c.Interval = time.Hour }) // no polling while Snapshot waits
@@ -128,7 +128,7 @@ func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 	}
 	w.requireUnsealed()
 	kill()
-	if err := w.c.Close(); err != nil { // everything is shipped, so only Close can trigger the reseal
+	if err := w.c.Close(); err != nil { // everything is shipped, so only Close is left to add the checksums
 		t.Fatal(err)
 	}
 	if got := recoveredRows(t, w.path); got != "1" {
@@ -136,8 +136,8 @@ func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 	}
 }
 
-// Frames without checksums that predate the capture are resealed as soon as the write lock is free, and
-// Flush does not succeed before that.
+// Capture adds missing checksums to frames that were written before it started. Flush does not succeed
+// until they are added, which requires the write lock.
 func TestUnsealedBeforeCapture(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, newDatabase(t))

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// fileState records the checkpoint progress and the database file's stamp at one moment. If the stamp
-// changes without checkpoint progress, a process has bypassed SQLite.
+// fileState records the checkpoint progress and the database file's stamp, a value that changes with every
+// write. If the stamp changes without checkpoint progress, a process has bypassed SQLite.
 type fileState struct {
 	at                  time.Time // when pages were last sampled
 	salt                sqlitefile.Salt
@@ -75,7 +75,8 @@ func (c *Capture) detectWriteLocked(ctx context.Context, h sqlitefile.IndexHeade
 	if err != nil {
 		return false, err
 	}
-	// a checkpoint holds its lock but has not copied anything yet
+	// The stamp is zero while a checkpoint holds its lock. If it has copied nothing yet, keep the previous
+	// stamp.
 	if now.file == (sqlitedb.Stamp{}) && now.sameCheckpoint(last) {
 		now.file = last.file
 	}
@@ -91,7 +92,8 @@ func (c *Capture) detectWriteLocked(ctx context.Context, h sqlitefile.IndexHeade
 	return len(some) > 0, err
 }
 
-// writtenSince reports whether the file changed between since and q without any checkpoint progress.
+// writtenSince reports whether the file changed after the earlier state since, although no checkpoint made
+// progress.
 func (q fileState) writtenSince(since fileState) bool {
 	return q.file != since.file && q.sameCheckpoint(since) && since.file != (sqlitedb.Stamp{})
 }
@@ -136,8 +138,9 @@ func (c *Capture) awaitWritesDone(ctx context.Context, last sqlitedb.Stamp) (sql
 	}
 }
 
-// sampleLocked verifies a sample of samplePages pages. It runs in Resume and after a busy period has been
-// checkpointed, to find external writes that were too small for the checks during that period.
+// sampleLocked compares about samplePages pages of the database file with the checksum table. It runs in
+// Resume and when the database becomes idle, to find small external writes that the checks under load
+// missed.
 func (c *Capture) sampleLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	mismatched, err := comparison{c.db, c.table, c.at.frame}.sample(ctx, h, samplePages, c.reader.buffer())
 	if err != nil || len(mismatched) == 0 {

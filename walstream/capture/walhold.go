@@ -20,7 +20,7 @@ type walHold struct {
 	held      int  // index of the read lock, or noLock
 	markInUse bool // the lock's read mark is in use, so checkpoints stop there
 
-	file sqlitedb.Stamp // stamp of the database file when lock 0 was acquired
+	file sqlitedb.Stamp // changes with every write to the database file; recorded when lock 0 was acquired
 }
 
 func newWALHold(db *sqlitedb.DB) *walHold { return &walHold{db: db, held: noLock} }
@@ -28,8 +28,8 @@ func newWALHold(db *sqlitedb.DB) *walHold { return &walHold{db: db, held: noLock
 // mayRestart reports whether read lock 0 is held, which lets the WAL restart once.
 func (h *walHold) mayRestart() bool { return h.held == 0 }
 
-// isBest reports whether the current lock is the most suitable one. copied specifies whether the whole WAL
-// has been checkpointed.
+// isBest reports whether the current read lock needs no switch. The argument copied is true if the whole
+// WAL has been checkpointed; lock 0 is best then, and otherwise a lock with an unused read mark.
 func (h *walHold) isBest(copied bool) bool {
 	return h.held != noLock && !h.markInUse && h.mayRestart() == copied
 }
@@ -43,8 +43,8 @@ func (h *walHold) preventRestart() (bool, error) {
 	next, err := h.tryLock(func(i int) bool { _, used := h.db.Index().ReadMark(i); return !used })
 	bound := false
 	if next == noLock && err == nil && h.held <= 0 {
-		// All marks are in use, so share one, preferring the last. A checkpoint frees unneeded marks in ascending
-		// order, so by the time it waits for ours, a better lock is available.
+		// All read marks are in use, so share a reader's lock, preferring the highest. A checkpoint frees unneeded
+		// marks in ascending order, so by the time it waits for our lock, one with an unused mark is available.
 		next, err = h.tryLock(func(int) bool { return true })
 		bound = true
 	}
@@ -79,9 +79,10 @@ func (h *walHold) tryLock(wanted func(int) bool) (int, error) {
 	return noLock, nil
 }
 
-// allowRestart switches to read lock 0 if the WAL is still at the fully captured header at and is fully
-// checkpointed. The WAL can then restart, but nothing more can be checkpointed, so new frames stay in the
-// WAL until they are captured. It returns false if the switch is not possible now.
+// allowRestart switches to read lock 0, which lets the WAL restart but prevents further checkpoints. New
+// frames then stay in the WAL until they are captured. The argument at is the last captured wal-index
+// header. allowRestart returns false if the WAL has changed since then, is not fully checkpointed, or the
+// lock is busy.
 func (h *walHold) allowRestart(at sqlitefile.IndexHeader) (bool, error) {
 	if h.mayRestart() {
 		return true, nil

@@ -13,15 +13,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
-// An older version of the file restored with cp is detected even though page 1 is unchanged, and before any
-// later commit is shipped. Ignore lets capture continue unless a commit is based on a differing page.
-// Changing the file mode is not reported.
+// If cp restores an older version of the file, Flush reports it and ships no later commit, even though page
+// 1 is unchanged. Ignore lets capture continue unless a commit is based on a differing page. Changing the
+// file mode is not reported.
 func TestOlderCopyPutBack(t *testing.T) {
 	const other = "insert into log values(1)"
 	for _, file := range []struct {
 		pages  int // number of pages that differ
 		commit string
-		built  bool // the commit modifies one of them
+		built  bool // the commit modifies a page that differs
 	}{{1, other, false}, {3, other, false}, {1, "update t set v=v||'!'", true}} {
 		w := newFixture(t, newDatabase(t))
 		shell(t, w.path, "create table u1(v)", "create table u2(v)", "create table big(v)", "insert into big values(zeroblob(100000))", "insert into u1 values(1)", "insert into u2 values(1)", "pragma wal_checkpoint(truncate)")
@@ -136,8 +136,8 @@ func TestOlderPageIsBuiltOn(t *testing.T) {
 	}
 }
 
-// A checkpoint just before the overwrite explains the change in the file's timestamps. A commit based on an
-// outdated page is still not captured.
+// A commit based on an outdated page is not captured, even if a checkpoint just before the overwrite
+// accounts for the file's new timestamps.
 func TestOlderPageAfterCheckpoint(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	shell(t, w.path, "insert into log values(1)", "pragma wal_checkpoint(truncate)")

@@ -23,7 +23,8 @@ func Write(path string, data []byte) (err error) {
 	return f.Sync()
 }
 
-// Replace is [WriteFile] with permissions 0600.
+// Replace atomically and durably creates or replaces the file at path, with permissions 0600. See
+// [WriteFile].
 func Replace(path string, data []byte) error { return WriteFile(path, data, 0o600) }
 
 // WriteFile atomically creates or replaces the file at path with the given permissions. On success both the

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Line returns line i of text, the content of a file that [WriteLine] wrote with the given line length. The
-// result is shorter if text is truncated.
+// Line returns line i (from 0) of text, including its padding and newline. text is the content of a file
+// that [WriteLine] wrote with the given line length. The result is shorter if text is truncated.
 func Line(text []byte, length, i int) []byte {
 	return text[min(i*length, len(text)):min((i+1)*length, len(text))]
 }

@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// Place renames the file built to path without overwriting. If path exists, the error wraps [fs.ErrExist].
+// Place renames a finished file to path without overwriting. If path exists, the error wraps [fs.ErrExist].
 // Place does not sync the directory.
 //
 // On file systems without RENAME_NOREPLACE, such as NFS and many FUSE file systems, it creates a hard link
@@ -48,9 +48,8 @@ func sameFile(one, other string) bool {
 	return err == nil && os.SameFile(a, b)
 }
 
-// TakeOver gives f the owner, group and mode of the file old that it replaces, so that the users of old
-// keep their access. Only root can change the owner. If that is denied, TakeOver still sets the group if it
-// can.
+// TakeOver copies the owner, group and mode of an old file to its replacement f, so that users keep their
+// access. Only root can change the owner. If that is denied, TakeOver still sets the group if it can.
 func TakeOver(f *os.File, old fs.FileInfo) error {
 	if uid, gid, ok := owner(old); ok {
 		err := f.Chown(uid, gid)

@@ -15,11 +15,13 @@ import (
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
-// The inotify masks of a watch. If a file reports another write after its capture was woken, its watch is
-// muted until it is rearmed, so the application pays for two notifications rather than one per write. Most
-// commits finish before the first event is read, which avoids the muting; that call takes as long as
-// reading the commit. IN_ONESHOT would have a similar effect, but the kernel then tears down the watch
-// inside the application's write and wakes kernel threads to free it, every time.
+// The inotify masks of a watch. An armed watch reports writes. If a second write is reported before the
+// watch is rearmed, the watch is muted, so the application pays for two notifications rather than one per
+// write. Muting takes as long as reading a commit, but most commits finish before the first event is read
+// and so do not trigger it.
+//
+// IN_ONESHOT would have a similar effect, but the kernel then tears down the watch inside the application's
+// write and wakes kernel threads to free it, every time.
 //
 // IN_ATTRIB and IN_MOVE_SELF report that a file was unlinked, renamed, or replaced by another.
 const (
@@ -34,14 +36,14 @@ const maxSleepers = 4
 // concurrent use.
 type Watcher struct {
 	// f is the inotify descriptor, or nil while the user's limit of inotify instances is exhausted. f and fd
-	// are guarded by mu until they are set.
+	// are set once, under mu, and do not change afterwards.
 	f        *os.File
 	fd       int           // f's descriptor number; calling f.Fd would make it blocking
 	sleepers chan struct{} // semaphore for Nap
 
 	done chan struct{} // closed by Close
 
-	spinning sync.Mutex // see TryStare
+	spinning sync.Mutex // held by the one capture that may busy-wait
 
 	mu struct {
 		sync.Mutex
@@ -132,7 +134,8 @@ func (w *Watcher) Close() error {
 	return w.f.Close()
 }
 
-// Run delivers notifications until ctx is done or the Watcher is closed, and then returns nil.
+// Run delivers notifications until ctx is done or the Watcher is closed, and then returns nil. It returns
+// an error if reading from inotify fails.
 func (w *Watcher) Run(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() { _ = w.Close() }) // a close error cannot lose data
 	defer stop()
@@ -212,8 +215,8 @@ func (f *watch) set(mask uint32) error {
 	return nil
 }
 
-// Watch returns a target for the two open files of a database. Nothing is armed
-// yet.
+// Watch returns a Target for a database's open WAL and main file. The Target reports nothing until
+// [Target.Arm] is called.
 func (w *Watcher) Watch(wal, db *os.File) *Target {
 	t := &Target{w: w, C: make(chan struct{}, 1)}
 	for i, f := range []*os.File{wal, db} {

@@ -17,9 +17,9 @@ func (t *Table) Flush(pos walstream.Position) error {
 	return t.flush(func() walstream.Position { return pos }, nil)
 }
 
-// FlushCurrent is like [Table.Flush] at the position [Table.Current], and is safe while other goroutines
-// commit. Before writing anything it calls synced, if not nil, which must block until that position is
-// durable in the log.
+// FlushCurrent makes the table durable at the position [Table.Current]. Unlike [Table.Flush], it is safe
+// while other goroutines commit. Before writing anything, it calls the function synced, if not nil, which
+// must block until that position is durable in the log.
 func (t *Table) FlushCurrent(synced func(walstream.Position) error) error {
 	return t.flush(func() walstream.Position { return t.mu.current }, synced)
 }

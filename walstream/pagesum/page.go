@@ -12,9 +12,10 @@ import (
 // its fenced replicas.
 const markOffset = 18
 
-// Page returns the checksum of one page, compatible with LTX's ChecksumPage. Page 1 is hashed as if it had
-// the mark of an ordinary WAL database; data is not modified. Page returns 0 for the lock-byte page, which
-// is excluded from the database checksum. The page size is len(data).
+// Page returns the checksum of one page, compatible with LTX's ChecksumPage. The page size is len(data).
+// Page 1 is hashed as if byte 18, which holds the fence mark, had the value of an ordinary WAL database;
+// data is not modified. Page returns 0 for the lock-byte page, which is excluded from the database
+// checksum.
 func Page(no uint32, data []byte) walstream.Checksum {
 	if sqlitefile.ValidPageSize(uint32(len(data))) && no == sqlitefile.LockBytePage(uint32(len(data))) {
 		return 0

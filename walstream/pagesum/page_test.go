@@ -45,7 +45,7 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// ISO matches hash/crc64 for every length and for random initial states.
+// ISO matches hash/crc64 for every length below 5000 bytes, with random initial states.
 func TestISO(t *testing.T) {
 	rnd := rand.New(rand.NewSource(4))
 	table := crc64.MakeTable(crc64.ISO)

@@ -40,9 +40,11 @@ func New(pageSize uint32) *Table {
 	return t
 }
 
-// Open opens the table stored at path, creating an empty one if there is none. Its error wraps
-// [ErrPageSize], [ErrVersion], or [ErrCorrupt] if the file is not a table, is truncated or has no valid
-// slot.
+// Open opens the table stored at path, creating an empty one if there is none.
+//
+// The error wraps [ErrPageSize] if the stored table has another page size, [ErrVersion] if its format is
+// unknown, and [ErrCorrupt] if the file is not a table, is truncated or has no valid header. Open also
+// fails if pageSize is not a valid SQLite page size, and on I/O errors.
 func Open(path string, pageSize uint32) (*Table, error) {
 	if !sqlitefile.ValidPageSize(pageSize) {
 		return nil, fmt.Errorf("open page checksums %s: page size %d is not one of SQLite's", path, pageSize)
@@ -76,8 +78,8 @@ func (t *Table) Close() error {
 // PageSize returns the page size in bytes.
 func (t *Table) PageSize() uint32 { return t.pageSize }
 
-// Position returns the position of the last flush, from which the log must be replayed after a crash. It is
-// zero if the table was never flushed.
+// Position returns the position stored by the last flush. After a crash, the log must be replayed from
+// there. It is zero if the table was never flushed.
 func (t *Table) Position() walstream.Position {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

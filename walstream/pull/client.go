@@ -27,9 +27,11 @@ type ClientConfig struct {
 	Logger *slog.Logger
 }
 
-// Client pulls from one node. It is safe for concurrent use, and each call uses its own connection. After a
-// [Client.Since] without Follow, the connection is kept briefly for reuse: a follower with a thousand
-// databases sends a request for each at the start of a term, and a handshake costs more than the response.
+// Client pulls from one node. It is safe for concurrent use, and concurrent calls use separate connections.
+//
+// After a [Client.Since] without Follow, the connection is kept briefly for reuse. When a new primary is
+// elected, a follower sends a request for each of its possibly thousands of databases, and a handshake
+// costs more than the response.
 type Client struct {
 	cfg ClientConfig
 
@@ -145,7 +147,8 @@ func (c *Client) connect(ctx context.Context, t frameType, payload []byte) (*lin
 	return l, nil
 }
 
-// closeOnCancel calls do, and closes the connection if ctx is done in the meantime.
+// closeOnCancel runs the function do on l. If ctx is done in the meantime, it closes the connection, and a
+// resulting error is replaced by ctx's cause.
 func closeOnCancel(ctx context.Context, l *link, do func(*link) error) error {
 	defer context.AfterFunc(ctx, func() { l.conn.Close() })()
 	err := do(l)

@@ -91,7 +91,7 @@ type recorder struct {
 
 func (r *recorder) Write(b []byte) (int, error) { return r.w.Write(b) }
 
-// FuzzServer feeds arbitrary client input to a server.
+// FuzzServer checks that arbitrary client input neither crashes the server nor leaves a snapshot open.
 func FuzzServer(f *testing.F) {
 	r := wiretest.Seeded(f)
 	db := newMemDB(r, 512, 600)
@@ -121,7 +121,7 @@ func FuzzServer(f *testing.F) {
 	})
 }
 
-// FuzzClient feeds arbitrary server input to a client.
+// FuzzClient checks that arbitrary server input does not crash the client.
 func FuzzClient(f *testing.F) {
 	r := wiretest.Seeded(f)
 	x := wiretest.Txn(r, "db", 1, 512, 1, 2, 3)

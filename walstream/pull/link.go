@@ -17,7 +17,7 @@ const (
 	frameHeaderSize = 9 // length 4, CRC 4, type 1
 	linkBuffer      = 64 << 10
 	maxControl      = 4 << 10  // size limit for frames that carry no records or pages
-	frameTarget     = 64 << 10 // target size of a pages frame, which is lost if the connection breaks
+	frameTarget     = 64 << 10 // target size of a frame of pages; small, because a partly received frame is lost
 )
 
 // link sends and receives the frames of the pull protocol:

@@ -94,7 +94,7 @@ const (
 
 const maxErrorText = 512
 
-// codes maps each error code to its sentinel error.
+// codes returns the map from error codes to sentinel errors.
 func codes() map[errorCode]error {
 	return map[errorCode]error{
 		codePeer: ErrPeer, codeUnknown: ErrUnknownDatabase,

@@ -10,8 +10,8 @@ import (
 
 // Checksum tables are compared in ranges of rangePages pages, one window of windowRanges ranges at a time.
 // The client sends a hash of each range, the server responds with the ranges that differ, and the client
-// sends the page checksums of those ranges. An equal range costs 16 bytes, and the server holds at most one
-// window (1 MiB) of the client's table.
+// sends the page checksums of those ranges. A matching range costs 16 bytes, and the server holds at most
+// one window (1 MiB) of the client's table.
 const (
 	rangePages   = 256
 	windowRanges = 512

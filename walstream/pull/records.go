@@ -17,8 +17,8 @@ type RecordBuffer struct {
 	spare   [][]byte
 }
 
-// While resets the buffer and returns an iterator that passes records through while buffering copies of
-// them.
+// While resets the buffer and returns an iterator that yields the given records unchanged and buffers
+// copies of them. If a record does not fit or is an error, All becomes false.
 func (k *RecordBuffer) While(records iter.Seq2[[]byte, error]) iter.Seq2[[]byte, error] {
 	k.spare, k.records, k.All = append(k.spare, k.records...), k.records[:0], true
 	return func(yield func([]byte, error) bool) {

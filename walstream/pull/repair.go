@@ -36,7 +36,7 @@ type Repair struct {
 
 // Progress describes how far a repair has advanced.
 type Progress struct {
-	Done, Total uint32 // pages compared and, if necessary, received so far; pages in the database
+	Done, Total uint32 // Done counts the pages that are up to date so far, of Total pages in the database.
 	Received    uint64 // pages received by this call, including duplicates
 }
 
@@ -44,15 +44,16 @@ type Progress struct {
 const maxEmptyRetries = 3
 
 // Repair fetches the pages needed to make the caller's replica equal to the node's database. It compares
-// checksum tables and returns one transaction that contains only the differing pages and ends at the node's
-// position. The caller must fill in its Pre, which is zero. Its Pages read from the spool, and can be
-// iterated repeatedly until the spool is closed. Combined with the caller's pages, they have been verified
-// against the node's checksum.
+// checksum tables and returns one transaction that holds the fetched pages and ends at the node's position.
+// The caller must fill in the transaction's Pre, which is zero. The pages are read from the spool, and can
+// be iterated repeatedly until the spool is closed. Combined with the caller's pages, they have been
+// verified against the node's checksum.
 //
 // If the connection breaks or the node's snapshot expires, Repair retries for as long as attempts make
 // progress. After an error the spool retains the received pages, so the caller can resume with any node.
-// Errors include [ErrUnknownDatabase], [ErrBusy], [ErrPeer], ctx's cause and [ErrChecksum], after which the
-// caller should rescan its replica or use another node.
+// Errors include [ErrUnknownDatabase], [ErrBusy], [ErrPeer], [ErrProtocol], [ErrLocal], network errors,
+// ctx's cause and [ErrChecksum]. After ErrChecksum the caller should rescan its replica or use another
+// node.
 func (c *Client) Repair(ctx context.Context, q Repair) (*walstream.Txn, error) {
 	if q.Spool == nil || q.Spool.database != q.Database {
 		return nil, fmt.Errorf("repair %s: no spool for it", q.Database)
@@ -107,7 +108,7 @@ type repairReceiver struct {
 	last   uint32           // number of the last page received
 }
 
-// run performs one attempt over l.
+// run makes one attempt at the repair over the connection l.
 func (a *repairReceiver) run(l *link) error {
 	a.l = l
 	payload, err := l.expect(frameSnapshot, maxControl)
@@ -157,7 +158,8 @@ func (a *repairReceiver) begin() error {
 	return nil
 }
 
-// window compares n ranges starting at first, and receives the pages that differ.
+// window compares n ranges of pages with the server, starting at range number first, and receives the pages
+// that differ.
 func (a *repairReceiver) window(first uint32, n int) error {
 	b := binary.BigEndian.AppendUint32(nil, first)
 	b = binary.BigEndian.AppendUint16(b, uint16(n))

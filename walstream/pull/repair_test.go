@@ -109,7 +109,7 @@ func TestSeedingSurvivesInterruptions(t *testing.T) {
 	r := wiretest.Seeded(t)
 	const pages = 8_000
 	db := newMemDB(r, 512, pages)
-	// three connections are not enough to finish
+	// Connections break after at most 200 KiB, so that seeding needs more than three of them.
 	m := &wiretest.Meter{Limit: func() int64 { return 1 + r.Int64N(200<<10) }}
 	port, _ := serve(t, ServerConfig{Snapshot: db.snapshot})
 	// Each simulated process gets a few connections, which all break, and then dies.

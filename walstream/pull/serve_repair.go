@@ -81,7 +81,8 @@ func (d *repairSender) run(ctx context.Context, db string) error {
 	return d.l.sendNow(frameEnd, walstream.AppendPosition(nil, d.snap.Position))
 }
 
-// window handles n ranges starting at first: it compares hashes, receives checksums and sends pages.
+// window repairs n ranges of pages, starting at range number first. It compares the ranges' hashes,
+// receives the client's checksums for those that differ, and sends the differing pages.
 func (d *repairSender) window(ctx context.Context, first uint32, n int) error {
 	differ, err := d.compare(first, n)
 	if err != nil {
@@ -144,7 +145,7 @@ func (d *repairSender) localSums(n uint32) ([]walstream.Checksum, error) {
 }
 
 // receiveSums receives the client's checksums for the ranges that differ. It reads them all before any page
-// is sent, so that both sides never block sending at the same time.
+// is sent, so that client and server cannot deadlock by both blocking in a send.
 func (d *repairSender) receiveSums(first uint32, n int, differ bitmap) ([][]walstream.Checksum, error) {
 	theirs := make([][]walstream.Checksum, n)
 	for i := range n {

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// since sends the records after the requested position. If the client follows, it keeps sending newly
-// appended records until it reaches q.until or the client disconnects.
+// since sends the records after the requested position. If q.follow is set, it keeps sending newly appended
+// records until it reaches q.until or the client disconnects.
 func (s *Server) since(ctx context.Context, l *link, q *sinceRequest) error {
 	if s.cfg.Log.Last(q.database).IsZero() {
 		return fmt.Errorf("%w: %s", ErrUnknownDatabase, q.database)
@@ -121,8 +121,8 @@ func (f *feed) wait(ctx context.Context, appended <-chan struct{}) error {
 	}
 }
 
-// ping sends a ping to a following client if one is due. It returns an error if the client has not
-// responded for twice the stall timeout.
+// ping sends a ping if the client follows the log and a ping is due. It returns an error if an earlier ping
+// has been unanswered for twice the stall timeout.
 func (f *feed) ping(now time.Time) error {
 	if !f.q.follow || now.Sub(f.pinged) < f.cfg.PingInterval {
 		return nil

@@ -69,8 +69,8 @@ type ServerConfig struct {
 	Snapshot func(ctx context.Context, db string) (*Snapshot, error)
 	// Stall is the timeout for sending or receiving one frame. The default is 30s.
 	Stall time.Duration
-	// PingInterval is how often a following client is pinged. A client that does not respond for twice Stall is
-	// disconnected. The default is 5s.
+	// PingInterval is how often the server pings a client that follows the log ([Since.Follow]). A client that
+	// does not respond for twice the Stall timeout is disconnected. The default is 5s.
 	PingInterval time.Duration
 	// MaxRepairs is the maximum number of concurrent repairs. The default is 4.
 	MaxRepairs int

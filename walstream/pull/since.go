@@ -47,10 +47,11 @@ func (p *Pulled) Records() iter.Seq2[[]byte, error] {
 // transaction size. A consumer that spends too long on one transaction may lose the connection; see
 // [ServerConfig.Stall].
 //
-// The iteration ends when the request is satisfied, or at the first error: txlog.ErrTruncated (the node no
-// longer has the transactions after q.After), txlog.ErrNotOnLine (q.After is on another timeline),
-// [ErrUnknownDatabase], [ErrPeer], a network error or ctx's cause. Transactions that were received
-// completely before an error are valid.
+// The iteration ends when the request is satisfied, or at the first error. Errors include
+// txlog.ErrTruncated (the node no longer has the transactions after q.After), txlog.ErrNotOnLine (q.After
+// is not in the node's history), [ErrUnknownDatabase], [ErrRefused], [ErrPeer], [ErrProtocol],
+// walstream.ErrVersion, walstream.ErrCorrupt, network errors and ctx's cause. Transactions that were
+// received completely before an error are valid.
 func (c *Client) Since(ctx context.Context, q Since) iter.Seq2[*Pulled, error] {
 	return func(yield func(*Pulled, error) bool) {
 		request := sinceRequest{database: q.Database, after: q.After, until: q.Until, follow: q.Follow}
@@ -159,12 +160,12 @@ type largeTxn struct {
 	err      error // the first error, after which no more records are read
 }
 
-// pages implements Txn.Pages.
+// pages yields the transaction's pages as its records arrive on the connection.
 func (s *largeTxn) pages(yield func(walstream.Page, error) bool) {
 	err := s.each(func() bool {
 		for page, err := range s.rec.Pages {
 			if err != nil {
-				s.err = err // reported by each
+				s.err = err // s.each returns this error
 				return true
 			}
 			if !yield(page, nil) {
@@ -178,7 +179,7 @@ func (s *largeTxn) pages(yield func(walstream.Page, error) bool) {
 	}
 }
 
-// records implements Pulled.Records.
+// records yields the transaction's encoded records as they arrive on the connection.
 func (s *largeTxn) records(yield func([]byte, error) bool) {
 	if err := s.each(func() bool { return yield(s.raw, nil) }); err != nil {
 		yield(nil, err)

@@ -44,7 +44,7 @@ type Spool struct {
 	run     []byte
 	runSums []walstream.Checksum
 
-	outFrom, outTo int64 // range of the pages file whose writeback has not been started
+	outFrom, outTo int64 // Byte range of the pages file that is written but not yet submitted for writeback.
 }
 
 const (
@@ -340,10 +340,11 @@ type overlay struct {
 	count uint32
 }
 
-// PageCount implements Sums.
+// PageCount returns the size of the server's database in pages.
 func (o overlay) PageCount() uint32 { return o.count }
 
-// Entries implements Sums.
+// Entries copies the checksums of the pages starting at first into sums, preferring the spool's, and
+// returns the number copied.
 func (o overlay) Entries(first uint32, sums []walstream.Checksum) int {
 	if first == 0 || first > o.count {
 		return 0

@@ -49,8 +49,8 @@ func snapshots(t testing.TB, path string) func(context.Context, string) (*Snapsh
 	}
 }
 
-// A new replica is seeded from several snapshots of a SQLite database while an application writes to it,
-// and is then repaired again.
+// Seeding from a SQLite database that an application keeps changing yields a consistent replica, even
+// across several snapshots. A second repair makes the replica equal to the final database.
 func TestSeedFromLiveSQLite(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")

@@ -23,7 +23,7 @@ func openLog(t testing.TB) *txlog.Log {
 	return l
 }
 
-// A growing log is copied to another node over connections that keep breaking.
+// A growing log is copied to another node record for record, even though the connections keep breaking.
 func TestLogIsCopiedToAnotherNode(t *testing.T) {
 	r := wiretest.Seeded(t)
 	from, to := openLog(t), openLog(t)
@@ -47,7 +47,7 @@ func TestLogIsCopiedToAnotherNode(t *testing.T) {
 		for i := walstream.TXID(2); i <= n; i++ {
 			pages := []uint32{1, 2, 1 + uint32(i)}[:1+i%3]
 			if i%50 == 0 {
-				pages = all // several records
+				pages = all // large enough to need several records
 			}
 			x := wiretest.Txn(r, "db", i, 4096, pages...)
 			x.PageCount, x.Pre, x.Post = 1000, pre, wiretest.At(pre.Epoch, i)
@@ -68,7 +68,7 @@ func TestLogIsCopiedToAnotherNode(t *testing.T) {
 		}
 	})
 
-	breakAt := wiretest.Seeded(t) // r is in use by the writer goroutine
+	breakAt := wiretest.Seeded(t) // a second generator, because the writer goroutine uses r
 	port, _ := serve(t, ServerConfig{Log: from})
 	m := &wiretest.Meter{Limit: func() int64 { return 10_000 + breakAt.Int64N(2<<20) }}
 	c := NewClient(ClientConfig{Dial: m.Dialer(port.Dial)})
@@ -129,7 +129,8 @@ func compareLogs(t *testing.T, a, b *txlog.Log, after walstream.Position) {
 	}
 }
 
-// An announced transaction is pulled once it is in the log, even if the request arrives first.
+// A request with Follow and Until returns the requested transaction, even if the request arrives before the
+// transaction is in the log.
 func TestAnnouncedBeforeItIsLogged(t *testing.T) {
 	r := wiretest.Seeded(t)
 	log := openLog(t)

@@ -18,7 +18,8 @@ type checkpoints struct {
 	// DB.Shm. It is opened on demand.
 	shm  *os.File
 	held atomic.Bool // shm holds the checkpoint lock between checkpoints; written under the Mutex
-	// stamp is the database file's stamp after our own last write, or zero if it is unknown. See [DB.Touched].
+	// stamp identifies the state of the database file after our own last write, or is zero if that is unknown.
+	// [DB.Touched] compares it with the current state to detect other writers.
 	stamp Stamp
 }
 
@@ -74,7 +75,8 @@ func (db *DB) AllowCheckpoints() error {
 	return sqlitefile.Unlock(db.ckpt.shm, sqlitefile.LockCheckpoint, 1)
 }
 
-// AdmitReaders calls [sqlitefile.AdmitReaders], unless a checkpoint is running, which has the same effect.
+// AdmitReaders sets a read mark in the wal-index, so that clients without write access to the -shm file can
+// read. It does nothing while this DB runs a checkpoint, which has the same effect.
 func (db *DB) AdmitReaders() error {
 	if !db.ckpt.TryLock() {
 		return nil

@@ -66,7 +66,7 @@ func (db *DB) Conn(ctx context.Context) (*Conn, error) {
 		if moved, err := db.Replaced(); moved {
 			return nil, errors.Join(fmt.Errorf("connect to %s: %w", db.path, ErrMoved), err)
 		}
-		if db.Emptied() { // SQLite would delete the WAL, with commits that exist nowhere else
+		if db.Emptied() { // opening an emptied file would make SQLite delete the WAL and lose its commits
 			return nil, db.refuse(Malformed, ErrEmptied)
 		}
 		var err error
@@ -106,9 +106,9 @@ func (c *Conn) Exec(sql string) error {
 	return err
 }
 
-// BeginRead starts a read transaction and acquires its read lock immediately: on a read mark, or lock 0 if
-// every frame has been checkpointed. It blocks only during a recovery of the wal-index, for at most the
-// busy timeout.
+// BeginRead starts a read transaction and acquires its read lock immediately, rather than at the first
+// query. That is read lock 0 if every frame has been checkpointed. BeginRead blocks only during a recovery
+// of the wal-index, for at most the busy timeout.
 func (c *Conn) BeginRead() error {
 	if c.reading {
 		return errors.New("begin read: one has begun already")
@@ -177,7 +177,7 @@ func (c *Conn) Truncate() error {
 	case err == nil || isBusy(err):
 		return nil
 	case sqliteCode(err) == sqlite3.ErrFull:
-		err = fmt.Errorf("%w: %w", err, unix.ENOSPC) // match the other disk-full errors
+		err = fmt.Errorf("%w: %w", err, unix.ENOSPC) // let callers detect a full disk with errors.Is
 	}
 	return fmt.Errorf("checkpoint TRUNCATE: %w", err)
 }

@@ -50,7 +50,7 @@ type DB struct {
 	writeSem       chan struct{} // semaphore that must be acquired before the write lock
 	ckpt           checkpoints
 	syncFailure    syncFailure
-	noConnect      atomic.Bool // see StandStill
+	noConnect      atomic.Bool // set by StandStill: open no more SQLite connections
 
 	mu struct {
 		sync.Mutex

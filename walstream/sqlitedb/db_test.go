@@ -55,7 +55,8 @@ func TestCloseKeepsWAL(t *testing.T) {
 	}
 }
 
-// Two users of one DB exclude each other, and both exclude SQLite.
+// LockWrite excludes both a second LockWrite on the same DB and SQLite writers, and is itself blocked by a
+// SQLite writer.
 func TestLockWrite(t *testing.T) {
 	path := newDatabase(t)
 	db := open(t, path)
@@ -119,8 +120,8 @@ func TestReplaced(t *testing.T) {
 	}
 }
 
-// An application that recreates its database deletes the old WAL itself, and fails if the WAL vanishes at
-// that moment. RemoveStaleWAL therefore waits briefly first.
+// If the new database file is empty, RemoveStaleWAL waits briefly before it removes the old WAL. The
+// application may be about to delete that WAL itself, and would fail if it vanished at that moment.
 func TestStaleWALBesideEmptyFile(t *testing.T) {
 	path := newDatabase(t)
 	db := open(t, path)
@@ -143,8 +144,8 @@ func TestStaleWALBesideEmptyFile(t *testing.T) {
 	}
 }
 
-// SQLite opens the WAL on a connection's first read. If the WAL was removed before that, SQLite creates a
-// different one from the DB's, and BeginRead must fail.
+// A connection's first BeginRead returns ErrMoved if the WAL was removed after the connection was opened.
+// SQLite opens the WAL only on the first read, and would use a different file than the DB.
 func TestMovedBeforeTheFirstRead(t *testing.T) {
 	path := newDatabase(t)
 	db := open(t, path)

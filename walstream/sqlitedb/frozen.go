@@ -23,7 +23,8 @@ type Frozen struct {
 // reservedByte is the byte that a writer in rollback-journal mode locks.
 const reservedByte = pendingByte + 1
 
-// Freeze opens a database and waits for its write lock until ctx ends. shared and the errors are those of [Open].
+// Freeze opens a database in any journal mode and waits for its write lock until ctx is done. For shared,
+// see [Options.Shared]. A file that is not a usable database causes the same errors as in [Open].
 func Freeze(ctx context.Context, path string, shared bool) (_ *Frozen, err error) {
 	f := new(Frozen)
 	switch f.db, err = Open(ctx, path, Options{Shared: shared}); {
@@ -94,7 +95,8 @@ func (f *Frozen) WAL() bool { return f.lock != nil }
 // PageSize returns the page size in bytes.
 func (f *Frozen) PageSize() uint32 { return f.db.pageSize }
 
-// Modified returns when the main file, or a WAL that is not empty, was last written.
+// Modified returns the later of two modification times: that of the main file when it was frozen, and that
+// of the WAL if it is not empty.
 func (f *Frozen) Modified() time.Time {
 	at := f.stat.ModTime()
 	if f.WAL() {
@@ -118,8 +120,8 @@ func (f *Frozen) Stale() bool {
 	return replaced
 }
 
-// EachPage calls visit for every page and returns the page count. For a database in rollback-journal mode,
-// it passes page 1 as it will be after conversion to WAL mode.
+// EachPage calls visit for every page and returns the page count. In WAL mode it skips the lock-byte page.
+// In rollback-journal mode it passes page 1 as it will be after conversion to WAL mode.
 func (f *Frozen) EachPage(ctx context.Context, visit func(no uint32, data []byte)) (count uint32, err error) {
 	if !f.WAL() {
 		return f.eachRollbackPage(ctx, visit)
@@ -154,7 +156,8 @@ func (f *Frozen) eachRollbackPage(ctx context.Context, visit func(no uint32, dat
 	return count, nil
 }
 
-// Mark returns the write version that clients see in page 1.
+// Mark returns the write version (byte 18 of page 1) that clients see, which shows whether the database is
+// fenced.
 func (f *Frozen) Mark() (byte, error) {
 	if f.WAL() {
 		return sqlitefile.CurrentMark(f.db.Files())
@@ -166,8 +169,8 @@ func (f *Frozen) Mark() (byte, error) {
 	return sqlitefile.Mark(page1), nil
 }
 
-// SetMark durably sets the write version, both in the WAL and in the main file. In WAL mode it releases the write
-// lock.
+// SetMark durably sets the write version (byte 18 of page 1) in the main file. In WAL mode it first commits
+// the change to the WAL, which releases the write lock.
 func (f *Frozen) SetMark(ctx context.Context, mark byte) error {
 	if f.WAL() {
 		if err := f.commitMark(ctx, mark); err != nil {

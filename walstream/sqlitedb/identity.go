@@ -40,9 +40,9 @@ func (db *DB) Place(salt sqlitefile.Salt, frame uint32, cksum sqlitefile.Cksum) 
 	}
 }
 
-// Replaced reports whether the path now refers to a different file or to none; in the latter case the error
-// wraps [fs.ErrNotExist]. A replaced or missing -wal or -shm file also counts, because this DB would no
-// longer see new connections' commits.
+// Replaced reports whether the database, -wal or -shm file is no longer at its path. If so, this DB would
+// miss the commits of new connections. If the database file is missing, the error wraps [fs.ErrNotExist].
+// The result is also true after any other error.
 func (db *DB) Replaced() (bool, error) {
 	same, err := sameFile(db.path, db.main)
 	if err != nil {
@@ -58,8 +58,8 @@ func (db *DB) Replaced() (bool, error) {
 	return !same, nil
 }
 
-// Mixed reports whether the path refers to a different database file while this DB's WAL is still next to
-// it. A client that opens the path then reads and commits a mixture of both databases.
+// Mixed reports whether the database file was replaced while the old WAL stayed in place. A client that
+// opens the path would then combine pages of the new file with pages from the old WAL.
 func (db *DB) Mixed() bool {
 	if same, err := sameFile(db.path, db.main); same || err != nil {
 		return false
@@ -107,8 +107,8 @@ func (db *DB) RemoveStaleWAL() error {
 		return err
 	}
 	err := removeOpen(db.shm)
-	// SQLite itself deletes a WAL next to an empty file, and reports an I/O error if the WAL vanishes at that
-	// moment. Give it time to do so.
+	// If the new database file is empty, the application's SQLite is about to delete the old WAL itself, and
+	// fails with an I/O error if the WAL vanishes at that moment. Give it time to finish.
 	for end := time.Now().Add(emptyWait); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		if st, err := os.Stat(db.path); err != nil || st.Size() > 0 {
 			break

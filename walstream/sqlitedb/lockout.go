@@ -44,10 +44,10 @@ func (db *DB) AtPath() bool {
 // RemoveOwnWAL unlinks the -wal that this DB has open, if it is still at its path. The -shm stays.
 func (db *DB) RemoveOwnWAL() error { return removeOpen(db.wal) }
 
-// Lockout keeps SQLite writers away from a file without opening it as a database, so it works whatever the file, its
-// -wal and its -shm contain. Clients in WAL mode meet a revoked wal-index (see [sqlitefile.RevokeIndex]), which the
-// Lockout keeps SQLite from resetting. Clients in other journal modes cannot commit, because it holds a read lock on
-// the file. A Lockout is used by one goroutine at a time.
+// Lockout keeps SQLite writers away from a file without opening it as a database, so it works whatever the
+// file, its -wal and its -shm contain. It blocks clients in WAL mode by revoking the wal-index (see
+// [sqlitefile.RevokeIndex]) and preventing SQLite from resetting the index. It blocks commits in other
+// journal modes by holding a read lock on the file. A Lockout is not safe for concurrent use.
 type Lockout struct {
 	files *DB // only main, shm and index are open
 }
@@ -175,9 +175,10 @@ func (l *Lockout) RemoveIndex() error { return removeOpen(l.files.shm) }
 // Close releases all locks and closes the files. No SQLite connection of a [DB] may be open on them.
 func (l *Lockout) Close() error { return l.files.Close() }
 
-// CheckIndex is [sqlitefile.CheckWAL] for a database that this process does not have open. It returns nil if no process
-// uses the wal-index, because SQLite then rebuilds it, and if the files cannot be opened, which [Open] reports. shared
-// is as in [Options].
+// CheckIndex checks that the WAL matches the wal-index, like [sqlitefile.CheckWAL], for a database that
+// this process does not have open. It returns nil if no process uses the wal-index, because SQLite then
+// rebuilds it. It also returns nil if the files cannot be opened, which [Open] reports. For shared, see
+// [Options.Shared].
 func CheckIndex(path string, shared bool) error {
 	db := &DB{path: path, shared: shared}
 	defer db.Close() // nothing is written

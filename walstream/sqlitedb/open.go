@@ -113,8 +113,8 @@ func (db *DB) openSQLite(c *Conn, convert bool) error {
 // openWAL opens the -wal and -shm files while c keeps them in existence, and takes the locks that prevent
 // other connections from deleting or resetting them.
 func (db *DB) openWAL(c *Conn) (err error) {
-	// c holds a shared lock on this range, so no process holds an exclusive one and ours is granted
-	// immediately.
+	// The connection c holds a shared lock on this range, so no process can hold an exclusive lock, and TryLock
+	// should succeed.
 	ok, err := sqlitefile.TryLock(db.main, sharedFirst, sharedSize, false)
 	if err != nil || !ok {
 		return db.refuse(Exclusive, err)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// PlacedFor is how long a database's files must stay unchanged before a [Placing] ends.
+// PlacedFor is how long a database's files must stay unchanged before their replacement counts as finished.
 const PlacedFor = time.Second
 
 // Placing detects when another process has finished replacing a database's files. A replacement can take
@@ -61,7 +61,8 @@ func statFiles(files []string) (now [2]fileVersion) {
 // count as unchanged.
 func Still(files ...string) bool {
 	for _, path := range files {
-		changed := statFiles([]string{path})[0].changed // zero, and so long ago, for a missing file
+		// the zero time for an empty or missing file, which thus counts as unchanged
+		changed := statFiles([]string{path})[0].changed
 		if since := time.Since(time.Unix(changed.Unix())); since >= 0 && since < PlacedFor {
 			return false
 		}

@@ -47,7 +47,7 @@ func startShell(t *testing.T, path string, script ...string) {
 	}
 }
 
-// Open rejects each kind of unusable file with the corresponding Reason.
+// Open rejects missing, damaged, locked and other unusable files with the corresponding Reason.
 func TestRefusals(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name string, content []byte) string {

@@ -27,12 +27,12 @@ type Snapshot struct {
 	header   sqlitefile.IndexHeader
 	count    uint32
 	copied   bool              // every frame was checkpointed, so read only from the file
-	useIndex bool              // look up single pages in the wal-index instead of building frames
+	useIndex bool              // look up single pages in the wal-index instead of building the frames map
 	frames   map[uint32]uint32 // newest frame of each page in the WAL; built at first use
 }
 
-// Snapshot opens a snapshot of the newest commit. It briefly takes the write lock, unless writeLocked
-// indicates that a user of this DB already holds it and will not commit during the call.
+// Snapshot opens a snapshot of the newest commit. It briefly takes the write lock, unless writeLocked is
+// true. In that case a user of this DB must already hold the lock and must not commit during the call.
 func (db *DB) Snapshot(ctx context.Context, writeLocked bool) (_ *Snapshot, err error) {
 	defer func() {
 		if err != nil {
@@ -168,8 +168,8 @@ func (s *Snapshot) PageSize() uint32 { return s.db.pageSize }
 // PageCount returns the size of the database in pages.
 func (s *Snapshot) PageCount() uint32 { return s.count }
 
-// ReadPage reads page no, from 1 to PageCount, into buf, which must be one page long. It does not normalise
-// the mark on page 1.
+// ReadPage reads page number no, from 1 to PageCount, into buf, which must be one page long. Unlike Pages,
+// it leaves a read-only mark in page 1 as it is.
 func (s *Snapshot) ReadPage(no uint32, buf []byte) error {
 	if len(buf) != int(s.db.pageSize) {
 		return fmt.Errorf("read page %d into %d bytes: pages have %d", no, len(buf), s.db.pageSize)
@@ -222,8 +222,8 @@ func (s *Snapshot) readViaIndex(no uint32, buf []byte) error {
 	return s.readFile(no, buf)
 }
 
-// Pages returns an iterator over the pages from first on. It normalises page 1, skips the lock-byte page,
-// and reads the file sequentially in large chunks.
+// Pages returns an iterator over the pages, starting at page number first. It clears any read-only mark in
+// page 1, skips the lock-byte page, and reads the file sequentially in large chunks.
 func (s *Snapshot) Pages(first uint32) walstream.Pages {
 	return func(yield func(walstream.Page, error) bool) {
 		if err := s.mapFrames(); err != nil {

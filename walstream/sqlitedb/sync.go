@@ -17,8 +17,8 @@ import (
 type syncFailure struct {
 	sync.Mutex
 	err  error           // nil if no failure is outstanding
-	main bool            // the main file failed, not only the WAL
-	salt sqlitefile.Salt // WAL generation at the time of the failure; zero if not known yet
+	main bool            // the fsync of the main database file failed, which is permanent
+	salt sqlitefile.Salt // salt of the WAL at the time of the failure, to detect a restart; zero if not known yet
 }
 
 // Sync makes all commits durable in the database's own files. After any fsync of the WAL through this DB

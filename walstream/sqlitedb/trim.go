@@ -17,8 +17,8 @@ import (
 )
 
 // The C library retains memory freed by SQLite in per-thread arenas. After 1,000 databases have been
-// opened, that exceeds all of the node's other memory. So after many connections have closed, we return it
-// to the operating system, together with the Go memory left over from opening them.
+// opened, that memory exceeds all of the node's other memory. So once many connections have closed, we
+// trim: we return the unused C and Go memory to the operating system.
 const (
 	trimAfter = 100 // closed connections that trigger a trim
 	trimPause = 5 * time.Second

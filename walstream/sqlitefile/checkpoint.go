@@ -65,8 +65,8 @@ func Checkpoint(f Files, limit uint32) (ran bool, err error) {
 	return CheckpointHeld(f, limit)
 }
 
-// CheckpointHeld is like [Checkpoint] for a caller that already holds the checkpoint lock through f.Shm. It
-// does not release that lock.
+// CheckpointHeld copies WAL frames up to limit into the database file, like [Checkpoint]. The caller must
+// already hold the checkpoint lock through f.Shm, and keeps it.
 func CheckpointHeld(f Files, limit uint32) (ran bool, err error) {
 	defer func() {
 		if err != nil {
@@ -186,9 +186,9 @@ func (c *checkpointer) run() error {
 	return nil
 }
 
-// pagesToCopy returns, in ascending order, the pages whose newest frame is at or before c.to and that are
-// within the database's size. A page with a later frame can be skipped, because new readers read it from
-// that frame.
+// pagesToCopy returns the pages to checkpoint, in ascending order: those whose newest frame is in (c.from,
+// c.to] and that are within the database's size. A page with a later frame can be skipped, because new
+// readers read it from that frame.
 func (c *checkpointer) pagesToCopy() ([]pageFrame, error) {
 	pages := make([]pageFrame, 0, c.header.MaxFrame-c.from)
 	for frame := c.from + 1; frame <= c.header.MaxFrame; frame++ {

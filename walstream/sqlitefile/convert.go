@@ -7,7 +7,8 @@ import "encoding/binary"
 func CountChange(page1 []byte) {
 	editPage1(page1, func() {
 		counter := binary.BigEndian.Uint32(page1[24:])
-		if binary.BigEndian.Uint32(page1[92:]) == counter { // the size in the header is valid, and must stay so
+		// the header's page count is valid only while these two fields are equal
+		if binary.BigEndian.Uint32(page1[92:]) == counter {
 			binary.BigEndian.PutUint32(page1[92:], counter+1)
 		}
 		binary.BigEndian.PutUint32(page1[24:], counter+1)

@@ -153,7 +153,7 @@ func Page(r *mathrand.Rand, size uint32) []byte {
 	return b
 }
 
-// Records encodes a transaction.
+// Records encodes a transaction and returns copies of its records.
 func Records(t testing.TB, x *walstream.Txn) [][]byte {
 	t.Helper()
 	var all [][]byte
