@@ -70,7 +70,7 @@ func (f *files) startReader(t *testing.T) *longReader {
 	return s
 }
 
-// query runs the statements in before, and returns the result of the content query.
+// query runs the given statements and then the query in the constant content, and returns the result.
 func (s *longReader) query(t *testing.T, before string) string {
 	t.Helper()
 	if _, err := io.WriteString(s.in, before+content+";\n"); err != nil {
@@ -95,9 +95,9 @@ func (s *longReader) finish(t *testing.T) {
 	}
 }
 
-// Checkpoints with random limits alternate with SQLite's own while the database grows and shrinks and
-// readers hold older snapshots. The snapshots must not change, they must limit what is copied, and after a
-// full checkpoint the database file alone must hold all the data.
+// Checkpoint copies exactly as many frames as its limit and open readers allow, and never changes a
+// reader's snapshot. After a full checkpoint the database file alone holds all the data. Meanwhile the
+// database grows and shrinks, and SQLite runs its own checkpoints.
 func TestCheckpoint(t *testing.T) {
 	for _, size := range []string{"512", "4096", "65536"} {
 		t.Run(size, func(t *testing.T) {

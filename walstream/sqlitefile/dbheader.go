@@ -101,8 +101,9 @@ func SetMark(page1 []byte, mark byte) {
 	}
 }
 
-// WriteMark applies [SetMark] to page 1 of a database file that is not in use. If w is not also an
-// io.ReaderAt, it writes only the mark byte.
+// WriteMark sets the write version (byte 18) in page 1 of a database file that is not in use. If w is also
+// an io.ReaderAt, WriteMark updates the page's trailing checksum as [SetMark] does. Otherwise it writes
+// only that byte.
 func WriteMark(w io.WriterAt, mark byte) error {
 	r, ok := w.(io.ReaderAt)
 	if !ok {
@@ -124,8 +125,8 @@ func WriteMark(w io.WriterAt, mark byte) error {
 	return err
 }
 
-// Normalise sets the mark of page 1 to [MarkWAL] in place. This is the form of the page that is hashed,
-// logged and shipped.
+// Normalise sets the write version (byte 18) of page 1 to [MarkWAL] in place, which clears any read-only
+// mark. Page 1 is hashed, logged and shipped in this form.
 func Normalise(page1 []byte) { SetMark(page1, MarkWAL) }
 
 // LockBytePage returns the number of the page that contains SQLite's lock bytes, at offset 1 GiB. That page

@@ -28,10 +28,10 @@ const (
 	firstFrames     = blockFrames - indexHeaderSize/4
 	hashFactor      = 383
 
-	wordMaxFrame   = 4  // mxFrame, in the first copy of the header
-	wordBackfill   = 24 // nBackfill, after two copies of the header
-	wordReadMark   = 25 // aReadMark[5]
-	wordAttempted  = 32 // nBackfillAttempted, after 8 lock bytes
+	wordMaxFrame   = 4  // word offset of SQLite's mxFrame, in the first copy of the header
+	wordBackfill   = 24 // word offset of SQLite's nBackfill, after both copies of the header
+	wordReadMark   = 25 // word offset of SQLite's array aReadMark[5]
+	wordAttempted  = 32 // word offset of SQLite's nBackfillAttempted, after the 8 lock bytes
 	indexVersion   = 3007000
 	readMarkUnused = 0xffffffff
 )
@@ -53,7 +53,7 @@ type IndexHeader struct {
 	MaxFrame  uint32 // the last committed frame; 0: the WAL is empty
 	PageCount uint32 // database size in pages; valid only if MaxFrame is not 0
 	Cksum     Cksum  // checksum of frame MaxFrame
-	Salt      Salt   // salt of the current WAL generation
+	Salt      Salt   // identifies the current WAL; changes at each restart
 }
 
 // block is one 32 KiB block of the wal-index, as native-endian words.
@@ -83,12 +83,12 @@ type Index struct {
 }
 
 // MapIndex maps the -shm file of a database. While the Index is in use, the caller must keep shm open and
-// either hold a lock on its DMS byte or keep a SQLite connection open. Otherwise SQLite may truncate the
-// file, and the index then reads as torn.
+// either hold a lock on the byte [LockDMS] or keep a SQLite connection open. Otherwise SQLite may truncate
+// the file, and [Index.Header] then reports an invalid header.
 func MapIndex(shm *os.File) (*Index, error) { return mapIndex(shm, os.Getpagesize()) }
 
-// mapIndex is MapIndex for a given OS page size. With 64 KiB pages, as on some ARM kernels, one page holds
-// two blocks, and the file grows by whole OS pages, as it does in SQLite.
+// mapIndex maps the -shm file for a given OS page size. With 64 KiB pages, as on some ARM kernels, one page
+// holds two blocks, and the file grows by whole OS pages, as it does in SQLite.
 func mapIndex(shm *os.File, pageSize int) (*Index, error) {
 	x := &Index{shm: shm, unit: max(blockSize, pageSize)}
 	x.blocks.Store(&[]*block{})
@@ -210,10 +210,10 @@ func (x *Index) block(n int) (*block, error) {
 	return nil, nil
 }
 
-// Header reads the wal-index header. ok is false if the two copies differ, the checksum is wrong or the
-// index is uninitialized. A writer may be updating the header, or may have died while doing so, so the
-// caller should retry. If the header is still invalid while the caller holds the write lock, SQLite must
-// recover the index.
+// Header reads the wal-index header. ok is false if the two copies differ, the checksum is wrong, or the
+// index is uninitialized or cannot be mapped. A writer may be updating the header, or may have died while
+// doing so, so the caller should retry. If the header is still invalid while the caller holds the write
+// lock, SQLite must recover the index.
 func (x *Index) Header() (h IndexHeader, ok bool) {
 	defer recoverFault(debug.SetPanicOnFault(true), nil)
 	b, err := x.mapHead()
@@ -243,8 +243,8 @@ func (x *Index) Backfill() uint32 { return x.word(wordBackfill) }
 // this value before it starts copying.
 func (x *Index) Attempted() uint32 { return max(x.word(wordAttempted), x.Backfill()) }
 
-// ReadMark returns read mark i (0 to 4), which is the MaxFrame of the readers holding read lock i. ok is
-// false if the mark is unused.
+// ReadMark returns read mark i (0 to 4): the last WAL frame that readers holding read lock i are known to
+// see. Checkpoints stop there while the lock is held. ok is false if the mark is unused.
 func (x *Index) ReadMark(i int) (mark uint32, ok bool) {
 	if i < 0 || i >= ReadLocks {
 		return 0, false

@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// The index of a real SQLite must agree with its WAL, frame by frame, across
-// several blocks and with a restart in between.
+// Index reports the same frames as the WAL that SQLite wrote, across several index blocks and after a WAL
+// restart.
 func TestIndexAgreesWithWAL(t *testing.T) {
 	for size, rows := range map[string]int{"512": 6000, "4096": 6000, "65536": 300} {
 		t.Run(size, func(t *testing.T) {
@@ -111,7 +111,7 @@ func TestIndexOfEmptyFile(t *testing.T) {
 	}
 }
 
-// Concurrent readers always find the committed frames while the mapping is being extended.
+// A concurrent reader always finds the newest committed frame while the writer extends the mapping.
 func TestIndexGrowsBesideReaders(t *testing.T) {
 	f := openFiles(t, "512")
 	w := f.writer(t)

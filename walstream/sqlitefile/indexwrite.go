@@ -42,10 +42,12 @@ func (x *Index) publish(h IndexHeader) (err error) {
 	return nil
 }
 
-// restart publishes the header of a new WAL generation and resets the backfill counters and read marks. It
-// resets the backfill count first: if the process dies before publishing the header, the frames are merely
-// checkpointed again. (SQLite resets it last, so a crash in between leaves a count that hides the first
-// frames of the new generation; see fixBackfill.)
+// restart publishes the header of a restarted WAL, and resets the read marks and the backfill count (the
+// number of checkpointed frames).
+//
+// It resets the count first: if the process dies before publishing the header, the frames are merely
+// checkpointed again. SQLite resets the count last, so a crash in between leaves a count that hides the
+// first frames of the new WAL; see fixBackfill.
 func (x *Index) restart(h IndexHeader) (err error) {
 	defer recoverFault(debug.SetPanicOnFault(true), &err)
 	b, err := x.block(0)
@@ -67,8 +69,8 @@ func (x *Index) restart(h IndexHeader) (err error) {
 	return nil
 }
 
-// fixBackfill completes a WAL restart that a dying SQLite writer left half done. maxFrame is the header's
-// MaxFrame.
+// fixBackfill resets the count of checkpointed frames if it exceeds maxFrame, the header's MaxFrame. A
+// SQLite writer that dies during a WAL restart leaves such a count.
 func (x *Index) fixBackfill(maxFrame uint32) {
 	if x.Backfill() > maxFrame {
 		x.setWord(wordBackfill, 0)
@@ -126,7 +128,7 @@ func (x *Index) add(frame, page uint32) (err error) {
 	if b == nil {
 		return errIndexDamaged
 	}
-	if idx == 1 { // first use of the block in this generation
+	if idx == 1 { // clear stale entries when the block gets its first frame
 		clearBlock(b, n, 0)
 	}
 	key := page * hashFactor % blockSlots

@@ -12,8 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// CurrentMark returns the database's mark as of the latest commit. It takes no lock, so it can be called at
-// any time, even while other processes write.
+// CurrentMark returns the write version (byte 18 of page 1) as of the latest commit, which shows whether
+// the database is fenced. It takes no lock, so it can be called at any time, even while other processes
+// write.
 func CurrentMark(f Files) (byte, error) {
 	b, err := currentHeader(f)
 	if err != nil {
@@ -22,7 +23,7 @@ func CurrentMark(f Files) (byte, error) {
 	return Mark(b[:]), nil
 }
 
-// CurrentDBHeader is like [CurrentMark] but returns the whole database header.
+// CurrentDBHeader returns the database header as of the latest commit. It takes no lock.
 func CurrentDBHeader(f Files) (h DBHeader, err error) {
 	b, err := currentHeader(f)
 	if err == nil {
@@ -34,7 +35,7 @@ func CurrentDBHeader(f Files) (h DBHeader, err error) {
 	return h, nil
 }
 
-// FileMark returns the mark in the database file itself, ignoring the WAL.
+// FileMark returns the write version (byte 18 of page 1) in the database file itself, ignoring the WAL.
 func FileMark(f Files) (byte, error) {
 	var b [offWriteVersion + 1]byte
 	if _, err := f.Main.ReadAt(b[:], 0); err != nil {
@@ -43,8 +44,9 @@ func FileMark(f Files) (byte, error) {
 	return Mark(b[:]), nil
 }
 
-// MarkFile sets the mark on page 1 of the database file itself, and syncs the file. The WAL must either
-// contain a newer image of page 1 or agree with the mark. The caller holds the checkpoint lock.
+// MarkFile sets the write version (byte 18 of page 1) in the database file itself, and syncs the file. The
+// WAL must either contain a newer image of page 1 or agree with the new value. The caller holds the
+// checkpoint lock.
 func MarkFile(f Files, mark byte) error {
 	page1 := make([]byte, f.PageSize)
 	_, err := f.Main.ReadAt(page1, 0)
@@ -62,9 +64,12 @@ func MarkFile(f Files, mark byte) error {
 	return nil
 }
 
-// Stray reports whether the WAL belongs to a different database file. That is the case if the WAL's newest
-// page 1 is marked read-only, the file's is not, and the file's page 1 matches no image of page 1 in the
-// WAL, ignoring the mark.
+// Stray reports whether the WAL belongs to a different database file. That is the case if all of these
+// hold:
+//
+//   - The newest page 1 in the WAL is marked read-only.
+//   - Page 1 in the file is not marked.
+//   - Page 1 in the file matches no image of page 1 in the WAL, ignoring the mark.
 func Stray(f Files) (bool, error) {
 	h, ok := f.Index.Header()
 	if !ok {
@@ -105,8 +110,8 @@ func currentHeader(f Files) (b [DBHeaderSize]byte, err error) {
 		if err != nil {
 			return b, err
 		}
-		// Committed frames are never overwritten within one generation. If the WAL restarted during the read, the
-		// bytes may be garbage, so retry.
+		// Committed frames are overwritten only after a WAL restart. If one happened during the read, the bytes may
+		// be garbage, so retry.
 		if now, ok := f.Index.Header(); same && ok && now.Salt == h.Salt {
 			return b, nil
 		}
@@ -114,8 +119,8 @@ func currentHeader(f Files) (b [DBHeaderSize]byte, err error) {
 	return b, ErrTornIndex
 }
 
-// headerAt reads the database header as of the wal-index header h. same is false if the WAL has since
-// restarted.
+// headerAt reads the database header as of the wal-index header h. same is false if the frame with page 1
+// is gone or has been reused, normally because the WAL has restarted.
 func headerAt(f Files, h IndexHeader) (b [DBHeaderSize]byte, same bool, err error) {
 	frame, err := f.Index.Lookup(1, h.MaxFrame)
 	if err != nil {

@@ -10,7 +10,7 @@ const (
 	pageChecksumSize = 8
 )
 
-// Checked reports whether page 1 ends in a valid cksumvfs checksum.
+// Checked reports whether page 1 ends in a valid page checksum of SQLite's cksumvfs extension.
 func Checked(page1 []byte) bool {
 	if len(page1) < MinPageSize || page1[offReserved] != pageChecksumSize {
 		return false

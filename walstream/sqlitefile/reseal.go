@@ -16,8 +16,8 @@ import (
 // Unsealed reports whether a committed frame lacks its salts and checksum.
 func (f FrameHeader) Unsealed() bool { return f.Salt == Salt{} }
 
-// HasUnsealed reports whether any frame up to h.MaxFrame is unsealed. The caller must prevent the WAL from
-// restarting.
+// HasUnsealed reports whether any frame up to h.MaxFrame lacks its salts and checksum. The caller must
+// prevent the WAL from restarting.
 func HasUnsealed(f Files, h IndexHeader) (bool, error) {
 	first, err := (&Writer{f: f, hdr: h}).firstUnsealed()
 	if err != nil {
@@ -49,8 +49,8 @@ func (w *Writer) reseal() (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	// Publish the header first and then rewrite the frames from last to first. If the process dies midway, an
-	// unsealed frame remains, from which the next writer starts again.
+	// Publish the header first and then rewrite the frames from last to first. If the process dies midway, a
+	// frame without salts remains, and the next writer repeats the repair from there.
 	h := w.hdr
 	h.Cksum = sealed[len(sealed)-1]
 	if err := w.f.Index.publish(h); err != nil {

@@ -58,8 +58,8 @@ func (f *files) recovered(t *testing.T) string {
 	return strings.TrimSpace(string(out))
 }
 
-// After resealing, commits that SQLite wrote without checksums survive the loss of the wal-index, whether
-// or not other commits followed them. So do commits made afterwards.
+// Commits that SQLite wrote without checksums survive the loss of the wal-index once Acquire or Reseal has
+// added the checksums. So do the commits that follow them.
 func TestReseal(t *testing.T) {
 	t.Parallel()
 	for _, later := range []string{"", "INSERT INTO t(v) VALUES('later')"} {
@@ -78,7 +78,7 @@ func TestReseal(t *testing.T) {
 		if err := w.Acquire(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if later != "" { // the last frame is sealed, so Acquire did not reseal
+		if later != "" { // the last frame has its checksum, so Acquire repaired nothing
 			if err := sqlitefile.Reseal(files); err != nil {
 				t.Fatal(err)
 			}

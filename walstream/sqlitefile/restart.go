@@ -32,7 +32,7 @@ func (w *Writer) Restart(ctx context.Context, keep int64) (done bool, err error)
 		return true, nil
 	}
 	// Without the checkpoint lock, a checkpoint that an older SQLite version started before the restart could
-	// continue afterwards with frames of the new generation.
+	// continue afterwards and copy frames of the restarted WAL.
 	if ok, err := lockWithin(ctx, w.f.Shm, LockCheckpoint, 1); err != nil || !ok {
 		return false, err
 	}
@@ -78,8 +78,7 @@ func (w *Writer) truncateWAL(keep int64) error {
 	return nil
 }
 
-// nextSalt returns the salt of the next WAL generation: the first word is incremented and the second is
-// random.
+// nextSalt returns the salt for a restarted WAL: the first word is incremented and the second is random.
 func nextSalt(s Salt) Salt {
 	var b [4]byte
 	_, _ = rand.Read(b[:]) // never fails

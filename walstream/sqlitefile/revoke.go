@@ -28,7 +28,7 @@ func RevokeIndex(shm *os.File, x *Index) error {
 	w := encodeIndexHeader(h, revokedVersion)
 	b, err := binary.Append(nil, binary.NativeEndian, [2][headerWords]uint32{w, w})
 	if err == nil {
-		_, err = shm.WriteAt(b, 0) // not through the mapping: the file may be truncated
+		_, err = shm.WriteAt(b, 0) // Use a write call, because accessing the mapping faults if the file was truncated.
 	}
 	if err != nil {
 		return fmt.Errorf("revoke wal-index %s: %w", shm.Name(), err)
@@ -42,9 +42,10 @@ func (x *Index) Revoked() bool {
 	return ok && h.Version == revokedVersion
 }
 
-// CheckWAL returns [ErrRevoked] if the index is revoked, and [ErrWALDiffers] if wal lacks frames that readers need
-// according to the index. It samples the first and the last frame that are not checkpointed yet. A nil wal stands for
-// a missing file. CheckWAL takes no lock and is safe while others write; a torn header is not an error.
+// CheckWAL returns [ErrRevoked] if the index is revoked, and [ErrWALDiffers] if wal lacks frames that
+// readers need according to the index. It checks only the first and the last frame that are not
+// checkpointed yet, and returns any error from reading them. A nil wal stands for a missing file. CheckWAL
+// takes no lock and is safe while others write; a torn header is not an error.
 func CheckWAL(wal *os.File, x *Index) error {
 	h, ok := x.Header()
 	if ok && h.Version == revokedVersion {

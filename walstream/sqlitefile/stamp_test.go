@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// A foreign write between two writes of a checkpoint remains detectable afterwards.
+// If another process writes to the file between two writes of a checkpoint, the recorded stamp stays
+// outdated, which reveals that write.
 func TestStamped(t *testing.T) {
 	for _, foreign := range []bool{false, true} {
 		f, err := os.Create(filepath.Join(t.TempDir(), "app.db"))

@@ -10,11 +10,11 @@ import (
 	"math/rand/v2"
 )
 
-// ErrIncompatible is wrapped by errors from [Supersede] when connections that are open on the current
-// content could not continue with the other content.
+// ErrIncompatible is wrapped by errors from [Supersede] if the two versions of the database differ in page
+// size, reserved bytes or text encoding. Open connections cannot switch between such versions.
 var ErrIncompatible = errors.New("the two contents can't follow each other in one file")
 
-// Offsets in page 1 of the values that connections cache, either until they change or permanently.
+// Offsets of header fields in page 1 that SQLite connections cache.
 const (
 	offChangeCounter = 24
 	offSchemaCookie  = 40
@@ -28,15 +28,15 @@ func RenewSchema(page1 []byte) {
 	SetMark(page1, MarkWAL)
 	editPage1(page1, func() {
 		cookie := binary.BigEndian.Uint32(page1[offSchemaCookie:])
-		const far = 1 << 20 // more schema changes than a discarded tail of the timeline can contain
+		const far = 1 << 20 // more than the number of schema changes that a failover can plausibly discard
 		cookie = (cookie + far + rand.Uint32N(math.MaxInt32-far)) & math.MaxInt32
 		binary.BigEndian.PutUint32(page1[offSchemaCookie:], cookie)
 	})
 }
 
 // Supersede modifies page1, which comes from an earlier state of the database, so that it can be committed
-// on top of present, the current page 1. It advances the change counter and schema cookie beyond their
-// values in both pages.
+// on top of the current page 1, passed as present. It advances the change counter and schema cookie beyond
+// their values in both pages.
 //
 // A connection caches the schema until the cookie changes. If the old cookie were restored, later schema
 // changes would reuse values that a connection may have seen with a different schema, and that connection

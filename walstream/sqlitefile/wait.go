@@ -58,7 +58,7 @@ func Lock(ctx context.Context, shm *os.File, off, n int64, exclusive bool) error
 	case err = <-done:
 	case <-ctx.Done():
 		err = interrupt(tid, unix.Signal(sig), done)
-		if err == nil { // granted at the last moment
+		if err == nil { // the lock was granted just after ctx ended, so release it
 			err = errors.Join(ctx.Err(), Unlock(shm, off, n))
 		}
 	}

@@ -18,7 +18,7 @@ import (
 // SQLite connection recovers the index when it next starts a read, after which Acquire can be retried.
 var ErrTornIndex = errors.New("wal-index has no valid header")
 
-// ErrWALDiffers is wrapped by errors from [Writer.Acquire] when the end of the -wal does not match the
+// ErrWALDiffers is wrapped by errors from [Writer.Acquire] and [CheckWAL] when the -wal does not match the
 // wal-index, because something other than SQLite truncated or replaced the file. Nothing may be appended to
 // such a WAL.
 var ErrWALDiffers = errors.New("WAL is not what its index says")
@@ -34,7 +34,9 @@ type Files struct {
 	Main, Wal, Shm *os.File // opened for reading and writing
 	Index          *Index   // mapping of Shm
 	PageSize       uint32
-	Stamp          *Stamp // stamp of Main after a checkpoint's last write; nil disables tracking
+	// Stamp, if not nil, is updated after each of our own writes to Main, so that the caller can detect writes
+	// by other processes.
+	Stamp *Stamp
 }
 
 // Writer appends transactions to a WAL in the same order as SQLite's own writer: frames, then the hash
@@ -56,7 +58,7 @@ type Writer struct {
 	buf        []byte   // frames not yet written; the last has no checksum yet
 	pages      []uint32 // page numbers of the frames in buf
 	written    uint32   // the last frame in the file and in the hash table
-	cksum      Cksum    // checksum of the last sealed frame
+	cksum      Cksum    // checksum of the last frame whose checksum has been computed
 	dirty      bool     // part of the transaction may be in the file or the hash table
 	committing bool     // the commit frame may be in the file
 }
@@ -128,9 +130,9 @@ func (w *Writer) begin() (err error) {
 	return nil
 }
 
-// resealTail reseals a WAL whose last frame has no checksum, or whose checksum differs from the index
-// because an earlier reseal was interrupted. It returns the updated header, or [ErrWALDiffers] if no frame
-// was unsealed.
+// resealTail adds missing frame checksums to the WAL. It is called if the last frame has no checksum, or
+// has one that differs from the index because an earlier repair was interrupted. It returns the updated
+// header, or [ErrWALDiffers] if no checksum was missing.
 func (w *Writer) resealTail(h IndexHeader) (IndexHeader, error) {
 	w.hdr = h
 	resealed, err := w.reseal()
@@ -200,7 +202,8 @@ func (w *Writer) ReadPage(no uint32, buf []byte) error {
 	return nil
 }
 
-// Page adds a copy of data to the transaction as page no. After an error the caller must call Abort.
+// Page adds a copy of data to the transaction, with page number no. After an error the caller must call
+// Abort.
 func (w *Writer) Page(no uint32, data []byte) error {
 	if !w.held || no == 0 || uint32(len(data)) != w.f.PageSize {
 		return fmt.Errorf("write page %d of %d bytes: not a page, or write lock not held", no, len(data))
@@ -313,7 +316,7 @@ func (w *Writer) seal(pageCount uint32) {
 	binary.BigEndian.PutUint32(frame[20:], w.cksum[1])
 }
 
-// flush writes the frames in buf, which must all be sealed, and adds them to the hash table.
+// flush writes the frames in buf, which must all have their checksums, and adds them to the hash table.
 func (w *Writer) flush() error {
 	if len(w.pages) == 0 {
 		return nil
@@ -336,8 +339,8 @@ func (w *Writer) flush() error {
 	return nil
 }
 
-// startWAL writes the header of a new WAL generation and syncs it before any frame is written. A frame that
-// reached the disk before its header could be mistaken for part of the previous generation.
+// startWAL writes and syncs a new WAL header before the first frame is written. A frame that reached the
+// disk before its header could be mistaken for part of the previous WAL.
 func (w *Writer) startWAL() error {
 	h := WALHeader{BigEndian: NativeBigEndian(), PageSize: w.f.PageSize}
 	var old [WALHeaderSize]byte

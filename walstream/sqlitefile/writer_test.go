@@ -311,8 +311,8 @@ func TestWriterRefusesForeignWAL(t *testing.T) {
 	}
 }
 
-// Acquire repairs the stale backfill count left by a writer that died during a restart, which would hide
-// the new generation's first frames from readers.
+// Acquire resets the stale count of checkpointed frames left by a writer that died during a WAL restart.
+// That count would hide the first frames of the new WAL from readers.
 func TestWriterTornRestart(t *testing.T) {
 	f, s := openFiles(t, "4096"), newSource(t, "4096")
 	w := f.writer(t)
@@ -345,7 +345,7 @@ func TestCurrentMark(t *testing.T) {
 	f := openFiles(t, "512")
 	w := f.writer(t)
 	const marks = 200 // commits cycle through this many marks, so that a mark identifies its commit
-	const other = 255 // sentinel stored at the mark's offset in page 2
+	const other = 255 // value at byte 18 of page 2; seeing it means that the wrong page was read
 	markOf := func(commit int64) byte { return sqlitefile.MarkWAL + byte(commit%marks) }
 	var begun, done, overlapped atomic.Int64
 	ctx, stop := context.WithCancel(t.Context())
@@ -373,7 +373,7 @@ func TestCurrentMark(t *testing.T) {
 	for n := int64(1); len(failed) == 0 && (n <= marks || overlapped.Load() < 10); n++ {
 		begun.Store(n)
 		sqlitefile.SetMark(page, markOf(n))
-		if n/10%2 == 1 { // put page 2 in frames that held page 1 in the previous generation
+		if n/10%2 == 1 { // put page 2 in frames that held page 1 before the last WAL restart
 			if err := w.Page(2, second); err != nil {
 				t.Fatal(err)
 			}

@@ -56,7 +56,7 @@ func NewBroker(cfg BrokerConfig) (*Broker, error) {
 		ServerName:          "lsnode",
 		DontListen:          true,
 		NoSigs:              true,
-		NoLog:               true, // SetLogger below replaces it
+		NoLog:               true, // logging is enabled by SetLoggerV2 below
 		NoSystemAccount:     true, // no statistics messages, no account timers
 		NoHeaderSupport:     true,
 		MaxPayload:          wire.MaxMessage,
@@ -134,20 +134,20 @@ func (l *brokerLog) log(level slog.Level, format string, v []any) {
 	}
 }
 
-// Noticef implements server.Logger.
+// Noticef logs a notice of the NATS server at debug level.
 func (l *brokerLog) Noticef(format string, v ...any) { l.log(slog.LevelDebug, format, v) }
 
-// Warnf implements server.Logger.
+// Warnf logs a warning of the NATS server at warning level.
 func (l *brokerLog) Warnf(format string, v ...any) { l.log(slog.LevelWarn, format, v) }
 
-// Fatalf implements server.Logger.
+// Fatalf logs a fatal error of the NATS server at error level. It does not exit.
 func (l *brokerLog) Fatalf(format string, v ...any) { l.log(slog.LevelError, format, v) }
 
-// Errorf implements server.Logger.
+// Errorf logs an error of the NATS server at warning level.
 func (l *brokerLog) Errorf(format string, v ...any) { l.log(slog.LevelWarn, format, v) }
 
-// Debugf implements server.Logger.
+// Debugf logs a debug message of the NATS server at debug level.
 func (l *brokerLog) Debugf(format string, v ...any) { l.log(slog.LevelDebug, format, v) }
 
-// Tracef implements server.Logger.
+// Tracef logs a trace message of the NATS server at debug level.
 func (l *brokerLog) Tracef(format string, v ...any) { l.log(slog.LevelDebug, format, v) }

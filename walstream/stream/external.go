@@ -73,8 +73,8 @@ const (
 	queueBytes = 16 << 20
 	// redialWait is the delay between connection attempts.
 	redialWait = 500 * time.Millisecond
-	// maxReconnects is how often the NATS client retries each known server, including discovered ones, before
-	// it is replaced by a new client. A new client rereads the login files and reports why connecting fails.
+	// maxReconnects is how many times the NATS client retries each known server, including discovered ones,
+	// before we replace the client. A new client rereads the login files and reports why connecting fails.
 	maxReconnects = 8
 	// reconnectAfterPolls is the number of polls after which the publisher reconnects to a server whose
 	// max_payload is too small. The server does not notify connected clients of a new limit.
@@ -107,17 +107,17 @@ func newExternalConn(cfg ExternalConfig, publish func(*nats.Conn, string, []byte
 		defer o.sending.Unlock()
 		return publish(o.nc.Load(), subj, data)
 	})
-	go o.run(ctx) // close waits for done
+	go o.run(ctx) // the close method waits for this goroutine
 	return o
 }
 
-// put seals a message and queues it for sending. It returns false if the queue is full or closed.
+// put encrypts a message and queues it for sending. It returns false if the queue is full or closed.
 func (o *externalConn) put(h *walstream.Header, subj string, plain []byte) bool {
 	return o.queue.put(subj, o.cfg.Sealer.seal(make([]byte, 0, len(plain)+128), h.Database, h.Post, plain))
 }
 
-// fits reports whether a record of the given size fits in the server's max_payload once sealed. It returns
-// true if there has been no connection yet.
+// fits reports whether a record of the given size fits in the server's max_payload once it is encrypted. It
+// returns true if there has been no connection yet.
 func (o *externalConn) fits(record int) bool {
 	nc := o.nc.Load()
 	return nc == nil || int64(record+sealOverhead) <= nc.MaxPayload()
@@ -248,8 +248,9 @@ func permissionRemedy(cluster string) string {
 	return fmt.Sprintf("allow this node's user there to publish and to subscribe to %s", subjectAll(cluster))
 }
 
-// probeDenied checks whether publishing on the denied subjects is now allowed, which the server does not
-// announce. The probe is a Standing message with a zero position, which followers ignore.
+// probeDenied checks whether publishing on the denied subjects is now allowed, because the server does not
+// announce permission changes. The probe is a heartbeat ([Standing]) with a zero position, which followers
+// ignore.
 func (o *externalConn) probeDenied(nc *nats.Conn) {
 	o.mu.Lock()
 	denied := slices.Collect(maps.Keys(o.denied))

@@ -231,7 +231,7 @@ func TestQueueDropsWhatDoesNotFit(t *testing.T) {
 		return nil
 	})
 	took := []bool{q.put("a", make([]byte, 60))}
-	<-enter // "a" is being published, and still counts toward the limit
+	<-enter // message "a" is now being published, and still counts toward the limit
 	took = append(took, q.put("b", make([]byte, 60)), q.put("c", make([]byte, 40)), q.put("d", make([]byte, 1)))
 	close(leave)
 	q.close()

@@ -62,8 +62,9 @@ func TestBrokerBoundsWhatItIsSent(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = conn.SetDeadline(time.Now().Add(wiretest.Timeout))
-	_, _ = fmt.Fprintf(conn, "CONNECT {\"verbose\":false}\r\nPUB x %d\r\n", wire.MaxMessage+1) // no payload follows
-	// the connection may be reset
+	// announce a payload that is one byte too large, but do not send it
+	_, _ = fmt.Fprintf(conn, "CONNECT {\"verbose\":false}\r\nPUB x %d\r\n", wire.MaxMessage+1)
+	// Ignore the read error, because the broker may reset the connection.
 	answer, _ := io.ReadAll(conn)
 	if !bytes.Contains(answer, []byte("Maximum Payload Violation")) {
 		t.Errorf("one byte more than a message may have: %q", answer)

@@ -263,8 +263,8 @@ func TestSubscriberNoticesTheEnd(t *testing.T) {
 	}
 }
 
-// A former primary may accept a connection and never respond, and DNS may be unavailable. Neither may delay
-// Run's return after cancellation.
+// Run returns promptly after cancellation even if the node accepted the connection and never responds, as a
+// former primary may. Run must also make no DNS lookup.
 func TestSubscriberLeavesASilentNode(t *testing.T) {
 	names := net.DefaultResolver
 	t.Cleanup(func() { net.DefaultResolver = names })

@@ -102,7 +102,7 @@ type ctxDialer struct {
 	dial    func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Dial implements nats.CustomDialer.
+// Dial connects to address within d.timeout. The connection is closed when d.ctx is done.
 func (d ctxDialer) Dial(network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(d.ctx, d.timeout)
 	defer cancel()
@@ -118,7 +118,7 @@ type ctxConn struct {
 	stopAfterFunc func() bool
 }
 
-// Close implements net.Conn.
+// Close closes the connection and stops watching the dialer's context.
 func (c *ctxConn) Close() error {
 	c.stopAfterFunc()
 	return c.Conn.Close()

@@ -28,7 +28,7 @@ const (
 // Message is one message of the live stream.
 type Message struct {
 	Kind   MessageKind
-	Header walstream.Header // Place is set only for Whole
+	Header walstream.Header // Header.Place, the location in the primary's WAL, is set only in a Whole message.
 	Record []byte           // the verified, encoded transaction of a Whole message; the receiver may retain it
 	Txn    *walstream.Txn   // the decoded Record of a Whole message
 }

@@ -28,7 +28,7 @@ var ErrDropped = errors.New("message dropped")
 // NATS server.
 type Publisher struct {
 	cluster  string
-	nc       *nats.Conn    // connection to the embedded broker, which always drains it; nil if external is set
+	nc       *nats.Conn    // connection to the embedded broker; nil if external is set
 	external *externalConn // connection to an external server; nil if nc is set
 
 	dropped atomic.Uint64 // messages lost before reaching NATS
@@ -71,8 +71,8 @@ func (p *Publisher) Publish(h *walstream.Header, record []byte) error {
 // messages pools message buffers. They can be reused because NATS copies the data it sends.
 var messages = sync.Pool{New: func() any { return new([]byte) }}
 
-// Announce notifies followers of a large transaction for them to pull. Call it once the transaction is in
-// the log that this node serves.
+// Announce tells followers about a transaction that is too large for a message, so that they pull it. Call
+// it once the transaction is in the log that this node serves.
 func (p *Publisher) Announce(h *walstream.Header) error {
 	return p.send(h, encodeNotice(nil, Announced, h))
 }

@@ -88,16 +88,16 @@ func TestGapIsFilled(t *testing.T) {
 	})
 }
 
-// Like a node, the follower reconnects whenever the live stream is lost, and pulls the missed transactions
-// once it has subscribed.
+// A follower whose connection keeps breaking still receives every transaction. Like a node, it reconnects
+// and pulls the missed transactions once it has subscribed.
 func TestFollowerReconnectsAndCatchesUp(t *testing.T) {
 	r, breakAt := wiretest.Seeded(t), wiretest.Seeded(t)
 	b, live := broker(t, BrokerConfig{})
 	log := wiretest.NewMemLog("db")
 	c := serveLog(t, log)
 	p := publisher(t, b)
-	// Each part is published after a new connection is established and exceeds any connection's byte limit, so
-	// a connection breaks within every part.
+	// The transactions are published in batches (parts), each after a new connection is established. A batch
+	// exceeds any connection's byte limit, so a connection breaks during every batch.
 	const parts, part = 4, 100
 	const n = parts * part
 	connected := make(chan struct{}, parts)

@@ -29,7 +29,7 @@ type queuedMessage struct {
 
 func newSendQueue(limit int, publish func(string, []byte) error) *sendQueue {
 	q := &sendQueue{limit: limit, publish: publish, wake: make(chan struct{}, 1), done: make(chan struct{})}
-	go q.loop() // close waits for done
+	go q.loop() // the close method waits for this goroutine
 	return q
 }
 

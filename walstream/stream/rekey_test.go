@@ -6,8 +6,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 )
 
-// Keys are rotated one side at a time while messages flow. A message opens as long as its key is installed,
-// and not afterwards.
+// New messages can be decrypted at every step while sender and receiver rotate their keys one after the
+// other. An old message can be decrypted only until its key is removed.
 func TestSealerChangesKeys(t *testing.T) {
 	r := wiretest.Seeded(t)
 	x := wiretest.Txn(r, "db", 7, 4096, 1, 2)

@@ -43,9 +43,10 @@ func relay(ctx context.Context, conn, inner net.Conn, stall time.Duration) error
 	return errors.Join(in, out)
 }
 
-// pump copies from src to dst. It passes each chunk that it reads to complete, and buffers the data until
-// complete returns true or the buffer is full. It does not use io.Copy, whose buffer size and use of
-// ReadFrom or WriteTo depend on the connection types. A closed connection on either side is not an error.
+// pump copies from src to dst. It calls the function complete with every chunk that it reads, and buffers
+// the data until that function returns true or the buffer is full. It does not use io.Copy, whose buffer
+// size and use of ReadFrom or WriteTo depend on the connection types. A closed connection on either side is
+// not an error.
 func pump(dst, src net.Conn, stall time.Duration, complete func([]byte) bool) error {
 	buf := make([]byte, relayBuffer)
 	held := 0

@@ -14,12 +14,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/internal/wire"
 )
 
-// ErrSealed means that a message could not be decrypted and authenticated. It was modified, or sealed with
-// another key or for another cluster, database or position.
+// ErrSealed means that a message could not be decrypted and authenticated. It was not encrypted, was
+// modified, or was encrypted with another key or for another cluster, database or position.
 var ErrSealed = errors.New("message does not open")
 
-// Key is a secret for sealing messages on an external NATS server. ID identifies the key during rotation,
-// and is sent in the clear.
+// Key is a secret for encrypting messages on an external NATS server. ID identifies the key during
+// rotation, and is sent in the clear.
 type Key struct {
 	ID     uint32
 	Secret [32]byte
@@ -34,11 +34,11 @@ type Sealer struct {
 
 // sealKeys is an immutable set of keys.
 type sealKeys struct {
-	newest uint32 // ID of the key used for sealing
+	newest uint32 // ID of the key used for encrypting
 	all    map[uint32]cipher.AEAD
 }
 
-// NewSealer returns a Sealer that seals with the first key and opens with any.
+// NewSealer returns a Sealer that encrypts with the first key and decrypts with any of the keys.
 func NewSealer(cluster string, keys ...Key) (*Sealer, error) {
 	if !validCluster(cluster) {
 		return nil, fmt.Errorf("make sealer: cluster ID %q: want letters, digits, - and _", cluster)
@@ -50,7 +50,7 @@ func NewSealer(cluster string, keys ...Key) (*Sealer, error) {
 	return s, nil
 }
 
-// SetKeys replaces the keys. The first is used for sealing, and all are accepted for opening.
+// SetKeys replaces the keys. The first is used for encrypting, and all are accepted for decrypting.
 func (s *Sealer) SetKeys(keys ...Key) error {
 	if len(keys) == 0 {
 		return errors.New("no key")
@@ -75,13 +75,13 @@ func (s *Sealer) SetKeys(keys ...Key) error {
 // The associated data is a fixed label, the header, and the length-prefixed cluster ID and database name.
 const sealedHead = 2 + 4 + 24
 
-// sealOverhead is the number of bytes that a sealed Whole message adds to its record.
+// sealOverhead is how many bytes an encrypted [Whole] message is longer than the record that it carries.
 const sealOverhead = sealedHead + chacha20poly1305.NonceSizeX + 2 + chacha20poly1305.Overhead
 
 // MaxMessage is the maximum size in bytes of a message sent to an external NATS server.
 const MaxMessage = MaxRecord + sealOverhead
 
-// seal appends the sealed form of a plain message.
+// seal encrypts and authenticates a plain message, and appends the result to b.
 func (s *Sealer) seal(b []byte, db string, post walstream.Position, plain []byte) []byte {
 	keys := s.keys.Load()
 	aead := keys.all[keys.newest]

@@ -32,11 +32,11 @@ type SubscriberConfig struct {
 	// Troubles records current problems with the external server. The default is a new Troubles that logs to
 	// Logger.
 	Troubles *Troubles
-	// Sealer opens messages. Required with URL, not used otherwise.
+	// Sealer decrypts and authenticates messages. It is required with URL, and not used otherwise.
 	Sealer *Sealer
 	// Handle is called for each message, sequentially and in order. Up to Pending bytes are buffered while it
-	// runs, so it should dispatch messages to per-database workers. If it returns an error, Run returns that
-	// error. Required.
+	// runs and further messages are dropped, so it should hand messages to per-database workers. If it returns
+	// an error, Run returns that error. Required.
 	Handle func(ctx context.Context, m *Message) error
 	// Ready, if set, is called once the broker has confirmed the subscription, so that later messages are
 	// delivered. Pull earlier transactions only after this call.
@@ -191,9 +191,9 @@ func (s *Subscriber) receive(ctx context.Context, nc *nats.Conn) error {
 	}
 }
 
-// countDropped adds newly dropped messages to s.dropped. counted is the subscription's total at the
-// previous call, and the new total is returned. Relying on ErrSlowConsumer is not enough, because the NATS
-// client clears it as soon as a message fits again.
+// countDropped adds the messages dropped since the previous call to s.dropped. It takes the subscription's
+// previous total as counted and returns the new total. Relying on ErrSlowConsumer is not enough, because
+// the NATS client clears it as soon as a message fits again.
 func (s *Subscriber) countDropped(sub *nats.Subscription, counted int) int {
 	n, err := sub.Dropped()
 	if err != nil || n == counted {

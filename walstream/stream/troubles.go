@@ -20,7 +20,7 @@ type Troubles struct {
 	log    *slog.Logger
 
 	mu  sync.Mutex
-	all map[string]trouble // by operation; guarded by mu
+	all map[string]trouble // current problems by operation name; guarded by mu
 }
 
 type trouble struct {
@@ -69,7 +69,7 @@ func (t *Troubles) Silent() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for op := range t.all {
-		if op != opPublishLarge { // large transactions are still announced
+		if op != opPublishLarge { // with a small max_payload, large transactions are still announced to followers
 			return true
 		}
 	}

@@ -160,8 +160,8 @@ func (g *passwordAuth) count(name string) int {
 	return g.refused[name]
 }
 
-// The NATS client stops reconnecting after the same authentication error twice, but a node must keep
-// retrying.
+// Publisher and subscriber keep retrying after authentication errors, and recover once the server accepts
+// the password. The NATS client alone would give up after the same error twice.
 func TestPasswordThatBecomesRight(t *testing.T) {
 	g := &passwordAuth{}
 	g.set("old")

@@ -10,13 +10,13 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// Append appends a transaction or an epoch record. encoded holds its records as produced by
-// [walstream.Encode]; if encoded is empty, Append encodes t itself. The transaction is written when Append
-// returns, and durable after [Log.Sync].
+// Append appends a transaction or an epoch record; for a base record it calls [Log.Base]. encoded holds the
+// records as produced by [walstream.Encode]; if encoded is empty, Append encodes t itself. The transaction
+// is written when Append returns, and durable after [Log.Sync].
 //
 // A transaction that does not follow the database's last one is rejected with [ErrGap]. After any other
 // error, such as a full disk, no part of the transaction is visible and Append may be retried, unless the
-// error is [ErrFailed].
+// error is [ErrFailed] or [ErrClosed].
 func (l *Log) Append(t *walstream.Txn, encoded [][]byte) error {
 	if t.Kind == walstream.KindBase {
 		return l.Base(&t.Header)
@@ -61,9 +61,9 @@ func (l *Log) AppendStream(h *walstream.Header, pages walstream.Pages) (walstrea
 	return t.Post, nil
 }
 
-// AppendRecords appends one transaction from encoded records, such as those that [Log.Records] yields. Each
-// record is verified and written as it arrives, so the iterator may reuse its buffer. Otherwise it behaves
-// like [Log.AppendStream].
+// AppendRecords appends one transaction from encoded records, such as those that [Log.Records] yields, and
+// returns the position after it. Each record is verified and written as it arrives, so the iterator may
+// reuse its buffer. The append is atomic; see [Log.Append] for errors.
 func (l *Log) AppendRecords(records iter.Seq2[[]byte, error]) (walstream.Position, error) {
 	s := txnWriter{log: l}
 	var unlock func()
@@ -218,9 +218,9 @@ func (s *txnWriter) add(record []byte) error {
 	})
 }
 
-// finish returns nil if the transaction is complete and err is nil. Otherwise it returns an error and, if
-// no other frame was written in between, truncates the records to reclaim their space. Readers ignore an
-// incomplete transaction in any case.
+// finish ends the transaction. It returns nil if the last record was written and err is nil. Otherwise it
+// returns an error. It then also truncates the written records to reclaim their space, unless another frame
+// was written after the first of them. Readers ignore an incomplete transaction in any case.
 func (s *txnWriter) finish(err error) error {
 	if err == nil && s.done {
 		return nil

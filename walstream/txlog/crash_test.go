@@ -26,8 +26,8 @@ type history struct {
 	states []dbState
 }
 
-// dbState is one possible state of a database: the timeline of txns starting at begin. The log may have
-// trimmed the transactions up to maxBase.
+// dbState is one possible state of a database: the transactions txns, which follow the position begin. The
+// log may have trimmed the transactions up to maxBase.
 type dbState struct {
 	begin   walstream.Position
 	txns    []*walstream.Txn

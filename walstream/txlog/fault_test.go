@@ -52,7 +52,8 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// Like TestFullDisk, on a small tmpfs. A transaction that does not fit must release its space.
+// On a real, small tmpfs, an append that does not fit fails and releases its space. Trim works on the full
+// disk and makes room for more appends.
 func TestFullTmpfs(t *testing.T) {
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=2m"); err != nil {
@@ -354,7 +355,7 @@ func TestTornFooter(t *testing.T) {
 		l = openLog(t, dir, o)
 		expect(t, l, "a", walstream.Position{}, want)
 		want = append(want, fill(t, l, rnd, "a", 3)...)
-		if err := l.Close(); err != nil { // seals the segment again
+		if err := l.Close(); err != nil { // Close waits until the footer has been written again
 			t.Fatal(err)
 		}
 		if after, err := os.Stat(name); err != nil || after.Size() < info.Size() {

@@ -27,8 +27,7 @@ func sample(t testing.TB) *memFS {
 	return m
 }
 
-// For arbitrary file contents, the log must not panic or allocate excessively, and Open may fail only with
-// a CorruptError.
+// For arbitrary file contents, the log must not panic, and Open may fail only with a CorruptError.
 func FuzzOpen(f *testing.F) {
 	m := sample(f)
 	first, second := m.files[segmentName(1)].data, m.files[segmentName(2)].data

@@ -29,8 +29,8 @@ type Log struct {
 	// write is held while writing to the active segment. It determines the order of frames.
 	write struct {
 		sync.Mutex
-		buf   []byte          // scratch space to write a mark and a frame in one call
-		mark  format.Location // the durable location recorded by the last mark
+		buf   []byte          // scratch space to write a mark frame and the next frame in one call
+		mark  format.Location // how far the log was durable according to the last mark frame written
 		count uint64          // frames written
 	}
 	prealloc preallocator
@@ -40,7 +40,7 @@ type Log struct {
 	mu struct {
 		sync.Mutex
 		index   *index.Index
-		segs    []*segment      // consecutive and never empty; the last is the active segment
+		segs    []*segment      // segments in order, without gaps; never empty; the last is being appended to
 		durable format.Location // everything before this location is on disk
 		failed  error
 		dirty   map[string]struct{}       // databases with changes that no completed sync covers
@@ -136,8 +136,8 @@ func (l *Log) Last(db string) walstream.Position {
 	return h.Post
 }
 
-// LastHeader returns the header of the last record of db, which includes its location in the primary's WAL.
-// It returns false if there is no record.
+// LastHeader returns the header of the last transaction, epoch record or base record of db. It returns
+// false if there is none.
 func (l *Log) LastHeader(db string) (walstream.Header, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -199,8 +199,8 @@ func (l *Log) Notify(db string) <-chan struct{} {
 	return ch
 }
 
-// changedLocked records that a frame in the active segment changed the log of db, and wakes the callers of
-// Notify.
+// changedLocked records that a frame in the active segment changed the log of db, and closes the channels
+// that Notify has returned for db.
 func (l *Log) changedLocked(db string) {
 	l.tailLocked().touched[db] = struct{}{}
 	l.mu.dirty[db] = struct{}{}

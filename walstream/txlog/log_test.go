@@ -125,7 +125,8 @@ func TestNotifyAndDurable(t *testing.T) {
 	}
 }
 
-// Writers of several databases, readers and syncs run concurrently.
+// Readers see every transaction in order while several databases are appended to concurrently, and each
+// Sync makes its caller's appends durable.
 func TestConcurrent(t *testing.T) {
 	const writers, each = 4, 150
 	l := openLog(t, t.TempDir(), Options{SegmentSize: 40 << 10})
@@ -193,7 +194,8 @@ func follow(l *Log, name string, n int) error {
 	return nil
 }
 
-// A reader inside a voided range gets an error. A reader before the range continues on the new timeline.
+// If Void discards the position that a reader has reached, the reader gets ErrNotOnLine. A reader at an
+// earlier position continues with the newly appended transactions.
 func TestVoidUnderReaders(t *testing.T) {
 	rnd := newRand(t, 1)
 	l := openLog(t, t.TempDir(), Options{SegmentSize: 3 << 10})
@@ -398,8 +400,7 @@ func TestSyncIsShared(t *testing.T) {
 	})
 }
 
-// The read-ahead buffer ends within the database name of the wanted record, after a run of other databases'
-// records.
+// A record is read correctly when the read-ahead buffer ends inside its database name.
 func TestReadAheadEndsInHead(t *testing.T) {
 	rnd := newRand(t, 1)
 	l := openLog(t, t.TempDir(), Options{})
@@ -418,7 +419,8 @@ func TestReadAheadEndsInHead(t *testing.T) {
 		}
 	}
 	want = append(want, fill(t, l, rnd, name, 1)...)
-	fill(t, l, rnd, "other", 2*readAhead/pageSize) // enough data for the refill to overwrite the whole buffer
+	// enough data that refilling the read-ahead buffer overwrites all of it
+	fill(t, l, rnd, "other", 2*readAhead/pageSize)
 	want = append(want, fill(t, l, rnd, name, 1)...)
 	expect(t, l, name, walstream.Position{}, want)
 }

@@ -50,7 +50,7 @@ func (n *timeline) positions() []walstream.Position {
 
 var errBroken = errors.New("broken off")
 
-// TestModel applies random operations to a log and to a model, and compares the two.
+// After each of many random operations, the log must match an in-memory model.
 func TestModel(t *testing.T) {
 	seed := *seedFlag
 	if seed == 0 {

@@ -42,8 +42,8 @@ var (
 	ErrGap = errors.New("transaction does not follow the log's last")
 	// ErrTruncated means that the transactions after the position are no longer in the log.
 	ErrTruncated = errors.New("position is older than the log")
-	// ErrNotOnLine means that the position is not on the log's timeline: the log never contained it, or it has
-	// been voided.
+	// ErrNotOnLine means that the position is not in the database's history: the log never contained it, or
+	// [Log.Void] has discarded it.
 	ErrNotOnLine = errors.New("position is not in the log")
 	// ErrFailed means that an fsync, or the rollback of a failed write, has failed. The state on disk is
 	// unknown, so nothing can be appended until the log is reopened.

@@ -22,7 +22,7 @@ type preallocator struct {
 	zeros []byte
 }
 
-// synced records the range that an fsync covered.
+// synced notes whether the fsync that covered the range between from and to was small.
 func (r *preallocator) synced(from, to format.Location) {
 	r.small.Store(from.Seg == to.Seg && to.Off-from.Off < smallSyncLimit)
 }

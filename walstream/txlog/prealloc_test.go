@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Small synced appends use preallocated space, which causes no warning on recovery from a process crash.
-// Bulk appends do not preallocate.
+// Small synced appends use preallocated space, and bulk appends do not. After a process crash, Open
+// discards the preallocated zeros without a warning.
 func TestPreallocation(t *testing.T) {
 	rnd, dir, other := newRand(t, 1), t.TempDir(), t.TempDir()
 	l := openLog(t, dir, Options{})

@@ -13,12 +13,13 @@ import (
 )
 
 // Since iterates over the transactions of db after the given position, up to the end of the log as of the
-// start of the iteration. The pages of large transactions are read on demand. The caller may retain a
+// start of the iteration. If [Log.Void] discards later transactions meanwhile, the iteration continues with
+// those that replace them. The pages of large transactions are read on demand. The caller may retain a
 // transaction that consists of one record; the pages of a larger one are readable only until the next
 // iteration.
 //
 // The iteration ends at the first error: [ErrTruncated], [ErrNotOnLine] (also if the position reached is
-// voided during the iteration), a [CorruptError] with the file and offset, or [ErrClosed].
+// discarded during the iteration), a [CorruptError] with the file and offset, or [ErrClosed].
 func (l *Log) Since(db string, after walstream.Position) iter.Seq2[*walstream.Txn, error] {
 	return func(yield func(*walstream.Txn, error) bool) {
 		l.walk(db, after, false, func(e *storedTxn, segs []*segment, err error) bool {
@@ -50,8 +51,9 @@ func (l *Log) Records(db string, after walstream.Position) iter.Seq2[[]byte, err
 	}
 }
 
-// Written returns the sorted numbers of the pages written between two positions. It returns the same errors
-// as [Log.Since], and also [ErrNotOnLine] if the log does not contain until.
+// Written returns the sorted numbers of the pages that the transactions between two positions wrote. It
+// returns the same errors as [Log.Since], and also [ErrNotOnLine] if the log does not contain the end
+// position.
 func (l *Log) Written(db string, after, until walstream.Position) (pages []uint32, err error) {
 	reached := after
 	if after == until {
@@ -77,14 +79,16 @@ func (l *Log) Written(db string, after, until walstream.Position) (pages []uint3
 	return slices.Compact(pages), err
 }
 
-// At returns the position after the last transaction whose MaxTXID is at most txid. Void the log after that
-// position to rewind it to a branch point. At returns false if the log does not reach back that far.
+// At returns the last position in the log of db whose TXID is at most txid. Passing the result to
+// [Log.Void] rewinds the log to that TXID. At returns false if the log does not reach back that far or
+// cannot be read.
 func (l *Log) At(db string, txid walstream.TXID) (walstream.Position, bool) {
 	return l.floor(db, func(p walstream.Position) bool { return p.TXID <= txid })
 }
 
 // Floor returns the last position in the log that is at or before limit, ordered by (epoch, TXID). Unlike
-// [Log.At], it excludes records of later epochs. It returns false if the log does not reach back that far.
+// [Log.At], it excludes records of later epochs. It returns false if the log does not reach back that far
+// or cannot be read.
 func (l *Log) Floor(db string, limit walstream.Position) (walstream.Position, bool) {
 	return l.floor(db, func(p walstream.Position) bool { return p.Compare(limit) <= 0 })
 }
@@ -105,8 +109,8 @@ func (l *Log) FindChecksum(db string, sum walstream.Checksum) (at walstream.Posi
 	return at, err
 }
 
-// floor returns the last position for which within is true. within must be monotonic: once false for a
-// position, it is false for all later ones.
+// floor returns the last position of db that satisfies the predicate within. The predicate must be
+// monotonic: once false for a position, it is false for all later ones.
 func (l *Log) floor(db string, within func(walstream.Position) bool) (walstream.Position, bool) {
 	l.mu.Lock()
 	st := l.mu.index.Get(db)
@@ -133,7 +137,8 @@ func (l *Log) floor(db string, within func(walstream.Position) bool) (walstream.
 	return best, ok
 }
 
-// view is a reader's snapshot of a range of the log, including the voided intervals in it.
+// view is a reader's snapshot of a range of the log. It includes the intervals in which Void has discarded
+// the database's records.
 type view struct {
 	log      *Log
 	segs     []*segment
@@ -173,17 +178,17 @@ func (v *view) close() {
 	}
 }
 
-// changed reports whether the database has been voided or rebased since the view was created.
+// changed reports whether Void or Base has changed the database's history since the view was created.
 func (v *view) changed() bool {
 	v.log.mu.Lock()
 	defer v.log.mu.Unlock()
 	return v.st.Line != v.timeline
 }
 
-// walk calls visit for each transaction after the given position. If an error occurs, it calls visit with
-// the error and stops. If the database is voided or rebased meanwhile, walk resumes from the position
-// reached with a new view. If transient is set, buffers are reused and the arguments of visit are valid
-// only during the call.
+// walk calls visit for each transaction after the given position, until visit returns false. If an error
+// occurs, it calls visit with the error and stops. If Void or Base changes the database's history
+// meanwhile, walk resumes from the position reached with a new view. If transient is set, buffers are
+// reused and the arguments of visit are valid only during the call.
 func (l *Log) walk(db string, after walstream.Position, transient bool, visit func(*storedTxn, []*segment, error) bool) {
 	for {
 		v, err := l.viewAfter(db, after)
@@ -263,8 +268,8 @@ func (v *view) walk(after walstream.Position,
 	}
 }
 
-// voidAfter builds the void frame that discards everything after the given position. The caller holds the
-// database's writer lock.
+// voidAfter builds the control frame that discards all transactions of db after the given position. The
+// caller holds the database's writer lock.
 func (l *Log) voidAfter(db string, after walstream.Position) (*format.Void, error) {
 	var from format.Location
 	var failed error

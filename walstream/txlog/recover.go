@@ -76,7 +76,8 @@ func (r *recovery) list() error {
 		}
 	}
 	for i := 1; i < len(r.files); i++ {
-		if no := r.files[i-1].no + 1; r.files[i].no != no { // a crash may have lost the directory entry
+		// a segment is missing; a crash may have lost its directory entry
+		if no := r.files[i-1].no + 1; r.files[i].no != no {
 			return r.dropFrom(i, format.Location{Seg: no}, fmt.Errorf("%w: the file is missing", walstream.ErrCorrupt))
 		}
 	}
@@ -137,8 +138,8 @@ func (r *recovery) loadSegment(i int) error {
 	return nil
 }
 
-// loadRoster reads the segment's roster and returns the offset at which it ends. The roster of the oldest
-// segment initializes the index.
+// loadRoster reads the segment's roster, the last header of each database before the segment, and returns
+// the offset at which the roster ends. The roster of the oldest segment initializes the index.
 func (r *recovery) loadRoster(f *segmentFile) (int64, error) {
 	s := &scanner{segs: []*segment{f.seg}, ends: []int64{f.size}, at: format.Location{Seg: f.no, Off: format.HeadSize}}
 	headers, err := readRoster(s, f.head.Rosters)
@@ -284,7 +285,8 @@ func (r *recovery) indexRecord(seg *segment, f frame, record *walstream.Record) 
 	case record.First:
 		p = format.Partial{Start: f.at}
 	case !known && f.at.Seg == r.files[0].no:
-		p = format.Partial{Parts: uint32(record.Part)} // its first records may have been trimmed
+		// the transaction's first records may have been in a deleted segment
+		p = format.Partial{Parts: uint32(record.Part)}
 	case !known || int(p.Parts) != record.Part:
 		delete(r.partial, name)
 		return nil

@@ -54,7 +54,7 @@ func (f *segmentFile) zeroFrom(from int64) (bool, error) {
 	return true, nil
 }
 
-// dropFrom removes the i-th and all later segments, because the valid log ends at the location at. It
+// dropFrom removes the i-th and all later segments, because the valid log ends at the given location. It
 // returns an error instead if the log is known to have been durable beyond that location.
 func (r *recovery) dropFrom(i int, at format.Location, cause error) error {
 	// The oldest file can be incomplete only if it is segment 1, after a crash while the log was being created.
@@ -98,8 +98,8 @@ func (r *recovery) remove(i int) error {
 	return nil
 }
 
-// durableBeyond searches f, starting at offset from, for a footer or mark that proves that the log was
-// durable beyond at.
+// durableBeyond reports whether f proves that the log was durable beyond the location at. The proof is a
+// mark frame at or after offset from, or the footer of a later segment.
 func (r *recovery) durableBeyond(f *segmentFile, from int64, at format.Location) (bool, error) {
 	const chunk = 1 << 20
 	if f.no > at.Seg && f.size >= format.HeadSize+format.FooterTail {
@@ -174,7 +174,8 @@ func (r *recovery) startSegment(n int) error {
 	return nil
 }
 
-// rewrite writes the part of s that is not known to be durable again, unchanged, and syncs the file.
+// rewrite makes the segment s durable. It reads the part that is not known to be on disk, writes it back
+// unchanged, and syncs the file. An fsync alone would skip cached pages whose earlier writeback failed.
 func (r *recovery) rewrite(s *segment) error {
 	if r.mark.Seg > s.no {
 		return nil

@@ -19,7 +19,7 @@ type segment struct {
 	no    uint64
 	file  file
 	head  format.Head
-	begin int64        // offset at which the roster ends
+	begin int64        // offset of the first frame after the segment's header and roster frames
 	refs  atomic.Int32 // references from the log and readers; the file is closed at 0
 
 	// end is the offset at which the records end. It is guarded by Log.mu. Bytes before it never change, except
@@ -31,12 +31,12 @@ type segment struct {
 	preallocEnd int64
 
 	// sealed and nameDurable are guarded by Log.files.
-	sealed      bool // synced, with a footer unless writing the footer failed
+	sealed      bool // the segment is full and synced, and has a footer unless writing it failed
 	nameDurable bool // the directory entry has been synced
 
-	// touched is the set of databases with a transaction, base record or void that ends in this segment. footer
-	// is built when the next segment is created, and written when this one is sealed. touched, footer and
-	// footerSize are guarded by Log.mu.
+	// touched is the set of databases whose log was changed by a frame in this segment. footer is the segment's
+	// index; it is built when the next segment is created, and written when this one is sealed. touched, footer
+	// and footerSize are guarded by Log.mu.
 	touched    map[string]struct{}
 	footer     []byte
 	footerSize int64
@@ -74,7 +74,7 @@ func (s *segment) release() error {
 type CorruptError struct {
 	File   string
 	Offset int64
-	Err    error // wraps [walstream.ErrCorrupt], ErrVersion, ErrTorn or an I/O error
+	Err    error // wraps walstream's ErrCorrupt, ErrVersion or ErrTorn, or an I/O error
 }
 
 // Error returns a message that includes the file and offset.

@@ -159,8 +159,8 @@ func (l *Log) syncFiles(segs []*segment, tail bool) error {
 }
 
 // seal syncs the records of a full segment and then appends its footer. Failing to write the footer, for
-// example on a full disk, is not an error: the next Open scans the segment, and sealing is retried. The
-// caller holds l.files.
+// example on a full disk, is not an error: the next Open scans the segment, and the footer is written after
+// that. The caller holds l.files.
 func (l *Log) seal(s *segment) error {
 	name := segmentName(s.no)
 	if err := s.file.Sync(); err != nil {

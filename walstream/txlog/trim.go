@@ -43,7 +43,7 @@ func (l *Log) Trim(keep func(db string) walstream.Position, maxBytes int64) ([]D
 	return out, nil
 }
 
-// Exceeds reports whether the size limit maxBytes would force [Log.Trim] to delete a segment.
+// Exceeds reports whether the log is larger than maxBytes and [Log.Trim] could delete its oldest segment.
 func (l *Log) Exceeds(maxBytes int64) bool {
 	oldest, next, size, err := l.oldest()
 	if err != nil || oldest == nil {
@@ -55,7 +55,7 @@ func (l *Log) Exceeds(maxBytes int64) bool {
 
 // Grown returns approximately how many bytes the log has grown, counting all databases, since db was at the
 // given position. It returns 0 if that is still the last position of db, and math.MaxInt64 if the log does
-// not reach back to it.
+// not reach back to that position.
 func (l *Log) Grown(db string, since walstream.Position) (bytes int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -93,7 +93,8 @@ func (l *Log) trimOne(keep func(string) walstream.Position, maxBytes int64, drop
 	if !early && !l.canDropBefore(next.no, roster, kept) {
 		return false, nil
 	}
-	// The next segment's roster replaces the deleted segment, so it must be durable first.
+	// Once the oldest segment is deleted, only the next segment's roster frames record each database's earlier
+	// position. Make them durable first.
 	if err := l.Sync(context.Background()); err != nil {
 		return false, err
 	}
@@ -121,7 +122,8 @@ func (l *Log) oldest() (oldest, next *segment, size int64, err error) {
 	return segs[0], segs[1], size, nil
 }
 
-// roster reads the segment's roster and returns its headers by database name.
+// roster reads the last header of each database before this segment, from the frames at the segment's
+// start. The result is keyed by database name.
 func (s *segment) roster() (map[string]walstream.Header, error) {
 	scan := &scanner{segs: []*segment{s}, ends: []int64{s.begin}, at: format.Location{Seg: s.no, Off: format.HeadSize}}
 	headers, err := readRoster(scan, s.head.Rosters)

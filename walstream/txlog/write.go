@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// put appends one frame, preceded by a mark if the durable location has changed. On success it calls
-// publish with the frame's location while holding l.mu. On error the frame is not visible. The caller holds
-// l.write.
+// put appends one frame. If more of the log has become durable, it first writes a mark frame that records
+// this. On success it calls publish with the frame's location while holding l.mu. On error the frame is not
+// visible. The caller holds l.write.
 func (l *Log) put(frame []byte, publish func(at, end format.Location)) error {
 	l.mu.Lock()
 	err, tail, durable := l.mu.failed, l.tailLocked(), l.mu.durable
@@ -98,7 +98,8 @@ func (l *Log) rotate(old *segment) (*segment, error) {
 	return s, nil
 }
 
-// roster holds the encoded roster frames of all databases.
+// roster holds the encoded frames that begin a segment: one per database, with the header of its last
+// transaction.
 type roster struct {
 	count  uint32
 	frames []byte

@@ -21,7 +21,7 @@ const (
 	maxControlBody = 1024
 
 	// KindMark records the location up to which the log is durable. A bad record before that location is
-	// corruption; one after it is a torn tail.
+	// corruption; a bad record after it is an incomplete write left by a crash.
 	KindMark = 1
 	// KindVoid discards the records of one database between a given location and the void frame itself.
 	KindVoid = 2
@@ -112,7 +112,8 @@ func MarkBeyond(b []byte, at Location) bool {
 	}
 }
 
-// AppendRoster appends a roster frame holding the header of a database's last transaction.
+// AppendRoster appends a [KindRoster] frame, which holds the header of a database's last transaction before
+// the segment.
 func AppendRoster(b []byte, last *walstream.Header) []byte {
 	return appendControl(b, KindRoster, appendOptionalHeader(nil, last))
 }
@@ -127,7 +128,7 @@ func parseLocation(b []byte) Location {
 	return Location{be.Uint64(b), int64(be.Uint64(b[8:]))}
 }
 
-// Void is the content of a void frame.
+// Void is the content of a [KindVoid] frame, which discards the newest transactions of one database.
 type Void struct {
 	Database string
 	From     Location         // location of the first discarded record

@@ -32,7 +32,7 @@ const (
 	maxFooter = 256 << 20
 )
 
-// Interval is a range of the log in which a database's records are void.
+// Interval is a range of the log in which one database's records have been discarded.
 type Interval struct {
 	From, To Location
 	Last     walstream.Header // header of the last transaction before the interval
@@ -40,8 +40,8 @@ type Interval struct {
 
 // Span indexes the transactions of one database that end in one segment.
 type Span struct {
-	// Anchors locate a subset of the transactions, always including the first. If the first starts in an
-	// earlier segment, Straddle is its header.
+	// Anchors locate a subset of the transactions, always including the first. If the first transaction starts
+	// in an earlier segment, Straddle is its header.
 	Anchors  []Anchor
 	Straddle walstream.Header
 }
@@ -54,12 +54,13 @@ type Anchor struct {
 
 // Entry is a footer's description of one database as of the end of the segment.
 type Entry struct {
-	Name        string
-	Exists      bool             // the database has a log at the end of the segment
-	Base, Last  walstream.Header // headers before the oldest retained transaction, and of the last one
-	BaseAt, End Location         // the database's records outside this range are ignored
+	Name   string
+	Exists bool // the database has a log at the end of the segment
+	// Base is the header before the oldest retained transaction; Last is the header of the newest.
+	Base, Last  walstream.Header
+	BaseAt, End Location // the database's records outside this range are ignored
 	Span        Span
-	Voids       []Interval // voids whose frame is in this segment
+	Voids       []Interval // discarded ranges whose void frame is in this segment
 	Open        Partial    // transaction that continues in the next segment, or zero
 }
 
@@ -128,7 +129,7 @@ func ParseFooterTail(b []byte, fileSize int64) (offset int64, size int, sum uint
 	return offset, size, be.Uint32(b[20:]), nil
 }
 
-// ParseFooter verifies a footer's body against the CRC sum and parses it.
+// ParseFooter verifies that a footer's body has the given CRC, and parses the body.
 func ParseFooter(b []byte, sum uint32) ([]Entry, error) {
 	if crc32.Checksum(b, castagnoli) != sum {
 		return nil, fmt.Errorf("footer: %w", walstream.ErrCorrupt)

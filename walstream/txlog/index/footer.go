@@ -7,8 +7,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// Entries returns the footer entries of segment seg, sorted by name. touched is the set of databases with a
-// transaction, base record or void ending in the segment. open holds the transactions that continue in the
+// Entries returns the footer entries of segment seg, sorted by name. touched is the set of databases whose
+// log was changed by a frame in the segment. open holds the incomplete transactions that continue in the
 // next segment.
 func (x *Index) Entries(seg uint64, touched map[string]struct{}, open map[string]format.Partial) []format.Entry {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(touched)), maps.Keys(open))

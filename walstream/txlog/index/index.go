@@ -10,12 +10,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// anchorEvery is the minimum distance in bytes between two anchors of a database in one segment. It limits
-// how far a reader scans to reach a transaction.
+// anchorEvery is the minimum distance in bytes between two index entries (anchors) of a database in one
+// segment. It limits how far a reader scans to reach a transaction.
 const anchorEvery = 128 << 10
 
-// recentAnchors is the minimum number of a database's latest appended transactions that each get their own
-// anchor.
+// recentAnchors is how many of a database's latest transactions keep an individual index entry when the
+// list of such entries is shortened. The list grows to twice this length.
 const recentAnchors = 64
 
 // Index locates the transactions of each database. It lives in memory and is guarded by the log's lock.
@@ -26,18 +26,18 @@ type Index struct {
 	Moves uint64
 
 	dbs   map[string]*State
-	spans map[uint64]map[string]*format.Span // by segment
+	spans map[uint64]map[string]*format.Span // keyed by segment number, then by database name
 }
 
 // State is the index's record of one database. Other packages must treat its fields as read-only.
 type State struct {
 	Name    string
-	Base    walstream.Header   // Post is the position before the oldest transaction kept; Kind may be 0
+	Base    walstream.Header   // Base.Post is the position before the oldest retained transaction; Kind may be 0.
 	BaseAt  format.Location    // records before this location are ignored
 	Last    walstream.Header   // header of the last transaction; Kind is 0 if there is none
-	End     format.Location    // end of the database's last effective frame
-	Voids   []format.Interval  // copy-on-write, so readers can retain the slice
-	Line    uint64             // incremented by each void or rebase, which invalidates readers' views
+	End     format.Location    // end of the last frame that changed the database's log
+	Voids   []format.Interval  // ranges of discarded records; copy-on-write, so readers can retain the slice
+	Line    uint64             // incremented by each Void or Rebase, so that readers notice the changed history
 	Durable walstream.Position // position covered by the last completed sync
 	pending walstream.Position // position covered by the sync in progress
 	recent  []format.Anchor    // anchors of the latest transactions, since most readers are near the end
@@ -64,8 +64,8 @@ func (x *Index) Get(name string) *State { return x.dbs[name] }
 // All iterates over all databases in unspecified order.
 func (x *Index) All() iter.Seq[*State] { return maps.Values(x.dbs) }
 
-// Add indexes a complete transaction. Its first record is at start, and its last record extends from last
-// to end.
+// Add indexes a complete transaction. The transaction's first record is at the location start. Its final
+// record begins at last and ends at end.
 func (x *Index) Add(h *walstream.Header, start, last, end format.Location) {
 	st := x.dbs[h.Database]
 	if st == nil {
@@ -107,7 +107,8 @@ func (x *Index) span(seg uint64, name string) *format.Span {
 	return sp
 }
 
-// Rebase restarts a database's log at h.Post. Its records before at are ignored from then on.
+// Rebase restarts a database's log at h.Post. The base record occupies the range from at to end, and the
+// database's earlier records are ignored from then on.
 func (x *Index) Rebase(h *walstream.Header, at, end format.Location) {
 	x.Moves++
 	st := x.dbs[h.Database]
@@ -121,7 +122,8 @@ func (x *Index) Rebase(h *walstream.Header, at, end format.Location) {
 	st.Durable, st.pending = walstream.Position{}, walstream.Position{}
 }
 
-// Void applies a void frame that extends from at to end.
+// Void discards the transactions that the void frame v names, or the database's whole log if v.Forget is
+// set. The frame itself occupies the range from at to end.
 func (x *Index) Void(v *format.Void, at, end format.Location) {
 	x.Moves++
 	st := x.dbs[v.Database]
@@ -138,7 +140,7 @@ func (x *Index) Void(v *format.Void, at, end format.Location) {
 		x.dbs[v.Database] = st
 	}
 	x.prune(v.Database, v.From)
-	if v.From.Before(st.BaseAt) { // the transactions before the void have since been trimmed
+	if v.From.Before(st.BaseAt) { // the discarded range starts in a part of the log that has been trimmed
 		st.Base, st.BaseAt = v.Last, at
 		st.Base.Database = v.Database
 	}
@@ -201,7 +203,8 @@ func (x *Index) BaseAfterDrop(st *State, seg uint64, roster map[string]walstream
 			return sp.Straddle, no
 		}
 	}
-	// If a void starts before seg and ends in or after it, the roster's header is void too.
+	// If a discarded range starts before seg and ends in or after it, the header in the roster was discarded
+	// too.
 	var over *format.Interval
 	for i, v := range st.Voids {
 		if v.From.Before(edge) && !v.To.Before(edge) && (over == nil || v.From.Before(over.From)) {
@@ -227,8 +230,8 @@ func (x *Index) cutStraddle(name string, seg uint64) {
 	}
 }
 
-// Orphan makes a transaction whose first records were trimmed the database's new base. The transaction ends
-// at end.
+// Orphan handles a transaction whose first records were in a deleted segment. It cannot be read, so the
+// database's log starts after it. Its last record ends at the location end.
 func (x *Index) Orphan(h *walstream.Header, end format.Location) {
 	st := x.dbs[h.Database]
 	if st == nil {
@@ -272,7 +275,8 @@ func anchorBefore(anchors []format.Anchor, pos walstream.Position, limit int) (f
 	return anchors[i-1].At, true
 }
 
-// LastAnchor returns the latest anchor position for which within is true, or zero if there is none.
+// LastAnchor returns the latest indexed position of the database that satisfies the predicate within, or
+// zero if there is none.
 func (x *Index) LastAnchor(name string, within func(walstream.Position) bool) walstream.Position {
 	var best walstream.Position
 	for _, spans := range x.spans {
