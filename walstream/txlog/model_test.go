@@ -50,7 +50,7 @@ func (n *timeline) positions() []walstream.Position {
 
 var errBroken = errors.New("broken off")
 
-// After each of many random operations, the log must match an in-memory model.
+// TestModel checks that the log matches an in-memory model after each of many random operations.
 func TestModel(t *testing.T) {
 	seed := *seedFlag
 	if seed == 0 {
