@@ -25,8 +25,8 @@ func (c *Cluster) ArchiveVote() ArchiveVote {
 }
 
 // AwaitArchive blocks until this primary needs the archive voter for its syncs and the store is ready for
-// another write. The voter is needed when no other host responds, or when urgent is done, which the caller
-// uses if a host responds but does not accept the shipped commits.
+// another write. The voter is needed when no other host responds, or when the urgent context is done. The
+// caller cancels that context if a host responds but does not accept the shipped commits.
 func (c *Cluster) AwaitArchive(ctx, urgent context.Context) error {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -35,9 +35,9 @@ func (c *Cluster) AwaitArchive(ctx, urgent context.Context) error {
 	return t.archive.AwaitNeeded(ctx, urgent)
 }
 
-// HoldInArchive writes the result of [Archive.Held] to the archive voter's record together with the lease,
-// unless enough accepts what the record already holds. It returns the commits in the record. Every later
-// primary will have them.
+// HoldInArchive writes the commits that [Archive.Held] returns to the archive voter's record, and renews
+// the lease in the same write. It skips the write if the enough callback returns true for the commits
+// already there. It returns the commits in the record. Every later primary will have them.
 func (c *Cluster) HoldInArchive(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error) {
 	t, err := c.currentTerm()
 	if err != nil {

@@ -88,7 +88,8 @@ func (s *partitionedStore) Replace(ctx context.Context, key, version string, con
 	return version, err
 }
 
-// hold writes this node's log to the archive voter, and reports whether the voter then holds pos.
+// hold writes this node's log to the archive voter's record, and reports whether the record then includes
+// pos.
 func (m *memData) hold(ctx context.Context, db string, pos state.Position) bool {
 	urgent, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

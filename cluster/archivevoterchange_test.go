@@ -221,7 +221,7 @@ func TestArchiveVoteAfterUpgrade(t *testing.T) {
 	refused(second)
 	first.kill()
 	first.start()
-	refused(first) // even right after a start, before it knows the members
+	refused(first) // also right after a restart, before the node has loaded the member list
 	second.kill()
 	second.start()
 	w.eventually("the archive is wanted", func() bool { return first.c.SetArchiveVotes(timeoutCtx(t), true) == nil })
@@ -265,7 +265,7 @@ func TestArchiveWaitsForBothHosts(t *testing.T) {
 		}
 	}
 	w.eventually("three hosts vote, and no archive", voters(3))
-	// delays adding the archive voter until the hosts are marked as lagging
+	// A slow store delays adding the archive voter until the hosts are marked as lagging.
 	st.Inject(store.Fault{Delay: 300 * time.Millisecond})
 	third.kill()
 	w.eventually("it is removed", func() bool { p := w.currentPrimary(); return p != nil && removed(p.c.Remove(timeoutCtx(t), "n3")) })

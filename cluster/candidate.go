@@ -24,15 +24,17 @@ type candidate struct {
 	c        *Cluster
 	data     Data
 	epoch    uint64
-	raftTerm uint64     // the Raft term in which it leads
+	raftTerm uint64     // the Raft term in which this node is the leader
 	timeline state.Line // the timeline when the candidacy was committed
 	voters   []string
 	previous state.Primary // the previous primary
 
-	record     state.Failover // filled in as the promotion proceeds
-	selfFenced chan struct{}  // closed once this node has reported its own positions, so its databases are fenced
-	chosen     bool           // the previous primary handed over to this node
-	stopped    time.Time      // when writes stopped; zero if unknown
+	record state.Failover // filled in as the promotion proceeds
+	// selfFenced is closed once this node has reported its own positions, which implies that its databases
+	// reject writes.
+	selfFenced chan struct{}
+	chosen     bool      // the previous primary chose this node in a switchover
+	stopped    time.Time // when writes stopped; zero if unknown
 }
 
 // beginCandidacy commits a candidacy, which assigns the next epoch. Afterwards the local state contains all
@@ -42,8 +44,8 @@ func (c *Cluster) beginCandidacy(ctx context.Context, data Data) (*candidate, er
 	if err := c.Raft.VerifyLeader(ctx); err != nil {
 		return nil, fmt.Errorf("stand for primary: %w", err)
 	}
-	// Read the Raft term before committing. It may then be lower than the term in which the command commits,
-	// which makes the lease invalid, but it is never higher.
+	// Read the Raft term before committing the candidacy. The value may then be lower than the term of the
+	// commit, which only makes the lease invalid. It is never higher.
 	term := c.Raft.Status().Term
 	elected, was := time.Now(), c.State().Primary
 	epoch, err := c.Apply(ctx, state.Command{Candidacy: &state.Candidacy{Node: c.Self(), Floor: c.floor()}})
@@ -53,7 +55,8 @@ func (c *Cluster) beginCandidacy(ctx context.Context, data Data) (*candidate, er
 	c.Confirm(member.Progress{Epoch: epoch})
 	d := &candidate{c: c, data: data, epoch: epoch, raftTerm: term, timeline: c.State().Line(), voters: c.Voters(),
 		selfFenced: make(chan struct{})}
-	if now := c.State().Primary; now.Epoch > was.Epoch { // Raft had not applied that promotion before the candidacy
+	// a promotion was applied while the candidacy was being committed
+	if now := c.State().Primary; now.Epoch > was.Epoch {
 		was = now
 	}
 	d.previous = was
@@ -64,8 +67,8 @@ func (c *Cluster) beginCandidacy(ctx context.Context, data Data) (*candidate, er
 }
 
 // plan collects the voters' positions and returns the position from which each database continues. If
-// another node is a better candidate, plan transfers leadership and returns errHandedOver. answered reports
-// whether a quorum responded, in which case no primary of a lower epoch can write any more.
+// another node is a better candidate, plan transfers leadership and returns errHandedOver. The result
+// answered is true if a quorum responded, in which case no primary of a lower epoch can write any more.
 func (d *candidate) plan(ctx context.Context) (targets map[string]promote.Target, answered bool, err error) {
 	answers, err := d.collectPositions(ctx)
 	if err != nil {
@@ -106,8 +109,8 @@ type handOver struct {
 	epoch uint64
 }
 
-// failedHandOvers returns the nodes that recently received a candidacy from this node and did not become
-// primary. Something other than their logs, such as a damaged file, prevents their promotion.
+// failedHandOvers returns the nodes that received a candidacy from this node within handOverBackoff and
+// have not become primary since. Such a node may be unable to, for example because of a damaged file.
 func (c *Cluster) failedHandOvers() (nodes []string) {
 	terms := c.State().History
 	for id, h := range c.handOvers {
@@ -119,10 +122,12 @@ func (c *Cluster) failedHandOvers() (nodes []string) {
 	return nodes
 }
 
-// collectPositions requests positions until a quorum that includes this node has responded, then waits a
-// short grace period for the other voters, which may be further ahead. If only the previous primary is
-// outstanding, the grace period counts from the first request, because it could respond while the others
-// waited for its lease to expire. Finally awaitLastPrimary decides whether to wait longer for that node.
+// collectPositions requests positions until a quorum that includes this node has responded. It then waits a
+// short grace period for the other hosts, which may be further ahead. Finally awaitLastPrimary decides
+// whether to wait longer for the previous primary.
+//
+// If only the previous primary has not responded, the grace period counts from the first request. That node
+// had time to respond while the others waited for its lease to expire.
 func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -134,11 +139,12 @@ func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, err
 	}
 	var (
 		answers []promote.Answer
-		// voters with neither a response nor an error so far
-		pending     = slices.DeleteFunc(slices.Clone(d.voters), archivevoter.Is)
-		grace       <-chan time.Time
-		asked       = time.Now()
-		gracePeriod = d.c.config.Timing.Renewal / 2 // not the current level's: a higher level must not delay a failover
+		// Voters, except the archive voter, with neither a response nor an error yet.
+		pending = slices.DeleteFunc(slices.Clone(d.voters), archivevoter.Is)
+		grace   <-chan time.Time
+		asked   = time.Now()
+		// Use the configured interval, so that a raised timing level does not lengthen the grace period.
+		gracePeriod = d.c.config.Timing.Renewal / 2
 		timeout     = time.After(d.c.Patience())
 	)
 	for {
@@ -211,7 +217,7 @@ func (d *candidate) requestPositions(ctx context.Context, node string) (promote.
 	case node == d.c.Self():
 		answer, err := d.c.answerPosition(ctx, request, d.c.SoleVoter())
 		if err == nil {
-			close(d.selfFenced) // safe: a successful request is not repeated
+			close(d.selfFenced) // runs only once, because a successful request is not repeated
 		}
 		return answer, err
 	case archivevoter.Is(node):
@@ -240,7 +246,8 @@ func (d *candidate) requestPositions(ctx context.Context, node string) (promote.
 type positionRequest struct {
 	Epoch uint64     `json:"epoch"`
 	Line  state.Line `json:"line"`
-	// Recovered is the epoch of the recovery that the candidate continues from. Earlier versions omit it.
+	// Recovered is the epoch of the last quorum-loss recovery in the candidate's state, or zero if there was
+	// none. Older versions omit the field.
 	Recovered *uint64 `json:"recovered,omitempty"`
 }
 
@@ -249,13 +256,13 @@ type positionRequest struct {
 type positionResponse struct {
 	promote.Answer
 	Promised uint64 `json:"promised"`
-	// Recovery, if set, also rejects the request: the voter continues from this recovery, and the candidate
-	// does not.
+	// Recovery, if set, also means rejection. It describes a quorum-loss recovery that the voter's cluster went
+	// through without the candidate.
 	Recovery *state.Recovery `json:"recovery,omitempty"`
 }
 
-// answerPosition handles a position request on a voter. It waits until earlier promises have expired, and
-// makes its promise for the new epoch durable before it reads the positions.
+// answerPosition handles a position request on a voter. It waits until its promises to earlier primaries
+// have expired. It then durably promises to reject lower epochs, and only afterwards reads the positions.
 func (c *Cluster) answerPosition(ctx context.Context, r positionRequest, alone bool) (promote.Answer, error) {
 	data := c.currentData()
 	if data == nil {
@@ -272,7 +279,7 @@ func (c *Cluster) answerPosition(ctx context.Context, r positionRequest, alone b
 		Full: c.diskFull()}, nil
 }
 
-// candidates converts the voters' responses to entries of the failover record.
+// candidates converts the voters' responses, except a witness's, to entries of the failover record.
 func (d *candidate) candidates(answers []promote.Answer) []state.Candidate {
 	differs := map[string]bool{}
 	for _, a := range answers {

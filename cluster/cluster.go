@@ -29,7 +29,7 @@ type Cluster struct {
 	lock     *identity.Lock
 	identity *identity.Identity // used only by the goroutine that calls Open, Bootstrap, Join and Found
 
-	rejoinPeers []string // set by Open
+	rejoinPeers []string // set by Open; non-nil if a recovery dropped this node and it must rejoin
 	contacts    *succession.Contacts
 	handOvers   map[string]handOver // the last hand-over to each node, by ID; used only by Run's goroutine
 	delayed     delays
@@ -44,12 +44,14 @@ type Cluster struct {
 	succession     *succession.Succession
 	adaptive       *adaptive.Controller
 
-	mu         sync.Mutex
-	role       Role             // guarded by mu
-	data       Data             // the argument of Run, nil when Run is not active; guarded by mu
-	current    *primary         // set while Data.RunPrimary runs; guarded by mu
-	awaited    *lastPrimaryWait // set while a candidate waits for the last primary; guarded by mu
-	epochFloor uint64           // highest epoch that a voter reported having promised to another candidate; guarded by mu
+	mu      sync.Mutex
+	role    Role             // guarded by mu
+	data    Data             // the argument of Run, nil when Run is not active; guarded by mu
+	current *primary         // set while Data.RunPrimary runs; guarded by mu
+	awaited *lastPrimaryWait // set while a candidate waits for the last primary; guarded by mu
+	// epochFloor is the highest epoch that a voter reported having promised to another candidate. Guarded by
+	// mu.
+	epochFloor uint64
 }
 
 // Open locks the data directory. If another process holds the lock, the error names it. If the directory
@@ -133,13 +135,13 @@ func (c *Cluster) start(ctx context.Context, create bool) error {
 		return err
 	}
 	c.archive.Speak()
-	if err := c.voter.StoreRecord(c.Timing().Lease); err != nil { // retried in Run
+	if err := c.voter.StoreRecord(c.Timing().Lease); err != nil { // Run retries the write
 		c.logger.Warn("record the configured lease", "error", err)
 	}
 	c.registerHandlers()
 	c.Serve()
 	if c.Fresh() {
-		c.joining.TakePart() // a new identity cannot have been cloned
+		c.joining.TakePart() // a new node has no copy running elsewhere, so it may vote at once
 		return nil
 	}
 	if c.joining.Greet(ctx); c.Removal() != nil {
@@ -196,8 +198,8 @@ func (c *Cluster) currentData() Data {
 	return c.data
 }
 
-// abstains reports whether this node declines promotion for now, either because [Data] says so or because
-// Run has not started.
+// abstains reports whether this node declines promotion for now, either because [Data.NoPromote] returns
+// true or because Run is not active.
 func (c *Cluster) abstains() bool {
 	data := c.currentData()
 	return data == nil || data.NoPromote()
@@ -225,8 +227,8 @@ func (c *Cluster) currentTerm() (*primary, error) {
 	return c.current, nil
 }
 
-// setRole is the only function that changes the role. It logs the change, calls Config.Observe and
-// announces the role by gossip.
+// setRole is the only function that changes the role. It announces the role by gossip. If the role is new,
+// or is follower again, it also logs the change and calls Config.Observe.
 func (c *Cluster) setRole(role Role, epoch uint64, reason string) {
 	c.mu.Lock()
 	old := c.role

@@ -64,8 +64,8 @@ type testCluster struct {
 	nodes   []*node
 }
 
-// stableTiming is for tests that expect no failover. Its lease is long enough that a busy machine cannot
-// make it expire. Tests that wait for a lease to expire set their own timing.
+// stableTiming is for tests that expect no failover. Its lease is so long that it should not expire even on
+// a busy machine. Tests that wait for a lease to expire set their own timing.
 var stableTiming = cluster.Timing{
 	Timing: lease.Timing{Renewal: 100 * time.Millisecond, Lease: 30 * time.Second, Margin: time.Second},
 	Raft:   5 * time.Second,
@@ -73,8 +73,9 @@ var stableTiming = cluster.Timing{
 
 var hosts atomic.Uint32
 
-// newHost returns a loopback address that no other test uses. Outgoing connections do not use it as their
-// source, so a port on it is still free when a node restarts.
+// newHost returns a loopback address derived from the process ID and a counter, so that concurrent tests
+// are unlikely to share it. Outgoing connections do not use it as their source, so a port on it is still
+// free when a node restarts.
 func newHost() string {
 	pid := os.Getpid()
 	return fmt.Sprintf("127.%d.%d.%d", 1+pid>>8%250, pid%256, 1+hosts.Add(1)%250)
@@ -178,7 +179,7 @@ func (n *node) awaitRemoved() {
 		if !errors.Is(err, cluster.ErrRemoved) {
 			n.w.t.Errorf("%s ended with %v", n.name, err)
 		}
-		n.done <- nil // stop receives from done again
+		n.done <- nil // refill the channel, because node.stop also receives from it
 	case <-time.After(testTimeout):
 		n.w.t.Fatalf("%s has not noticed that it was removed", n.name)
 	}

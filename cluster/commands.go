@@ -11,10 +11,10 @@ import (
 
 // AddDatabase registers a database through the leader. The change is committed on return.
 //
-// If epoch is zero, it only registers the name. If epoch is that of this node's term and the term does not
-// include the database yet, the database also starts empty in that term. Its positions count from then on,
-// and any commits from earlier terms, on nodes that did not respond during the promotion, are off the
-// timeline. The error wraps ErrStaleEpoch if the term has ended.
+// If epoch is zero, AddDatabase only registers the name. Otherwise epoch must be that of this node's term
+// as primary, and the error wraps ErrStaleEpoch if that term has ended. If the term does not include the
+// database yet, the database starts empty in it. Commits from earlier terms, which nodes that missed the
+// promotion may hold, then count as diverged.
 func (c *Cluster) AddDatabase(ctx context.Context, name string, epoch uint64) error {
 	return c.Propose(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, Epoch: epoch}})
 }
@@ -41,8 +41,8 @@ func (c *Cluster) SetArchive(ctx context.Context, database string, progress json
 	return c.Propose(ctx, state.Command{Archive: &state.Archive{Database: database, Progress: progress}})
 }
 
-// RecordOpened adds to a failover record when the new primary unfenced its databases and first wrote. The
-// change is committed on return.
+// RecordOpened adds two times to a failover record: when the new primary opened its databases for writes,
+// and when it first wrote. The change is committed on return.
 func (c *Cluster) RecordOpened(ctx context.Context, o state.Opened) error {
 	o.Opened, o.Wrote = state.Wall(o.Opened), state.Wall(o.Wrote)
 	return c.Propose(ctx, state.Command{Opened: &o})
@@ -72,9 +72,9 @@ func (c *Cluster) EndTask(ctx context.Context, e state.EndTask) error {
 	return c.Propose(ctx, state.Command{EndTask: &e})
 }
 
-// NoteSent records how far this node has delivered changed rows to sinks in its term. On return the change
-// is committed and applied locally. Before the first such record, every member must confirm that it
-// supports the command, which would stop an older version.
+// NoteSent records how far this primary has delivered changed rows to sinks. On return the change is
+// committed and applied locally. A node of an older version would stop at the command, so every member must
+// confirm support before the first such record.
 func (c *Cluster) NoteSent(ctx context.Context, sent state.Sent) error {
 	if len(c.State().Sent) == 0 {
 		if err := c.EachKnows(ctx, methodSent); err != nil {

@@ -59,15 +59,17 @@ type Config struct {
 	// NoPromote advertises that this node declines to be primary. It should agree with [Data.NoPromote].
 	// Default false.
 	NoPromote bool
-	// Witness makes a new member a voter without databases, so its [Data] must have none. A member keeps the
-	// kind that it had when it joined. Default false.
+	// Witness makes a new member a voter without databases, so its [Data] must have none. An existing witness
+	// stays one without the setting, and [Open] rejects the setting for an existing member with databases.
+	// Default false.
 	Witness bool
-	// Lease, if set, is called in order whenever the deadline changes until which this node may write as
-	// primary of an epoch. The deadline is on CLOCK_BOOTTIME. For a sole voter it is the largest Duration, even
-	// after the term has ended, because no other node can become primary. A change of voters proceeds only
-	// after the call returns. Lease is called with locks held and must not block.
+	// Lease, if set, receives each new write deadline of this node as primary, in order. The deadline is on
+	// CLOCK_BOOTTIME. For a sole voter it is the largest Duration, even after the term has ended, because no
+	// other node can become primary. A change of voters proceeds only after the call returns. Lease is called
+	// with locks held and must not block.
 	Lease func(epoch uint64, deadline time.Duration)
-	// LeaseTiming is like Lease, and also receives the lease and margin that belong to the deadline. Default none.
+	// LeaseTiming is like Lease, but also receives the lease duration and margin from which the deadline was
+	// computed. Optional.
 	LeaseTiming func(epoch uint64, deadline time.Duration, timing lease.Timing)
 	// Archive lets the node's archive be the third voter of a two-host cluster. If it is nil, the archive
 	// cannot vote.

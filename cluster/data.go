@@ -51,10 +51,10 @@ type Data interface {
 	// durable on it, and it keeps up with the shipped commits. The member may be this node.
 	CaughtUp(node string) bool
 
-	// Expect makes the primary delay each sync, until release is called, until the commit is also durable on
-	// those of the given nodes that keep up. They then become CaughtUp and stay so. Without this, under
-	// continuous syncs, a node outside the quorum would almost never have every acknowledged commit. release
-	// may be called more than once.
+	// Expect helps the given nodes to become CaughtUp. Until release is called, each sync on the primary also
+	// waits for those of the nodes that keep up with replication. Without this, under continuous syncs, a node
+	// outside the quorum would almost never have every acknowledged commit. The release function may be called
+	// more than once.
 	Expect(nodes []string) (release func())
 
 	// NoPromote reports whether this node currently declines to be primary.
@@ -85,9 +85,9 @@ type PrimaryTerm struct {
 	// because another node may be primary.
 	Voters func() (ids []string, ok bool)
 	// Abandon permanently gives up the lease, even if databases are still writable, and reports whether it did.
-	// It does so only if another voter can take over. It is meant for databases that cannot be fenced because
-	// their disk fails or hangs: the guard deals with them, and the other nodes wait for the lease to expire.
-	// If Abandon is nil, the lease cannot be given up.
+	// It does so only if another voter can take over. It is meant for databases that cannot be closed to
+	// writers because their disk fails or hangs. The guard process then handles them, and the other nodes wait
+	// for the lease to expire. If Abandon is nil, the lease cannot be given up.
 	Abandon func(context.Context) bool
 	// Silent reports whether a node has been unresponsive for so long that callers should not wait for it.
 	Silent func(node string) bool
@@ -103,7 +103,8 @@ type FollowerTerm struct {
 	// the last primary was this node itself. The databases then stay fenced and readable.
 	Primary string
 	// Line is the timeline, including the primary's term. Commits in this node's log that are not on it have
-	// diverged. It is empty while unknown. A known timeline is never older than that of an earlier call.
+	// diverged. Line is empty while unknown. Otherwise it is never older than in an earlier call of
+	// [Data.Follow].
 	Line state.Line
 }
 
@@ -114,7 +115,7 @@ type Term = FollowerTerm
 type Lease = promise.Lease
 
 // SourceError is returned by [Data.Advance] if this node needs commits that another node has but cannot
-// serve, because that node opens its databases only as primary or follower. That node should become the
+// serve yet. That node can open its databases only as primary or follower, so it should become the
 // candidate instead.
 type SourceError struct {
 	Node string // ID of the node that has the commits

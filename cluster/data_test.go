@@ -25,12 +25,12 @@ type referee struct {
 	wg sync.WaitGroup // counts applications that outlive their killed node
 
 	mu     sync.Mutex
-	open   string                      // the node that may write; guarded by mu
+	open   string                      // name of the node that may write; guarded by mu
 	epochs map[uint64]string           // the primary of each epoch; guarded by mu
-	acked  map[string][]state.Position // by database; guarded by mu
+	acked  map[string][]state.Position // acknowledged commits, by database; guarded by mu
 
-	openEpoch uint64                   // the epoch in which open may write; guarded by mu
-	deadlines map[uint64]time.Duration // by epoch, if its primary has a guard; guarded by mu
+	openEpoch uint64                   // the epoch of the node that may write; guarded by mu
+	deadlines map[uint64]time.Duration // last published write deadline, by epoch; guarded by mu
 }
 
 func newReferee(t *testing.T) *referee {
@@ -105,7 +105,7 @@ func (r *referee) ackedCount(db string) int {
 // disk holds the state that survives a node's crash.
 type disk struct {
 	mu     sync.Mutex
-	logs   map[string][]state.Position // by database, in order; guarded by mu
+	logs   map[string][]state.Position // commit positions in order, by database; guarded by mu
 	newest uint64                      // epoch of the newest term followed; guarded by mu
 }
 
@@ -132,7 +132,7 @@ type memData struct {
 	referee *referee
 
 	mu         sync.Mutex
-	promised   uint64          // lower epochs are rejected; guarded by mu
+	promised   uint64          // commits of lower epochs are rejected; guarded by mu
 	caughtUp   map[string]bool // whether each member accepted the last commit; guarded by mu
 	noPromote  bool            // guarded by mu
 	full       bool            // a disk is full; guarded by mu
@@ -332,8 +332,8 @@ func (m *memData) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) error {
 	return m.fence(r)
 }
 
-// fence ends a term. If zombie is set, it can fail, and the application may then write until the lease
-// expires.
+// fence closes the databases to writers at the end of a term. If zombie is set, it fails unless this node
+// is the sole voter or has handed over. The application may then write until the lease expires.
 func (m *memData) fence(r cluster.PrimaryTerm) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -7,7 +7,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/joining"
 )
 
-// A live cluster must eventually fail over, however often its candidate is rejected.
+// Repeated election attempts are delayed for at most joining.NoticeTime. After a long pause, they are
+// delayed again.
 func TestElectionDelayIsBounded(t *testing.T) {
 	var d delays
 	start := time.Now()

@@ -13,8 +13,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// A candidate must never adopt the epoch of a recovery that dropped it: its commits would then supersede
-// those of the recovered cluster, in the archive too. This file has both sides of that rule.
+// A quorum-loss recovery continues the cluster on one node, in a much higher epoch, and drops the other
+// members. A dropped candidate must never adopt that epoch: its commits would then supersede those of the
+// recovered cluster, in the archive too. This file enforces the rule on voters and on candidates.
 
 // ArchivedRecovery is a recovery that was run on another node of this cluster and is recorded in the
 // archive.
@@ -45,11 +46,13 @@ func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionRespon
 	case r.Recovered != nil || !c.Dropped(from) || c.IsVoter(from):
 		return nil, nil
 	case c.delayed.within(from, time.Now()):
-		// The only rejection that an older version understands is a higher promise. Reporting the lowest such epoch
-		// makes it campaign again without adopting this cluster's epoch, until this cluster's primary drops it.
+		// The candidate runs an older version, which understands only one rejection: "a higher epoch is promised".
+		// Report the lowest such epoch. The candidate then campaigns again without adopting this cluster's epoch,
+		// until this cluster's primary notifies it of the recovery.
 		return &positionResponse{Promised: r.Epoch + 1}, nil
 	}
-	// The candidate was not dropped in time, so its cluster is probably alive and needs its failover.
+	// The candidate still campaigns after joining.NoticeTime, so its cluster is probably alive. Return a plain
+	// error, which lets its failover proceed without this voter.
 	return nil, fmt.Errorf("answer position in epoch %d: %w", r.Epoch, member.ErrDropped)
 }
 
@@ -62,8 +65,8 @@ func (d *candidate) checkRecovered(ctx context.Context, node string, answer posi
 	case answer.Recovery != nil:
 		end = c.joining.Rejoin(context.WithoutCancel(ctx), *answer.Recovery, c.HostPort(node))
 	case state.FromRecovery(answer.Promised, d.epoch):
-		// The voter runs an earlier version, which does not report when it was recovered. Its primary
-		// drops this node shortly, unless this cluster is alive.
+		// The voter runs an older version, which does not report when it was recovered. Delay the election, because
+		// the recovered primary will soon make this node rejoin, unless this cluster has stayed alive.
 		end = c.joining.Interrupted() && c.delayed.within(node, time.Now())
 	default:
 		return nil
@@ -81,7 +84,7 @@ type delays struct {
 	byNode map[string]delay // guarded by mu
 }
 
-// delay is the time span of a series of election attempts.
+// delay holds the times of the first and the latest attempt in a series of election attempts.
 type delay struct{ first, last time.Time }
 
 // within records an attempt that involves a node, and reports whether the present series of attempts is

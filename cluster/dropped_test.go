@@ -59,7 +59,8 @@ func rejoin(w *testCluster, recovered *node, old []*node) {
 	w.awaitVoters(3)
 }
 
-// neverPrimary fails the test if one of the nodes became primary since startTogether.
+// neverPrimary fails the test if a node in old has become primary since startTogether returned the counts
+// in before.
 func neverPrimary(t *testing.T, old []*node, before []int) {
 	t.Helper()
 	for i, n := range old {
@@ -78,9 +79,9 @@ func startTogether(old []*node) (terms []int) {
 	return terms
 }
 
-// Two dropped nodes, a quorum of the old configuration, start together. They join the recovered node without
-// electing a primary. Afterwards the recovered node follows either of them, even when a restart takes its
-// state back to the snapshot in which they are dropped.
+// Two nodes that a recovery dropped start together. Although they are a quorum of the old configuration,
+// they must join the recovered node without electing a primary. The recovered node must later accept one of
+// them as primary, even after it restarts from a snapshot that lists them as dropped.
 func TestDroppedNodesReturnTogether(t *testing.T) {
 	t.Parallel()
 	w, recovered, old := splitByRecovery(t, nil)
@@ -97,8 +98,9 @@ func TestDroppedNodesReturnTogether(t *testing.T) {
 	})
 }
 
-// The recovered node is down, so only the archive reports the recovery. The dropped nodes wait, also after a
-// restart without the archive. A second recovery on one of them then starts above the first.
+// The recovered node is down, so only the archive reports the recovery. The dropped nodes must not elect a
+// primary, even after a restart with the archive unreachable. A second recovery, on one of them, must get a
+// higher epoch than the first.
 func TestDroppedNodesLearnFromArchive(t *testing.T) {
 	t.Parallel()
 	var archived atomic.Pointer[cluster.ArchivedRecovery] // nil: the archive is unreachable

@@ -102,8 +102,8 @@ func TestLeaseLost(t *testing.T) {
 		})
 	}
 	w.eventually(old.name+" is not primary any more", func() bool { return old.c.Role() != cluster.RolePrimary })
-	// Two of the three nodes ignore remote renewals, so only one of them can hold a lease, with its own promise
-	// and the old primary's.
+	// The other two nodes now ignore incoming renewals, so the old primary cannot get a quorum. Either of them
+	// still can, with its own grant and the old primary's.
 	next := w.primary()
 	if next == old {
 		t.Errorf("%s holds a lease without any promise but its own", old.name)
@@ -111,8 +111,9 @@ func TestLeaseLost(t *testing.T) {
 	w.checkAcked(next)
 }
 
-// TestReelectedGoesOn checks that a primary that loses Raft leadership and regains it before it has fenced
-// its databases becomes the next primary. The interim leader could have just resumed and be far behind.
+// TestReelectedGoesOn checks that a primary becomes the next primary if it loses Raft leadership and
+// regains it before it has closed its databases. Handing leadership back would be risky, because the
+// interim leader could be far behind.
 func TestReelectedGoesOn(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") != "1" {
 		t.Skip("it may take minutes until both were elected in turn: LSNODE_LONG=1")
@@ -131,7 +132,7 @@ func TestReelectedGoesOn(t *testing.T) {
 		w.eventually(next.name+" leads", func() bool {
 			for _, n := range w.others(next) { // the third node may have been elected meanwhile
 				if n.c.Leader() == n.id {
-					// it may be campaigning already
+					// Ignore the error: the node may be campaigning already.
 					_ = n.c.Call(timeoutCtx(t), next.id, "cluster.campaign", struct{}{}, nil)
 				}
 			}
@@ -182,7 +183,7 @@ func TestSourceLeads(t *testing.T) {
 	source := w.nodes[len(w.nodes)-1] // not the node that Raft prefers in a tie
 	w.eventually("the last one is primary", func() bool {
 		if now := w.primary(); now != source {
-			_ = now.c.Switchover(timeoutCtx(t), source.name) // it may not have caught up yet
+			_ = now.c.Switchover(timeoutCtx(t), source.name) // may fail until the target has caught up
 		}
 		return source.c.Role() == cluster.RolePrimary
 	})
@@ -253,7 +254,7 @@ func TestPreferredButBroken(t *testing.T) {
 	w.awaitVoters(3)
 	broken := w.nodes[2]
 	for w.primary() == broken {
-		_ = broken.c.Switchover(timeoutCtx(t), "n1") // it may not have caught up yet
+		_ = broken.c.Switchover(timeoutCtx(t), "n1") // may fail until the target has caught up
 	}
 	broken.data.mu.Lock()
 	broken.data.advanceErr = errors.New("disk full")

@@ -46,7 +46,7 @@ type founders struct {
 	log    logtest.Log // shared by all nodes
 }
 
-// startNode opens a node at a free address, and bootstraps or joins as Found decides.
+// startNode opens a node at a free address, and bootstraps or joins as Cluster.Found decides.
 func (f *founders) startNode(ctx context.Context, name string) (c *cluster.Cluster, begun bool, err error) {
 	host := newHost() // a separate address, so that no other node can take the port meanwhile
 	listener, err := net.Listen("tcp", host+":0")

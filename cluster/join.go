@@ -10,10 +10,10 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// Found decides which of expect identically configured nodes bootstraps the cluster. If begin is true, the
-// caller should call [Cluster.Bootstrap], and otherwise [Cluster.Join]. Found retries until the decision is
-// made or ctx is done. All nodes need the token, the same value of expect, and peers through which they
-// find each other.
+// Found decides which of several identically configured nodes bootstraps the cluster; expect is their
+// number. If begin is true, the caller should call [Cluster.Bootstrap], and otherwise [Cluster.Join]. Found
+// retries until the decision is made or ctx is done. All nodes need the token, the same value of expect,
+// and peers through which they find each other.
 func (c *Cluster) Found(ctx context.Context, peers []string, expect int) (begin bool, err error) {
 	if !c.Fresh() {
 		return false, fmt.Errorf("found cluster: %w: %s", member.ErrNotFresh, c.ID())
@@ -25,7 +25,7 @@ func (c *Cluster) Found(ctx context.Context, peers []string, expect int) (begin 
 		return false, fmt.Errorf("found cluster: %w", err)
 	}
 	if c.Raft.HasState() && c.SoleVoter() {
-		return true, nil // it started bootstrapping before a crash
+		return true, nil // this node started bootstrapping before a crash
 	}
 	return c.founding.Run(ctx, peers)
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// In a cluster that is fixed at wan, a new member with lan is rejected, and one without a setting adopts wan and
-// keeps it over a restart.
+// In a cluster with --timing wan, a new member with --timing lan is rejected. A new member with automatic
+// timing adopts wan and keeps it across a restart.
 func TestJoinFixedTiming(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t)

@@ -14,7 +14,7 @@ import (
 // lastPrimaryWait describes a local candidate's wait for the last primary's positions.
 type lastPrimaryWait struct {
 	node       string // the last primary's ID
-	indefinite bool   // only it may have its newest commits, so the wait has no timeout
+	indefinite bool   // no timeout, because the other nodes may lack the last primary's newest commits
 	cancel     context.CancelFunc
 }
 
@@ -46,9 +46,9 @@ func (c *Cluster) setAwaited(a *lastPrimaryWait) {
 	c.Notify()
 }
 
-// awaitLastPrimary waits for the last primary's response and adds it to answers, if this node has not heard
-// from that primary during its term. That happens, for example, when this host restarts first after a power
-// failure.
+// awaitLastPrimary waits for the last primary's response and adds it to answers. It waits only if that
+// primary is still a voter and this process never heard from it during its term. That happens, for example,
+// when this host restarts first after a power failure.
 //
 // If the responding replicas form a quorum, one of them followed the last primary for as long as it wrote,
 // so the wait is limited to a few seconds. If the quorum depends on a witness, the last primary may have

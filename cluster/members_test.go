@@ -84,7 +84,7 @@ func TestSecondVoterComesWithThird(t *testing.T) {
 		t.Errorf("%d voters with two members", got)
 	}
 	replica := w.add("replica", func(c *cluster.Config) { c.Nonvoter = true })
-	replica.start(n2.c.Address()) // through a follower
+	replica.start(n2.c.Address()) // join through a follower
 	w.eventually("the replica has caught up", func() bool { return n1.data.CaughtUp(replica.c.Self()) })
 	w.primary()
 	if got := len(n1.c.Voters()); got != 1 {
@@ -319,7 +319,7 @@ func TestCopiedDataDir(t *testing.T) {
 		if !errors.Is(err, cluster.ErrTwin) || !strings.Contains(err.Error(), original.c.Address()) {
 			t.Errorf("the copy ends with %v", err)
 		}
-		clone.done <- nil // stop receives from done again
+		clone.done <- nil // refill the channel, because node.stop also receives from it
 	case <-time.After(testTimeout):
 		t.Fatal("the copy goes on")
 	}
@@ -333,7 +333,8 @@ func TestCopiedDataDir(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// A clone is rejected before it votes or promises, even when there is no leader.
+// A node started from a copy of a running member's data directory exits with ErrTwin, even after the leader
+// has been killed.
 func TestCopyIsRefusedWithoutLeader(t *testing.T) {
 	t.Parallel()
 	w := startThree(t)
@@ -355,7 +356,7 @@ func TestCopyIsRefusedWithoutLeader(t *testing.T) {
 		if !errors.Is(err, cluster.ErrTwin) {
 			t.Errorf("the copy ends with %v", err)
 		}
-		clone.done <- nil // stop receives from done again
+		clone.done <- nil // refill the channel, because node.stop also receives from it
 	case <-time.After(testTimeout):
 		t.Error("the copy goes on")
 	}

@@ -15,8 +15,8 @@ const (
 	methodPrepare    = "cluster.prepare"    // primary to the target of a switchover
 	methodRemove     = "cluster.remove"     // to the leader; other nodes forward it
 	methodSwitchover = "cluster.switchover" // to the leader; other nodes forward it
-	methodTasks      = "cluster.tasks"      // feature probe: supports tasks
-	methodSent       = "cluster.sent"       // feature probe: supports state.Sent
+	methodTasks      = "cluster.tasks"      // succeeds if the node's version supports task commands
+	methodSent       = "cluster.sent"       // succeeds if the node's version supports state.Sent
 	methodRemoved    = "cluster.removed"    // leader to a removed node
 )
 
@@ -49,7 +49,7 @@ func (c *Cluster) registerVoterHandlers() {
 				return renewResponse{}, err
 			}
 			c.contacts.Hear(from, time.Now())
-			// the sender is primary, not just a candidate
+			// Candidates renew too. Count the sender as followed only if it has been promoted.
 			if was := c.State().Primary; was.Node == from && was.Epoch == r.Epoch {
 				c.contacts.Follow(was)
 			}

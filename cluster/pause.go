@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// pausedTransferInterval is how often a leader that a pause bars from promotion tries to transfer
-// leadership.
+// pausedTransferInterval is how often a Raft leader tries to transfer leadership while paused failover
+// prevents its own promotion.
 const pausedTransferInterval = time.Second
 
 // Pause disables automatic failover until [Cluster.Resume]: only the last primary can be promoted.
@@ -37,9 +37,9 @@ func (c *Cluster) setPause(ctx context.Context, p *state.Pause) error {
 	return nil
 }
 
-// leadWhilePaused runs while this node is the Raft leader but a pause bars it from promotion. It transfers
-// leadership to the switchover target or the last primary as soon as one responds. It returns after the
-// transfer, or when this node may be promoted.
+// leadWhilePaused runs while this node is the Raft leader but paused failover prevents its promotion. It
+// transfers leadership to the switchover target or the last primary as soon as one responds. It returns
+// after the transfer, when this node may be promoted, or when ctx is done.
 func (c *Cluster) leadWhilePaused(ctx context.Context, epoch uint64) error {
 	s := c.State()
 	c.setRole(RoleFenced, epoch, "paused: only "+c.NameOf(s.Primary.Node)+" may be primary")
@@ -96,7 +96,7 @@ func (c *Cluster) allowDuringPause(ctx context.Context, target string) (undo fun
 	}, nil
 }
 
-// barred returns the voters that a pause bars from promotion.
+// barred returns the voters that may not be promoted because failover is paused.
 func (c *Cluster) barred(voters []string) []string {
 	return slices.DeleteFunc(slices.Clone(voters), c.State().MayBePrimary)
 }

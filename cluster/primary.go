@@ -39,8 +39,8 @@ type primary struct {
 	raftTerm uint64
 	keeper   *promise.Keeper
 	timing   *adaptive.Term
-	stopped  time.Time // see PrimaryTerm.Stopped
-	chosen   bool      // see PrimaryTerm.Chosen
+	stopped  time.Time // when writes stopped on the previous primary; zero if unknown
+	chosen   bool      // the previous primary chose this node in a switchover
 	switches chan *switchRequest
 
 	voters       *reconfig.Voters
@@ -57,9 +57,9 @@ type switchRequest struct {
 	done   chan error      // buffered; receives nil once the target has all commits and leadership was transferred
 }
 
-// run serves as primary until the lease or leadership is lost, the node stops, or a switchover succeeds. It
-// returns the switchover that ended the term, if any, and the cause. A non-nil final error means that some
-// databases are not fenced.
+// run serves as primary until the term ends, for example because the lease or leadership is lost, the node
+// stops, or a switchover succeeds. It returns the switchover that ended the term, if any, and the cause. A
+// non-nil last result means that some databases may still be writable.
 func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *switchRequest, cause, _ error) {
 	ctx, finish := context.WithCancelCause(ctx)
 	t.voters.Within(ctx)
@@ -74,8 +74,8 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 			t.c.adaptive.Deposed(delay)
 		}
 		if t.c.SoleVoter() {
-			// A sole voter leaves its databases unfenced, so it must not gain other voters at the same moment. Wait for
-			// a membership change in progress. No new one can start, because ctx is done.
+			// A sole voter leaves its databases writable when its term ends, so it must not gain other voters at the
+			// same moment. Wait for any membership change in progress. No new one can start, because ctx is done.
 			defer t.voters.Settle()()
 		}
 		end(context.Cause(ctx))
@@ -111,7 +111,8 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 	return switched, context.Cause(ctx), err
 }
 
-// abandon implements [PrimaryTerm].Abandon.
+// abandon ends the term and gives up the lease if another voting host is reachable and willing to take
+// over. It reports whether it did. It implements [PrimaryTerm].Abandon.
 func (t *primary) abandon(ctx context.Context) bool {
 	for _, v := range t.c.VotingHosts() {
 		if v != t.c.Self() && t.keeper.Fresh(v) && t.c.succession.Willing(ctx, v) {
@@ -153,7 +154,8 @@ func (t *primary) handover(ctx context.Context, s *switchRequest) error {
 	return nil
 }
 
-// GoBeyond implements [joining.Primary].
+// GoBeyond raises the cluster's epoch counter to at least epoch and ends this term, so that the next term
+// has a higher epoch. It always returns an error. It implements [joining.Primary].
 func (t *primary) GoBeyond(ctx context.Context, epoch uint64) error {
 	if _, err := t.c.Apply(ctx, state.Command{RaiseEpoch: &state.RaiseEpoch{Floor: epoch}}); err != nil {
 		return err
@@ -164,8 +166,8 @@ func (t *primary) GoBeyond(ctx context.Context, epoch uint64) error {
 	return member.ErrNoPrimary
 }
 
-// GoBeyond ends this node's term, if it has one, so that the next term's epoch exceeds an epoch that a node
-// reached outside this cluster. It always returns an error.
+// GoBeyond ends this node's term as primary, if it has one, and makes the next term's epoch exceed the
+// given one. It is used when a node reached that epoch outside this cluster. It always returns an error.
 func (c *Cluster) GoBeyond(ctx context.Context, epoch uint64) error {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -183,7 +185,7 @@ func (t *primary) Voters() *reconfig.Voters { return t.voters }
 // primaries gives package joining access to this node's term and to its last contact with the primary.
 type primaries struct{ c *Cluster }
 
-// Current implements [joining.Primaries].
+// Current returns this node's term as primary, or ErrNoPrimary. It implements [joining.Primaries].
 func (t primaries) Current() (joining.Primary, error) {
 	own, err := t.c.currentTerm()
 	if err != nil {
@@ -192,7 +194,8 @@ func (t primaries) Current() (joining.Primary, error) {
 	return own, nil
 }
 
-// Heard implements [joining.Primaries].
+// Heard returns when the primary was last heard from, or the current time if this node is primary with a
+// valid lease. It implements [joining.Primaries].
 func (t primaries) Heard(s *state.State) time.Time {
 	if own, err := t.c.currentTerm(); err == nil && own.keeper.Until() > clock.Now() {
 		return time.Now()

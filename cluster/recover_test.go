@@ -9,7 +9,7 @@ import (
 )
 
 // If a node is recovered by mistake while the majority is alive, the majority continues and the node
-// rejoins it with its existing data. No commit that the majority acknowledged is lost.
+// rejoins it with its existing data directory. No commit that the majority acknowledged is lost.
 func TestRecoveredBesideAMajority(t *testing.T) {
 	t.Parallel()
 	w := startThree(t)

@@ -16,32 +16,33 @@ import (
 type renewRequest struct {
 	Epoch uint64        `json:"epoch"`
 	Lease time.Duration `json:"lease"`
-	// Shorter means that the primary accepts a shorter lease. Older binaries ignore the response and credit all of
-	// Lease, so a voter must grant all of it or refuse.
+	// Shorter means that the primary accepts a lease shorter than it requested. Older binaries do not set it:
+	// they ignore the response and assume the full Lease, so a voter must grant them all of it or refuse.
 	Shorter bool `json:"shorter,omitempty"`
 }
 
 type renewResponse struct {
-	Lease time.Duration `json:"lease"` // as granted; zero from older binaries, which grant all or refuse
+	Lease time.Duration `json:"lease"` // the granted duration; zero from older binaries, which grant all or refuse
 }
 
 // errReplica is returned for a read replica, whose promise would not count toward a quorum.
 var errReplica = errors.New("no promise is asked of a read replica")
 
-// openVoter reads this node's promises and creates its timing controller.
+// openVoter loads this node's stored voter state and creates its timing controller.
 func (c *Cluster) openVoter() (err error) {
 	if c.voter, err = promise.OpenVoter(c.config.DataDir, c.config.Timing.Timing); err != nil {
 		return err
 	}
-	// Until the replicated state or a renewal provides the timing level, the recorded lease is the best
-	// estimate.
+	// Until the replicated state or a renewal provides the timing level, the lease duration stored on disk is
+	// the best estimate.
 	c.AdoptLease(c.voter.Record())
 	c.adaptive = adaptive.New(c.Member, adaptive.Config{Timing: c.config.Timing, Quiet: c.config.TimingQuiet,
 		Voter: c.voter, Logger: c.logger})
 	return nil
 }
 
-// newKeeper returns the keeper of an epoch's lease, which follows the timing level.
+// newKeeper returns the Keeper that renews the lease of an epoch, using the timing in force at each
+// renewal.
 func (c *Cluster) newKeeper(epoch uint64) *promise.Keeper {
 	k := promise.NewAdaptiveKeeper(epoch, c.Self(), func() lease.Timing { return c.Timing().Timing }, c.logger,
 		c.renew(epoch))
@@ -50,10 +51,11 @@ func (c *Cluster) newKeeper(epoch uint64) *promise.Keeper {
 }
 
 // renew returns the function with which a keeper renews an epoch's lease: directly for this node, and by
-// RPC for the others. It skips nodes that are configured as read replicas, since there may be many.
+// RPC for the others. It skips read replicas that are not voters, since there may be many.
 func (c *Cluster) renew(epoch uint64) promise.RenewFunc {
 	return func(ctx context.Context, node string, length time.Duration) (time.Duration, error) {
-		length = c.voter.Limit(length) // after its term, this node waits only as long as its own record says
+		// Request no more than the duration stored on disk, which is how long this node waits after a restart.
+		length = c.voter.Limit(length)
 		switch {
 		case node == c.Self():
 			if !c.voter.Renew(epoch, length) {
@@ -69,8 +71,9 @@ func (c *Cluster) renew(epoch uint64) promise.RenewFunc {
 	}
 }
 
-// grant is the voter's side of a renewal. It promises as much of the lease as its setting and its record allow, and
-// returns that length.
+// grant handles a renewal on a voter and returns the granted duration. That is limited by the configured
+// timing and by the maximum duration stored on disk. If the primary does not accept a shorter lease, grant
+// fails instead of shortening it.
 func (c *Cluster) grant(r renewRequest) (time.Duration, error) {
 	longest := c.config.Timing.At(lease.LevelWAN).Lease
 	if r.Lease > longest && !r.Shorter {

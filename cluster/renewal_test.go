@@ -7,13 +7,14 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// A voter grants no more than its setting and its record allow. Only a primary that reads the response gets a
-// shorter lease: an older binary would credit the whole one.
+// A voter grants no longer a lease than its timing setting and its stored maximum allow. It shortens the
+// lease for a primary that accepts this, and rejects the request of an older binary, which would assume the
+// full duration.
 func TestGrant(t *testing.T) {
 	short, long := lease.LevelLAN.Timing().Lease, lease.LevelWAN.Timing().Lease
 	for _, test := range []struct {
 		timing   Timing
-		recorded time.Duration // what is granted once the record is stored
+		recorded time.Duration // the granted duration once StoreRecord has run
 	}{{TimingAuto(), long}, {TimingLAN(), short}} {
 		c, err := Open(t.Context(), Config{DataDir: t.TempDir(), Name: "n1", Timing: test.timing})
 		if err != nil {

@@ -10,11 +10,12 @@ import (
 // methodResume is answered by every node that supports [state.ResumeDatabase].
 const methodResume = "cluster.resume"
 
-// ResumeDatabase records that this node's term continues a database from a position, if the term was promoted
-// without that database. The primary calls it before it logs the database's epoch record.
+// ResumeDatabase records the position from which this primary continues a database that was not part of its
+// promotion. The primary calls it before it logs the database's epoch record.
 //
-// A node of an earlier version would stop at the command, so it is skipped unless every member confirms support.
-// Skipping is safe, but a replica that then misses the whole term quarantines commits that the cluster has.
+// A node of an earlier version would stop at the command, so it is skipped unless every member confirms
+// support. Skipping is safe, but a replica that then misses the whole term quarantines commits that the
+// cluster has.
 func (c *Cluster) ResumeDatabase(ctx context.Context, name string, epoch uint64, from state.Position) error {
 	if !c.State().Line().Resumable(name, epoch, from) {
 		return nil

@@ -108,7 +108,8 @@ func (c *Cluster) runRole(ctx context.Context, data Data) error {
 	return c.follow(ctx, data)
 }
 
-// follow runs the follower role for one term.
+// follow runs the follower role until the primary or its epoch changes, this node becomes the Raft leader,
+// or Data.Follow returns.
 func (c *Cluster) follow(ctx context.Context, data Data) error {
 	term := c.followerTerm()
 	if term.Primary == "" {
@@ -278,15 +279,16 @@ func (c *Cluster) promote(ctx context.Context, d *candidate, k *promise.Keeper,
 	return nil, fmt.Errorf("commit term %d: %w", d.epoch, member.ErrStaleEpoch)
 }
 
-// afterTerm notifies the voters that this node is fenced, if err is nil, and transfers Raft leadership
-// where appropriate.
+// afterTerm runs when this node's term as primary has ended. If err is nil, it notifies the voters that the
+// databases are closed to writers. It then transfers Raft leadership to the switchover target or, with the
+// exceptions below, to any other voter.
 func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchRequest, err error) error {
 	target := ""
 	if switched != nil {
 		target = switched.target
 	}
 	if err != nil {
-		// Without the notice, the voters wait until their promises expire.
+		// Fencing failed, so send no notice. All voters, including this node, wait for the lease to expire.
 		c.voter.Deposed()
 	} else {
 		last := succession.TermEnd{Reason: state.CauseFenced}
@@ -306,7 +308,7 @@ func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchR
 	// If leadership was lost and has been won again, keep it for the next term. A transfer could go to a node
 	// that has just resumed and is far behind.
 	reelected := errors.Is(context.Cause(ctx), errLeadershipLost)
-	// If a recovery has replaced this cluster, another leader might not know that yet.
+	// Also keep leadership if a recovery has replaced this cluster: another leader might not know that yet.
 	if c.Raft.IsLeader() && !reelected && len(c.Voters()) > 1 && !c.joining.Replaced() {
 		if transferErr := c.transfer(context.WithoutCancel(ctx), ""); transferErr != nil {
 			c.logger.Info("keep leading", "reason", transferErr)

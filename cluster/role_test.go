@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// TestNoTermByOldHistory checks that a follower gets no term while Raft is replaying its log after a start.
-// An outdated timeline would make the node's newest commits appear diverged.
+// TestNoTermByOldHistory checks that followerTerm returns the zero value while Raft is replaying its log
+// after a start. An outdated timeline would make the node's newest commits appear diverged.
 func TestNoTermByOldHistory(t *testing.T) {
 	id, err := identity.Load(t.TempDir())
 	if err != nil {

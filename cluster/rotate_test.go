@@ -22,7 +22,7 @@ import (
 func (w *testCluster) autoConfirmArchive() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
-	w.t.Cleanup(func() { // before the nodes are killed
+	w.t.Cleanup(func() { // runs before the cleanup that stops the nodes
 		cancel()
 		wg.Wait()
 	})
@@ -108,8 +108,8 @@ func openIdleConn(t *testing.T, token secure.Token, address string) (ended func(
 	}
 }
 
-// checkToken checks that every running node uses token, has stored it in its data directory, and rejects
-// former.
+// checkToken checks that every running node uses the new token, has stored it in its data directory, and
+// rejects the former token.
 func (w *testCluster) checkToken(token secure.Token, former secure.Token) {
 	w.t.Helper()
 	for _, n := range w.nodes {
@@ -324,7 +324,8 @@ func TestLeftBehind(t *testing.T) {
 	w.eventually("it follows", func() bool { return away.c.Role() == cluster.RoleFollower && !away.c.Refused() })
 }
 
-// confirmArchive confirms the archive's step of every phase. In the held phase it first waits for release.
+// confirmArchive confirms the archive's step of every rotation phase. In the phase given by held, it first
+// waits until release is closed.
 func confirmArchive(ctx context.Context, c *cluster.Cluster, held state.RotationPhase, release <-chan struct{}) {
 	for ; ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
 		r := c.State().Rotation()
@@ -338,7 +339,8 @@ func confirmArchive(ctx context.Context, c *cluster.Cluster, held state.Rotation
 	}
 }
 
-// All nodes end up with the same token when a node, including the leader, is killed in any phase.
+// All nodes end up with the same token when a node is killed during a rotation: the primary in the accept
+// and retire phases, and a follower in the use phase.
 func TestRotationSurvivesKills(t *testing.T) {
 	t.Parallel()
 	w := startThreeLAN(t)

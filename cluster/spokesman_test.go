@@ -57,7 +57,7 @@ func TestSpokesman(t *testing.T) {
 	t.Logf("%s is primary after %v", next.name, time.Since(began))
 	w.checkAcked(next)
 
-	// Once there is a new leader, a repeated notice does not start another election.
+	// Once there is a new leader, a repeated notice does not change the primary.
 	if _, err := s.TellFenced(ctx, epoch, peers); err != nil {
 		t.Error(err)
 	}

@@ -17,8 +17,9 @@ type successorSearch struct {
 	full    map[string]bool // whether a disk is full, by ID, for each voter that was queried
 }
 
-// survey asks each reachable voter, once per search, whether a disk is full. A voter that does not respond
-// is assumed to have free space. If it is chosen and its disk is full, it hands the candidacy over.
+// survey asks each reachable voting host, once per search, whether a disk is full. A host that does not
+// respond is assumed to have free space. If such a host is chosen although its disk is full, it passes the
+// candidacy on.
 func (s *successorSearch) survey(ctx context.Context) {
 	c := s.term.c
 	var pending []string
@@ -41,9 +42,10 @@ func (s *successorSearch) merit(node string) promote.Merit {
 	return promote.Merit{Full: s.full[node], Priority: s.term.c.State().Nodes[node].Priority}
 }
 
-// choose checks the wanted node, or picks the best one if wanted is empty. If waitForBest is true, it does
-// not pick a node that ranks below a reachable node that is still catching up, because a new primary hears
-// from its followers one by one.
+// choose returns the switchover target: the requested node if it is eligible, or the best node if wanted is
+// empty. If waitForBest is true, choose fails instead of passing over a better-ranked node that is
+// reachable but not caught up. Such a node may only seem behind, because a new primary hears from its
+// followers one by one.
 func (s *successorSearch) choose(wanted string, waitForBest bool) (string, error) {
 	c := s.term.c
 	voters := c.VotingHosts()
@@ -78,7 +80,8 @@ func (s *successorSearch) choose(wanted string, waitForBest bool) (string, error
 	return "", errors.Join(errs...)
 }
 
-// check returns an error if a node is not eligible, or has to yield to an eligible node that has room.
+// check returns an error if a node is not eligible, or if its disk is full while an eligible node has free
+// space. The current primary counts as eligible unless it is leaving.
 func (s *successorSearch) check(node string, voters []string) error {
 	c := s.term.c
 	if err := s.term.checkEligible(node, voters); err != nil {
@@ -96,7 +99,7 @@ func (s *successorSearch) check(node string, voters []string) error {
 	return nil
 }
 
-// checkEligible returns an error if another node cannot take over now.
+// checkEligible returns an error if the given node cannot take over as primary now.
 func (t *primary) checkEligible(node string, voters []string) error {
 	name := t.c.NameOf(node)
 	switch {

@@ -27,7 +27,7 @@ func withFullFavourite(w *testCluster) (n1, n2, n3 *node) {
 	return n1, n2, n3
 }
 
-// neverPrimary fails the test if a node has had a term.
+// neverPrimary fails the test if the node has ever been primary.
 func (w *testCluster) neverPrimary(n *node) {
 	w.t.Helper()
 	if history := w.primary().c.State().History; slices.ContainsFunc(history, func(r state.Term) bool { return r.Node == n.id }) {
@@ -54,7 +54,7 @@ func TestSwitchoverAvoidsFullDisks(t *testing.T) {
 	}
 	w.neverPrimary(full)
 
-	// Only the primary has room: it stays, unless it is stopping.
+	// If only the primary has free space, a switchover is refused, but StepDown still hands over.
 	old := w.primary()
 	for _, n := range w.others(old) {
 		n.setFull(true)

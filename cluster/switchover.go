@@ -32,7 +32,8 @@ func (c *Cluster) StepDown(ctx context.Context) error {
 	})
 }
 
-// requestSwitchover calls local if this node leads, and otherwise forwards the request to the leader.
+// requestSwitchover runs the switchover and waits for the new primary. It calls the function local if this
+// node is the Raft leader, and otherwise forwards the request to the leader.
 func (c *Cluster) requestSwitchover(ctx context.Context, to string,
 	local func(context.Context, member.IDRequest) (member.Empty, error)) error {
 	target := ""
@@ -65,7 +66,7 @@ func (c *Cluster) requestSwitchover(ctx context.Context, to string,
 func (c *Cluster) promotedMeanwhile(ctx context.Context, target string, err error) bool {
 	wait := c.Timing().Lease + preferredWait // a change of primary may be in progress
 	switch {
-	case errors.Is(err, member.ErrIsPrimary): // the target itself has responded
+	case errors.Is(err, member.ErrIsPrimary): // the request reached the target, which is already primary
 		wait = c.Patience()
 	case !member.Retryable(err) || errors.Is(err, member.ErrUnreachable):
 		return false
@@ -95,8 +96,8 @@ func (c *Cluster) switchover(ctx context.Context, r member.IDRequest) (member.Em
 	return c.switchTo(ctx, r.ID, false)
 }
 
-// switchTo hands over to the wanted node, or to the best one if wanted is empty. leaving means that this
-// node is about to stop or leave.
+// switchTo hands over to the node with the ID wanted, or to the best node if that is empty. The leaving
+// flag means that this node is about to stop or leave.
 func (c *Cluster) switchTo(ctx context.Context, wanted string, leaving bool) (member.Empty, error) {
 	term, err := c.currentTerm()
 	if err != nil {
@@ -127,7 +128,7 @@ func (c *Cluster) switchTo(ctx context.Context, wanted string, leaving bool) (me
 		undo()
 		return member.Empty{}, fmt.Errorf("switch over: another one is under way: %w", ctx.Err())
 	}
-	// The primary always sends a result, and watches ctx itself.
+	// No timeout is needed: the term's goroutines observe ctx and always send a result.
 	if err = <-s.done; err != nil {
 		undo()
 	}
@@ -145,8 +146,8 @@ func (c *Cluster) prepareSuccessor(ctx context.Context, target string) {
 	}
 }
 
-// notifyFenced notifies the voters that nothing can be written in epoch or below, so that they need not
-// wait for their promises to expire. It waits at most one renewal interval. A voter that misses the notice
+// notifyFenced notifies the voting hosts that nothing can be written in epoch or below, so that they need
+// not wait for the lease to expire. It waits at most one renewal interval. A voter that misses the notice
 // waits as usual.
 func (c *Cluster) notifyFenced(ctx context.Context, epoch uint64, last succession.TermEnd) {
 	c.voter.Fenced(epoch)

@@ -97,7 +97,7 @@ func TestSwitchoverPrefers(t *testing.T) {
 	if err := primary.c.Switchover(timeoutCtx(t), abstaining.name); !errors.Is(err, cluster.ErrInvalid) {
 		t.Errorf("switch over to the one that abstains: %v", err)
 	}
-	if primary == wanted { // it may have taken over during the restarts
+	if primary == wanted { // the preferred node may have taken over during the restarts
 		return
 	}
 	w.eventually("it hands over, once those that were started again answer", func() bool {

@@ -26,7 +26,7 @@ func newStallable(t *testing.T, quiet time.Duration) *stallable {
 		c.LeaseTiming = func(epoch uint64, deadline time.Duration, timing lease.Timing) {
 			w.referee.guard(epoch, deadline) // a stalled node cannot fence itself
 			w.margin.Store(max(w.margin.Load(), int64(timing.Margin)))
-			time.Sleep(time.Duration(w.stall.Swap(0))) // holds the keeper's lock
+			time.Sleep(time.Duration(w.stall.Swap(0))) // stalls renewals, because the caller holds the keeper's lock
 		}
 	}
 	first := w.add("n1", configure)
@@ -75,7 +75,8 @@ func TestTimingRisesAfterSlowRenewals(t *testing.T) {
 	w.stallUntil(state.TimingSlow, 330*time.Millisecond, 800*time.Millisecond)
 }
 
-// A node without an explicit setting votes in a fixed cluster, and takes that timing from the state.
+// A node with automatic timing becomes a voter in a cluster with --timing wan, and adopts that timing from
+// the replicated state.
 func TestAutoNodeAdoptsFixedTiming(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t)

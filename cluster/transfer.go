@@ -5,8 +5,9 @@ import (
 	"fmt"
 )
 
-// TransferPrimary is [Cluster.Switchover] at the primary that also works when this node is the only voter, as it is in
-// a cluster of two hosts. The target becomes a voter for the switchover, and demotes this node afterwards.
+// TransferPrimary is like [Cluster.Switchover], but also works on a primary that is the only voter, as in a
+// cluster of two hosts. The target then becomes a voter for the switchover, and afterwards makes this node
+// a non-voter.
 func (c *Cluster) TransferPrimary(ctx context.Context, id string) error {
 	if !c.SoleVoter() {
 		return c.Switchover(ctx, id)

@@ -43,7 +43,7 @@ func (n *node) expectUpgrade(texts ...string) {
 	select {
 	case err := <-n.done:
 		checkUpgrade(n.w.t, err, texts...)
-		n.done <- nil // stop receives from done again
+		n.done <- nil // refill the channel, because node.stop also receives from it
 	case <-time.After(testTimeout):
 		n.w.t.Fatalf("%s goes on", n.name)
 	}

@@ -163,7 +163,7 @@ func TestLastPrimaryIsAwaited(t *testing.T) {
 	}
 
 	w.eventually("the same one is primary", func() bool {
-		_ = w.primary().c.Switchover(timeoutCtx(t), last.name) // it may not have caught up yet
+		_ = w.primary().c.Switchover(timeoutCtx(t), last.name) // may fail until the target has caught up
 		return last.c.Role() == cluster.RolePrimary
 	})
 	other.kill()

@@ -18,7 +18,7 @@ const (
 
 // Config holds the dependencies of a [Controller].
 type Config struct {
-	Timing member.Timing // as configured
+	Timing member.Timing // this node's configured timing, before any adaptation
 	Quiet  time.Duration // how long renewals must stay fast before the level drops
 	Voter  *promise.Voter
 	Logger *slog.Logger
@@ -62,7 +62,7 @@ func (c *Controller) Run(ctx context.Context) {
 		changed := c.member.Changed()
 		if timing := c.member.Timing(); timing != applied {
 			applied = timing
-			c.config.Voter.Limit(timing.Lease) // raises the record now, ahead of the first longer renewal
+			c.config.Voter.Limit(timing.Lease) // have the longer lease stored on disk before the first renewal needs it
 			if err := c.member.RetimeRaft(); err != nil {
 				c.config.Logger.Error("apply timing level", "timing", timing.Level(), "error", err)
 			}

@@ -19,8 +19,8 @@ import (
 type setting struct {
 	Auto   bool          `json:"auto"`
 	Lease  time.Duration `json:"lease"`
-	Uptime time.Duration `json:"uptime"` // of its process; zero if it did not respond to the last poll
-	older  bool          // its binary has no timing levels
+	Uptime time.Duration `json:"uptime"` // the member's process uptime; zero if it did not respond to the last poll
+	older  bool          // the member runs a version without timing levels
 }
 
 func (c *Controller) ownSetting() setting {
@@ -57,9 +57,10 @@ func (c *Controller) pollLocked(ctx context.Context) {
 	}
 }
 
-// decide returns the change to commit, or nil if there is none. wanted is the change that the evidence calls for, if
-// any. The members' settings take precedence: the shortest explicit lease fixes the level, since every voter can
-// grant that one. The error says why a change is not possible now.
+// decide returns the change of timing level to commit, or nil if there is none. The wanted argument is the
+// change that the observed delays call for, if any. Explicit settings take precedence: the shortest
+// explicit lease among the potential voters fixes the level, since every voter can grant it. The error says
+// why a change is not possible now.
 func decide(s *state.State, settings map[string]setting, wanted *state.TimingChange) (*state.TimingChange, error) {
 	var (
 		newest, recorded = s.Timing()
@@ -99,8 +100,8 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	return wanted, nil
 }
 
-// changeLocked commits the change that [decide] returns. wanted was chosen when the level was from, and is dropped if
-// the level has changed since.
+// changeLocked commits the change that [decide] returns. The from argument is the level at which the wanted
+// change was chosen. If the level has changed since, that change is dropped.
 func (c *Controller) changeLocked(ctx context.Context, from lease.Level, wanted *state.TimingChange) error {
 	s := c.member.State()
 	was := c.level()
@@ -125,7 +126,8 @@ func (c *Controller) changeLocked(ctx context.Context, from lease.Level, wanted 
 	return nil
 }
 
-// level returns the cluster's level, which differs from this node's if that has an explicit setting.
+// level returns the cluster's timing level. This node's own level can differ if its timing is set
+// explicitly.
 func (c *Controller) level() lease.Level {
 	if newest, ok := c.member.State().Timing(); ok {
 		return newest.Level

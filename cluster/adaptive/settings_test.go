@@ -22,7 +22,7 @@ func TestDecide(t *testing.T) {
 	type settings = map[string]setting
 	for name, c := range map[string]struct {
 		changes  []state.TimingChange
-		settings settings // c is a read replica
+		settings settings // by node ID; node "c" is a read replica
 		want     string
 		err      error
 	}{

@@ -14,7 +14,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// stall is a deposed primary's report. It exists only in that node's memory, so a crash leaves no evidence.
+// stall reports that a primary lost its role while a lease renewal was late. It exists only in that node's
+// memory, so a crash does not raise the timing level.
 type stall struct {
 	Name  string        `json:"name"`  // the node's name
 	Level lease.Level   `json:"level"` // the level during the stall
@@ -23,8 +24,9 @@ type stall struct {
 	began time.Duration
 }
 
-// Deposed records that this node's term ended while a renewal was late by delay. The leader is informed as soon as
-// there is one.
+// Deposed records that this node's term ended while a renewal was late by delay. The leader is informed as
+// soon as there is one. Deposed does nothing if the timing is fixed or at the highest level, or if an
+// earlier report is still queued.
 func (c *Controller) Deposed(delay time.Duration) {
 	level := c.member.Timing().Level()
 	if !c.config.Timing.Auto || level == lease.LevelWAN {
@@ -47,7 +49,8 @@ func (c *Controller) reportStalls(ctx context.Context) {
 	}
 }
 
-// report retries until the leader has accepted or rejected a stall, or a quiet period has made it obsolete.
+// report sends a stall to the leader, retrying until the leader accepts or rejects it. It gives up after
+// Config.Quiet or one minute, whichever is longer.
 func (c *Controller) report(ctx context.Context, s stall) {
 	ctx, cancel := context.WithTimeout(ctx, max(c.config.Quiet, time.Minute))
 	defer cancel()

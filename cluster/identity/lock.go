@@ -24,8 +24,8 @@ type Lock struct {
 }
 
 // Acquire locks a data directory, creating it if necessary. It does not block: if another process holds the
-// lock, the error wraps [ErrLocked] and identifies the holder. description appears in the error that other
-// processes get.
+// lock, the error wraps [ErrLocked] and identifies the holder. The description argument identifies this
+// process in the errors that other processes get.
 func Acquire(dataDir, description string) (*Lock, error) {
 	if err := durable.MkdirAll(dataDir); err != nil {
 		return nil, err

@@ -11,7 +11,7 @@ const (
 	slowWindow   = time.Minute
 )
 
-// Slow reports whether a renewal that reaches a quorum with the given delay uses more than half the lease.
+// Slow reports whether the renewal interval plus the given delay exceeds half the lease.
 func (t Timing) Slow(delay time.Duration) bool { return t.Renewal+delay > t.Lease/2 }
 
 // AfterStall returns the level to use after a stall delayed a renewal at the given level. That is the
@@ -36,8 +36,8 @@ func AfterStall(level Level, delay time.Duration) Level {
 type Adapter struct {
 	quiet      time.Duration
 	level      Level         // the level at which the observations below were made
-	quietSince time.Duration // the last renewal that would have been slow one level lower, or the start of the level
-	slow       []slowRenewal // oldest first
+	quietSince time.Duration // when the level began or, if later, when a renewal was last too slow for the level below
+	slow       []slowRenewal // slow renewals within slowWindow, oldest first
 }
 
 type slowRenewal struct{ at, delay time.Duration }
@@ -45,7 +45,8 @@ type slowRenewal struct{ at, delay time.Duration }
 // NewAdapter returns an adapter that starts observing at now and lowers the level after the given quiet period.
 func NewAdapter(now, quiet time.Duration) *Adapter { return &Adapter{quiet: quiet, quietSince: now} }
 
-// Observe records a renewal that reached a quorum later than planned by delay.
+// Observe records a renewal that reached a quorum. The delay argument is how much later than planned it did
+// so.
 func (a *Adapter) Observe(now time.Duration, level Level, delay time.Duration) {
 	a.advance(now, level)
 	if max(level-1, LevelLAN).Timing().Slow(delay) {

@@ -29,7 +29,7 @@ func TestAfterStall(t *testing.T) {
 		{LevelLAN, 300 * ms, LevelMedium},
 		{LevelLAN, 700 * ms, LevelMedium},
 		{LevelLAN, 1200 * ms, LevelWAN},
-		{LevelLAN, time.Minute, LevelMedium}, // an outage
+		{LevelLAN, time.Minute, LevelMedium}, // longer than any lease, so the level rises only one step
 		{LevelMedium, 800 * ms, LevelWAN},
 		{LevelWAN, 3000 * ms, LevelWAN},
 	} {

@@ -66,7 +66,8 @@ func (h *Holder) Promised(node string, until time.Duration) {
 // Votes reports whether a node is a voter.
 func (h *Holder) Votes(node string) bool { return slices.Contains(h.voters, node) }
 
-// Strike stops counting a voter's promise, before that promise is released.
+// Strike stops counting a voter's promise toward the lease. Call it before releasing the voter from that
+// promise.
 func (h *Holder) Strike(node string) { delete(h.expiries, node) }
 
 // Fresh reports whether a node's promise, minus the margin, still holds at now.
@@ -89,8 +90,8 @@ func (h *Holder) Sole() bool { return len(h.voters) == 1 && h.voters[0] == h.sel
 // Lease − Margin after its renewal was sent. It returns [Forever] for a sole voter, and zero if there is no
 // lease.
 //
-// Only the archive voter promises for longer than this node's own record, and it is not a quorum by itself.
-// So the lease never outlasts the recorded duration from now, which is how long [Voter.Deposed] waits.
+// The lease never extends further from now than this node's [Voter.Record], which is how long
+// [Voter.Deposed] waits. Only the archive voter promises for longer, and it is not a quorum by itself.
 func (h *Holder) Until() time.Duration {
 	if h.resigned || !slices.Contains(h.voters, h.self) {
 		return 0
@@ -113,8 +114,8 @@ func (h *Holder) Until() time.Duration {
 	return times[len(times)-need]
 }
 
-// Timing returns the timing that belongs to [Holder.Until]: that of the shortest lease among the promises on which
-// the deadline rests. No other primary can start until its margin after the deadline.
+// Timing returns the timing of the shortest lease among the promises that support the deadline
+// [Holder.Until]. No other primary can start before that deadline plus the returned margin.
 func (h *Holder) Timing() Timing {
 	until, timing, found := h.Until(), h.timing, false
 	for _, v := range h.voters {

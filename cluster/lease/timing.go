@@ -14,8 +14,9 @@ type Timing struct {
 	Margin  time.Duration // how long before the expiry a primary stops writing. Default 100 ms.
 }
 
-// Shortened returns the timing of a renewal that asked for t and was granted the given lease: t itself unless the
-// lease is shorter, and otherwise the margin and renewal interval of that lease's level.
+// Shortened returns the timing to use when a voter granted the given lease in response to a request for
+// t.Lease. If the grant is not shorter, that is t. Otherwise it is the granted lease with the margin and
+// renewal interval of its level.
 func (t Timing) Shortened(lease time.Duration) Timing {
 	if lease >= t.Lease {
 		return t

@@ -12,15 +12,16 @@ import (
 // promise, because a restarted voter has forgotten its promises and waits for the recorded duration
 // instead. The caller stores the record: see [Voter.NextRecord].
 type Voter struct {
-	timing       Timing        // as configured; the record is never below its lease
+	timing       Timing        // as configured; record never falls below timing.Lease
 	promised     uint64        // highest epoch whose position request it has granted
 	started      time.Duration // process start time
 	heldUntil    time.Duration // expiry of the last promise or of the startup wait
-	fenced       uint64        // highest term known to be fenced
+	fenced       uint64        // highest epoch in which no primary can write any more
 	primaryEpoch uint64        // this node's epoch while it may write; otherwise 0
 
-	record time.Duration                   // the longest lease that it may promise now
-	needed map[time.Duration]time.Duration // by lease duration: until when the record should cover it
+	record time.Duration // the longest lease that it may promise now
+	// needed maps a lease duration to the time until which record must be at least that duration.
+	needed map[time.Duration]time.Duration
 }
 
 // NewVoter returns the voter of a process that started at the given time. promised is the highest epoch
@@ -30,8 +31,8 @@ func NewVoter(timing Timing, promised uint64, started time.Duration) *Voter {
 		record: timing.Lease, needed: map[time.Duration]time.Duration{}}
 }
 
-// Restore sets the record that the process found on disk, and extends the startup wait to it. Call it before any
-// other method.
+// Restore sets the maximum lease duration that the process found on disk, and extends the startup wait to
+// that duration. Call it before any other method.
 func (v *Voter) Restore(record time.Duration) {
 	v.Recorded(record)
 	v.hold(v.started, v.record)
@@ -40,10 +41,10 @@ func (v *Voter) Restore(record time.Duration) {
 // Record returns the longest lease that the voter may promise now.
 func (v *Voter) Record() time.Duration { return v.record }
 
-// Limit returns how much of a lease the record covers, and notes that the record should cover all of it. A
-// voter calls it for each renewal that it receives. A primary calls it on its own voter for each renewal
-// that it sends and requests no more, so that the waits after [Voter.Deposed] and after a restart outlast
-// its lease.
+// Limit returns the lease duration capped at [Voter.Record], and notes that the record should be raised to
+// the full duration. A voter calls it for each renewal that it receives. A primary calls it on its own
+// voter for each renewal that it sends, and requests no more than the result. The waits after
+// [Voter.Deposed] and after a restart therefore outlast its lease.
 func (v *Voter) Limit(now, lease time.Duration) time.Duration {
 	covered := min(lease, v.record)
 	v.need(now, lease)
@@ -51,9 +52,10 @@ func (v *Voter) Limit(now, lease time.Duration) time.Duration {
 	return covered
 }
 
-// NextRecord returns the record that the disk should hold: at least floor, and enough for every promise, request
-// and wait that has not expired. A lower record takes effect immediately, before it is stored. A higher one takes
-// effect when the caller has stored it and calls [Voter.Recorded]. Only one write may be in progress at a time.
+// NextRecord returns the maximum lease duration that the caller should store on disk. That is at least
+// floor, and enough for every promise, request and wait that has not expired. A lower value takes effect
+// immediately, before it is stored. A higher one takes effect when the caller has stored it and calls
+// [Voter.Recorded]. Only one write may be in progress at a time.
 func (v *Voter) NextRecord(now, floor time.Duration) time.Duration {
 	maps.DeleteFunc(v.needed, func(_, until time.Duration) bool { return now >= until })
 	next := max(v.timing.Lease, floor)
@@ -67,7 +69,7 @@ func (v *Voter) NextRecord(now, floor time.Duration) time.Duration {
 // Recorded notes that the result of the last [Voter.NextRecord] is durable.
 func (v *Voter) Recorded(record time.Duration) { v.record = max(v.timing.Lease, record) }
 
-// need keeps the record from falling below a lease that starts now, until that lease has expired.
+// need keeps v.record from falling below the given lease duration until that much time has passed.
 func (v *Voter) need(now, lease time.Duration) {
 	if lease > v.timing.Lease {
 		v.needed[lease] = max(v.needed[lease], now+lease)
@@ -84,9 +86,9 @@ func (v *Voter) hold(now, lease time.Duration) {
 // or acknowledge anything from a lower epoch.
 func (v *Voter) Promised() uint64 { return v.promised }
 
-// Renew handles a primary's renewal and reports whether the voter promises. It refuses an epoch that is
-// fenced or lower than the promised one. It also refuses a lease longer than its record, which is how long
-// it would wait after a restart.
+// Renew handles a primary's renewal and reports whether the voter grants it. It refuses an epoch that is
+// fenced or lower than [Voter.Promised]. It also refuses a lease longer than [Voter.Record], which is how
+// long it would wait after a restart.
 func (v *Voter) Renew(now time.Duration, epoch uint64, lease time.Duration) bool {
 	if epoch < v.promised || epoch <= v.fenced || lease > v.record {
 		return false
@@ -114,19 +116,20 @@ func (v *Voter) Fenced(epoch uint64) {
 	}
 }
 
-// FencedUpTo returns the newest term that is known to be fenced.
+// FencedUpTo returns the highest epoch in which no primary can write any more, as reported to
+// [Voter.Fenced].
 func (v *Voter) FencedUpTo() uint64 { return v.fenced }
 
 // Decision is a voter's decision on a position request.
 type Decision struct {
-	Answer bool          // granted: make the promise durable, then respond
+	Answer bool          // granted: the caller stores the promised epoch durably, then responds
 	Refuse bool          // rejected: Voter.Promised returns the higher epoch
 	Wait   time.Duration // otherwise, retry after this long or when an epoch is fenced
 }
 
-// Ask decides on a position request for epoch. term is the epoch of the newest term when the candidacy was
-// committed, or zero if there was none. If the decision is Answer, the promise takes effect in memory
-// immediately, and renewals for lower epochs are refused.
+// Ask decides on a candidate's position request for epoch. The term argument is the epoch of the last
+// primary when the candidacy was committed, or zero if there was none. If the decision is Answer, the
+// promise takes effect in memory immediately, and renewals for lower epochs are refused.
 func (v *Voter) Ask(now time.Duration, epoch, term uint64) Decision {
 	if epoch < v.promised {
 		return Decision{Refuse: true}

@@ -87,9 +87,9 @@ func (m *Member) Know(method string) {
 // Empty is a request or response without content.
 type Empty struct{}
 
-// AllKnow probes all members for a method, and returns an error if one runs a version that lacks it. cant
-// describes the missing feature in that error. Unreachable members are ignored: when they return, they
-// either catch up or report that they need an upgrade.
+// AllKnow calls a probe method on the other members, and returns an error if one runs a version that lacks
+// it. The cant argument describes the missing feature in that error. Unreachable members are ignored: when
+// they return, they either catch up or report that they need an upgrade.
 func (m *Member) AllKnow(ctx context.Context, method, cant string) error {
 	return m.AskMembers(ctx, m.State().Members(), method, func(n state.Node, err error) error {
 		if rpc.Code(err) == rpc.CodeUnknownMethod {
@@ -115,8 +115,8 @@ func (m *Member) EachKnows(ctx context.Context, method string) error {
 	})
 }
 
-// AskMembers calls a method concurrently on the given nodes, except this one. It passes each outcome to
-// verdict, and joins the errors that verdict returns.
+// AskMembers calls a method concurrently on the given nodes, except this one. It calls the verdict function
+// with each node and its error, and joins the errors that verdict returns.
 func (m *Member) AskMembers(ctx context.Context, nodes []state.Node, method string,
 	verdict func(state.Node, error) error) error {
 	ctx, cancel := context.WithTimeout(ctx, m.Timing().Lease+time.Second)

@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Errors that callers can test with [errors.Is], whether the request was handled locally or forwarded to
-// another node.
+// Errors that callers can test with [errors.Is]. Those listed in errorsByCode also match when the request
+// was forwarded to another node.
 var (
 	// ErrNoPrimary means that no node is primary at the moment. The call may be retried.
 	ErrNoPrimary = errors.New("no node is primary at the moment")
@@ -91,7 +91,8 @@ func encodeError(err error) error {
 	return err
 }
 
-// DecodeError is the inverse of encodeError on the caller's side.
+// DecodeError makes an RPC error with a known wire code match the corresponding sentinel error in
+// [errors.Is]. It returns other errors unchanged.
 func DecodeError(err error) error {
 	known, ok := errorsByCode()[rpc.Code(err)]
 	if !ok {

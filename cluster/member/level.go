@@ -7,8 +7,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// Timing returns the timing that is in force on this node now: as configured if that is fixed, and otherwise that
-// of the cluster's level.
+// Timing returns the timing in force on this node. That is the configured timing if it is fixed, and
+// otherwise the timing of the cluster's current level.
 func (m *Member) Timing() Timing {
 	if newest, ok := m.State().Timing(); ok {
 		return m.config.Timing.At(newest.Level)
@@ -16,8 +16,9 @@ func (m *Member) Timing() Timing {
 	return m.config.Timing.At(lease.Level(m.adopted.Load()))
 }
 
-// AdoptLease notes the lease that a primary has requested. A node with automatic timing uses that lease's
-// level while the replicated state has none, as in a cluster with older binaries.
+// AdoptLease notes the lease duration that a primary has requested. A node with automatic timing derives
+// its level from that duration while the replicated state has no level, as in a cluster with older
+// binaries.
 func (m *Member) AdoptLease(length time.Duration) {
 	if level := int32(lease.LevelOf(length)); m.adopted.Swap(level) != level {
 		m.changed.Notify()

@@ -17,9 +17,9 @@ type Machine struct {
 	current atomic.Pointer[state.State]
 	changed *notify.Notifier
 	logger  *slog.Logger
-	// failed is set once, when the machine meets an entry or snapshot from a newer version. From then on it
-	// applies nothing and, above all, takes no snapshot, so the unreadable data stays in the log for a binary
-	// that can read it.
+	// failed is set once, when the machine meets an entry or snapshot from a newer version. From then on the
+	// machine applies nothing and takes no snapshot, so the unreadable data stays in the log for a binary that
+	// can read it.
 	failed    atomic.Pointer[error]
 	onFailure func(error) // called once, if not nil
 }
@@ -82,7 +82,7 @@ func (m *Machine) Restore(snapshot []byte) error {
 	return nil
 }
 
-// fail stops the machine permanently, and returns an error that wraps why and ErrUpgrade.
+// fail stops the machine permanently, and returns an error that wraps both the given cause and ErrUpgrade.
 func (m *Machine) fail(why error) error {
 	err := fmt.Errorf("%w; %w", why, ErrUpgrade)
 	m.failed.Store(&err)

@@ -52,7 +52,7 @@ type Member struct {
 	adopted   atomic.Int32                 // a lease.Level; see AdoptLease
 	rejoined  rejoined                     // dropped nodes that are known to have rejoined
 
-	// Set by Start, and not changed afterwards.
+	// Start sets keys through Raft, and Serve sets stop. They do not change afterwards.
 	keys      *secure.Keyring
 	advertise string
 	Mux       *mux.Mux
@@ -61,9 +61,11 @@ type Member struct {
 	Raft      *consensus.Consensus
 	stop      context.CancelFunc // stops the RPC server
 
-	mu         sync.Mutex
-	confirmed  *Progress // progress that the state must reach to be current; nil if unknown; guarded by mu
-	removalErr error     // set when removed is closed; guarded by mu
+	mu sync.Mutex
+	// confirmed holds the epochs that the local state must reach to be up to date. It is nil while they are
+	// unknown. Guarded by mu.
+	confirmed  *Progress
+	removalErr error // set when removed is closed; guarded by mu
 }
 
 // New returns a Member with the node ID self and the cluster ID id, which is empty if the node has no
@@ -105,7 +107,7 @@ func (m *Member) Start(ctx context.Context, keys *secure.Keyring, ready <-chan s
 		Timing:    m.config.Timing.raft(),
 		Logger:    m.logger,
 	})
-	// more informative than Raft's error, which only says that no snapshot could be loaded
+	// Prefer the state machine's error. Raft's error only says that no snapshot could be loaded.
 	if why := m.Machine.Failure(); why != nil {
 		return why
 	}

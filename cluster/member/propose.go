@@ -14,8 +14,9 @@ import (
 // methodPropose submits a command to the leader. Other nodes forward it.
 const methodPropose = "cluster.propose"
 
-// MethodAbsent is called by the primary on the other host, to check that it can act for the archive voter.
-// It also serves as the feature probe for archive voter support.
+// MethodAbsent is called by the primary on the other host of a two-host cluster, to check that this host
+// can use the archive voter. It also serves as the probe for whether a node's version supports the archive
+// voter.
 const MethodAbsent = "cluster.absent"
 
 // Apply proposes a command to Raft, and returns the epoch counter after the command. It works only on the
@@ -79,8 +80,9 @@ func (m *Member) propose(ctx context.Context, command state.Command) (proposeRes
 	return proposeResponse{Epoch: epoch}, err
 }
 
-// AtLeader calls do if this node is the leader, and otherwise forwards the request to the leader's method
-// name. To prevent loops, it does not forward a request back to its sender, from.
+// AtLeader calls the function do if this node is the leader. Otherwise it forwards the request to the
+// leader, as the RPC method with the given name. The from argument is the sender's ID: to prevent loops, a
+// request is never forwarded back to its sender.
 func AtLeader[In, Out any](ctx context.Context, m *Member, from, name string, in In,
 	do func(context.Context, In) (Out, error)) (Out, error) {
 	var out Out
@@ -128,8 +130,8 @@ func Lead[In, Out any](ctx context.Context, m *Member, name string, in In,
 	}
 }
 
-// Attempt is one attempt of [Lead]. It has its own timeout, so that a dead leader does not use up the
-// caller's deadline.
+// Attempt runs a request on the leader once, without the retries of [Lead]. It has its own timeout, so that
+// a dead leader does not use up the caller's deadline.
 func Attempt[In, Out any](ctx context.Context, m *Member, name string, in In,
 	do func(context.Context, In) (Out, error)) (Out, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.Patience())
@@ -137,10 +139,10 @@ func Attempt[In, Out any](ctx context.Context, m *Member, name string, in In,
 	return AtLeader(ctx, m, "", name, in, do)
 }
 
-// checkArchiveVoteChange runs on the leader. It rejects the change if a witness has the third vote, or if a
-// member may run a version that the command would stop. It probes the members directly, because an older
-// leader does not store the capabilities that they announce. done means that the setting already has the
-// wanted value.
+// checkArchiveVoteChange runs on the leader before the archive voter is enabled or disabled. It returns
+// done if the setting already has the wanted value. It rejects enabling if the cluster has a witness. It
+// also fails if a member may run a version that would stop at the command. It probes the members directly,
+// because an older leader does not store the capabilities that they announce.
 func (m *Member) checkArchiveVoteChange(ctx context.Context, wanted bool) (done bool, err error) {
 	if err := m.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return false, err

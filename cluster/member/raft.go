@@ -44,8 +44,8 @@ func (m *Member) Dropped(id string) bool {
 	return dropped
 }
 
-// Confirm records progress that the cluster was seen to have after this process started. See
-// [Member.Current].
+// Confirm records epochs that the cluster is known to have reached, as observed after this process started.
+// [Member.Current] reports the local state as up to date once it has reached them.
 func (m *Member) Confirm(r Progress) {
 	m.mu.Lock()
 	m.confirmed = &r

@@ -23,7 +23,7 @@ type Timing struct {
 // Level returns the level that the lease corresponds to.
 func (t Timing) Level() lease.Level { return lease.LevelOf(t.Lease) }
 
-// At returns the values of a node that is configured with t while the cluster is at the given level.
+// At returns the timing that a node configured with t uses while the cluster is at the given level.
 func (t Timing) At(level lease.Level) Timing {
 	if !t.Auto || level <= lease.LevelLAN {
 		return t
