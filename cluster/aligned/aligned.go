@@ -34,5 +34,5 @@ func Later(d time.Duration) time.Duration {
 	return d + untilNext(passed+d, granularity)
 }
 
-// untilNext returns the time from passed to the next multiple of d.
+// untilNext returns the time from the elapsed duration to the next multiple of d.
 func untilNext(passed, d time.Duration) time.Duration { return d - (passed%d+d)%d }

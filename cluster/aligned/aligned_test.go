@@ -40,7 +40,8 @@ func TestWaits(t *testing.T) {
 	})
 }
 
-// AfterAmong spreads many tasks evenly over multiples of step, and each task keeps the interval d.
+// AfterAmong spreads many tasks over multiples of step, with at most twice the average number on each.
+// Every task keeps the interval d.
 func TestAmongMany(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const many, d, step = 1000, 2 * time.Second, 200 * time.Millisecond

@@ -16,8 +16,8 @@ import (
 // 2 record refers. These objects are written first, so the write of the record is still the commit point.
 type overflow struct {
 	objects    []string // keys, in order
-	textSum    sum      // of the concatenated objects
-	contentSum sum      // see Record.contentSum; a lease renewal does not change it
+	textSum    sum      // SHA-256 of the concatenated objects
+	contentSum sum      // SHA-256 of the Raft state and database content; unchanged by a lease renewal
 }
 
 type sum [sha256.Size]byte
@@ -40,8 +40,9 @@ func (r *Record) encodeOverflow(id string, key []byte) (text []byte, err error) 
 	return json.Marshal(f)
 }
 
-// putOverflow stores text, the version 1 encoding of next, in overflow objects, unless next already refers
-// to the same content. It returns the version 2 encoding that refers to those objects.
+// putOverflow returns the version 2 encoding of the record next, which refers to overflow objects. The text
+// argument is the record's version 1 encoding. It is stored in new overflow objects, unless the existing
+// ones have the same content.
 func (r *register) putOverflow(ctx context.Context, next *Record, text []byte) ([]byte, error) {
 	contentSum, err := next.contentSum()
 	if err != nil {
@@ -126,8 +127,8 @@ func readConcatenated(ctx context.Context, st Store, keys []string) (text []byte
 	return text, nil
 }
 
-// Tails reads the record at key and returns [Tail.Open] for each database. It does not need the voter's
-// encryption key.
+// Tails reads the record at the given object key and returns [Tail.Open] for each database that has one. It
+// does not need the voter's encryption key.
 func Tails(ctx context.Context, st Store, key string) (map[string][]byte, error) {
 	text, _, err := st.Read(ctx, key)
 	var f file

@@ -84,7 +84,7 @@ func (r Raft) Last() (index, term uint64) {
 	return 0, 0
 }
 
-// Held maps database names to the transactions that the voter stores for them.
+// Held maps each database name to the unarchived transactions that the archive voter stores for it.
 type Held map[string]Tail
 
 // Tail holds the transactions of a database that follow its archived position. Parts are in order, and the
@@ -92,8 +92,8 @@ type Held map[string]Tail
 type Tail struct {
 	Archived state.Position `json:"archived"`
 	Parts    []Part         `json:"parts,omitempty"`
-	// Open holds the commits that the archive lacks, for a restore that does not have the voter's key. It is
-	// stored outside the record's encrypted part. The creator of the Tail defines its format.
+	// Open is a second copy of the commits that the archive lacks, for a restore that does not have the voter's
+	// key. It is stored outside the record's encrypted part. The creator of the Tail defines its format.
 	Open []byte `json:"-"`
 }
 
@@ -103,10 +103,11 @@ type Part struct {
 	Data   []byte         `json:"data,omitempty"`
 	Object string         `json:"object,omitempty"` // object key; if set, Data is empty
 	Size   int64          `json:"size,omitempty"`   // size of Object
-	Copy   string         `json:"copy,omitempty"`   // key of an object with the same transactions, for [Tail.Open]
+	// key of a second object with the same transactions, for a restore (see [Tail.Open])
+	Copy string `json:"copy,omitempty"`
 }
 
-// End returns the position after the last transaction.
+// End returns the position after the last transaction, or Archived if there are no parts.
 func (t Tail) End() state.Position {
 	if n := len(t.Parts); n > 0 {
 		return t.Parts[n-1].To

@@ -49,10 +49,10 @@ type register struct {
 
 	record      *Record // last record read or written, or nil
 	version     string
-	cacheValid  bool          // record is believed to be current
-	confirmedAt time.Duration // when record was last confirmed to be current
+	cacheValid  bool          // the cached record is believed to be current
+	confirmedAt time.Duration // when the cached record was last confirmed to be current
 	seen        Record        // Number and Write of the newest record seen
-	claimSeenAt time.Duration // when the current claim was first seen
+	claimSeenAt time.Duration // when this host first saw the record's lease claim with its current value
 	rival       Rival         // the other host's observed elections
 	lastWriteID string        // write ID of the last attempted write
 	lost        error
@@ -73,7 +73,7 @@ const (
 // the decision was based and, if it wrote, the time at which the write was sent.
 func (r *register) update(ctx context.Context,
 	decide func(*Record) (*Record, Verdict)) (old *Record, sent time.Duration, _ Verdict, err error) {
-	var writeID string // of a write whose outcome is unknown
+	var writeID string // ID of the last write, if its outcome is unknown
 	var failed error
 	for range maxAttempts {
 		if !r.cacheValid {
@@ -90,7 +90,7 @@ func (r *register) update(ctx context.Context,
 			}
 		}
 		next, verdict := decide(r.record)
-		if verdict == Write && r.throttle.Await(ctx, r.now) { // include changes that arrived during the wait
+		if verdict == Write && r.throttle.Await(ctx, r.now) { // decide again, to include changes made during the wait
 			next, verdict = decide(r.record)
 		}
 		if verdict != Write {
@@ -185,8 +185,8 @@ func (r *register) read(ctx context.Context) error {
 	}
 }
 
-// follows reports whether record is the newest one seen so far or a later one. Of records seen before this
-// process started, only the number is known.
+// follows reports whether the given record is the newest one seen so far or a later one. For a record seen
+// before this process started, only the number can be compared.
 func (r *register) follows(record *Record) bool {
 	return record.Number > r.seen.Number || record.Number == r.seen.Number &&
 		(r.seen.Write == "" || record.Write == r.seen.Write)
@@ -206,7 +206,8 @@ func (r *register) get(ctx context.Context) (_ *Record, version string, err erro
 	return record, version, err
 }
 
-// observe caches record and tracks when its claim last changed. own indicates that this host wrote it.
+// observe caches a record and tracks when its lease claim last changed. The own flag means that this host
+// wrote the record.
 func (r *register) observe(record *Record, version string, own bool) {
 	now := r.now()
 	r.rival.See(record, own, now, r.timing)

@@ -7,19 +7,20 @@ import "time"
 // longer than the other's timeout. Safety does not depend on it. The zero value is ready to use.
 type Rival struct {
 	seen       bool
-	observedAt time.Duration // when the record was last observed
-	voteTerm   uint64        // VoteTerm of that record
+	observedAt time.Duration // when See was last called
+	voteTerm   uint64        // Raft.VoteTerm of the record last passed to See
 	epoch      uint64        // highest epoch seen in a lease claim
-	rounds     int           // elections of the other host since that epoch was first seen
-	electedAt  time.Duration // when the latest of them was seen
+	rounds     int           // elections won by the other host since the last new epoch, at most maxRounds
+	electedAt  time.Duration // when the other host's latest election was seen
 	pending    bool
 }
 
 // maxRounds is the number of elections after which the back-off stops growing.
 const maxRounds = 10
 
-// See observes the current record. own indicates that this host wrote it. An election seen in the first
-// observation, or after a gap of a full lease or more, is of unknown age and causes no back-off.
+// See updates the back-off from the current record. The own flag means that this host wrote the record. An
+// election causes no back-off if its age is unknown: that is so in the first call, and after a gap of a
+// full lease or more.
 func (o *Rival) See(r *Record, own bool, now time.Duration, t Timing) {
 	switch {
 	case r.Lease.Epoch > o.epoch: // an election led to a new lease
@@ -38,8 +39,8 @@ func (o *Rival) AtWork(now time.Duration, t Timing) bool {
 	return o.pending && now-o.electedAt < time.Duration(o.rounds)*t.Renewal
 }
 
-// Vote is like [Record.Vote], but returns Electing instead of granting a new vote or answering a pre-vote
-// while this host should back off.
+// Vote is like [Record.Vote], except while this host should back off. It then returns Electing instead of
+// granting a new vote, and for every pre-vote that is not denied as Claimed.
 func (o *Rival) Vote(r *Record, c Candidate, claimActive bool, now time.Duration, t Timing) (*Record, Verdict) {
 	next, verdict := r.Vote(c, claimActive)
 	if o.AtWork(now, t) && (verdict == Write || c.Pre && verdict != Claimed) {

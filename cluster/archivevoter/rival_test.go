@@ -35,7 +35,7 @@ func TestElectionIsLeftAlone(t *testing.T) {
 	waits(p.a, 6*time.Second)
 	waits(p.b, 9*time.Second)
 	p.clock.advance(10 * time.Second)
-	p.vote(p.a, term, 3, 1, Write) // the last read is too old to date the other host's election
+	p.vote(p.a, term, 3, 1, Write) // no back-off: the last read is too old to show when the other host was elected
 }
 
 // A lease claim in a new epoch resets the back-off.
@@ -64,7 +64,7 @@ func TestClaimEndsElections(t *testing.T) {
 	lasts(0)
 	see(4, old) // a leftover claim does not reset the back-off again
 	lasts(3 * time.Second)
-	old.Count++ // the claim was renewed before the next election
+	old.Count++ // a renewal in the same epoch does not reset the back-off
 	see(5, old)
 	lasts(6 * time.Second)
 	see(6, Claim{Epoch: 2, Node: "a", Count: 9}) // a new epoch resets the back-off, even if it is already over
@@ -75,8 +75,8 @@ func TestClaimEndsElections(t *testing.T) {
 	lasts(30 * time.Second)
 }
 
-// AwaitVote gets the vote as soon as the other host's claim expires, and its retries cause no extra reads
-// from the store.
+// AwaitVote gets the vote as soon as the other host's claim expires. Its retries read the store only about
+// once per second.
 func TestAwaitVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began, reads := time.Now(), 0

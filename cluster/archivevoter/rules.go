@@ -10,8 +10,8 @@ const (
 	Write    Verdict = iota // granted once the new record is written
 	Agreed                  // granted; no write is needed
 	Higher                  // denied: the voter knows a higher term
-	Voted                   // denied: it voted for another node in this term
-	Newer                   // denied: its own log is more up to date
+	Voted                   // denied: the voter has voted for another node in this term
+	Newer                   // denied: the voter's log is more up to date than the candidate's
 	Claimed                 // denied: the other host's lease claim is valid
 	Electing                // denied: the other host is about to acquire the lease
 )
@@ -34,9 +34,9 @@ type Candidate struct {
 	Pre       bool // pre-vote: only asks whether the vote would be granted
 }
 
-// Stands reports whether the claim still blocks host self, which has seen it unchanged for the duration
-// seen. Only the local clock is used. Claims of epochs up to fenced are void, because those primaries are
-// known to be fenced.
+// Stands reports whether the lease claim still blocks the host with the ID self. The seen argument is how
+// long that host has seen the claim unchanged, on its own clock. A host's own claim never blocks it.
+// Neither does a claim with an epoch up to fenced, because that primary can no longer write.
 func (c Claim) Stands(self string, fenced uint64, seen time.Duration, t Timing) bool {
 	return c.Node != "" && c.Node != self && c.Epoch > fenced && seen < t.Lease
 }
@@ -87,8 +87,10 @@ func (r *Record) Lead(log Raft, claim Claim, held Held) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Ask records the promise to reject epochs below that of a candidate for primary, which is Raft's leader in
-// term. The promise voids any claim of an earlier epoch, including the candidate's own.
+// Ask handles a position request from a candidate for primary, which is the Raft leader in the given term.
+// It records that term, so that earlier leaders can no longer write the record. It also clears any lease
+// claim from an epoch below the candidate's, including the candidate's own. It denies the request if the
+// record has a higher term or claimActive is true.
 func (r *Record) Ask(term, epoch uint64, claimActive bool) (*Record, Verdict) {
 	switch {
 	case r.Raft.Term > term:
@@ -118,8 +120,8 @@ func (r *Record) Release(node string, epoch uint64) (*Record, Verdict) {
 }
 
 // Lift makes the voter vote for itself in a term above all known terms, so that it can send its log to a
-// host that lacks entries. lastIndex and lastTerm describe that host's log. If that log is up to date,
-// nothing is written.
+// host that lacks entries. lastIndex and lastTerm describe that host's log. Nothing is written if that log
+// is up to date or if claimActive is true.
 func (r *Record) Lift(id string, term, lastIndex, lastTerm uint64, claimActive bool) (*Record, Verdict) {
 	switch {
 	case claimActive:

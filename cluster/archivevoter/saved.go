@@ -19,7 +19,7 @@ type Saved struct {
 	Version int    `json:"version"`
 	ID      string `json:"id"`
 	Key     []byte `json:"key"`
-	Place   string `json:"place"`          // the store that contains the record
+	Place   string `json:"place"`          // identifies the store that contains the record
 	Number  uint64 `json:"number"`         // highest record number seen; saved only occasionally
 	Lost    bool   `json:"lost,omitempty"` // the record was deleted or rolled back; never use it again
 }

@@ -39,8 +39,8 @@ const (
 	minBusyDelay = 200 * time.Millisecond
 )
 
-// Rejected records that the store rejected a write. after is the retry delay that the store requested; it
-// is capped at limit.
+// Rejected records that the store rejected a write, and schedules the next one. The after argument is the
+// retry delay that the store requested; it is capped at limit.
 func (p *throttle) Rejected(now, after, limit time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

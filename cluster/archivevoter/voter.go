@@ -18,9 +18,10 @@ type Config struct {
 	Key    []byte               // encrypts the record
 	Self   string               // ID of this host
 	Number uint64               // highest record number that this host has seen before
-	Now    func() time.Duration // the lease clock
+	Now    func() time.Duration // returns the time on the clock that lease deadlines use
 	Timing Timing               // zero fields get their defaults
-	// Fenced returns the newest epoch whose primary is known to be fenced. Claims up to that epoch are void.
+	// Fenced returns the highest epoch whose primary is known to have stopped writing. Lease claims up to that
+	// epoch are ignored.
 	Fenced func() uint64
 }
 
@@ -38,7 +39,7 @@ type Voter struct {
 	record       *Record       // last known record, or nil; guarded by mu
 	writtenTerm  uint64        // term of this host's last write as leader; guarded by mu
 	writtenAt    time.Duration // when that write was sent; guarded by mu
-	agreedAt     time.Duration // when this host's own write was last seen to be current; guarded by mu
+	agreedAt     time.Duration // when the record was last confirmed to be this host's own write; guarded by mu
 	pendingSince time.Duration // start of the first request since the last success, or 0; guarded by mu
 	lastErr      error         // error of the last request; guarded by mu
 }
@@ -47,8 +48,8 @@ type Voter struct {
 // the primary's lease claim.
 type Claimant struct {
 	Epoch uint64
-	// Held returns the database tails to store, given the current ones. A nil result leaves them unchanged,
-	// which is required until the databases are writable. It must not block.
+	// Held returns the unarchived commits to store in the record, given those already there. A nil result
+	// leaves them unchanged, which is required until the databases are writable. Held must not block.
 	Held func(old Held) Held
 	// Renewed is called after each write with the claim's expiry time minus the margin.
 	Renewed func(until time.Duration)
@@ -69,8 +70,8 @@ func (v *Voter) ID() string { return v.cfg.ID }
 // Timing returns the voter's timing, with defaults applied.
 func (v *Voter) Timing() Timing { return v.cfg.Timing }
 
-// acquire waits for exclusive use of the register. The returned function publishes the register's state and
-// releases it.
+// acquire waits for exclusive use of v.reg. The returned function copies the register's state to the fields
+// that mu guards, and releases the register.
 func (v *Voter) acquire(ctx context.Context) (release func(), err error) {
 	select {
 	case v.sem <- struct{}{}:
@@ -104,9 +105,11 @@ func (v *Voter) recordResult(err error) {
 }
 
 // update calls register.update with exclusive access. It first re-reads a cached record that is at least
-// maxAge old. A maxAge of 0 accepts any age: a write based on a stale record fails, and a denial stays
-// correct. The exceptions are denials caused by the other host's claim or election, for which
-// recheckInterval applies.
+// maxAge old.
+//
+// A maxAge of 0 normally accepts any age, because a write based on a stale record fails and a denial stays
+// correct. If the cached record shows the other host's lease claim or election, which can end,
+// recheckInterval applies instead.
 func (v *Voter) update(ctx context.Context, maxAge time.Duration,
 	decide func(r *Record, claimActive bool) (*Record, Verdict)) (*Record, time.Duration, Verdict, error) {
 	release, err := v.acquire(ctx)
@@ -134,9 +137,9 @@ func (v *Voter) claimActive(r *Record) bool {
 // rivalElecting reports whether the other host is being elected. The caller must hold v.sem.
 func (v *Voter) rivalElecting() bool { return v.reg.rival.AtWork(v.cfg.Now(), v.cfg.Timing) }
 
-// recheckInterval is the maximum age of a cached record that is used to deny a repeated request. The wait
-// for a claim to expire starts with the read that sees its last renewal, so this interval adds to the write
-// outage.
+// recheckInterval is the maximum age of a cached record that is used to deny a repeated request. A host
+// starts waiting for a lease claim to expire only when it reads the last renewal. A failover can therefore
+// take this much longer.
 const recheckInterval = time.Second
 
 // alwaysReread is a maxAge that bypasses the cache.
@@ -157,7 +160,8 @@ func (v *Voter) Look(ctx context.Context) (claimActive bool, err error) {
 	return !verdict.Yes(), err
 }
 
-// Vote requests the voter's vote. term is the voter's term before the request.
+// Vote requests the archive voter's vote for a candidate. It returns the verdict and the voter's Raft term
+// before the request.
 func (v *Voter) Vote(ctx context.Context, c Candidate) (_ Verdict, term uint64, err error) {
 	maxAge := time.Duration(0)
 	if c.Pre {
@@ -250,10 +254,12 @@ func (v *Voter) Claim(r *Claimant) { v.primary.Store(r) }
 // Log returns the Raft leader's current state, to be stored in the voter's record.
 type Log func(old Raft) (Raft, error)
 
-// Write updates the record with this host's state as Raft leader in term and, if it claims the lease, as
-// primary. It skips the write if this host has already written in this term and upToDate accepts the cached
-// record, so concurrent callers can share one write. It returns the resulting record. A record with a
-// higher term means that the write was rejected.
+// Write updates the record with this host's state as Raft leader in term and, if the host claims the lease,
+// as primary. It returns the resulting record. A higher term in that record means that the write was
+// rejected.
+//
+// Write skips the write if this host has already written in this term and the upToDate callback accepts the
+// cached record. Concurrent callers can thus share one write.
 func (v *Voter) Write(ctx context.Context, term uint64, log Log, upToDate func(*Record) bool) (*Record, error) {
 	release, err := v.acquire(ctx)
 	if err != nil {
@@ -267,7 +273,7 @@ func (v *Voter) Write(ctx context.Context, term uint64, log Log, upToDate func(*
 	primary := v.primary.Load()
 	var logErr error
 	_, sent, verdict, err := v.reg.update(ctx, func(r *Record) (*Record, Verdict) {
-		if r.Raft.Term > term { // check before calling log: this host may no longer be the leader
+		if r.Raft.Term > term { // check before reading the log: this host may no longer be the leader
 			return nil, Higher
 		}
 		var next Raft
@@ -303,7 +309,7 @@ func (r *Claimant) claimAndTails(self string, old Held) (Claim, Held) {
 	return Claim{Epoch: r.Epoch, Node: self}, r.Held(old)
 }
 
-// Held returns the database tails in the record, for a Raft term in which this host is the leader. It
+// Held returns the unarchived commits in the record, for a Raft term in which this host is the leader. It
 // returns false until the cached record is from that term, because an older record may have been replaced
 // and its objects deleted.
 func (v *Voter) Held(term uint64) (Held, bool) {
@@ -315,8 +321,8 @@ func (v *Voter) Held(term uint64) (Held, bool) {
 	return v.record.Held, true
 }
 
-// Agreed returns the time since this host last saw its own write, which may be a vote, as the current
-// record. ok is false if it never did or if the record is not from term.
+// Agreed returns the time since this host last confirmed that the current record is its own write, which
+// may be a vote. The ok result is false if it never did, or if the record is not from the given term.
 func (v *Voter) Agreed(term uint64) (ago time.Duration, ok bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -338,8 +344,9 @@ func (v *Voter) Written(term uint64) (ago time.Duration, ok bool) {
 // Claims reports whether this host's writes claim the lease.
 func (v *Voter) Claims() bool { return v.primary.Load() != nil }
 
-// Promise makes the voter reject epochs below the candidate's and returns the voter's database tails. The
-// candidate must be the Raft leader in term, and its databases must be fenced.
+// Promise makes the voter reject earlier primaries, and returns the unarchived commits that the voter
+// stores. The calling candidate must be the Raft leader in term, and its databases must be closed to
+// writers.
 func (v *Voter) Promise(ctx context.Context, term, epoch uint64) (Held, Verdict, error) {
 	old, _, verdict, err := v.update(ctx, 0, func(r *Record, claimActive bool) (*Record, Verdict) {
 		return r.Ask(term, epoch, claimActive)
@@ -360,9 +367,9 @@ func (v *Voter) Release(ctx context.Context, epoch uint64) error {
 	return nil
 }
 
-// Lift makes the voter start an election against this host, whose log ends at lastIndex and lastTerm,
-// because the voter has entries that no other node can send. It returns the voter's Raft state and the new
-// term.
+// Lift makes the archive voter start an election, so that it can send Raft entries that this host lacks and
+// no other node can send. This host's log ends at lastIndex and lastTerm. Lift returns the voter's Raft
+// state and the new term.
 func (v *Voter) Lift(ctx context.Context, term, lastIndex, lastTerm uint64) (Raft, uint64, error) {
 	old, _, verdict, err := v.update(ctx, alwaysReread, func(r *Record, claimActive bool) (*Record, Verdict) {
 		if !claimActive && v.rivalElecting() {

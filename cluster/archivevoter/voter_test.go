@@ -148,7 +148,7 @@ func TestVotesAsAnyVoter(t *testing.T) {
 		p.vote(p.a, 2, 3, 1, Agreed) // retry after a lost response
 		p.clock.advance(10 * time.Second)
 		p.vote(p.b, 3, 3, 1, Write)
-		p.vote(p.a, 2, 3, 1, Agreed) // a's cached record shows that it already has this vote
+		p.vote(p.a, 2, 3, 1, Agreed) // host a answers from its cached record, which shows this vote
 		p.vote(p.voter("c"), 2, 3, 1, Higher)
 		if known := p.lead(p.a, 2, 1, 1, 1, 2); known != 3 {
 			t.Errorf("the leader of term 2 is told of term %d", known)
@@ -171,11 +171,11 @@ func TestClaimStands(t *testing.T) {
 		if want := sent + 9*time.Second; *until != want {
 			t.Errorf("it holds until %v, want %v", *until, want)
 		}
-		p.clock.advance(8 * time.Second) // b first sees the claim now
+		p.clock.advance(8 * time.Second) // host b first sees the claim after this delay
 		p.vote(p.b, 2, 3, 1, Claimed)
 		p.clock.advance(9 * time.Second)
 		p.vote(p.b, 2, 3, 1, Claimed)
-		p.lead(p.a, 1, 1, 1, 1) // renewed
+		p.lead(p.a, 1, 1, 1, 1) // host a renews its claim
 		p.clock.advance(2 * time.Second)
 		p.vote(p.b, 2, 3, 1, Claimed)
 		if _, verdict, err := p.b.Promise(t.Context(), 2, 6); err != nil || verdict != Claimed {
@@ -214,7 +214,7 @@ func TestHeldInTerm(t *testing.T) {
 	p.claim(p.b, 6, 9)
 	p.lead(p.b, 2, 1, 1, 1, 2)
 	held(p.b, 2, 9)
-	held(p.a, 3, 0) // a was elected by b's vote and has not read the record
+	held(p.a, 3, 0) // host a won with the vote of host b and has not read the record
 	p.a.Claim(nil)
 	p.lead(p.a, 3, 1, 1, 1, 2, 3)
 	held(p.a, 3, 9)
@@ -226,7 +226,7 @@ func TestClaimIsOver(t *testing.T) {
 	p.claim(p.a, 5, 7)
 	p.lead(p.a, 1, 1, 1, 1)
 	p.vote(p.b, 2, 3, 1, Claimed)
-	p.vote(p.voter("a"), 2, 3, 1, Write) // a has restarted
+	p.vote(p.voter("a"), 2, 3, 1, Write) // a restarted host is not blocked by its own claim
 	p.fenced = 5
 	p.clock.advance(10 * time.Second)
 	p.vote(p.b, 3, 3, 1, Write)
@@ -345,7 +345,8 @@ func TestLift(t *testing.T) {
 	}
 }
 
-// Decoding rejects malformed, truncated, modified and foreign records, and those of a newer version.
+// Decoding rejects records that are malformed, truncated, modified, from another voter or from a newer
+// version.
 func TestNoRecord(t *testing.T) {
 	good, err := (&Record{Number: 7, Write: "w", Lease: Claim{1, "a", 2}}).encode(voterID, make([]byte, KeySize))
 	if err != nil {

@@ -36,8 +36,9 @@ func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, erro
 // longestElection is the longest time that Raft waits for votes before it starts another election.
 const longestElection = 2 * archiveElectionTimeout
 
-// vote requests the archive voter's vote for this node in term. A pre-vote that is denied only temporarily
-// blocks until the obstacle has expired, because Raft would not ask again for seconds.
+// vote requests the archive voter's vote for this node in term. If a pre-vote is denied because of the
+// other host's lease claim or election, vote retries for up to longestElection. Raft itself would not ask
+// again for seconds.
 func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 	pre bool) (granted bool, known uint64, err error) {
 	v, err := a.awaitSilence(id)
@@ -68,7 +69,8 @@ func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 		default:
 		}
 	}
-	if pre || verdict != archivevoter.Higher { // a higher term would make Raft abandon this election
+	// Report the voter's higher term only if it caused the denial. Otherwise Raft would abandon this election.
+	if pre || verdict != archivevoter.Higher {
 		known = term
 	}
 	return verdict.Yes(), known, nil
@@ -156,8 +158,8 @@ func (c *Consensus) lastEntry() (index, term uint64, err error) {
 	return 0, 0, fmt.Errorf("read entry %d of this node's log: %w", index, err)
 }
 
-// send acts as the archive voter toward the local Raft instance: it requests a vote in term, replicates
-// log, and sends TimeoutNow.
+// send acts as the archive voter toward the local Raft instance: it requests a vote in the given term,
+// replicates the voter's log, and sends TimeoutNow.
 func (a *archiveVoter) send(id string, term uint64, log archivevoter.Raft) error {
 	self := raft.ServerID(a.c.config.Mux.NodeID())
 	own, err := a.c.addresses.ServerAddr(self)

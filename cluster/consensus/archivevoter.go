@@ -39,8 +39,8 @@ const (
 	// stallTimeout is how long an entry may stay uncommitted before the archive voter is used although another
 	// host responds to heartbeats. That host's disk may be full, for example.
 	stallTimeout = time.Second
-	// heartbeatCacheTTL is how long after a write the heartbeats of a leader without a lease claim are
-	// acknowledged locally.
+	// heartbeatCacheTTL is how long after a write to the store heartbeats are acknowledged without another one.
+	// It applies while this leader does not claim the lease in the archive.
 	heartbeatCacheTTL = 2 * time.Second
 	// candidacyDelay is the time that a new leader typically needs to log its candidacy.
 	candidacyDelay = 20 * time.Millisecond
@@ -50,8 +50,8 @@ const (
 	archiveTimeout = 30 * time.Second
 )
 
-// Speak sets the archive voter through which this node serves Raft's requests to the archive. Pass nil if
-// the voter is unavailable.
+// Speak sets the Voter that handles Raft's requests to the archive voter on this node. Pass nil if the
+// voter is unavailable.
 func (c *Consensus) Speak(v *archivevoter.Voter) { c.archive.voter.Store(v) }
 
 // Silence returns the time since any other voting host last responded to this node. If there is no other
@@ -135,8 +135,8 @@ func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	return nil
 }
 
-// awaitEntry waits up to atMost for the log to change. It returns immediately if the log already extends
-// beyond index after.
+// awaitEntry waits for the log to change, but no longer than atMost. It returns immediately if the log
+// already extends beyond the given index.
 func (a *archiveVoter) awaitEntry(after uint64, atMost time.Duration) {
 	logChanged := a.transport.logChanged.Next()
 	if last, err := a.c.log.LastIndex(); err == nil && last > after {

@@ -56,8 +56,9 @@ func (c *Consensus) header(to raft.ServerID) (raft.RPCHeader, raft.ServerAddress
 		Addr: c.transport.EncodePeer(self, own)}, address, err
 }
 
-// Unhurried extends the election timeout to cover a vote by the archive, which takes a read and a write in
-// the store; a vote that arrives after the timeout is lost. If on is false, the normal timeout applies.
+// Unhurried raises the election timeout to at least archiveElectionTimeout if on is true, and otherwise
+// restores it. A vote by the archive takes a read and a write in the store, and is lost if it arrives after
+// the timeout.
 func (c *Consensus) Unhurried(on bool) error {
 	c.timers.mu.Lock()
 	defer c.timers.mu.Unlock()

@@ -48,7 +48,7 @@ func TestTransferByAFormerLeader(t *testing.T) {
 		return b.Leader() == "a" && c.Leader() == "a" && b.LastIndex() >= a.LastIndex() && c.LastIndex() >= a.LastIndex()
 	})
 	w.mu.Lock()
-	w.addresses["a"] = "127.0.0.1:1" // make a unreachable
+	w.addresses["a"] = "127.0.0.1:1" // make node "a" unreachable
 	w.mu.Unlock()
 	w.eventually("b leads", func() bool {
 		if _, err := b.Campaign(w.ctx()); err != nil {
@@ -90,12 +90,12 @@ func TestStandAlone(t *testing.T) {
 func TestCampaignAfterVoterRestart(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	w.heartbeat = time.Hour // no election is repeated
+	w.heartbeat = time.Hour // so long that no election is repeated
 	nodes := w.startThree()
 	a, b, c := nodes[0], nodes[1], nodes[2]
 	w.apply("all have the same log", nodes...)
 	w.awaitCommands([]string{"all have the same log"}, nodes...)
-	if err := a.TransferTo(w.ctx(), "b"); err != nil { // a retains its connections
+	if err := a.TransferTo(w.ctx(), "b"); err != nil { // node "a" keeps its pooled connections
 		t.Fatal(err)
 	}
 	w.apply("b leads", b)

@@ -56,7 +56,7 @@ type Machine interface {
 	Restore(snapshot []byte) error
 }
 
-// Config configures [Open]. Fields without a default are required.
+// Config configures [Open]. Dir, Mux and Machine are required.
 type Config struct {
 	// Dir is the directory for the log and snapshots. It is created if necessary and must not be shared with
 	// other nodes.

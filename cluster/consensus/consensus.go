@@ -133,7 +133,7 @@ func (c *Consensus) start() error {
 }
 
 // refuses reports whether a node's connections are rejected. A node in the newest configuration is always
-// accepted: after a restart, the state behind Config.Refuse is stale until a leader gets through.
+// accepted: after a restart, Config.Refuse works from stale state until a leader has connected.
 func (c *Consensus) refuses(id string) bool {
 	_, member := c.member(raft.ServerID(id))
 	return !member && c.config.Refuse(id)

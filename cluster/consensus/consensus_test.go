@@ -79,8 +79,8 @@ func TestLeaderDies(t *testing.T) {
 	w.eventually("it knows the leader", func() bool { return nodes[0].Leader() != "" })
 }
 
-// Replication to a node that was down resumes as soon as the node responds. By default Raft would back off
-// for up to ten seconds.
+// A node that was down catches up after it restarts. Meanwhile the leader waits for it to respond, instead
+// of backing off as Raft does by default.
 func TestReturnsAtOnce(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -163,7 +163,7 @@ func TestTransferToTheDead(t *testing.T) {
 			t.Errorf("apply %s: %v", when, err)
 		}
 	}
-	apply("what c lacks") // c's last response is still recent
+	apply("what c lacks") // so soon that c still counts as responsive
 	w.eventually("the dead is known as dead", func() bool {
 		err := nodes[0].TransferTo(w.ctx(), "c")
 		if err == nil {

@@ -15,7 +15,7 @@ import (
 // On the fast path, a deposed leader could store a concurrent proposal under the new leader's term and
 // diverge permanently, and a candidate's term could move backward.
 type heartbeatRouter struct {
-	handler func(raft.RPC) // Raft's fast-path handler; set before raft
+	handler func(raft.RPC) // Raft's fast-path handler; set before the raft field
 	loop    chan raft.RPC  // delivers all other RPCs to the main loop
 	closed  <-chan struct{}
 

@@ -101,7 +101,7 @@ func TestKilledWhileApplying(t *testing.T) {
 				_ = victim.Process.Kill()
 			}
 		}
-		_ = victim.Wait() // it was killed
+		_ = victim.Wait() // the error only reports the kill
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()

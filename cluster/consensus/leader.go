@@ -115,7 +115,7 @@ func (c *Consensus) handOver(ctx, leading context.Context, target Member) error 
 			return ctx.Err()
 		case <-again.C: // retry: a delayed heartbeat can turn the target back into a follower
 			if c.VerifyLeader(ctx) == nil {
-				_ = c.timeoutNow(raft.ServerID(target.ID)) // a persistent failure ends in the timeout above
+				_ = c.timeoutNow(raft.ServerID(target.ID)) // a persistent failure ends with the timeout above
 			}
 		}
 	}

@@ -33,8 +33,9 @@ type logSink struct {
 	last map[string]time.Time // when each message was last forwarded; guarded by mu
 }
 
-// newLogger returns a logger for Raft that lowers each message by one level. Raft's errors are failed
-// attempts that it retries, and its role changes are not the ones that matter to operators.
+// newLogger returns a logger for Raft that logs errors as warnings, warnings as info, and everything else
+// as debug. Raft's errors are failed attempts that it retries, and its role changes are not the ones that
+// matter to operators.
 func newLogger(to *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard})
 	l.RegisterSink(&logSink{logger: to.With("part", "raft"), last: make(map[string]time.Time)})

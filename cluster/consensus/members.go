@@ -22,7 +22,7 @@ func (c *Consensus) Configuration() []Member {
 		return nil
 	}
 	future := r.GetConfiguration()
-	if future.Error() != nil { // does not happen in practice
+	if future.Error() != nil { // not expected to happen
 		return nil
 	}
 	return membersOf(future.Configuration())
@@ -92,8 +92,8 @@ func (c *Consensus) Settled(ctx context.Context) (uint64, error) {
 }
 
 // AddNonvoter adds a node that receives the log but does not vote, or updates its address. An existing
-// voter remains a voter. It must be called on the leader and returns once the change is committed. since is
-// the expected configuration index from [Consensus.Settled], or 0 for any.
+// voter remains a voter. It must be called on the leader and returns once the change is committed. The
+// since argument is the expected configuration index from [Consensus.Settled], or 0 for any.
 func (c *Consensus) AddNonvoter(ctx context.Context, nodeID, address string, since uint64) error {
 	return c.changeMembership(ctx, "add non-voter", nodeID, func() raft.Future {
 		return c.raft.AddNonvoter(raft.ServerID(nodeID), raft.ServerAddress(address), since, timeLeft(ctx))
@@ -101,7 +101,8 @@ func (c *Consensus) AddNonvoter(ctx context.Context, nodeID, address string, sin
 }
 
 // AddVoter adds a node as a voter, promotes a non-voter, or updates a voter's address. It must be called on
-// the leader and returns once the change is committed. since is as in AddNonvoter.
+// the leader and returns once the change is committed. The since argument is the expected configuration
+// index, or 0 for any.
 func (c *Consensus) AddVoter(ctx context.Context, nodeID, address string, since uint64) error {
 	return c.changeMembership(ctx, "add voter", nodeID, func() raft.Future {
 		return c.raft.AddVoter(raft.ServerID(nodeID), raft.ServerAddress(address), since, timeLeft(ctx))
@@ -109,7 +110,7 @@ func (c *Consensus) AddVoter(ctx context.Context, nodeID, address string, since 
 }
 
 // Demote turns a voter into a non-voter. It must be called on the leader and returns once the change is
-// committed. since is as in AddNonvoter.
+// committed. The since argument is the expected configuration index, or 0 for any.
 func (c *Consensus) Demote(ctx context.Context, nodeID string, since uint64) error {
 	return c.changeMembership(ctx, "demote", nodeID, func() raft.Future {
 		return c.raft.DemoteVoter(raft.ServerID(nodeID), since, timeLeft(ctx))
@@ -117,8 +118,8 @@ func (c *Consensus) Demote(ctx context.Context, nodeID string, since uint64) err
 }
 
 // Remove removes a node from the configuration. It must be called on the leader and returns once the change
-// is committed. The removed node may never learn of it. A leader that removes itself steps down. since is
-// as in AddNonvoter.
+// is committed. The removed node may never learn of it. A leader that removes itself steps down. The since
+// argument is the expected configuration index, or 0 for any.
 func (c *Consensus) Remove(ctx context.Context, nodeID string, since uint64) error {
 	err := c.changeMembership(ctx, "remove", nodeID, func() raft.Future {
 		return c.raft.RemoveServer(raft.ServerID(nodeID), since, timeLeft(ctx))

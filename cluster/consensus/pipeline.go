@@ -23,19 +23,20 @@ type dedupPipeline struct {
 	heartbeatFailed *notify.Notifier // notified when a heartbeat fails
 
 	responses chan raft.AppendFuture
-	closed    context.Context // canceled by close
+	closed    context.Context // canceled by Close
 	close     context.CancelFunc
 
 	// The remaining fields are used only by the sending goroutine.
 	commit uint64
 	sent   time.Time
-	missed <-chan struct{} // closed by the first heartbeat failure after sent
+	missed <-chan struct{} // closed when a heartbeat fails after the last request was sent
 	next   <-chan struct{} // closed by the next log change; nil until a request is suppressed
 	idle   int             // requests suppressed since the last log change
 }
 
-// idleThreshold is the number of suppressed requests after which the pipeline starts to block Raft. The
-// delay is needed because the commit index advances a few requests after an entry is stored.
+// idleThreshold is the number of suppressed requests after which the pipeline starts to block Raft.
+// Blocking earlier would delay the new commit index, which advances a few requests after an entry is
+// stored.
 const idleThreshold = 20
 
 // AppendEntriesPipeline implements [raft.Transport].

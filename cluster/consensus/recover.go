@@ -106,7 +106,8 @@ func Recover(dir string, self Member, machine Machine, logger *slog.Logger) (err
 	}
 	options := raft.DefaultConfig()
 	options.LocalID, options.Logger, options.NoLegacyTelemetry = raft.ServerID(self.ID), log, true
-	_, transport := raft.NewInmemTransport(raft.ServerAddress(self.Address)) // only encodes the address
+	// RecoverCluster needs a transport only to encode the address.
+	_, transport := raft.NewInmemTransport(raft.ServerAddress(self.Address))
 	alone := raft.Configuration{Servers: []raft.Server{{
 		Suffrage: raft.Voter, ID: raft.ServerID(self.ID), Address: raft.ServerAddress(self.Address),
 	}}}
@@ -119,8 +120,8 @@ func Recover(dir string, self Member, machine Machine, logger *slog.Logger) (err
 	return nil
 }
 
-// recoveryGap is how far a recovery advances the log index and the term. It exceeds any progress that the
-// other nodes can have made without this one.
+// recoveryGap is how far a recovery advances the log index and the term. It is meant to exceed any progress
+// that the other nodes have made without this one.
 const recoveryGap = 1 << 20
 
 // skipAhead copies the newest snapshot to an index and term that the old log cannot contain, and raises

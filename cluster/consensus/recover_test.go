@@ -15,8 +15,8 @@ type fixedSnapshot struct {
 
 func (d fixedSnapshot) Snapshot() ([]byte, error) { return []byte(d.state), nil }
 
-// A node whose pre-recovery log is at least as long as the recovered node's still receives the recovered
-// state. A rejoining node can get such a log from a leader that is unaware of the recovery.
+// A node receives the recovered state even if its own log, from before the recovery, is longer than the
+// recovered node's was. A rejoining node can get such a log from a leader that is unaware of the recovery.
 func TestOldLogAfterRecovery(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -11,7 +11,7 @@ func (c *Consensus) CaughtUp() bool {
 	}
 	var applied uint64
 	if snapshots, err := c.snapshots.List(); err == nil && len(snapshots) > 0 {
-		applied = snapshots[0].Index // the newest
+		applied = snapshots[0].Index // List returns the newest snapshot first
 	}
 	// Raft's own applied index also counts entries that are only queued for the state machine.
 	c.fsm.mu.Lock()

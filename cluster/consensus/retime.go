@@ -17,7 +17,7 @@ type timers struct {
 	current atomic.Pointer[Timing] // nil until Retime is called
 
 	mu        sync.Mutex // held while Raft's configuration changes
-	unhurried bool       // guarded by mu; see [Consensus.Unhurried]
+	unhurried bool       // the election timeout is extended for the archive's vote; guarded by mu
 }
 
 // timing returns the timing that is in force.

@@ -38,13 +38,13 @@ func (s *spares) put(address raft.ServerAddress, conn net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		_ = conn.Close() // nothing was sent
+		_ = conn.Close() // unused, so the error is irrelevant
 		return
 	}
 	s.all = slices.Insert(s.all, 0, spare{address, conn})
 	time.AfterFunc(spareTTL, func() {
 		if s.remove(func(one spare) bool { return one.conn == conn }) != nil {
-			_ = conn.Close() // nothing was sent
+			_ = conn.Close() // unused, so the error is irrelevant
 		}
 	})
 }
@@ -72,7 +72,7 @@ func (s *spares) close() {
 	defer s.mu.Unlock()
 	s.closed = true
 	for _, one := range s.all {
-		_ = one.conn.Close() // nothing was sent
+		_ = one.conn.Close() // unused, so the error is irrelevant
 	}
 	s.all = nil
 }

@@ -5,13 +5,14 @@ import "time"
 const (
 	// pooledPerPeer is how many idle connections Raft's transport retains for each peer.
 	pooledPerPeer = 3
-	// staleWithin is how soon a request fails on a connection that the peer has closed.
+	// staleWithin is the longest time that a request is expected to take to fail on a connection that the peer
+	// has closed.
 	staleWithin = 500 * time.Millisecond
 )
 
-// retryStale repeats an idempotent request that fails quickly, until it must have used a new connection. Idle
-// connections to a peer that has restarted fail on first use. Raft asks for each vote only once, so the election
-// would otherwise wait for its timeout, which is seconds at the higher timing levels.
+// retryStale repeats an idempotent request that fails quickly, once for each connection that may be pooled.
+// Idle connections to a peer that has restarted fail on first use. Raft asks for each vote only once, so
+// the election would otherwise wait for its timeout, which is seconds at the higher timing levels.
 func retryStale(request func() error) error {
 	began := time.Now()
 	err := request()

@@ -23,7 +23,7 @@ type streamLayer struct {
 	mux         *mux.Mux
 	peerTimeout time.Duration
 	refuse      func(nodeID string) bool
-	started     <-chan struct{} // closed once the state that refuse needs is loaded
+	started     <-chan struct{} // closed once Raft has started, so that the refuse function can be called
 	ready       <-chan struct{} // closed when this node may participate
 	closed      chan struct{}   // closed by Close, which is called once
 	spares      spares
@@ -73,8 +73,8 @@ func (s *streamLayer) dial(ctx context.Context, address raft.ServerAddress) (net
 // errNotReady is returned by dial if Config.Ready is not closed in time.
 var errNotReady = errors.New("this node takes no part yet")
 
-// awaitReady blocks until this node may participate. It returns false if the stream layer or cancel is
-// closed first.
+// awaitReady blocks until this node may participate in Raft. It returns false if the stream layer or the
+// cancel channel is closed first.
 func (s *streamLayer) awaitReady(cancel <-chan struct{}) bool {
 	select {
 	case <-s.ready:
@@ -106,7 +106,7 @@ func (s *streamLayer) setUp(conn *mux.Conn) (net.Conn, error) {
 // the ID that the peer must prove.
 type addresses struct {
 	config   Config
-	fallback func(raft.ServerID) string // from Raft's configuration
+	fallback func(raft.ServerID) string // returns the node's address in Raft's configuration
 }
 
 var _ raft.ServerAddressProvider = (*addresses)(nil)
@@ -222,7 +222,8 @@ func (t *peerTransport) missNotifier(id raft.ServerID) *notify.Notifier {
 	return t.notifier(t.misses, id)
 }
 
-// notifier returns the peer's entry in all, which is t.responded or t.misses, creating it if necessary.
+// notifier returns the peer's entry in the given map, which is t.responded or t.misses, creating it if
+// necessary.
 func (t *peerTransport) notifier(all map[raft.ServerID]*notify.Notifier, id raft.ServerID) *notify.Notifier {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -276,7 +277,7 @@ func (t *peerTransport) respondedWithin(id raft.ServerID, within time.Duration) 
 	return ok && time.Since(at) < within
 }
 
-// wake releases all calls to wait for the peer.
+// wake unblocks all goroutines that are in t.wait for the peer.
 func (t *peerTransport) wake(id raft.ServerID) { t.notifier(t.responded, id).Notify() }
 
 // wait blocks until the peer responds, the peer is removed, or the leadership ends.

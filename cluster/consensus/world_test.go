@@ -61,7 +61,7 @@ func (l *list) get() []string {
 	return slices.Clone(l.commands)
 }
 
-// world is a test cluster: a set of nodes that share a token and resolve each other's addresses through it.
+// world is a test cluster. Its nodes share a token and look up each other's addresses in it.
 type world struct {
 	t     *testing.T
 	token secure.Token

@@ -12,8 +12,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// addressConflictError returns the error for a joining node that has the address of the member named other.
-// otherIsSelf means that other is the responding node, so the error does not suggest removing it.
+// addressConflictError returns the error for a joining node that has the same address as a member. The
+// other argument is that member's name. If otherIsSelf is true, that member is the responding node, and the
+// error does not suggest removing it.
 func addressConflictError(address, other string, otherIsSelf bool) error {
 	gone := ""
 	if !otherIsSelf {
@@ -32,7 +33,7 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	if err := checkTiming(j.member.State(), j.member.Timing(), r); err != nil {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
 	}
-	if r.Promised > term.Epoch() { // the node would reject this term's epoch
+	if r.Promised > term.Epoch() { // the joining node would reject this primary's epoch, so start a higher one
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, term.GoBeyond(ctx, r.Promised))
 	}
 	if old, ok := j.member.State().Named(r.Node.Name); ok && old.ID != r.Node.ID {
@@ -79,8 +80,9 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	return joinResponse{ClusterID: j.member.ID()}, nil
 }
 
-// admitWitness is admit for a witness. It rejects the witness if the cluster already has a third vote, or
-// if a member runs a version without witnesses, which would treat it as a replica that never catches up.
+// admitWitness handles a witness's join request on the primary. It rejects the request if the archive voter
+// is enabled or the cluster has another witness. It also rejects it if a reachable member runs a version
+// without witnesses, which would treat the witness as a replica that never catches up.
 func (j *Joining) admitWitness(ctx context.Context, r nodeRequest) (joinResponse, error) {
 	if _, err := j.primaries.Current(); err != nil {
 		return joinResponse{}, fmt.Errorf("admit witness %s: %w", r.Node.Name, err)

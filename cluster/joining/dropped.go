@@ -25,27 +25,28 @@ import (
 // "lsnode recover" on an old host, which needs its Raft state.
 
 const (
-	peerTimeout    = time.Second     // for asking other nodes about a recovery
-	archiveTimeout = 3 * time.Second // for reading the archive's owner
-	recheckPause   = time.Second     // between checks while the recovered cluster is unreachable
-	warnInterval   = time.Minute     // between warnings during that wait
+	peerTimeout    = time.Second     // timeout for asking other nodes about a recovery
+	archiveTimeout = 3 * time.Second // timeout for reading the archive's record of a recovery
+	recheckPause   = time.Second     // pause between checks while the recovered cluster is unreachable
+	warnInterval   = time.Minute     // time between warnings while the recovered cluster is unreachable
 )
 
-// NoticeTime is how long the primary of a recovered cluster may need to drop a node that has just started,
-// if one of the two runs a version without [Joining.AwaitCurrent].
+// NoticeTime is how long the primary of a recovered cluster may need to notify a dropped node that has just
+// started. It matters if one of the two runs a version without [Joining.AwaitCurrent].
 const NoticeTime = member.StartTogether + 3*droppedInterval
 
-// ArchivedRecovery is a recovery that the archive records, by another part of this cluster.
+// ArchivedRecovery is a quorum-loss recovery that was run on another node of this cluster and is recorded
+// in the archive.
 type ArchivedRecovery struct {
 	state.Recovery
-	Addresses []string // of the recovered cluster's members
+	Addresses []string // addresses of the recovered cluster's members
 }
 
 // recoveryResponse is the response to methodRecovery.
 type recoveryResponse struct {
 	Cluster  string         `json:"cluster"`
 	Recovery state.Recovery `json:"recovery"`
-	Address  string         `json:"address"` // of the responding node, to join through
+	Address  string         `json:"address"` // address of the responding node, to join through
 }
 
 func (j *Joining) handleRecovery(context.Context, string, member.Empty) (recoveryResponse, error) {
@@ -59,8 +60,9 @@ func (j *Joining) Interrupted() bool {
 	return time.Since(j.primaries.Heard(j.member.State())) > j.member.Timing().Lease+2*state.ClocksDiffer
 }
 
-// AwaitCurrent blocks a candidate while a recovery has replaced its cluster. The state must be up to date.
-// An ordinary failover returns immediately, without a request to the archive or to another node.
+// AwaitCurrent blocks a candidate for as long as a recovery on another node is known to have replaced its
+// cluster. The local state must be up to date. In an ordinary failover it returns immediately, without a
+// request to the archive or to another node.
 func (j *Joining) AwaitCurrent(ctx context.Context) error {
 	s := j.member.State()
 	if s.Primary.Node == "" || len(s.Nodes)+len(s.Dropped) < 2 || !j.Interrupted() && !j.Replaced() {
@@ -82,8 +84,8 @@ func (j *Joining) AwaitCurrent(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Replaced returns the result of the last [Joining.CheckRecovery], or true if another member has reported a
-// recovery since.
+// Replaced reports whether a recovery on another node is known to have replaced this cluster, either from
+// the last [Joining.CheckRecovery] or from a later report by another member.
 func (j *Joining) Replaced() bool { return j.replaced.Load() }
 
 // Missed reports whether this node is without a primary and knows of a recovery that replaced its cluster.
@@ -124,8 +126,8 @@ func (j *Joining) CheckRecovery(ctx context.Context) (replaced bool) {
 	if ctx.Err() != nil {
 		return j.Replaced()
 	}
-	// Ignore the archive's recovery if an operator recovered this node later, which overrides it, or if it did
-	// not replace this cluster.
+	// Ignore the recovery in the archive if this node was recovered more recently, or if that recovery did not
+	// replace this cluster.
 	if archived.At.Before(s.RecoveredAt) || !j.droppedBy(ctx, archived.Recovery) {
 		archived = ArchivedRecovery{}
 	}
@@ -163,7 +165,8 @@ func (j *Joining) saveMissed(r state.Recovery) error {
 	return recovery.SaveMissed(j.config.DataDir, r)
 }
 
-// eachOtherMember runs ask concurrently for each member but this node, within peerTimeout.
+// eachOtherMember calls the given function concurrently for every other member, with a timeout of
+// peerTimeout.
 func (j *Joining) eachOtherMember(ctx context.Context, ask func(context.Context, state.Node)) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
@@ -196,7 +199,8 @@ func (j *Joining) archivedRecovery(ctx context.Context) ArchivedRecovery {
 	return ArchivedRecovery{Recovery: missed}
 }
 
-// newestRecovery returns the response with the highest recovery among the nodes at the addresses.
+// newestRecovery asks the nodes at the given addresses for their last recovery. It returns the response
+// from this cluster with the highest recovery epoch, or the zero value.
 func (j *Joining) newestRecovery(ctx context.Context, addresses []string) (newest recoveryResponse) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
@@ -263,8 +267,8 @@ func (j *Joining) sawPrimaryThrough(ctx context.Context, n state.Node, r state.R
 		}
 		return answer.Lived, nil
 	}
-	// A node that has just started responds "lived" for any time, even one in the future. In every version,
-	// that distinguishes it from a node that knows.
+	// A node that has just started reports Lived for any time, because it cannot know yet. Ask about a future
+	// time first to detect such a node. This works with every version.
 	if unknown, err := lived(time.Now().AddDate(1, 0, 0)); err != nil || unknown {
 		return false
 	}

@@ -53,7 +53,8 @@ func (j *Joining) handleGreet(ctx context.Context, r nodeRequest) error {
 	return j.checkNoClone(ctx, known, r)
 }
 
-// AwaitGreeted blocks until this node may promise. It fails if the node is removed or ctx is done first.
+// AwaitGreeted blocks until this node may vote and grant leases, which is after the startup check for a
+// copy of its identity. It fails if the node is removed or ctx is done first.
 func (j *Joining) AwaitGreeted(ctx context.Context) error {
 	select {
 	case <-j.greeted:

@@ -22,7 +22,7 @@ func (j *Joining) Join(ctx context.Context, peers []string) error {
 	self.Joined = time.Now().UTC()
 	var (
 		p       retry.Backoff
-		lastErr error // from the last attempt that ctx did not interrupt
+		lastErr error // error of the last attempt that ctx did not interrupt
 	)
 	j.member.JoinBy(peers)
 	for {

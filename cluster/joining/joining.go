@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	methodGreet        = "cluster.greet"        // starting member to the others: check for a clone
-	methodKnowsWitness = "cluster.knowsWitness" // feature probe: supports witnesses
+	methodGreet        = "cluster.greet"        // starting member to the others: is another process using its identity?
+	methodKnowsWitness = "cluster.knowsWitness" // succeeds if the node's version supports witnesses
 	methodLived        = "cluster.lived"        // to a dropped node or a member: was its cluster alive at a given time?
 	methodDropped      = "cluster.dropped"      // recovered primary to a dropped node: it must rejoin
 	methodRecovery     = "cluster.recovery"     // candidate to any node: report the last recovery
@@ -62,8 +62,8 @@ type Primary interface {
 	Epoch() uint64
 	// Voters returns the manager of membership changes, which is valid until the term ends.
 	Voters() *reconfig.Voters
-	// GoBeyond ends the term so that the next term's epoch exceeds one that another node has reached. It always
-	// returns an error.
+	// GoBeyond ends the term and makes the next term's epoch exceed the given one, which another node has
+	// reached. It always returns an error.
 	GoBeyond(ctx context.Context, epoch uint64) error
 }
 
@@ -75,9 +75,9 @@ type Joining struct {
 	config    Config
 	primaries Primaries
 	greeted   chan struct{} // closed once this node may vote and promise
-	refused   atomic.Bool   // see Refused
-	replaced  atomic.Bool   // see Replaced
-	missedMu  sync.Mutex    // held while the missed recovery is stored
+	refused   atomic.Bool   // other nodes reject this node's token
+	replaced  atomic.Bool   // a recovery on another node has replaced this cluster
+	missedMu  sync.Mutex    // serializes calls of recovery.SaveMissed
 }
 
 // New returns a member's Joining.
@@ -115,8 +115,8 @@ func (j *Joining) Answer() {
 	member.AnswerAtLeader(j.member, methodForget, j.handleForget)
 }
 
-// MayVote returns a channel that is closed once this node may vote and promise.
+// MayVote returns a channel that is closed once this node may vote and grant leases.
 func (j *Joining) MayVote() <-chan struct{} { return j.greeted }
 
-// TakePart allows this node to vote and promise. It must be called at most once.
+// TakePart allows this node to vote and grant leases. It must be called at most once.
 func (j *Joining) TakePart() { close(j.greeted) }

@@ -21,7 +21,7 @@ type livedRequest struct {
 }
 
 type livedResponse struct {
-	Lived   bool `json:"lived"`   // also true if the node cannot know yet
+	Lived   bool `json:"lived"`   // the cluster was alive at that time, or the node cannot know yet
 	Primary bool `json:"primary"` // the cluster has a primary now
 }
 
@@ -52,8 +52,8 @@ func (j *Joining) handleLived(r livedRequest) livedResponse {
 }
 
 // droppedNodesLived asks the nodes that a recovery dropped whether their cluster was alive during that
-// recovery. by is one of them that has a primary now, or nil. A node that does not respond or does not
-// support the request counts as having been down.
+// recovery. It also returns one such node whose cluster has a primary now, or nil. A node that does not
+// respond or does not support the request counts as having been down.
 func (j *Joining) droppedNodesLived(ctx context.Context, s *state.State) (lived bool, by *state.Node) {
 	if s.RecoveredAt.IsZero() {
 		return false, nil

@@ -19,7 +19,8 @@ func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (member.Pro
 	current := j.member.State()
 	known, ok := current.Nodes[r.Node.ID]
 	if j.member.Dropped(r.Node.ID) {
-		if lived, _ := j.droppedNodesLived(ctx, current); lived { // this node may be the one that has to rejoin
+		// the recovery may have been a mistake, and then the leader must rejoin instead
+		if lived, _ := j.droppedNodesLived(ctx, current); lived {
 			return member.Progress{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrNoPrimary)
 		}
 		return member.Progress{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrDropped)

@@ -81,8 +81,9 @@ func (j *Joining) notifyDropped(ctx context.Context, s *state.State) {
 	}
 }
 
-// handleDropped handles a notice from a recovered cluster's primary, and sets this node to rejoin. It does
-// not if this node has already joined after that recovery, or if its cluster stayed alive.
+// handleDropped handles a notice from a recovered cluster's primary, and sets this node to rejoin. It
+// ignores the notice if this node has already joined after that recovery, and returns an error if this
+// node's cluster stayed alive.
 func (j *Joining) handleDropped(r droppedRequest) error {
 	if r.ID != j.member.Self() || r.Recovered <= j.member.State().Recovered {
 		return nil
@@ -116,8 +117,9 @@ func endRejoin(dataDir string) error {
 }
 
 // BeginRejoin prepares a dropped node's data directory for rejoining. It deletes the obsolete Raft state
-// and clears the cluster ID, but keeps the promises and the databases. It returns the peers to join
-// through, including those in known. If the node was not dropped, it does nothing and returns nil.
+// and clears the cluster ID, but keeps the promised epoch and the databases. It returns the peers to join
+// through: those in the rejoin file and the given ones. If the node was not dropped, it does nothing and
+// returns nil.
 func BeginRejoin(dataDir string, identity *identity.Identity, known []string) (peers []string, err error) {
 	var r rejoin
 	if err := durable.ReadJSON(filepath.Join(dataDir, rejoinFile), rejoinVersion, &r); err != nil {

@@ -40,8 +40,8 @@ func TestFoundWhereItWas(t *testing.T) {
 	}
 }
 
-// A restarted node finds its peers through the cache file when their addresses do not work. A truncated
-// cache file does not prevent it from starting.
+// A restarted node finds a peer through the cache file when the given address does not work. A truncated
+// cache file does not prevent the node from starting.
 func TestFoundAfterRestart(t *testing.T) {
 	token, path := secure.NewToken(), filepath.Join(t.TempDir(), "places.json")
 	b := listen(t, token, "b", nil)

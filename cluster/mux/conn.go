@@ -20,7 +20,7 @@ type Conn struct {
 	tcp        *net.TCPConn
 	unregister func(*Conn) // removes the connection from Mux.conns
 	once       sync.Once
-	closeErr   error // set inside once
+	closeErr   error // result of the first Close
 }
 
 var _ net.Conn = (*Conn)(nil)

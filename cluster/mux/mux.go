@@ -143,7 +143,7 @@ func (m *Mux) Close() error {
 	err := errors.Join(m.tcp.Close(), m.udp.Close())
 	m.pending.closeAll()
 	for _, c := range conns {
-		_ = c.Close() // each protocol deals with its own lost data
+		_ = c.Close() // ignore the error: each protocol handles lost data itself
 	}
 	m.wg.Wait()
 	if errors.Is(err, net.ErrClosed) {
@@ -195,7 +195,7 @@ func (m *Mux) serveConn(tcp *net.TCPConn, done func()) {
 	m.mu.Lock()
 	handler := m.handlers[conn.Protocol()]
 	m.mu.Unlock()
-	if handler == nil { // unregistered during the handshake
+	if handler == nil { // the handler was unregistered during the handshake
 		_ = conn.Close()
 		return
 	}
@@ -257,7 +257,7 @@ func (m *Mux) dial(ctx context.Context, hostport string, config *tls.Config) (*C
 func (m *Mux) handshake(ctx context.Context, tcp *net.TCPConn, conn *tls.Conn, dialled bool) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.config.HandshakeTimeout)
 	defer cancel()
-	// Go enables TCP_NODELAY by default.
+	// TCP_NODELAY is not set here, because Go enables it by default.
 	c, err := m.authenticate(ctx, tcp, conn, dialled)
 	if err != nil {
 		_ = tcp.Close() // report the handshake error instead

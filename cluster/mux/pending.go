@@ -32,7 +32,7 @@ func (p *pending) add(conn net.Conn) (done func()) {
 	return func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.conns.Remove(element) // does nothing if it was dropped
+		p.conns.Remove(element) // does nothing if conn was evicted already
 	}
 }
 

@@ -26,7 +26,7 @@ func (m *Mux) CloseOutdated(protocols ...string) {
 func (m *Mux) CloseUnaccepted() (closed int) {
 	all := m.filterConns(func(c *Conn) bool { return !m.config.Keyring.Accepts(c.keyID) })
 	for _, c := range all {
-		_ = c.Close() // each protocol deals with its own lost data
+		_ = c.Close() // ignore the error: each protocol handles lost data itself
 	}
 	return len(all)
 }

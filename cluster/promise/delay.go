@@ -10,13 +10,14 @@ import (
 // delays measures how much later than planned a quorum renews the lease.
 type delays struct {
 	deadline time.Duration // the newest lease deadline; zero if there is none or the node is the sole voter
-	timing   lease.Timing  // the timing that deadline was granted with
+	timing   lease.Timing  // the lease timing with which the deadline was granted
 	slow     time.Duration // the longest delay of the latest stall
-	slowAt   time.Duration // when that stall was last observed
+	slowAt   time.Duration // when the latest stall was last observed
 }
 
-// pending returns how overdue the next renewal is. It returns false if the deadline was granted with a timing other
-// than the current one: after a change of level it says nothing about the hosts.
+// pending returns how overdue the next renewal is. It returns false if there is no deadline, or if the
+// timing level has changed since the deadline was granted. The delay would then say nothing about the
+// hosts.
 func (d *delays) pending(now time.Duration, current lease.Timing) (time.Duration, bool) {
 	if d.deadline == 0 || d.timing != current {
 		return 0, false
@@ -25,7 +26,7 @@ func (d *delays) pending(now time.Duration, current lease.Timing) (time.Duration
 	return max(now-sent-current.Renewal, 0), true
 }
 
-// recent returns the delay of a stall that has only just ended, or zero.
+// recent returns the delay of a stall that was observed within the last lease duration, or zero.
 func (d *delays) recent(now time.Duration) time.Duration {
 	if now-d.slowAt > d.timing.Lease {
 		return 0
@@ -55,8 +56,8 @@ func (k *Keeper) measureLocked(deadline time.Duration, timing lease.Timing) {
 	d.deadline, d.timing = deadline, timing
 }
 
-// Stall reports whether renewals are slow at this moment or were just before, and by how much they were delayed. At
-// the end of a term it distinguishes a stall from other causes.
+// Stall reports whether renewals are slow now or were slow within the last lease duration, and returns
+// their delay. At the end of a term, it distinguishes a stall from other causes.
 func (k *Keeper) Stall() (delay time.Duration, stalled bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

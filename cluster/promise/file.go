@@ -24,8 +24,8 @@ import (
 const (
 	promiseFile    = "promise.json"
 	promiseVersion = 2 // version 1 was a single object without a checksum
-	// raisedVersion marks a record above the configured lease. An older binary would wait only for the
-	// configured lease after a restart, so it must refuse the file.
+	// raisedVersion marks a file whose stored maximum lease exceeds the configured lease. An older binary would
+	// wait only for the configured lease after a restart, so it must refuse the file.
 	raisedVersion = 3
 	promiseLine   = 128
 )
@@ -40,10 +40,11 @@ type promise struct {
 	LeaseSum uint32        `json:"leaseSum,omitempty"` // CRC-32 of the lease's decimal digits
 }
 
-// record is the longest lease that this node may promise. The zero value is no record.
+// record is the stored maximum of the lease duration that this node may grant. The zero value means that
+// none is stored.
 type record struct {
 	lease  time.Duration
-	raised bool // above the configured lease
+	raised bool // lease exceeds the configured lease duration
 }
 
 func newPromise(epoch uint64, r record) promise {
@@ -64,7 +65,7 @@ type promises struct {
 	path         string
 	lines        [2]uint64 // the epoch in each line
 	record       record
-	needsRewrite bool // a line may hold a different record, because a write failed or an older binary overwrote it
+	needsRewrite bool // the two lines may disagree about record, after a failed write or one by an older binary
 }
 
 // openPromises reads promiseFile. A missing file means that nothing was promised.
@@ -133,7 +134,8 @@ func (p *promises) storeEpoch(epoch uint64) error {
 	return nil
 }
 
-// setRecord makes a record durable, unless it is already. After an error the file holds the old or the new one.
+// setRecord durably stores the maximum lease duration, unless the file already has it. After an error the
+// file holds either the old or the new value.
 func (p *promises) setRecord(r record) error {
 	if r == p.record && !p.needsRewrite {
 		return nil

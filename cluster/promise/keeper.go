@@ -32,10 +32,12 @@ type Keeper struct {
 	// Publish, if set, is called with locks held whenever the lease's deadline changes. For a sole voter the
 	// deadline is [lease.Forever], even after its term has ended. Set it before the first call to SetMembers.
 	Publish func(epoch uint64, deadline time.Duration)
-	// PublishTiming is like Publish, and also receives the lease and margin that belong to the deadline.
+	// PublishTiming is like Publish, but also receives the lease duration and margin from which the deadline
+	// was computed.
 	PublishTiming func(epoch uint64, deadline time.Duration, timing lease.Timing)
-	// Delayed, if set, is called with locks held for each extension of the lease, with how much later than
-	// planned it came. Set it before the first call to SetMembers.
+	// Delayed, if set, receives how much later than planned a renewal extended the lease. It is not called for
+	// the first deadline, for a sole voter, or right after a change of timing level. It is called with locks
+	// held. Set it before the first call to SetMembers.
 	Delayed func(delay time.Duration)
 
 	mu     sync.Mutex
@@ -57,8 +59,8 @@ type Keeper struct {
 // may be shorter.
 type RenewFunc func(ctx context.Context, node string, length time.Duration) (granted time.Duration, err error)
 
-// NewKeeper returns a Keeper with fixed timing for the epoch of the candidate self. Renewals start with
-// Run. renew must return nil only if the member has promised the full lease.
+// NewKeeper returns a Keeper with fixed timing for an epoch of the node with the ID self. Renewals start
+// with Run. The renew function must return nil only if the member has granted the full lease.
 func NewKeeper(epoch uint64, self string, timing lease.Timing, logger *slog.Logger,
 	renew func(context.Context, string) error) *Keeper {
 	return NewAdaptiveKeeper(epoch, self, func() lease.Timing { return timing }, logger,
@@ -67,7 +69,8 @@ func NewKeeper(epoch uint64, self string, timing lease.Timing, logger *slog.Logg
 		})
 }
 
-// NewAdaptiveKeeper is [NewKeeper] for a timing that may change between renewals. timing is called with locks held.
+// NewAdaptiveKeeper is like [NewKeeper] for a timing that may change between renewals. The timing function
+// is called with locks held.
 func NewAdaptiveKeeper(epoch uint64, self string, timing func() lease.Timing, logger *slog.Logger,
 	renew RenewFunc) *Keeper {
 	return &Keeper{
@@ -77,15 +80,18 @@ func NewAdaptiveKeeper(epoch uint64, self string, timing func() lease.Timing, lo
 	}
 }
 
-// SetMembers sets the members to renew with, and the function that returns the current voters. That
-// function is called on every lease check, because a configuration change can reach the Raft log long
-// before or after its requester gets a result, and a quorum of a configuration that is two changes old need
-// not overlap the current one. Once it returns false, the lease ends permanently.
+// SetMembers sets the members to renew with, and the function that returns the current voters. Once that
+// function returns false, the lease ends permanently.
+//
+// The function is called on every lease check, because a configuration change can reach the Raft log long
+// before or after its requester gets a result. Stale voters would be unsafe: a quorum from two changes ago
+// need not overlap the current one.
 func (k *Keeper) SetMembers(voters func() ([]string, bool), all []string) {
 	k.change(func() { k.voters, k.members = voters, all })
 }
 
-// change runs do with mu held, publishes the deadline if it changed, and wakes the waiters.
+// change calls the given function with mu held, publishes the deadline if it changed, and wakes the
+// waiters.
 func (k *Keeper) change(do func()) {
 	k.mu.Lock()
 	do()
@@ -127,7 +133,7 @@ func (k *Keeper) Run(ctx context.Context) {
 
 func (k *Keeper) renewLoop(ctx context.Context, node string) {
 	warned := false
-	granted := k.timing() // sets the pace: a member that grants a shorter lease needs renewals more often
+	granted := k.timing() // the timing last granted; a member that grants a shorter lease is renewed more often
 	for {
 		sent, asked := clock.Now(), k.timing()
 		call, cancel := context.WithTimeout(ctx, asked.Lease)
@@ -193,8 +199,8 @@ func (k *Keeper) Unheard(length time.Duration) {
 	k.unheardSince -= min(length, k.timing().Lease)
 }
 
-// ArchivePromised returns a callback that records the archive voter's promises. They count until Strike is
-// called.
+// ArchivePromised returns a callback that records how long the archive voter has granted the lease. These
+// grants count toward the quorum until Strike is called.
 func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 	k.mu.Lock()
 	k.archiveIgnored = false
@@ -208,8 +214,8 @@ func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 	}
 }
 
-// Strike stops counting the archive voter's promise and publishes the resulting deadline. Call it before
-// releasing that promise.
+// Strike stops counting the archive voter's grant toward the lease, and publishes the resulting deadline.
+// Call it before releasing the lease claim in the archive.
 func (k *Keeper) Strike(id string) {
 	k.change(func() {
 		k.archiveIgnored = true
@@ -217,20 +223,20 @@ func (k *Keeper) Strike(id string) {
 	})
 }
 
-// Fresh reports whether a member's promise currently holds.
+// Fresh reports whether the lease that a member last granted is still valid.
 func (k *Keeper) Fresh(node string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.holder.Fresh(node, clock.Now())
 }
 
-// AwaitFresh blocks until a member's promise holds. It returns ctx's error if ctx is done first.
+// AwaitFresh blocks until [Keeper.Fresh] is true for a member. It returns ctx's error if ctx is done first.
 func (k *Keeper) AwaitFresh(ctx context.Context, node string) error {
 	return k.await(ctx, func() bool { return k.Fresh(node) })
 }
 
-// await blocks until holds returns true, checking after each change. It returns ctx's error if ctx is done
-// first.
+// await blocks until the given condition is true, checking after each change. It returns ctx's error if ctx
+// is done first.
 func (k *Keeper) await(ctx context.Context, holds func() bool) error {
 	for {
 		changed := k.changed.Next()
@@ -275,7 +281,7 @@ func (k *Keeper) untilLocked() time.Duration {
 	until := k.holder.Until()
 	deadline := until
 	if k.holder.Sole() {
-		deadline = lease.Forever // even after its term; see Publish
+		deadline = lease.Forever // even after the term has ended, because no other node can become primary
 	}
 	if deadline == k.published && k.hasPublished {
 		return until

@@ -53,8 +53,9 @@ func TestLeaseCountsNewVotersAtOnce(t *testing.T) {
 	}
 }
 
-// The lease ends permanently as soon as the configuration may come from a later leader, regardless of
-// promises. A node that became a voter under that leader may still be granting this primary's renewals.
+// The lease ends permanently as soon as the Raft configuration may come from a later leader, even if a
+// quorum keeps granting renewals. Such a quorum could include a node that became a voter only under that
+// leader.
 func TestLeaseEndsWithItsTerm(t *testing.T) {
 	var past atomic.Bool
 	k := NewKeeper(3, "a", lan, slog.New(slog.DiscardHandler), nil)

@@ -10,7 +10,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// recordInterval is how often a voter checks whether its record can be lowered, and retries a failed write.
+// recordInterval is how often a voter checks whether its stored maximum lease can be lowered, and retries a
+// failed write.
 const recordInterval = time.Second
 
 // Record returns the longest lease that this voter may promise now.
@@ -20,8 +21,8 @@ func (v *Voter) Record() time.Duration {
 	return v.core.Record()
 }
 
-// Limit returns how much of a lease this voter's durable record covers; see [lease.Voter.Limit]. It never waits for
-// the disk: if the record is too short, [Voter.KeepRecord] raises it for a later renewal.
+// Limit returns the lease duration capped at the maximum that is stored on disk; see [lease.Voter.Limit].
+// It never waits for the disk: if the maximum is too low, [Voter.KeepRecord] raises it for a later renewal.
 func (v *Voter) Limit(length time.Duration) time.Duration {
 	v.mu.Lock()
 	covered := v.core.Limit(clock.Now(), length)
@@ -32,8 +33,8 @@ func (v *Voter) Limit(length time.Duration) time.Duration {
 	return covered
 }
 
-// KeepRecord calls [Voter.StoreRecord] whenever the record may have to change, until ctx ends. floor returns the
-// lease of the node's current timing level.
+// KeepRecord calls [Voter.StoreRecord] whenever the stored maximum lease may have to change, until ctx is
+// done. The floor function returns the lease duration of the node's current timing level.
 func (v *Voter) KeepRecord(ctx context.Context, floor func() time.Duration, logger *slog.Logger) {
 	for failing := false; ; {
 		short := v.recordTooShort.Next()
@@ -54,8 +55,8 @@ func (v *Voter) KeepRecord(ctx context.Context, floor func() time.Duration, logg
 	}
 }
 
-// StoreRecord raises or lowers the durable record of the longest lease that this voter may promise, keeping it at
-// floor or above. After an error the voter grants only what both the old and the new record cover.
+// StoreRecord raises or lowers the stored maximum of the lease that this voter may grant, but not below
+// floor. After an error the voter grants at most the lower of the old and the new value.
 func (v *Voter) StoreRecord(floor time.Duration) error {
 	v.saveMu.Lock()
 	defer v.saveMu.Unlock()

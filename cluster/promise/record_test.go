@@ -23,7 +23,8 @@ func openWith(t *testing.T, dir string, timing lease.Timing) *Voter {
 	return v
 }
 
-// linesOfVersion2 counts the lines that an older binary accepts. It refuses a file that has any other.
+// linesOfVersion2 counts the lines of the promise file that have version 2. An older binary refuses a file
+// with any later version.
 func linesOfVersion2(t *testing.T, dir string) int {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(dir, promiseFile))

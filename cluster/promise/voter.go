@@ -18,7 +18,7 @@ var ErrPromised = errors.New("a higher epoch has been answered")
 // Voter wraps a [lease.Voter] with a clock, a lock and durable storage. It is safe for concurrent use.
 type Voter struct {
 	changed        notify.Notifier // notified when an epoch is fenced or this node's term ends
-	recordTooShort notify.Notifier // notified when a renewal requests more than the record covers
+	recordTooShort notify.Notifier // notified when a renewal requests more than the stored maximum lease
 	configured     time.Duration   // the configured lease duration
 
 	mu   sync.Mutex
@@ -60,7 +60,7 @@ func (v *Voter) BecomePrimary(epoch uint64) {
 	v.core.BecomePrimary(epoch)
 }
 
-// Deposed records that this node's term as primary has ended with some databases unfenced.
+// Deposed records that this node's term as primary has ended while some databases may still be writable.
 func (v *Voter) Deposed() {
 	v.mu.Lock()
 	v.core.Deposed(clock.Now())
@@ -76,19 +76,20 @@ func (v *Voter) Fenced(epoch uint64) {
 	v.changed.Notify()
 }
 
-// FencedUpTo returns the newest epoch that is known to be fenced.
+// FencedUpTo returns the highest epoch in which no primary can write any more, as reported to
+// [Voter.Fenced].
 func (v *Voter) FencedUpTo() uint64 {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.core.FencedUpTo()
 }
 
-// Ask blocks until the voter may grant a position request for epoch. newest is the epoch of the newest
-// primary that the candidate knows of. If Ask returns nil, the promise is durable and the response may be
-// sent.
+// Ask blocks until the voter may grant a position request for epoch. The newest argument is the epoch of
+// the last primary that the candidate knows of. If Ask returns nil, the promise to reject lower epochs is
+// durable and the response may be sent. The error wraps ErrPromised if a higher epoch has been promised.
 //
-// alone skips the wait. It is for a sole voter's own request, since no other node can hold a promise that
-// matters. The error wraps ErrPromised if a higher epoch has been promised.
+// The alone flag skips the wait. It is for a sole voter's own request, since no other node can hold a
+// lease.
 func (v *Voter) Ask(ctx context.Context, epoch, newest uint64, alone bool) error {
 	for {
 		changed := v.changed.Next()

@@ -29,9 +29,8 @@ func NewClient(dial Dialer) *Client {
 	return &Client{dial: dial, peers: make(map[string]*peer)}
 }
 
-// Call sends in as a JSON request to the node at address, and unmarshals the response into out unless out
-// is nil. It returns at the latest when ctx is done. ctx should have a deadline, because a method may
-// block.
+// Call sends a JSON request to the node at address, and unmarshals the response into out unless out is nil.
+// It returns at the latest when ctx is done. ctx should have a deadline, because a method may block.
 //
 // The package comment describes the errors. If the error only wraps ctx's error, the peer may or may not
 // have received the request.
@@ -39,9 +38,9 @@ func (c *Client) Call(ctx context.Context, address, method string, in, out any) 
 	return c.CallParts(ctx, address, method, in, nil, out)
 }
 
-// CallParts is like Call for a method that may stream its response as [Parts]. It calls part with the JSON
-// of each part as it arrives, in order. part must not block, because it runs on the connection's read loop.
-// If CallParts returns because ctx is done, one last call of part may still be running.
+// CallParts is like Call for a method that may stream its response as [Parts]. The part callback receives
+// the JSON of each part as it arrives, in order. It must not block, because it runs on the connection's
+// read loop. If CallParts returns because ctx is done, one last callback may still be running.
 func (c *Client) CallParts(ctx context.Context, address, method string, in any, part func(body []byte), out any) error {
 	body, err := json.Marshal(in)
 	if err != nil {
@@ -60,8 +59,9 @@ func (c *Client) CallParts(ctx context.Context, address, method string, in any, 
 	return nil
 }
 
-// Subscribe is CallParts for a long-running method that only reports and may be called again at any time. When
-// [Client.Renew] replaces the connection, the call restarts on the new one instead of keeping the old one open.
+// Subscribe is like CallParts for a long-running method that has no side effects and may be called again at
+// any time. When [Client.Renew] replaces the connection, the call restarts on the new one instead of
+// keeping the old one open.
 func (c *Client) Subscribe(ctx context.Context, address, method string, in any, part func(body []byte)) error {
 	body, err := json.Marshal(in)
 	if err == nil {
@@ -81,7 +81,8 @@ func (c *Client) roundTrip(ctx context.Context, address, method string, body []b
 		return nil, err
 	}
 	var response frame
-	for retry := true; retry; retry = errors.Is(err, errRetired) { // nothing was sent, or the call is restartable
+	// safe to retry: nothing was sent, or the call is restartable
+	for retry := true; retry; retry = errors.Is(err, errRetired) {
 		link, cerr := peer.getLink(ctx)
 		if cerr != nil {
 			return nil, cerr
@@ -104,8 +105,8 @@ func (c *Client) roundTrip(ctx context.Context, address, method string, body []b
 	return response.body, nil
 }
 
-// Renew replaces the connections for which outdated returns true. New calls use new connections, and each
-// old connection is closed once its pending calls complete.
+// Renew replaces the connections for which the outdated function returns true. New calls use new
+// connections, and each old connection is closed once its pending calls complete.
 func (c *Client) Renew(outdated func(net.Conn) bool) {
 	c.mu.Lock()
 	peers := slices.Collect(maps.Values(c.peers))

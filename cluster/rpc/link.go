@@ -33,7 +33,7 @@ type pendingCall struct {
 	part     func(body []byte) // receives streamed parts; if nil, they are discarded
 }
 
-// errRetired says that a call was not started, or was given up, because its link was retired.
+// errRetired means that a call was not started, or was abandoned, because its connection is being replaced.
 var errRetired = errors.New("the connection was replaced")
 
 // newLink returns a link that uses conn until ctx is done. Its goroutines are added to wg.
@@ -53,7 +53,7 @@ func newLink(ctx context.Context, wg *sync.WaitGroup, conn net.Conn) *link {
 // isLost reports whether the connection has failed or was closed.
 func (l *link) isLost() bool { return l.ctx.Err() != nil }
 
-// call sends a request and waits for the response. Streamed parts are passed to part.
+// call sends a request and waits for the response. The part callback receives any streamed parts.
 func (l *link) call(ctx context.Context, request frame, part func(body []byte)) (frame, error) {
 	answer := make(chan frame, 1)
 	l.mu.Lock()
@@ -99,7 +99,8 @@ func (l *link) call(ctx context.Context, request frame, part func(body []byte)) 
 	}
 }
 
-// callUntilRetired is call, except that it gives up with errRetired as soon as the link is retired.
+// callUntilRetired sends a request and waits for the response, but returns errRetired as soon as the link
+// is retired.
 func (l *link) callUntilRetired(ctx context.Context, request frame, part func(body []byte)) (frame, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

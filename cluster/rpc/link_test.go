@@ -123,8 +123,8 @@ func TestRenewUnderLoad(t *testing.T) {
 	})
 }
 
-// TestStrangeAnswers checks how a client handles responses to unknown calls, duplicate responses, invalid
-// JSON and request frames.
+// TestStrangeAnswers checks that a client ignores duplicate responses and responses to unknown calls.
+// Invalid JSON fails the call, and a request frame from the server ends the connection.
 func TestStrangeAnswers(t *testing.T) {
 	p := &pipes{accept: make(chan net.Conn)}
 	client := NewClient(p.dial)

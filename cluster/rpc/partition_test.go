@@ -123,7 +123,7 @@ func TestCutNetworkHeals(t *testing.T) {
 		return conn, err
 	})
 	defer client.Close()
-	// call retries an RPC until its result satisfies until.
+	// call repeats an RPC until the given predicate accepts its result.
 	call := func(what string, until func(error) bool) {
 		t.Helper()
 		for begin := time.Now(); ; {

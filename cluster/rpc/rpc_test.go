@@ -177,7 +177,7 @@ func TestPeerGoesAndComesBack(t *testing.T) {
 		return nil, nil
 	})
 	err = rpc.ErrLost
-	for errors.Is(err, rpc.ErrLost) { // until the client notices that the old connection is closed
+	for errors.Is(err, rpc.ErrLost) { // repeat until the client notices that the old connection is closed
 		err = a.client.Call(within(t, 60*time.Second), address, "greet", greeting{"hello"}, nil)
 	}
 	if !errors.Is(err, rpc.ErrUnreachable) || !errors.Is(err, mux.ErrWrongNode) || asked.Load() {

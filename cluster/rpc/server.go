@@ -25,9 +25,9 @@ const (
 	writeTimeout = 5 * time.Second
 )
 
-// Method handles a request and returns a result to be marshaled as JSON. from is the caller's node ID,
-// authenticated by its certificate. ctx is canceled when the request's timeout expires, the connection is
-// lost, or the server's context is done. A Method is called concurrently.
+// Method handles a request and returns a result to be marshaled as JSON. The from argument is the caller's
+// node ID, authenticated by its certificate. ctx is canceled when the request's timeout expires, the
+// connection is lost, or the server's context is done. A Method is called concurrently.
 type Method func(ctx context.Context, from string, body []byte) (any, error)
 
 // Parts is the result type of a method that streams its response. Each value is sent as soon as it is
@@ -59,8 +59,8 @@ func (s *Server) Handle(name string, m Method) {
 	s.methods[name] = m
 }
 
-// Serve handles requests on conn until the connection closes or ctx is done. from is the peer's node ID.
-// Serve closes conn and waits for all running methods before it returns.
+// Serve handles requests on conn until the connection closes or ctx is done. The from argument is the
+// peer's node ID. Serve closes conn and waits for all running methods before it returns.
 func (s *Server) Serve(ctx context.Context, conn net.Conn, from string) {
 	ctx, cancel := context.WithCancel(ctx)
 	c := &serverConn{server: s, conn: conn, from: from, slots: make(chan struct{}, maxInFlight)}
