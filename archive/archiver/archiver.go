@@ -36,7 +36,7 @@ type Archiver struct {
 type Database struct {
 	a         *Archiver
 	name      string
-	touched   atomic.Bool   // a commit was seen since the last upload began
+	touched   atomic.Bool   // A commit has been logged since the last upload began.
 	logged    atomic.Int64  // total bytes of all commits seen
 	reporting chan struct{} // semaphore, held while a report is being published
 	tasks     [lanes]*task
@@ -44,8 +44,8 @@ type Database struct {
 	// Guarded by a.mu:
 	plan            *planner
 	forgotten       bool      // the database was removed by Forget
-	seen            time.Time // when touched was set
-	written         int64     // the part of logged that is archived
+	seen            time.Time // When the first commit after the start of the last upload was seen.
+	written         int64     // How many of the bytes counted in logged have been archived.
 	errs            [lanes]error
 	snapshotWaiters waiters          // callers waiting for a snapshot
 	flushWaiters    waiters          // callers waiting for an upload to finish
@@ -56,11 +56,12 @@ type Database struct {
 	// Used only by the running job of the upload lane:
 	retryEnd walstream.TXID // last TXID of a segment whose upload must be retried; 0 if none
 	// Used only by the running job of the maintenance lane:
-	heal           bool             // the archive is damaged, so build the next snapshot from the database
-	proven         map[string]int64 // sizes, by key, of the objects that passed the last check
-	outline        *restore.Outline // outline of the last checked plan; nil forces a full listing
-	fullListAt     time.Time        // time of the last full listing
-	rekeyRequested bool             // a snapshot for the current encryption recipients was requested
+	heal   bool             // the archive is damaged, so build the next snapshot from the database
+	proven map[string]int64 // sizes, by key, of the objects that passed the last check
+	// Summary of the last checked restore plan; nil makes the next check list all objects.
+	outline        *restore.Outline
+	fullListAt     time.Time // time of the last full listing
+	rekeyRequested bool      // a snapshot for the current encryption recipients was requested
 
 	folder folder
 }
@@ -70,7 +71,7 @@ type task struct {
 	d       *Database
 	lane    lane
 	at      time.Time
-	index   int // index in the queue; -1 if not queued
+	index   int // Index in Archiver.queue; -1 if not queued.
 	running bool
 	starved bool
 }
@@ -351,12 +352,13 @@ type Status struct {
 	Transactions uint64             // number of unarchived transactions
 	Bytes        int64              // logged size of the unarchived transactions
 	Since        time.Time          // when the oldest unarchived transaction was seen; zero if none
-	Proven       walstream.TXID     // last restorable transaction at the last successful check; 0 if none
-	ProvenAt     time.Time          // time of that check
-	Tested       Proof              // the last successful test restore
-	Err          error              // errors of failed jobs and overdue checks, if any
-	// Found means that this archiver has found or written TXID in the store. Otherwise TXID is only what an
-	// earlier term has reported.
+	// Newest transaction that the last successful restorability check found restorable; 0 if none.
+	Proven   walstream.TXID
+	ProvenAt time.Time // When the last successful restorability check ran.
+	Tested   Proof     // the last successful test restore
+	Err      error     // errors of failed jobs and overdue checks, if any
+	// Found reports whether this archiver has itself found or written TXID in the store. If false, TXID comes
+	// from the last report to the cluster.
 	Found bool
 }
 

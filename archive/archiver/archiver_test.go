@@ -15,7 +15,7 @@ import (
 )
 
 // TestArchive checks that constant writes produce about one segment per second, that segments are compacted
-// and restorable, and that an idle database causes no uploads or listings.
+// and restorable, and that a database causes no uploads or listings in ten idle hours.
 func TestArchive(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -106,8 +106,8 @@ func TestLostAnswers(t *testing.T) {
 	})
 }
 
-// TestMajority checks that transactions that are not yet durable on a quorum appear in no object: not in
-// the first snapshot, a segment or a later snapshot.
+// TestMajority checks that transactions are not archived until they are durable on a quorum, even if a
+// snapshot is requested.
 func TestMajority(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -201,8 +201,8 @@ func TestGap(t *testing.T) {
 	})
 }
 
-// TestOtherLine checks that a node whose timeline ends before the end of the archive, as after a recovery
-// from quorum loss, continues from the last boundary on its timeline without a new snapshot.
+// TestOtherLine discards commits that are already archived, as a recovery from quorum loss can. The next
+// term must archive the new timeline without another snapshot.
 func TestOtherLine(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -337,8 +337,8 @@ func TestRetention(t *testing.T) {
 	})
 }
 
-// TestManyIdle checks that a thousand databases with nothing archived cause no requests, and that an idle
-// archived database is checked once a day.
+// TestManyIdle checks that one idle archived database and a thousand empty ones cause only one to five
+// store requests in a day.
 func TestManyIdle(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t

@@ -19,7 +19,7 @@ const retryClocks = time.Minute
 // a directory. The error wraps [errClocks] if the clocks disagree, because a wrong clock could make the
 // only copy of the data look expired.
 func (a *Archiver) storeTime(ctx context.Context, s store.Store) (time.Time, error) {
-	here := time.Now() // read before Agree, which detects any later clock jump
+	here := time.Now() // Read the clock before calling Agree, so that Agree's check covers this reading.
 	now, err := store.Now(ctx, s)
 	if err != nil {
 		return now, err
@@ -43,7 +43,7 @@ func (a *Archiver) postponeDeletes(d *Database, why error) {
 	})
 }
 
-// clampToNow returns t, or now if t is in the future because it was recorded by a clock that ran ahead.
+// clampToNow returns the earlier of t and now. A clock that ran ahead may have recorded t in the future.
 func clampToNow(t, now time.Time) time.Time {
 	if t.After(now) {
 		return now

@@ -93,7 +93,8 @@ func TestNothingGoesInDoubt(t *testing.T) {
 	})
 }
 
-// TestToldByAClockAhead checks that future timestamps in a report do not delay any job.
+// TestToldByAClockAhead checks that future timestamps in a report do not postpone snapshots, checks or test
+// restores. A deletion with a future timestamp must be decided again.
 func TestToldByAClockAhead(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	ahead := now.Add(40 * 24 * time.Hour)

@@ -25,8 +25,8 @@ type Node interface {
 	// Store returns the store after verifying that this cluster may write to it. It is called before each job
 	// that uses the store.
 	Store(ctx context.Context) (store.Store, error)
-	// Majority returns the current position of a database, once that position is durable on a quorum and
-	// provided that this node is still primary.
+	// Majority waits until the current position of a database is durable on a quorum, and returns that
+	// position. It fails if this node is no longer primary.
 	Majority(ctx context.Context, db string) (walstream.Position, error)
 	// Open opens a consistent view of a database for reading.
 	Open(ctx context.Context, db string) (*Source, error)
@@ -43,8 +43,9 @@ type Source struct {
 	Time      time.Time // commit time at Position
 	PageSize  uint32
 	PageCount uint32
-	Read      func(no uint32, dst []byte) error // reads a page; page 1 is normalized
-	Close     func() error
+	// Read copies a page into dst. Page 1 must not carry a replica's read-only mark.
+	Read  func(no uint32, dst []byte) error
+	Close func() error
 }
 
 // Event describes an operation on the archive of a database.
@@ -82,18 +83,20 @@ type Config struct {
 	Name    string                 // display name of this node; not recorded if empty
 	File    func(db string) string // returns a database's file name; by default none is recorded
 	Epoch   walstream.Epoch
-	// the store encrypts; existing folders' recipients are checked early in the term
+	// Encrypted means that the store encrypts objects. Early in the term, the archiver then checks that
+	// existing folders are encrypted for the current recipients.
 	Encrypted bool
 	Start     func(db string) walstream.Position // returns the position at which the term started, for the manifest
 	Dir       string                             // directory for unnamed temporary files
-	// with defaults applied; guarded by Archiver.mu because SetPolicy changes it
+	// Policy must have its defaults applied. SetPolicy changes it, so Archiver.mu guards it.
 	Policy  Policy
 	Observe func(Event) // called after each event; must not block
 	// Test runs a test restore of a database, as [restore.Source.Test] does, possibly on a less busy node. By
 	// default this node runs it, limited to Policy.TestRate.
 	Test func(ctx context.Context, db string) (restore.Result, error)
-	// Agree receives the time of a store's clock, or zero if the store has no clock of its own. It returns an
-	// error if a clock is wrong, and nothing is deleted in that case. By default all clocks are trusted.
+	// Agree checks that the clocks agree. It receives the store's URL and the time on the store's clock, which
+	// is zero if the store has no clock. If Agree returns an error, expired objects are not deleted. By default
+	// all clocks are trusted.
 	Agree  func(store string, shows time.Time) error
 	Logger *slog.Logger
 }

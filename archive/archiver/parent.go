@@ -14,11 +14,10 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// findEnd locates the end of the archive on this node's timeline and records it in the planner. That is the
-// newest segment boundary whose checksum the log confirms, in the newest folder that has such a boundary.
-// Anything beyond it was archived by a primary whose last commits were lost in a recovery from quorum loss.
-// If the archive has nothing on this timeline, findEnd records nothing and the folder starts with a
-// snapshot.
+// findEnd finds where the archive ends on this node's timeline and records that position in the planner. It
+// searches the folders from newest to oldest for the last segment boundary whose checksum matches the log.
+// Objects beyond that boundary can hold commits that were lost in a recovery from quorum loss. If no
+// boundary matches, findEnd records nothing, and this term's folder starts with a snapshot.
 func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) error {
 	epochs, err := restore.NewSource(s, d.name).Epochs(ctx)
 	if err != nil {
@@ -32,7 +31,7 @@ func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) erro
 		}
 		if epoch == a.cfg.Epoch {
 			if err := a.resume(ctx, s, d); damaged(err) {
-				continue // the manifest will be rewritten, as will everything after the parent's end
+				continue // The damaged manifest is rewritten later, and archiving resumes where the parent folder ends.
 			} else if err != nil {
 				return fmt.Errorf("look for where the archive of %s ends: %w", d.name, err)
 			}
@@ -78,7 +77,8 @@ func (a *Archiver) resume(ctx context.Context, s store.Store, d *Database) error
 	return nil
 }
 
-// unmerged returns the segments in this term's folder that have not been merged yet, in order.
+// unmerged returns the segments in this term's folder that still await compaction. It skips segments whose
+// metadata is missing or damaged.
 func (a *Archiver) unmerged(ctx context.Context, s store.Store, d *Database) (all []object, err error) {
 	f, top, merged := a.termFolder(d, s), layout.Level(len(a.policy().Compaction)), walstream.TXID(0)
 	for l := top; l >= layout.LevelRaw; l-- {
@@ -96,7 +96,7 @@ func (a *Archiver) unmerged(ctx context.Context, s store.Store, d *Database) (al
 			if err == nil {
 				c, err = layout.ParseContents(described.Meta)
 			}
-			if damaged(err) { // prove finds and repairs the damage
+			if damaged(err) { // The restorability check finds and repairs the damage.
 				continue
 			}
 			if err != nil {
@@ -108,9 +108,9 @@ func (a *Archiver) unmerged(ctx context.Context, s store.Store, d *Database) (al
 	return all, nil
 }
 
-// findEndInFolder returns the newest boundary in the epoch's folder that is on this node's timeline, or one
-// with a zero position if there is none. If the last report names this folder and the log confirms it, only
-// raw segments after the reported position are listed.
+// findEndInFolder returns the newest segment boundary in the epoch's folder that is on this node's
+// timeline. The result has a zero position if there is none. If lastReport names this folder and matches
+// the log, only raw segments after the reported position are listed.
 func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Database, epoch walstream.Epoch,
 	lastReport Report) (archiveEnd, error) {
 	f := layout.EpochFolder(d.name, epoch, s.Directory())
@@ -141,7 +141,8 @@ func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Databa
 		pos := walstream.Position{Epoch: epoch, TXID: lastReport.TXID, Checksum: lastReport.Checksum}
 		return archiveEnd{epoch: epoch, pos: pos, at: lastReport.Time}, nil
 	}
-	// A restore would prefer these foreign segments as newer than this node's commits.
+	// This term's folder holds segments of another timeline that reach at least as far as this node's log. A
+	// restore would choose them over this node's commits, so fail.
 	if n := len(segments); epoch == a.cfg.Epoch && n > 0 && segments[n-1].Max >= a.cfg.Log.Last(d.name).TXID {
 		return archiveEnd{}, fmt.Errorf("look for where the archive of %s ends: %w: %s has other commits up to %d", d.name,
 			ErrForeign, f.Prefix, segments[n-1].Max)
@@ -149,8 +150,8 @@ func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Databa
 	return archiveEnd{}, nil
 }
 
-// newestConfirmed returns the last boundary of segments that is on this node's timeline. If one boundary is
-// on the timeline, so are all earlier ones, which allows a binary search.
+// newestConfirmed returns the end of the last segment whose checksum matches this node's log. It uses a
+// binary search, because all earlier segments are then on this node's timeline too.
 func (a *Archiver) newestConfirmed(ctx context.Context, s store.Store, d *Database, f layout.Folder,
 	segments []layout.Segment) (archiveEnd, error) {
 	var best archiveEnd

@@ -55,11 +55,11 @@ type planner struct {
 	began  time.Time // start of the term
 
 	dirty          time.Time          // when the oldest unarchived commit was seen; zero if none
-	flushRequested bool               // a caller of Flush is waiting
+	flushRequested bool               // Flush was called, so the next upload does not wait for the segment interval.
 	folder         walstream.Epoch    // epoch of the folder in which the archive ends
 	archived       walstream.Position // end of the archive on this node's timeline; zero if unknown
-	at             time.Time          // commit time at archived
-	restorePoint   walstream.TXID     // a segment must end at this TXID; 0 if none
+	at             time.Time          // Commit time of the last archived transaction.
+	restorePoint   walstream.TXID     // TXID at which a segment must end, as set by Keep; 0 if none.
 
 	pending [][]object  // by level, the segments not yet merged into the next level, in order
 	due     []time.Time // by level, when the next merge is due; zero if nothing is pending
@@ -67,15 +67,15 @@ type planner struct {
 	snapshot       time.Time          // when the newest snapshot was created
 	snapshotPos    walstream.Position // position of this term's newest snapshot
 	changed        bool               // transactions were archived after the newest snapshot
-	sweepAt        time.Time          // next sweep; zero if none is scheduled
+	sweepAt        time.Time          // When to next search for expired objects; zero if not scheduled.
 	proveAt        time.Time          // next restorability check; zero if nothing is archived
 	proven         Proof              // the last successful restorability check
 	tests          testState          // state of test restores
 	distrusted     bool               // a test restore found damage, so build the next snapshot from the database
 	healAt         time.Time          // when an unrestorable archive gets a new snapshot; zero if it is restorable
-	healWait       time.Duration      // backoff before the next such snapshot
+	healWait       time.Duration      // Delay before the next snapshot that repairs an unrestorable archive.
 	deletes        []Range
-	removeAt       time.Time // earliest time to execute an entry of deletes
+	removeAt       time.Time // Earliest time at which a pending deletion may run.
 	noDeletesUntil time.Time // deletions are suspended until this time
 	lastReport     Report
 	reportedAt     time.Time      // when lastReport was published; zero if not in this term
@@ -242,8 +242,8 @@ func (s *planner) uploaded(folder walstream.Epoch, o object, pos walstream.Posit
 	s.add(o, now)
 }
 
-// caughtUp records a finished upload. dirty is when the first commit since the start of the upload was
-// seen, or zero if there was none.
+// caughtUp records that an upload has finished. dirty is when the first commit after the start of that
+// upload was seen, or zero if there was none.
 func (s *planner) caughtUp(dirty time.Time) { s.dirty, s.flushRequested = dirty, false }
 
 // add schedules a sweep and, unless o is in the top level, queues o for merging into the next level.
@@ -261,8 +261,9 @@ func (s *planner) add(o object, now time.Time) {
 	}
 }
 
-// inputs returns the segments for the compaction that is due in the lowest level: the leading run of
-// pending segments without a gap. If there is a backlog, the run is limited to one compaction interval.
+// inputs returns the segments to merge next, or nil if no compaction is due. It picks the lowest level that
+// is due and takes its pending segments up to the first gap. If the level has a backlog, it takes at most
+// one compaction interval of segments.
 func (s *planner) inputs(now time.Time) []object {
 	for l, at := range s.due {
 		if at.IsZero() || at.After(now) {
@@ -279,7 +280,8 @@ func (s *planner) inputs(now time.Time) []object {
 	return nil
 }
 
-// compacted records that inputs were merged into o, and schedules a sweep for when the inputs expire.
+// compacted records that inputs were merged into o. If the policy limits how long their level is retained,
+// it schedules a sweep for when they expire.
 func (s *planner) compacted(inputs []object, o object, now time.Time) {
 	s.dropPending(inputs, now)
 	s.add(o, now)
@@ -327,7 +329,7 @@ func (s *planner) boundary(level int, now time.Time) time.Time {
 func (s *planner) wantSnapshot(txid walstream.TXID, now time.Time) {
 	s.wanted, s.wantedTXID = true, max(s.wantedTXID, txid)
 	if s.archived.IsZero() {
-		s.sawCommit(now) // the upload job locates the end of the archive
+		s.sawCommit(now) // Trigger an upload, which finds where the archive ends.
 	}
 }
 
@@ -360,8 +362,9 @@ func (s *planner) report() Report {
 // reported records that r was published to the cluster.
 func (s *planner) reported(r Report, now time.Time) { s.lastReport, s.reportedAt = r, now }
 
-// swept records the result of a sweep: the expired ranges, and when more will expire (zero if nothing will
-// until more is written). Deletions that were already scheduled are unchanged.
+// swept records the result of a search for expired objects. It adds the expired ranges to the pending
+// deletions, up to maxDeletes, and skips ranges that are already covered. next is when more objects will
+// expire, or zero if none will until more are written.
 func (s *planner) swept(ranges []Range, next, now time.Time) {
 	if len(s.deletes) == 0 {
 		s.removeAt = now.Add(s.policy.Grace)
@@ -381,9 +384,9 @@ func (s *planner) swept(ranges []Range, next, now time.Time) {
 // maxDeletes limits the number of pending deletions, to keep the Raft state small.
 const maxDeletes = 100
 
-// removable returns the ranges that may be deleted at now, by the store's clock, and the time until more
-// may be. Ranges whose decision time is in the future were decided by a clock that ran ahead. They are
-// returned in void and must be decided again.
+// removable returns the pending deletions that were reported to the cluster and whose grace period has
+// passed at now, by the store's clock. next is the delay until more may be ready. void lists deletions that
+// were decided in the future, by a clock that ran ahead; a later sweep must decide them again.
 func (s *planner) removable(now time.Time) (ranges, void []Range, next time.Duration) {
 	next = s.policy.Grace
 	for _, r := range s.deletes {
@@ -400,7 +403,7 @@ func (s *planner) removable(now time.Time) (ranges, void []Range, next time.Dura
 	return ranges, void, next
 }
 
-// removed drops deleted or void ranges from the pending deletions and schedules the next deletion.
+// removed drops ranges from the pending deletions and schedules the next deletion for the time next.
 func (s *planner) removed(ranges []Range, next time.Time) {
 	s.deletes = slices.DeleteFunc(slices.Clone(s.deletes), func(r Range) bool { return slices.Contains(ranges, r) })
 	s.removeAt = next
@@ -409,8 +412,8 @@ func (s *planner) removed(ranges []Range, next time.Time) {
 // deleteDenied suspends deletions for retryDenied because the store denied one. Other jobs are unaffected.
 func (s *planner) deleteDenied(now time.Time) { s.noDeletesUntil = now.Add(retryDenied) }
 
-// failed delays the lane with exponential backoff. A failed maintenance job may indicate damage, so a
-// restorability check is scheduled first.
+// failed records a failed job and delays its lane with exponential backoff. A failed maintenance job may
+// indicate damage, so a restorability check becomes due, unless a repair snapshot is already scheduled.
 func (s *planner) failed(l lane, j job, now time.Time) {
 	if l == laneMaintenance && s.healAt.IsZero() {
 		s.proveBy(now)
@@ -420,8 +423,8 @@ func (s *planner) failed(l lane, j job, now time.Time) {
 	s.lastFailed[l], s.retry[l] = j, now.Add(wait)
 }
 
-// succeeded clears the lane's retry delay and reports whether its run of failures has ended. A successful
-// restorability check does not end the failures of another job, which may still be failing.
+// succeeded clears the lane's retry delay and reports whether the lane's error can be cleared too. A
+// successful restorability check does not clear the error of another job, which may still be failing.
 func (s *planner) succeeded(l lane, j job) bool {
 	s.retry[l] = time.Time{}
 	if j == jobProve && s.failures[l] > 0 && s.lastFailed[l] != jobProve {

@@ -43,8 +43,8 @@ func (r Range) covers(o Range) bool {
 	return r.Epoch == o.Epoch && (r.Folder || !o.Folder && r.Level == o.Level && r.Max >= o.Max)
 }
 
-// same reports whether the newer report o has the same position, snapshot time and deletions as r, and no
-// proof worth reporting.
+// same reports whether the newer report o need not be published after r. That is so if both have the same
+// position, snapshot time and deletions, and o has no check or test result worth reporting.
 func (r Report) same(o Report) bool {
 	return r.Epoch == o.Epoch && r.TXID == o.TXID && r.Checksum == o.Checksum && r.Snapshot.Equal(o.Snapshot) &&
 		slices.Equal(r.Deletes, o.Deletes) &&

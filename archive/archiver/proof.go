@@ -8,16 +8,19 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Proof records that the archive of a database was shown to be restorable. The zero value means no proof.
+// Proof is the result of a successful restorability check or test restore. The zero value means that none
+// has succeeded.
 type Proof struct {
 	TXID walstream.TXID `json:"txid"` // last restorable transaction
 	At   time.Time      `json:"at"`   // time of the check
 }
 
 const (
-	// proofGrace is how long a proof may be overdue before the archive counts as failing.
+	// proofGrace is how long a restorability check may be overdue before the archive counts as failing. A test
+	// restore may be overdue by proofGrace or by its own interval, whichever is longer.
 	proofGrace = 6 * time.Hour
-	// proofReportInterval is how much newer a proof of the same transaction must be to justify a new report.
+	// proofReportInterval is the minimum time between two checks of the same transaction for the second result
+	// to trigger a report to the cluster.
 	proofReportInterval = time.Hour
 )
 
@@ -47,14 +50,14 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-// worthReporting reports whether p differs enough from the last reported proof to justify a report on its
-// own.
+// worthReporting reports whether the check result p should trigger a report to the cluster. It should if p
+// has another TXID than the last reported result, or is at least proofReportInterval newer.
 func (p Proof) worthReporting(lastReport Proof) bool {
 	return p.TXID != lastReport.TXID || p.At.Sub(lastReport.At) >= proofReportInterval
 }
 
-// expired calls [Report.Expired] for the primary's current report. A missing proof counts as made at the
-// start of the term.
+// expired returns an error if a restorability check or test restore is overdue; see [Report.Expired]. If
+// one has never succeeded, its interval counts from the start of the term.
 func (s *planner) expired(now time.Time) error {
 	r := s.report()
 	if r.TXID == 0 {

@@ -160,7 +160,7 @@ func (s *planner) proved(txid walstream.TXID, now time.Time) {
 	s.proven = Proof{TXID: txid, At: now.UTC()}
 	s.proveAt, s.healWait = now.Add(proveIdle), 0
 	if s.archived.IsZero() && !s.renewAt().After(now) {
-		s.sawCommit(now) // the upload job locates the end of the archive
+		s.sawCommit(now) // Trigger an upload, which finds where the archive ends.
 	}
 }
 
@@ -171,6 +171,6 @@ func (s *planner) broken(now time.Time) {
 	s.healWait = min(max(2*s.healWait, healFirst), healLongest)
 	s.proveAt = s.healAt.Add(proveAfter)
 	if s.archived.IsZero() {
-		s.sawCommit(now) // the upload job locates the end of the archive, even if the database is idle
+		s.sawCommit(now) // Trigger an upload, which finds where the archive ends even if the database is idle.
 	}
 }

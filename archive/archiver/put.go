@@ -58,7 +58,7 @@ func verifyExisting(ctx context.Context, s store.Store, key string, size int64, 
 // folder is the state of this term's folder for one database.
 type folder struct {
 	mu          sync.Mutex
-	parent      archiveEnd // where the folder branches from its parent; guarded by mu
+	parent      archiveEnd // The point in an earlier epoch's folder from which this folder continues. Guarded by mu.
 	hasManifest bool       // the manifest is stored; guarded by mu
 	text        []byte     // the encoded manifest, fixed at the first attempt to store it; guarded by mu
 }
@@ -113,8 +113,8 @@ func (f *folder) resume(m layout.Epoch, text []byte) {
 	f.text, f.hasManifest = text, true
 }
 
-// setParent sets the folder's branch point, unless a manifest may already be stored. It reports whether the
-// branch point equals e.
+// setParent makes this folder continue from e, unless its manifest may already be stored. It reports
+// whether the folder now continues from e.
 func (f *folder) setParent(e archiveEnd) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -132,7 +132,7 @@ func (f *folder) pendingParent() (walstream.Epoch, bool) {
 }
 
 // verifyManifest returns nil if the stored manifest equals text. It replaces a corrupt manifest, such as an
-// empty one, with text. Any other manifest yields [ErrForeign].
+// empty one, with text. For any other manifest the error wraps [ErrForeign].
 func (a *Archiver) verifyManifest(ctx context.Context, s store.Store, d *Database, key string, text []byte) error {
 	o, err := s.Stat(ctx, key)
 	if err != nil {

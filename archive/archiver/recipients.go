@@ -15,8 +15,8 @@ type encrypting interface {
 	Current(ctx context.Context, manifest string) (bool, error)
 }
 
-// snapshotForNewRecipients requests a snapshot, at most once, if the plan needs an object that is
-// unencrypted or encrypted for other than the current recipients.
+// snapshotForNewRecipients requests a snapshot if the store encrypts and the plan uses a folder that is not
+// encrypted for exactly the current recipients. It makes at most one request per registered database.
 func (a *Archiver) snapshotForNewRecipients(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
 	e, ok := s.(encrypting)
 	if !ok || d.rekeyRequested {

@@ -23,7 +23,8 @@ const levelSpare = layout.LevelSnapshot - 1
 
 // replaceSnapshot uploads a snapshot even if one exists for the same transaction. Objects are never
 // overwritten, so it uploads a spare copy, deletes the old snapshot, uploads the new one and deletes the
-// spare. The archive is restorable at every step.
+// spare. The archive is restorable at every step. If the store denies the deletion, the old snapshot and
+// the spare both remain.
 func (a *Archiver) replaceSnapshot(ctx context.Context, s store.Store, d *Database, f *ltxfile.File,
 	c layout.Contents) (object, error) {
 	termDir := a.termFolder(d, s)
@@ -36,7 +37,8 @@ func (a *Archiver) replaceSnapshot(ctx context.Context, s store.Store, d *Databa
 	case err != nil:
 		return object{}, err
 	}
-	if err := s.Delete(ctx, spare); err != nil && !errors.Is(err, store.ErrDenied) { // left by an interrupted attempt
+	// An interrupted attempt may have left a spare copy.
+	if err := s.Delete(ctx, spare); err != nil && !errors.Is(err, store.ErrDenied) {
 		return object{}, err
 	}
 	o, err := a.putFile(ctx, s, d, termDir, levelSpare, f, c)

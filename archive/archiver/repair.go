@@ -36,8 +36,9 @@ func (a *Archiver) withRepair(ctx context.Context, s store.Store, d *Database, d
 	}
 }
 
-// repairLevelGaps rebuilds segments that are missing from the middle of a level. A merged segment may cover
-// their transactions, but without them the database has fewer restore points.
+// repairLevelGaps rebuilds segments that are missing from the middle of a level, if the log still has their
+// transactions. Even if a merged segment covers those transactions, the missing segments provide finer
+// restore points.
 func (a *Archiver) repairLevelGaps(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
 	for _, hole := range plan.Holes() {
 		if err := a.repair(ctx, s, d, hole); err != nil && !errors.Is(err, compose.ErrGap) {
@@ -90,8 +91,8 @@ func (a *Archiver) repair(ctx context.Context, s store.Store, d *Database, hole 
 	return err
 }
 
-// firstMissing returns the first segment of a missing range, with its original boundaries if the list of
-// pending segments still has them.
+// firstMissing returns the first segment to rebuild for a missing TXID range. It uses the segment's
+// original boundaries if the segment still awaits compaction.
 func (s *planner) firstMissing(missing layout.Segment) layout.Segment {
 	if int(missing.Level) >= len(s.pending) {
 		return missing

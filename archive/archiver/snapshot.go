@@ -67,9 +67,10 @@ func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 	return nil
 }
 
-// prepareSnapshot reports whether the snapshot may have to replace an existing one. That is the case if it
-// was not requested and nothing has changed, so it is due to the age of the previous snapshot or to damage.
-// If a test restore found damage, prepareSnapshot also sets d.heal.
+// prepareSnapshot reports whether the next snapshot may have to replace one for the same transaction. It
+// returns true if nothing has changed and nobody requested the snapshot: the previous one is then too old
+// or damaged. If a test restore found damage, prepareSnapshot also sets d.heal, so that the snapshot is
+// read from the database.
 func (a *Archiver) prepareSnapshot(d *Database) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -17,7 +17,8 @@ import (
 type epochFolder struct {
 	layout.Epoch
 	levels [layout.LevelSnapshot + 1][]layout.Listed // the objects of each level, in order
-	// last TXID that restores use; 0 if the folder is not on the newest epoch's chain
+	// limit is the last TXID that a restore reads from this folder. It is 0 unless this is the newest folder or
+	// one of its ancestors.
 	limit walstream.TXID
 }
 
@@ -31,7 +32,7 @@ func listFolders(ctx context.Context, s store.Store, db string) ([]*epochFolder,
 	for _, epoch := range epochs {
 		termDir := layout.EpochFolder(db, epoch, s.Directory())
 		text, err := readManifest(ctx, s, termDir.Manifest())
-		// skip folders that no key can decrypt, too
+		// Skip a folder whose manifest is missing or cannot be decrypted.
 		if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrSealed) {
 			continue
 		}
@@ -53,8 +54,9 @@ func listFolders(ctx context.Context, s store.Store, db string) ([]*epochFolder,
 	return folders, nil
 }
 
-// setChainLimits sets the limit of each folder on the chain: no limit for the newest folder, and the branch
-// point for each ancestor.
+// setChainLimits sets how far a restore may read each folder. The newest folder has no limit. Each of its
+// ancestors is usable up to the earliest point at which a descendant branches off. Other folders keep the
+// limit 0.
 func setChainLimits(folders []*epochFolder) {
 	want, limit := walstream.Epoch(0), ^walstream.TXID(0)
 	for i, f := range slices.Backward(folders) {
@@ -106,7 +108,8 @@ func (w *sweep) old(t time.Time, limit time.Duration) bool {
 	return false
 }
 
-// base reports whether f contains the base snapshot, and if so expires the objects of f that precede it.
+// base reports whether f contains a usable snapshot older than the retention period. If so, it expires the
+// objects of f that the newest such snapshot supersedes.
 func (w *sweep) base(f *epochFolder) bool {
 	for _, sn := range slices.Backward(f.levels[layout.LevelSnapshot]) {
 		if sn.Max > f.limit || !w.old(sn.Written, w.policy.Retention) {
@@ -131,9 +134,9 @@ func (w *sweep) upTo(f *epochFolder, l layout.Level, through walstream.TXID) {
 	}
 }
 
-// merged expires old segments that have been merged. It expires only a prefix of each level, and only up to
-// the end of a covering segment in a higher level, so that the remaining segments stay usable from that
-// boundary.
+// merged expires old segments that have been merged into a higher level. It expires the oldest segments of
+// each level, and stops where a merged segment ends, so that a restore can continue from there with the
+// remaining segments.
 func (w *sweep) merged(f *epochFolder) {
 	for l, detail := range w.policy.Detail {
 		var through walstream.TXID
@@ -150,8 +153,8 @@ func (w *sweep) merged(f *epochFolder) {
 	}
 }
 
-// covering returns a segment that contains all transactions of o and is within the folder's limit, from the
-// lowest level above l that has one.
+// covering returns a merged segment that contains all transactions of o and ends within the folder's limit.
+// It searches the levels above l, lowest first, and ignores snapshots.
 func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment, bool) {
 	for _, higher := range f.levels[l+1 : layout.LevelSnapshot] {
 		i, found := slices.BinarySearchFunc(higher, o.Min, func(h layout.Listed, txid walstream.TXID) int {
@@ -171,8 +174,8 @@ func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment
 	return layout.Segment{}, false
 }
 
-// folder expires an entire folder: immediately if a later base snapshot supersedes it (based), and
-// otherwise once its newest object is older than the retention period.
+// folder expires the entire folder f once its newest object is older than the retention period. If based is
+// true, a snapshot in a later folder supersedes f, and f expires immediately.
 func (w *sweep) folder(f *epochFolder, based bool) {
 	newest := f.Created
 	for _, level := range f.levels {
@@ -205,9 +208,9 @@ func (a *Archiver) sweep(ctx context.Context, s store.Store, d *Database, now ti
 // deleteBatchSize is the maximum number of objects per delete request.
 const deleteBatchSize = 1000
 
-// remove deletes the ranges whose grace period has passed. It first checks that they are still expired,
-// because a recovery from quorum loss may have branched from them. A denied deletion is not a failure,
-// since backup credentials often lack that permission.
+// remove deletes the expired ranges whose grace period has passed. It first checks that they are still
+// expired, because after a recovery from quorum loss a new folder may depend on them. A denied deletion is
+// not an error, since backup credentials often lack that permission.
 func (a *Archiver) remove(ctx context.Context, s store.Store, d *Database, now time.Time) error {
 	a.mu.Lock()
 	decided, void, next := d.plan.removable(now)

@@ -51,8 +51,8 @@ func TestDeletesWait(t *testing.T) {
 	})
 }
 
-// deletionAllowed reports whether the cluster received a deletion that covers key and was decided at least
-// grace ago.
+// deletionAllowed reports whether a deletion that covers key was reported to the cluster, and was decided
+// at least the grace period ago.
 func (w *world) deletionAllowed(key string, grace time.Duration) bool {
 	w.t.Helper()
 	dir, name := path.Split(key)

@@ -87,8 +87,8 @@ func (a *Archiver) test(ctx context.Context, d *Database) error {
 	return nil
 }
 
-// recordTestFailure handles a failed test restore. Only damage affects the archive's status. An unreachable
-// store is reported by the jobs that write to it.
+// recordTestFailure records a failed test restore and returns the error for its caller. Only damage is
+// shown in the archive's status. Other failures, such as an unreachable store, are logged and retried.
 func (a *Archiver) recordTestFailure(ctx context.Context, d *Database, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -122,8 +122,9 @@ func (a *Archiver) testLocally(ctx context.Context, name string) (restore.Result
 	return restore.NewSource(pace.Reads(s, a.policy().TestRate), name).Test(ctx, restore.Options{Parallelism: 1})
 }
 
-// compareWithLog checks a restored position against this node's log, if the log reaches back that far. An
-// archive can have valid checksums and still belong to another timeline.
+// compareWithLog returns an error if this node's log has the restored transaction with a different
+// checksum. An intact archive can still belong to another timeline. It returns nil if the log lacks that
+// transaction.
 func (a *Archiver) compareWithLog(d *Database, pos walstream.Position) error {
 	own, ok := a.cfg.Log.At(d.name, pos.TXID)
 	if !ok || own.TXID != pos.TXID || own.Checksum == pos.Checksum {
@@ -132,8 +133,9 @@ func (a *Archiver) compareWithLog(d *Database, pos walstream.Position) error {
 	return fmt.Errorf("%w: it restores to %s, and the database was at %s", restore.ErrDamaged, pos, own)
 }
 
-// Test runs a test restore of a database now and returns the resulting proof. If the attempt fails, Test
-// returns its error. A damaged archive is still repaired in the background.
+// Test restores a database from the archive now, discards the output, and returns the restored TXID and the
+// time of the test. If the restore fails, Test returns its error. If the cause is damage, the archiver also
+// schedules a new snapshot.
 func (a *Archiver) Test(ctx context.Context, name string) (Proof, error) {
 	a.mu.Lock()
 	d := a.databases[name]

@@ -143,14 +143,14 @@ func TestExpired(t *testing.T) {
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	p, hour := testPolicy(), time.Hour
 	for _, c := range []struct {
-		proven, tested, since time.Duration // time before now; 0 means never
+		proven, tested, since time.Duration // How long before now each event happened; 0 means never.
 		want                  string
 	}{
 		{hour, 24 * hour, 1000 * hour, ""},
 		{0, 0, 1000 * hour, ""},
 		{29 * hour, 300 * hour, 1000 * hour, ""},
 		{31 * hour, 24 * hour, 1000 * hour, "was last seen at 2026-02-28T05:00:00Z, up to transaction 7: the next time has been due since 2026-03-01T05:00:00Z"},
-		{1000 * hour, 1000 * hour, hour, ""}, // the node was stopped
+		{1000 * hour, 1000 * hour, hour, ""}, // Checks that fell due while the node was stopped are not overdue yet.
 		{hour, 340 * hour, 1000 * hour, "was last restored to try it out at"},
 	} {
 		r := Report{TXID: 9}

@@ -74,9 +74,9 @@ func (a *Archiver) archived(d *Database) walstream.Position {
 	return d.plan.archived
 }
 
-// uploadSegment uploads one segment with the transactions after from, up to goal or the segment's limits.
-// slow is the duration of the previous upload. A retry uses the same boundaries and therefore the same
-// bytes, so it recognizes an earlier attempt that did reach the store.
+// uploadSegment uploads one segment that starts after the position from and ends at goal or earlier. slow
+// is how long the previous upload took. A retry uses the same boundaries and therefore the same bytes, so
+// it recognizes an earlier attempt that did reach the store.
 func (a *Archiver) uploadSegment(ctx context.Context, s store.Store, d *Database, from, goal walstream.Position,
 	slow time.Duration) (err error) {
 	until := a.segmentLimit(d, from, goal)
@@ -134,12 +134,13 @@ func (a *Archiver) checkParent(ctx context.Context, s store.Store, d *Database, 
 	return nil
 }
 
-// collect adds the transactions after from, up to until, to c. It stops early at the policy's size limit or
-// time span. It returns the position and commit time of the last transaction added.
+// collect adds logged transactions to c, starting after the position from and ending with the TXID until.
+// Except when retrying an upload, it stops early at the policy's size limit or time span. It returns the
+// position and commit time of the last transaction added.
 func (a *Archiver) collect(ctx context.Context, c *ltxfile.Collector, d *Database, from walstream.Position,
 	until walstream.TXID, slow time.Duration) (walstream.Position, time.Time, error) {
 	end, _ := a.cfg.Log.LastHeader(d.name)
-	policy, full := a.policy(), time.Time{} // commits at or after full go into the next segment
+	policy, full := a.policy(), time.Time{} // Commits at or after the time in full go into the next segment.
 	return compose.Collect(ctx, c, a.cfg.Log, d.name, from, until, func(t *walstream.Txn) bool {
 		if !full.IsZero() {
 			return d.retryEnd == 0 && (c.Bytes() >= policy.SegmentBytes || !t.Time.Before(full))
@@ -152,7 +153,8 @@ func (a *Archiver) collect(ctx context.Context, c *ltxfile.Collector, d *Databas
 	})
 }
 
-// uploadBase uploads a snapshot of the database, with which the folder starts, or continues after a gap.
+// uploadBase uploads a snapshot read from the database. The snapshot starts a new archive, or resumes one
+// after a gap in the log.
 func (a *Archiver) uploadBase(ctx context.Context, s store.Store, d *Database) error {
 	f, c, err := a.fromDatabase(ctx, d)
 	if err != nil {

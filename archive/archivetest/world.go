@@ -48,7 +48,8 @@ type Options struct {
 	Compressible bool
 }
 
-// term is one epoch. Its transactions follow those of its parent up to branch.
+// term holds the transactions of one epoch. They continue the parent epoch's transactions after the TXID in
+// branch.
 type term struct {
 	epoch   walstream.Epoch
 	parent  *term
@@ -71,8 +72,8 @@ func Build(t testing.TB, st store.Store, database, script string) *World {
 }
 
 // New builds an archive from a script with one command per line. A command is either "epoch N [parent N
-// branch N]", or a level (raw, 30s, 5m, 1h, snapshot) followed by TXID ranges. For a snapshot, give only
-// the last TXID.
+// branch N]", or a level (raw, 30s, 5m, 1h, snapshot) followed by TXID ranges. A snapshot is specified by
+// its last TXID alone.
 func New(t testing.TB, st store.Store, database string, o Options, script string) *World {
 	t.Helper()
 	if o.PageSize == 0 {
@@ -316,7 +317,7 @@ func (w *World) At(epoch walstream.Epoch, txid walstream.TXID) []byte {
 	return db
 }
 
-// Checksum returns the checksum of [World.At].
+// Checksum returns the database checksum after a transaction on an epoch's timeline.
 func (w *World) Checksum(epoch walstream.Epoch, txid walstream.TXID) walstream.Checksum {
 	w.t.Helper()
 	return w.commit(w.terms[epoch], txid).sum

@@ -29,9 +29,10 @@ type Log interface {
 	Since(db string, after walstream.Position) iter.Seq2[*walstream.Txn, error]
 }
 
-// Collect adds the transactions after from, up to until, to c. It stops before the first transaction for
-// which enough returns true. It returns the position and commit time of the last transaction added. Errors
-// wrap [ErrGap] if the log lacks the transactions.
+// Collect adds logged transactions to c, starting after the position from and ending with the TXID until.
+// It stops before the first transaction for which the callback enough returns true. It returns the position
+// and commit time of the last transaction added. The error wraps [ErrGap] if the log lacks the
+// transactions, the page size changes, or nothing was added.
 func Collect(ctx context.Context, c *ltxfile.Collector, log Log, db string, from walstream.Position,
 	until walstream.TXID, enough func(*walstream.Txn) bool) (last walstream.Position, at time.Time, err error) {
 	start, ok := log.At(db, from.TXID)

@@ -12,9 +12,10 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Snapshot builds a snapshot of a database at goal from the newest suitable snapshot in the archive and the
-// segments after it. Temporary files go in dir. Errors are those of [restore.Source.Plan] and
-// [restore.ReadStep].
+// Snapshot builds a snapshot of a database at the position goal. It merges an archived snapshot with the
+// segments after it, using dir for temporary files. It passes on errors from [restore.Source.Plan] and
+// [restore.ReadStep]. The error wraps [restore.ErrDamaged] if the result does not have the checksum of
+// goal.
 func Snapshot(ctx context.Context, dir string, s store.Store, db string,
 	goal walstream.Position) (_ *ltxfile.File, _ layout.Contents, err error) {
 	plan, err := restore.NewSource(s, db).Plan(ctx, restore.Target{TXID: goal.TXID})

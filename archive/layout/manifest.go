@@ -40,9 +40,9 @@ type Epoch struct {
 	Created  time.Time       `json:"created"`
 	PageSize uint32          `json:"pageSize"`
 
-	// Parent is the epoch of the preceding folder. That folder is valid up to and including transaction Branch,
-	// which ends one of its segments and has the database checksum BranchChecksum. This folder's segments start
-	// at Branch+1. If Parent is zero, the folder starts with a snapshot.
+	// Parent is the epoch of the folder that this folder continues, or zero if this folder starts with a
+	// snapshot. Branch is the last transaction taken from the parent, and a segment ends there. BranchChecksum
+	// is the database checksum at Branch. This folder's segments start at Branch+1.
 	Parent         walstream.Epoch    `json:"parent"`
 	Branch         walstream.TXID     `json:"branch"`
 	BranchChecksum walstream.Checksum `json:"branchChecksum"`
@@ -51,8 +51,8 @@ type Epoch struct {
 	Start walstream.Position `json:"start"`
 }
 
-// Left reports whether p is a position of an earlier epoch that this epoch's timeline has abandoned. It
-// returns false if the manifest has no Start.
+// Left reports whether p is a commit of an earlier epoch that is not on this epoch's timeline, judging by
+// Start. It returns false if the manifest has no Start.
 func (e Epoch) Left(p walstream.Position) bool {
 	s := e.Start
 	return p.Epoch < e.Epoch && !s.IsZero() &&
@@ -104,8 +104,8 @@ func DecodeEpoch(b []byte, database string, epoch walstream.Epoch) (Epoch, error
 	return e, nil
 }
 
-// These values are object metadata and not manifest fields, because a version that does not know a field
-// would reject the manifest as altered.
+// Metadata keys for a manifest's node name and file name. They are not manifest fields, because an older
+// lsnode would reject a manifest with an unknown field as altered.
 const (
 	metaNode = "lsnode-node-name"
 	metaFile = "lsnode-file-name"
@@ -160,8 +160,8 @@ func (c Contents) Meta() store.Meta {
 // folder, but the checksums exist only in the metadata.
 func (c Contents) Recorded() bool { return c.Post != 0 }
 
-// Lost reports whether m has none of the keys that lsnode stores with a segment. Ordinary tools drop them
-// when they copy an archive.
+// Lost reports whether m has none of the "lsnode-" keys that are stored with a segment. This happens when
+// an archive is copied by a tool that drops metadata.
 func Lost(m store.Meta) bool {
 	for _, key := range []string{metaEpoch, metaPre, metaPost, metaSum, metaMeta} {
 		if _, ok := m[key]; ok {

@@ -68,7 +68,8 @@ func (f *fetched) close() error {
 	return err
 }
 
-// txn returns the fetched changes as one transaction for a replica at from with the given checksum table.
+// txn returns the fetched pages as one transaction. from is the replica's current position, and table holds
+// its page checksums.
 func (f *fetched) txn(from walstream.Position, table *pagesum.Table) (*walstream.Txn, error) {
 	pages := f.changed
 	if f.allSums != nil {

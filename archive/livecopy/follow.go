@@ -19,8 +19,9 @@ import (
 
 // Place is an archive destination that holds the database.
 type Place struct {
-	URL  string
-	Open func(context.Context) (*restore.Source, error) // called on each poll until it succeeds
+	URL string
+	// Open connects to the destination. Each poll calls it until it succeeds.
+	Open func(context.Context) (*restore.Source, error)
 }
 
 // Config configures a [Follower].
@@ -46,8 +47,8 @@ type Status struct {
 	Path     string
 	Position walstream.Position // position visible to readers; zero if there is no replica yet
 	Time     time.Time          // commit time at Position; zero until this Follower has applied a change
-	// Current is the start time of the last successful poll, at which the replica had everything in that
-	// destination. It is zero before the first one.
+	// Current is when the last successful poll started. The replica has everything that the polled destination
+	// held at that time. Current is zero until a poll succeeds.
 	Current time.Time
 	Anew    int // number of full restores into an existing replica
 	Places  []PlaceStatus
@@ -115,10 +116,10 @@ func (f *Follower) update(change func(*Status)) {
 	f.changed.Notify()
 }
 
-// Run follows the archive until ctx is done, and then returns nil. If there is no replica yet and every
-// destination fails, Run returns their errors. Once a replica exists, failed polls are retried. Other
-// errors wrap [ErrFollowed], [ErrInTheWay], [ErrReleased] or [ErrReplaced]. The replica stays read-only
-// after Run returns, and the next Run resumes from it.
+// Run follows the archive until ctx is done, and then closes the replica. If there is no replica yet and
+// every destination fails, Run returns their errors. Once a replica exists, failed polls are retried. If
+// the replica's path is unusable, the error may wrap [ErrFollowed], [ErrInTheWay], [ErrReleased] or
+// [ErrReplaced]. The replica stays read-only after Run returns, and the next Run resumes from it.
 func (f *Follower) Run(ctx context.Context) (err error) {
 	l, err := openLive(ctx, f.cfg.Path, f.cfg.Logger)
 	if err != nil {
@@ -262,8 +263,8 @@ func (f *Follower) poll(ctx context.Context, l *live, w *destination) (moved boo
 	}
 }
 
-// applyPlan executes a plan and applies the result to the replica. why is the reason that the plan is not
-// incremental.
+// applyPlan downloads the pages of a plan and applies them to the replica. If the plan is a full restore,
+// why is the reason to log, and may be nil.
 func (f *Follower) applyPlan(ctx context.Context, l *live, trail *restore.Trail, plan *restore.Plan, why error) (err error) {
 	if plan.After == 0 && l.db != nil {
 		if why == nil {

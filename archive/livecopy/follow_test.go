@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
-// A replica follows new segments, failovers, gaps and timeline changes, and Status counts the full
-// restores.
+// A replica keeps up across new segments, failovers, gaps and timeline changes. Only gaps and timeline
+// changes need a full restore.
 func TestFollow(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	path := filepath.Join(t.TempDir(), "copy.db")
@@ -145,7 +145,8 @@ func TestFollowPageSize(t *testing.T) {
 	}
 }
 
-// Status reports a damaged segment and an unreachable store, and following resumes once that is possible.
+// Status reports an unreachable store and a damaged segment. The replica catches up when the store is back
+// or an intact segment is available.
 func TestFollowFaults(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := newWorld(t, st)

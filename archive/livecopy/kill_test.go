@@ -95,8 +95,8 @@ func startFollowerProcess(t *testing.T, path, archive string) *exec.Cmd {
 	return cmd
 }
 
-// A follower is killed after applying more than it recorded, and the timeline then branches before those
-// commits. After a restart, none of the lost commits remain.
+// A follower applies commits and is killed before it records its position. The cluster then loses those
+// commits. After a restart, the replica must not contain them.
 func TestFollowKilledBeforeALoss(t *testing.T) {
 	archive := t.TempDir()
 	st, err := dir.New(archive, nil)

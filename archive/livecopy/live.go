@@ -33,7 +33,8 @@ var (
 	ErrReplaced = errors.New("the copy's file, its -wal or its -shm was removed or replaced while it was followed: start again, and what is missing is made anew")
 )
 
-// fenceTimeout limits how long fencing waits for another process that is writing to the replica.
+// fenceTimeout limits how long to wait for another process's write to finish when making the replica
+// read-only.
 const fenceTimeout = 10 * time.Second
 
 // Folder returns the directory for the state of the replica at path: its position, the checksum table, a
@@ -44,9 +45,9 @@ func Folder(path string) string {
 
 // live is a replica and its state directory. It is not safe for concurrent use.
 type live struct {
-	path, dir string // dir is the result of [Folder]
+	path, dir string // Paths of the replica and of its state directory.
 	log       *slog.Logger
-	lock      *os.File // excludes other followers while it is open
+	lock      *os.File // An exclusive lock on this file keeps other followers out.
 
 	// These fields are nil while there is no replica.
 	db      *sqlitedb.DB
@@ -122,7 +123,7 @@ func (l *live) removeFetched() error {
 	return err
 }
 
-// open opens and fences the replica, if it exists.
+// open opens the replica, if it exists, and makes it read-only for applications.
 func (l *live) open(ctx context.Context) (err error) {
 	if exists, err := l.checkPath(ctx); err != nil || !exists {
 		return err
@@ -224,7 +225,7 @@ func (l *live) applyFetched(ctx context.Context, f *fetched) error {
 	if err := l.replica.Repair(ctx, txn); err != nil || f.allSums == nil {
 		return err
 	}
-	return l.replica.Sync(ctx) // avoid repeating a full download after a crash
+	return l.replica.Sync(ctx) // Sync, so that a crash does not force another full download.
 }
 
 // replace installs the fetched file as the replica. Connections to an old replica get an error and must

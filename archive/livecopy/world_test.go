@@ -60,8 +60,8 @@ func newApplication(t testing.TB, st store.Store) *world {
 	return &world{t: t, st: st, path: filepath.Join(t.TempDir(), "source.db"), rng: rand.New(rand.NewPCG(seed, 0)), pageSize: 4096}
 }
 
-// begin starts an epoch that branches from the previous one after transaction branch. If branch is 0, the
-// epoch has no parent.
+// begin starts an epoch that continues the previous one after the TXID in branch. If branch is 0, the epoch
+// has no parent.
 func (w *world) begin(epoch walstream.Epoch, branch int) {
 	w.t.Helper()
 	m := layout.Epoch{Version: layout.Version, Cluster: "test", Database: "app", Epoch: epoch, Node: "n", Created: time.Now(), PageSize: uint32(w.pageSize)}
@@ -252,7 +252,8 @@ func (f *following) waitForNewest(w *world) {
 	}
 }
 
-// equals checks that a closed replica's file is identical to the newest state, except for the fence mark.
+// equals checks that a closed replica's file is identical to the newest state, except for the header bytes
+// that make it read-only.
 func (w *world) equals(path string) {
 	w.t.Helper()
 	got, err := os.ReadFile(path)

@@ -32,8 +32,8 @@ var ErrPageSize = errors.New("page size has changed")
 type Collector struct {
 	dir       string
 	pageSize  uint32
-	commit    uint32 // size of the database after the newest step, in pages
-	minCommit uint32 // smallest commit of any step; base snapshot pages above it were truncated
+	commit    uint32 // Database size in pages after the last added transaction or file.
+	minCommit uint32 // Smallest database size so far, in pages. Later pages of the base snapshot are obsolete.
 	steps     int
 
 	batch  map[uint32][]byte // newest in-memory page images, backed by blocks
@@ -49,7 +49,7 @@ type Collector struct {
 type run struct {
 	start, end int64
 	last       uint32 // highest page number
-	limit      uint32 // pages above limit were truncated by a later step
+	limit      uint32 // Pages above this number are obsolete because the database later shrank.
 }
 
 // block is a unit of memory for page images.
@@ -119,7 +119,8 @@ func (c *Collector) AddFile(r *Reader) error {
 	}
 }
 
-// begin starts a step. If the step shrinks the database, earlier pages beyond the new size are dropped.
+// begin starts adding a transaction or file that leaves the database with commit pages. If the database
+// shrinks, collected pages beyond the new size are dropped.
 func (c *Collector) begin(pageSize, commit uint32) error {
 	if c.steps > 0 && pageSize != c.pageSize {
 		return fmt.Errorf("collect pages: %w, from %d to %d", ErrPageSize, c.pageSize, pageSize)
@@ -189,8 +190,8 @@ func (c *Collector) flush() error {
 	return nil
 }
 
-// Build writes the merged file. If base is not nil, it is the snapshot to which the steps apply. Build then
-// reads it to its end and produces a snapshot. h gives the file's TXID range and time, and Build sets
+// Build writes the merged file. If base is not nil, Build reads that snapshot to its end, applies the
+// collected pages and produces a new snapshot. h provides the file's TXID range and time, and Build sets
 // PageSize and Commit.
 func (c *Collector) Build(ctx context.Context, h Header, base *Reader) (_ *File, err error) {
 	if base != nil {
@@ -209,8 +210,8 @@ func (c *Collector) Build(ctx context.Context, h Header, base *Reader) (_ *File,
 	return w.finish()
 }
 
-// setBase checks the page size of the base snapshot. If there are no steps, it adopts the snapshot's page
-// size and page count.
+// setBase checks that the base snapshot has the page size of the collected pages. If nothing has been
+// added, it adopts the snapshot's page size and page count.
 func (c *Collector) setBase(h Header) error {
 	switch {
 	case c.steps == 0:
@@ -297,7 +298,7 @@ func (c *Collector) readBatch() func([]byte) (uint32, error) {
 
 // cursor holds the current page of one merge input.
 type cursor struct {
-	age   int // lower is newer
+	age   int // Rank of the input; lower is newer, and the newest image of a page wins.
 	limit uint32
 	no    uint32
 	data  []byte

@@ -71,8 +71,8 @@ func (f *Frames) Next() (uint32, error) {
 	return f.frame.no, nil
 }
 
-// Page decompresses the page that Next returned into dst, which must be one page long, and returns its
-// checksum. That equals [pagesum.Page] for all pages but page 1. Page must be called for every page,
+// Page decompresses the page that Next returned into dst, which must be one page long. It returns the
+// page's checksum, which equals [pagesum.Page] except for page 1. Page must be called for every page,
 // because the file checksum covers the uncompressed data.
 func (f *Frames) Page(dst []byte) (walstream.Checksum, error) {
 	f.pending = false

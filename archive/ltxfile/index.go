@@ -23,7 +23,7 @@ type Chunk struct {
 type Index struct {
 	Chunks []Chunk
 	Pages  uint32
-	sums   Sums // checksums of everything from the end mark on
+	sums   Sums // Checksums of the bytes that follow the last frame.
 	file   walstream.Checksum
 }
 
@@ -38,7 +38,8 @@ func (x *Index) Verify(header []byte, chunks []Sums) (Sums, error) {
 	return x.verify(all)
 }
 
-// verify is like Verify, given the checksums of everything before the end mark.
+// verify compares the computed file checksum with the stored one, and returns the checksums of the entire
+// file. The argument before holds the checksums of the header and all frames.
 func (x *Index) verify(before Sums) (Sums, error) {
 	all := before.Then(x.sums)
 	if got := walstream.ChecksumFlag | walstream.Checksum(all.content); got != x.file {
@@ -47,10 +48,10 @@ func (x *Index) verify(before Sums) (Sums, error) {
 	return all, nil
 }
 
-// ReadIndex reads a file of the given size from its end mark, at offset from, to its end. It groups the
-// frames into chunks of at most max bytes, or of a single frame if that is larger. It calls page for each
-// frame in ascending order, with the chunk's index, and retains no per-frame data. Errors wrap one of this
-// package's errors or come from r.
+// ReadIndex reads the index and trailer of a file of the given size. r must start at the end mark, which is
+// at the file offset from. ReadIndex groups the frames into chunks of at most max bytes; a larger frame
+// gets its own chunk. For each frame, in ascending order, it calls the function page with the chunk index
+// and page number. It retains no per-frame data. Errors wrap one of this package's errors or come from r.
 func ReadIndex(r io.Reader, h Header, from, size, max int64, page func(chunk int, no uint32)) (*Index, error) {
 	x := &indexReader{r: bufio.NewReaderSize(r, bufferSize(size-from)), header: h, max: max, next: HeaderSize}
 	index, err := x.read(from, size, page)

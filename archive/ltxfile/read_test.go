@@ -279,8 +279,8 @@ func TestReadRefuses(t *testing.T) {
 	}
 }
 
-// Truncation at any length and any flipped bit are detected. If an altered LZ4 block still decompresses to
-// the same page, the CRC of the raw bytes detects it.
+// Truncation at any length is detected, and so is a flipped bit. If the altered data still decompresses to
+// the same page, the CRC of the raw bytes must differ.
 func TestReadTellsEveryDamage(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	for kind, good := range map[string][]byte{

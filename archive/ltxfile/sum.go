@@ -24,10 +24,10 @@ type Sums struct {
 	rawLength     int64
 }
 
-// Raw returns the CRC-32C of the part's bytes.
+// Raw returns the CRC-32C of the section's stored bytes.
 func (s Sums) Raw() uint32 { return s.raw }
 
-// Then returns the checksums of s's section followed by next's.
+// Then returns the checksums of two adjacent sections combined: first s, then next.
 func (s Sums) Then(next Sums) Sums {
 	return Sums{
 		content:       iso.mul(s.content, iso.shift(next.contentLength)) ^ next.content,

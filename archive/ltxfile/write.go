@@ -89,8 +89,9 @@ func (w *writer) finish() (*File, error) {
 // abort releases the writer's resources.
 func (w *writer) abort() error { return errors.Join(w.enc.Cleanup(), w.file.Close()) }
 
-// Snapshot builds a snapshot by calling read for each page of a database. read must return page 1
-// normalized. A large snapshot spills to a file in dir.
+// Snapshot builds a snapshot by calling the function read for each page of a database, except SQLite's
+// lock-byte page. Page 1 must not carry a replica's read-only mark. A large snapshot spills to a file in
+// dir.
 func Snapshot(ctx context.Context, dir string, h Header, read func(no uint32, dst []byte) error) (_ *File, err error) {
 	w, err := newWriter(dir, h)
 	if err != nil {

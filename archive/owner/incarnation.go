@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// ErrOutlived means that a newer incarnation of the cluster, or another part of it after a recovery, has
-// taken over the archive.
+// ErrOutlived means that this cluster may no longer write to the archive. The cluster was bootstrapped
+// again from the archive, or it split in a recovery and the other part owns the archive.
 var ErrOutlived = errors.New("this cluster was begun anew from its archive, which goes on with that one")
 
 // Expect holds a primary's expectations of an archive. The zero value expects nothing.
@@ -21,17 +21,18 @@ type Expect struct {
 	// Fresh is the age at which cluster.json is rewritten, because a store's lifecycle rules may delete old
 	// objects. Zero means never.
 	Fresh time.Duration
-	// Recovery is the last recovery of the primary's cluster.
+	// Recovery describes the last time that the primary's cluster was recovered from a single node.
 	Recovery Recovery
 }
 
-// ClaimForEpoch is [Claim] for the primary of the given epoch. began is the epoch of the oldest term that the
-// cluster knows. It identifies the incarnation, which the current epoch cannot do because a recovery may
-// have raised it above any floor.
+// ClaimForEpoch claims the archive or verifies its ownership, like [Claim], for the primary of the given
+// epoch. began is the epoch of the oldest term that the cluster knows. It shows whether the cluster has
+// since been bootstrapped again from the archive. The current epoch cannot show that, because a recovery
+// may have raised it above [Owner.Floor].
 //
-// ClaimForEpoch also records the members' addresses, so that a node can contact them before it bootstraps from the
-// archive. It records each new epoch too, which makes a concurrent [Owner.Renew] with an outdated floor
-// fail.
+// ClaimForEpoch also records the members' addresses, so that a node can contact them before it bootstraps
+// from the archive. It records each new epoch too, which makes a concurrent [Owner.Renew] with an outdated
+// floor fail.
 //
 // The error wraps [ErrOutlived] if the cluster has been superseded. It wraps [ErrNone], and nothing is
 // written, if the archive unexpectedly has no owner. A [*BeyondError] means that the cluster owns the
@@ -70,9 +71,9 @@ func ClaimForEpoch(ctx context.Context, s store.Store, cluster string, began, ep
 	return err
 }
 
-// Check returns nil if o names the cluster, one of the keys matches its proof, and no newer incarnation has
-// started since the epoch began. began is zero if it is not yet known. Otherwise the error is a
-// [*ForeignError] or wraps [ErrOutlived].
+// Check verifies that the cluster owns the archive. It returns a [*ForeignError] if o names another cluster
+// or none of the keys matches. The argument began is the cluster's first epoch, or zero if unknown. The
+// error wraps [ErrOutlived] if the cluster was bootstrapped again from the archive after that epoch.
 func (o Owner) Check(s store.Store, cluster string, began uint64, keys ...[]byte) error {
 	if o.Cluster == cluster && began > 0 && o.Floor > began {
 		with := "a node that has not said yet where it is"
@@ -90,9 +91,9 @@ func (o Owner) Check(s store.Store, cluster string, began uint64, keys ...[]byte
 // this epoch may not have started yet.
 func (o Owner) Known() uint64 { return max(o.Floor, o.Epoch, 1) }
 
-// Renew hands the archive to a new incarnation of the cluster, whose epochs are above floor. It fails if
-// cluster.json has changed since o was read. floor must exceed the current floor, because the incarnation
-// that set it may still be running.
+// Renew hands the archive to a cluster that is being bootstrapped from it and will use epochs above floor.
+// It fails if cluster.json has changed since o was read. floor must exceed the current floor, because the
+// cluster that set the current floor may still be running.
 func (o Owner) Renew(ctx context.Context, s store.Store, floor uint64) error {
 	if floor <= o.Floor {
 		return fmt.Errorf("begin anew from archive %s above epoch %d: it goes on above epoch %d already", s.URL(), floor,
@@ -104,8 +105,8 @@ func (o Owner) Renew(ctx context.Context, s store.Store, floor uint64) error {
 	return write(ctx, s, o, next)
 }
 
-// Raise raises the archive's floor to at least floor and leaves the members unchanged. It brings a
-// destination in line with another one from which the cluster started a new incarnation.
+// Raise raises the archive's [Owner.Floor] to at least floor and leaves the members unchanged. After a
+// cluster is bootstrapped from one destination, Raise updates the other destinations to match.
 func (o Owner) Raise(ctx context.Context, s store.Store, floor uint64) error {
 	next := o
 	next.Floor = max(o.Floor, floor)

@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// cluster.json retains the members during token rotation, and belongs to one incarnation of a cluster. A
-// primary of an earlier incarnation gets an error and writes nothing.
+// Token rotation leaves the members in cluster.json unchanged. After the cluster is bootstrapped again from
+// the archive, a primary of the old cluster gets ErrOutlived.
 func TestOneLife(t *testing.T) {
 	s := store.NewMemory(nil)
 	first, second := []owner.Member{{Name: "n1", Address: "10.0.0.1:7400"}}, []owner.Member{{Name: "n2", Address: "10.0.0.2:7400"}}

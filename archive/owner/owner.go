@@ -54,15 +54,15 @@ type Owner struct {
 	Cluster string // cluster ID
 	// Members lists the cluster's nodes as its primary last recorded them. Earlier versions do not record them.
 	Members []Member
-	// Floor is below all epochs of the cluster's current incarnation, if that was bootstrapped from the
-	// archive. A cluster that began below Floor is an earlier incarnation.
+	// Floor is set when the cluster is bootstrapped from the archive. All epochs of the new cluster are above
+	// it. A cluster with the same ID that began below Floor is superseded.
 	Floor uint64
 	// Epoch is the highest epoch in which a primary has verified its ownership, which it does before it writes
 	// to the archive.
 	Epoch uint64
-	// Recovered is the epoch of the single-node recovery whose cluster now writes to the archive, and
-	// RecoveredAt is the time of that recovery. Refused is the epoch of the newest recovery that was denied the
-	// archive because the other nodes had kept running. Zero means none.
+	// Recovered is the epoch in which the cluster that now writes to the archive was recovered from a single
+	// node, and RecoveredAt is when. Refused is the epoch of the newest recovery that may not write because the
+	// other nodes had kept running. Zero means none.
 	Recovered   uint64
 	RecoveredAt time.Time
 	Refused     uint64
@@ -70,7 +70,7 @@ type Owner struct {
 	Written time.Time
 
 	proof   []byte
-	also    []byte // second valid proof during token rotation, or empty
+	also    []byte // HMAC made with a second token during token rotation; otherwise empty.
 	version string // object version, for compare-and-swap
 }
 
@@ -85,7 +85,7 @@ type file struct {
 	Version int      `json:"version"`
 	Cluster string   `json:"cluster"`
 	Proof   string   `json:"proof"`
-	Also    string   `json:"also,omitempty"` // second valid proof during token rotation
+	Also    string   `json:"also,omitempty"` // HMAC made with a second token during token rotation.
 	Members []Member `json:"members,omitempty"`
 	Floor   uint64   `json:"floor,omitempty"`
 	Epoch   uint64   `json:"epoch,omitempty"`
@@ -95,14 +95,15 @@ type file struct {
 	Refused     uint64    `json:"refused,omitempty"`
 }
 
-// proofOf returns the HMAC that shows that its writer has the cluster's token.
+// proofOf returns the HMAC of the cluster ID under key. In cluster.json, it shows that the writer had the
+// cluster's token.
 func proofOf(cluster string, key []byte) []byte {
 	h := hmac.New(sha256.New, key)
 	io.WriteString(h, "lsnode 1 archive of cluster "+cluster) //nolint:errcheck // a hash never fails
 	return h.Sum(nil)
 }
 
-// ProvedBy reports whether any of the keys matches a proof of o.
+// ProvedBy reports whether any of the keys produces one of the HMACs in cluster.json.
 func (o Owner) ProvedBy(keys ...[]byte) bool {
 	return o.Cluster != "" && slices.ContainsFunc(keys, func(key []byte) bool {
 		proof := proofOf(o.Cluster, key)
@@ -165,7 +166,7 @@ func parse(text []byte) (Owner, error) {
 	}, nil
 }
 
-// withProofs returns o with a proof for the first key and, if given, one for the second key.
+// withProofs returns o with its HMACs replaced: one for the first key and, if present, one for the second.
 func (o Owner) withProofs(keys ...[]byte) Owner {
 	o.proof, o.also = proofOf(o.Cluster, keys[0]), nil
 	if len(keys) > 1 {
@@ -203,16 +204,17 @@ func Claim(ctx context.Context, s store.Store, cluster string, keys ...[]byte) e
 	return o.check(s, cluster, keys...)
 }
 
-// Share durably adds a proof for the key next alongside the proof for old. It does nothing if the archive
-// has no owner or next already matches, so it never revives a retired token. began is as in [ClaimForEpoch], and an
-// earlier incarnation of the cluster cannot change the proofs. still is called just before each write, and
-// an error from it aborts the change.
+// Share starts a token rotation: it durably stores HMACs for both keys, old and next, in cluster.json. It
+// does nothing if the archive has no owner or next already matches, so it never revives a retired token.
+// began is the cluster's first epoch, as in [ClaimForEpoch]; a superseded cluster cannot change the HMACs.
+// The callback still runs before each write, and an error from it aborts the change.
 func Share(ctx context.Context, s store.Store, cluster string, began uint64, old, next []byte,
 	still func() error) error {
 	return replaceProofs(ctx, s, cluster, began, still, [][]byte{next, old}, func(o Owner) bool { return o.ProvedBy(next) })
 }
 
-// Retire durably makes next the only valid key. The arguments are as for [Share].
+// Retire completes a token rotation: it durably makes the key in next the only valid one. The arguments are
+// as for [Share].
 func Retire(ctx context.Context, s store.Store, cluster string, began uint64, old, next []byte,
 	still func() error) error {
 	return replaceProofs(ctx, s, cluster, began, still, [][]byte{next}, func(o Owner) bool {
@@ -223,8 +225,9 @@ func Retire(ctx context.Context, s store.Store, cluster string, began uint64, ol
 // renewTries limits the compare-and-swap attempts when cluster.json changes concurrently.
 const renewTries = 5
 
-// replaceProofs replaces the proofs with those of keys by compare-and-swap, unless done reports that they
-// are already correct. known lists further keys that may match the current proofs.
+// replaceProofs replaces the HMACs in cluster.json with ones for keys, by compare-and-swap. It does nothing
+// if the archive has no owner, or if the callback done reports that the HMACs are already correct. known
+// lists further keys that may match the current HMACs.
 func replaceProofs(ctx context.Context, s store.Store, cluster string, began uint64, still func() error, keys [][]byte,
 	done func(Owner) bool, known ...[]byte) error {
 	var err error
@@ -248,8 +251,8 @@ func replaceProofs(ctx context.Context, s store.Store, cluster string, began uin
 	return err
 }
 
-// check returns nil if o names the cluster and one of the keys matches its proof, and a [*ForeignError]
-// otherwise.
+// check returns nil if o names the cluster and one of the keys matches a stored HMAC. Otherwise it returns
+// a [*ForeignError].
 func (o Owner) check(s store.Store, cluster string, keys ...[]byte) error {
 	if o.Cluster == cluster && o.ProvedBy(keys...) {
 		return nil
@@ -273,7 +276,8 @@ func write(ctx context.Context, s store.Store, old, next Owner) error {
 		return err
 	}
 	err = store.Check(ctx, s)
-	if err == nil && old.Cluster != next.Cluster { // probe for races only when the owner changes
+	// Test the store's handling of concurrent writes only when the owner changes.
+	if err == nil && old.Cluster != next.Cluster {
 		err = store.CheckRace(ctx, s)
 	}
 	if err != nil {

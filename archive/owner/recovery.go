@@ -10,11 +10,11 @@ import (
 type Recovery struct {
 	Epoch uint64 // the epoch with which the recovered node started
 	At    time.Time
-	// Lived reports whether the cluster still had a primary at the given time, and so was not lost when another
-	// node was recovered. nil means that this is unknown.
+	// Lived reports whether the cluster had a primary at the given time. If so, a node recovered at that time
+	// has not replaced the cluster. Lived is nil if this is unknown.
 	Lived func(time.Time) bool
-	// Joined reports whether all the named nodes are members of the cluster and joined it at or after a
-	// time. nil means that this is unknown.
+	// Joined reports whether all the named nodes are members of the cluster and joined it at or after the given
+	// time. Joined is nil if this is unknown.
 	Joined func(names []string, since time.Time) bool
 }
 
@@ -36,7 +36,7 @@ func (o Owner) arbitrate(r Recovery, epoch uint64) (next Owner, err error) {
 	refused := r.Epoch > 0 && r.Epoch == o.Refused
 	switch {
 	case refused && o.joined(r, time.Time{}):
-		// The nodes that held the archive have joined the recovered cluster, so the refusal protects nobody.
+		// The nodes that were writing to the archive have joined the recovered cluster, so it may now write.
 		if o.Epoch >= epoch {
 			return o, &BeyondError{o.Epoch}
 		}
@@ -60,9 +60,10 @@ func (o Owner) arbitrate(r Recovery, epoch uint64) (next Owner, err error) {
 	return next, err
 }
 
-// Supersedes reports whether the archive belongs to a recovery that has replaced a cluster. r and epoch
-// describe that cluster. It is not replaced if it had a primary during the recovery, or if the recovered
-// nodes have joined it since. A high epoch alone proves neither.
+// Supersedes reports whether a recovered node has taken the archive from the cluster with the last recovery
+// r and the given epoch. It returns false if r is at least as new as the archive's recovery, or if the
+// cluster had a primary at the time of that recovery. It also returns false if the recovered nodes have
+// since joined the cluster and the cluster has reached o.Epoch.
 func (o Owner) Supersedes(r Recovery, epoch uint64) bool {
 	if r.Epoch >= o.Recovered || r.Lived != nil && r.Lived(o.RecoveredAt) {
 		return false
@@ -70,7 +71,8 @@ func (o Owner) Supersedes(r Recovery, epoch uint64) bool {
 	return epoch < o.Epoch || !o.joined(r, o.RecoveredAt)
 }
 
-// joined reports whether all members that the archive names have joined the cluster of r since a time.
+// joined reports whether cluster.json lists members and, according to r.Joined, all of them joined the
+// caller's cluster at or after the given time.
 func (o Owner) joined(r Recovery, since time.Time) bool {
 	var names []string
 	for _, m := range o.Members {
