@@ -22,7 +22,7 @@ import (
 
 const (
 	MethodMeet = "cluster.meet" // any node to any node: report node and cluster ID
-	methodVote = "cluster.vote" // would-be founder to the others: request a vote
+	methodVote = "cluster.vote" // node that wants to bootstrap to the others: request a vote
 )
 
 // voteFile, in the data directory, records which node this node voted for to bootstrap the cluster. The
@@ -87,8 +87,8 @@ func New(m *member.Member, config Config) *Founding {
 	return &Founding{member: m, config: config}
 }
 
-// Begin makes this node one of expect nodes that bootstrap a cluster together, and loads its earlier vote,
-// if any. From then on the node can vote.
+// Begin makes this node one of several that bootstrap a cluster together; expect is their number. It loads
+// the node's earlier vote, if any. From then on the node can vote.
 func (g *Founding) Begin(expect int) error {
 	f := &founder{member: g.member, config: g.config, expect: expect}
 	var err error
@@ -119,8 +119,8 @@ func (g *Founding) Run(ctx context.Context, peers []string) (begin bool, err err
 	}
 }
 
-// round polls each peer once, and requests votes if this node may campaign. joined reports that a peer
-// already belongs to a cluster.
+// round polls each peer once, and requests votes if this node may campaign. The result begin means that
+// this node has won, and joined that a peer already belongs to a cluster.
 func (f *founder) round(ctx context.Context, peers []string) (begin, joined bool, err error) {
 	addresses, err := discover.Expand(ctx, f.config.Resolver, peers)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 // Protocol is the ALPN of gossip's streams.
 const Protocol = "lsnode-gossip/1"
 
-// Config configures [Open]. Fields without a default are required.
+// Config configures [Open]. Mux, Key and Advertise are required.
 type Config struct {
 	// Mux is the node's port.
 	Mux *mux.Mux
@@ -80,7 +80,7 @@ func (c Config) options(name string, t *transport, m *members, keys *memberlist.
 	o.SuspicionMaxTimeoutMult = 2
 	o.AwarenessMaxMultiplier = 3
 	o.GossipInterval = c.Probe / 2
-	o.EnableCompression = false // useless for 100-byte messages, and clears a 64 KiB table for each
+	o.EnableCompression = false // compression costs more than it saves for messages of about 100 bytes
 	o.PushPullInterval = 20 * c.Probe
 	o.TCPTimeout = streamTimeout
 	return o

@@ -106,8 +106,8 @@ func (g *Gossip) wakeAnnouncer() {
 	}
 }
 
-// Rekey replaces the gossip keys. Outgoing messages are encrypted with use. Incoming messages may be
-// encrypted with use or with any key in accept.
+// Rekey replaces the gossip keys. Outgoing messages are encrypted with the first key. Incoming messages may
+// be encrypted with any of the given keys.
 func (g *Gossip) Rekey(use []byte, accept ...[]byte) error {
 	wanted := append([][]byte{use}, accept...)
 	for _, key := range wanted {

@@ -154,7 +154,7 @@ func TestQuickRestart(t *testing.T) {
 	w := &world{t: t, token: secure.NewToken()}
 	a, former := w.start("a", ""), w.start("b", "")
 	a.until(t, "b", func() bool { return a.Alive("b") })
-	b := w.start("b", "") // stop the old incarnation only later, so that its death cannot come first
+	b := w.start("b", "") // the old process is stopped only later, so that the restart is seen before its death
 	atNew := func() bool {
 		m, _ := a.Member("b")
 		return m.Alive && m.Address == b.mux.Addr().String()
@@ -189,7 +189,8 @@ func TestOthersAreIgnored(t *testing.T) {
 			noise[i] = byte(random.Uint32())
 		}
 		if len(noise) > 0 && random.IntN(2) == 0 {
-			noise[0] = byte(random.IntN(15)) // a message type, or an encryption version
+			// make the first byte look like a memberlist message type or encryption version
+			noise[0] = byte(random.IntN(15))
 		}
 		if _, err := io.Copy(conn, bytes.NewReader(noise)); err != nil {
 			t.Fatal(err)

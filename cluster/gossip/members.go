@@ -50,7 +50,7 @@ type members struct {
 
 	mu    sync.Mutex
 	self  meta                   // guarded by mu
-	alive map[string]incarnation // by memberlist's name; guarded by mu
+	alive map[string]incarnation // live process runs, by memberlist node name; guarded by mu
 	last  map[string]Member      // last known state by node ID; guarded by mu
 }
 

@@ -12,7 +12,8 @@ type Merit struct {
 	Priority int
 }
 
-// Compare returns a positive number if m is the better primary, a negative one if other is, and zero for a tie.
+// Compare returns a positive number if m is the better primary, a negative number if it is the worse one,
+// and zero for a tie.
 func (m Merit) Compare(other Merit) int {
 	switch {
 	case m.YieldsTo(other):
@@ -23,5 +24,6 @@ func (m Merit) Compare(other Merit) int {
 	return cmp.Or(cmp.Compare(other.Behind, m.Behind), cmp.Compare(m.Priority, other.Priority))
 }
 
-// YieldsTo reports whether m must not be promoted while other is eligible, even if an operator asks for m.
+// YieldsTo reports whether m's disk is full while the other node has free space. If that node is eligible,
+// m must not be promoted, even if an operator asks for it.
 func (m Merit) YieldsTo(other Merit) bool { return m.Full && !other.Full }

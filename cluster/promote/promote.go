@@ -22,7 +22,7 @@ type Answer struct {
 	Positions map[string]state.Position `json:"positions,omitempty"` // durable positions, truncated to the timeline
 	NoPromote bool                      `json:"noPromote,omitempty"` // the node declines to be primary
 	Priority  int                       `json:"priority,omitempty"`  // breaks ties; the higher value wins
-	Full      bool                      `json:"full,omitempty"`      // see [Merit]
+	Full      bool                      `json:"full,omitempty"`      // a disk of the node is full
 }
 
 // Target is the position that a database must reach before the term starts.
@@ -44,7 +44,7 @@ type Plan struct {
 // Input holds everything that [Choose] depends on.
 type Input struct {
 	Self      string
-	Voters    []string // from the newest configuration
+	Voters    []string // voter IDs from the newest Raft configuration
 	Databases []string // the registered databases
 	Line      state.Line
 	Answers   []Answer
@@ -135,14 +135,14 @@ func (in Input) holders(db string, p state.Position, answers []Answer) []string 
 }
 
 // betterCandidate returns a node that should be the candidate instead and the reason, or empty strings.
-// Unless this node abstains or its disk is full, the other node must be at every target, so that it has no
-// reason to hand back.
+// Unless this node declines promotion or its disk is full, the other node must already have every target
+// position, so that it has no reason to hand back.
 func (in Input) betterCandidate(self Answer, answers []Answer, targets map[string]Target) (string, string) {
 	merit := func(a Answer) Merit {
 		return Merit{Full: a.Full, Behind: in.countBehind(a, targets), Priority: a.Priority}
 	}
 	own := merit(self)
-	var others []Answer // sorted best first below
+	var others []Answer // other eligible nodes, sorted best first below
 	for _, a := range answers {
 		if a.Node != in.Self && !a.NoPromote && !slices.Contains(in.Excluded, a.Node) {
 			others = append(others, a)

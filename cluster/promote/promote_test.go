@@ -39,7 +39,7 @@ var line = state.Line{Terms: []state.Term{
 }}
 
 // TestChosenStays checks that the target of a switchover does not yield to a higher priority, but does hand
-// over if it is empty or abstains.
+// over if it has no data or declines promotion.
 func TestChosenStays(t *testing.T) {
 	for name, tt := range map[string]struct {
 		self Answer

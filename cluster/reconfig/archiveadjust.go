@@ -12,8 +12,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Adjust takes the next step toward adding or removing the archive voter. ready lists the members that
-// could become voters now. If done is true, the caller must not change the voters in this round.
+// Adjust takes the next step toward adding or removing the archive voter. The ready argument lists the
+// members that could become voters now. If done is true, the caller must not change the voters in this
+// round.
 func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.Member) (done bool, err error) {
 	vote, id := t.member.State().ArchiveVoter(), t.member.ArchiveVoter()
 	hosts := slices.DeleteFunc(member.VotersBut(members, ""), archivevoter.Is)
@@ -57,9 +58,9 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 const archiveRetryInterval = 5 * time.Second
 
 // addArchiveVoter adds the second host and then the archive as voters, in direct succession, because two
-// voters are less available than one. First the other host signs the voter's record and this host verifies
-// the signature. That proves that both use the same record and not a copy, so either can act for the voter
-// alone.
+// voters are less available than one. First the other host rewrites the voter's record, and this host
+// checks that it reads that write. That proves that both use the same record and not a copy, so either can
+// act for the voter alone.
 func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, ready []consensus.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, t.member.Patience())
 	defer cancel()
@@ -96,7 +97,7 @@ func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, re
 			return err
 		}
 	}
-	t.vote.muted.Store(true) // do not use the voter until the other host knows that it votes
+	t.vote.muted.Store(true) // do not use the voter until the other host has the new configuration
 	t.vote.Speak()
 	err = t.voters.Change(ctx, func(ctx context.Context, since uint64) error {
 		voters := member.VotersBut(t.member.Raft.Configuration(), "")
@@ -117,7 +118,7 @@ func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, re
 	return nil
 }
 
-// otherHosts returns the IDs in hosts and ready, except this node's.
+// otherHosts returns the IDs of the given hosts, except this node, followed by those of the ready members.
 func (t *ArchiveSession) otherHosts(hosts []string, ready []consensus.Member) (ids []string) {
 	ids = slices.DeleteFunc(slices.Clone(hosts), func(id string) bool { return id == t.member.Self() })
 	for _, m := range ready {

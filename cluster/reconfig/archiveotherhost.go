@@ -10,15 +10,16 @@ import (
 // otherHostRequest asks the other host whether it can act for the archive voter.
 type otherHostRequest struct {
 	ID   string `json:"id,omitempty"`
-	Sign bool   `json:"sign,omitempty"` // the host must store the voter's identity and sign its record
+	Sign bool   `json:"sign,omitempty"` // the host must store the voter's ID and key, and rewrite the voter's record
 }
 
 type otherHostResponse struct {
 	Lost bool   `json:"lost,omitempty"` // the host can no longer act for the voter
-	Mark string `json:"mark,omitempty"` // the signature that the host wrote to the record
+	Mark string `json:"mark,omitempty"` // ID of the host's write to the record, for the primary to verify
 }
 
-// handleOtherHost handles an otherHostRequest from the primary.
+// handleOtherHost handles the primary's request on the other host. It either rewrites the archive voter's
+// record to prove access, or reports whether this host has lost that record.
 func (a *ArchiveVoter) handleOtherHost(ctx context.Context, _ string, r otherHostRequest) (otherHostResponse, error) {
 	if !r.Sign {
 		return otherHostResponse{Lost: a.lost(r.ID)}, nil

@@ -14,7 +14,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/promise"
 )
 
-// releaseDelay is how long the archive voter must be unneeded before the primary releases its claim on it.
+// releaseDelay is how long the archive voter must be unneeded before the primary releases its lease claim
+// in the archive.
 const releaseDelay = 3 * time.Second
 
 // ArchiveSessionConfig identifies the primary's term for an [ArchiveSession].
@@ -37,7 +38,9 @@ type ArchiveSession struct {
 	voters *Voters
 	copies Copies
 
-	began          atomic.Bool  // the databases have every commit that a quorum had
+	// began is set by Begin, once this node is primary. Its databases then have every commit that a quorum had,
+	// so they may replace the commits in the voter's record.
+	began          atomic.Bool
 	demand         atomic.Int32 // number of callers that need the archive voter even if another host responds
 	mayHoldClaim   atomic.Bool  // the voter's record may hold this term's claim to the lease
 	lastAddFailure time.Time    // last failed attempt to add the voter; used only by Adjust
@@ -52,7 +55,8 @@ func (a *ArchiveVoter) NewSession(config ArchiveSessionConfig) *ArchiveSession {
 	return t
 }
 
-// Begin records that the databases have every commit that a quorum had.
+// Begin records that this node is primary and has every acknowledged commit. From then on, writes to the
+// voter's record also store this node's unarchived commits.
 func (t *ArchiveSession) Begin() { t.began.Store(true) }
 
 // Holds reports whether the archive voter's record may hold this term's claim to the lease.
@@ -62,7 +66,7 @@ func (t *ArchiveSession) Holds() bool { return t.mayHoldClaim.Load() }
 type claimState struct {
 	t          *ArchiveSession
 	v          *archivevoter.Voter // nil if the archive does not vote or this node cannot act for it
-	claims     bool                // the lease counts the archive voter's promise
+	claims     bool                // this primary is renewing its lease through the archive voter
 	lastNeeded time.Duration       // when the voter was last needed; 0 if never
 }
 
@@ -95,7 +99,7 @@ func (t *ArchiveSession) Keep(ctx context.Context) {
 }
 
 // step claims, renews or releases the lease in the archive as needed, and returns the time until the next
-// step. quiet is the time since another host last responded.
+// step. The quiet argument is the time since another host last granted a renewal.
 func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duration {
 	silent := h.t.member.Silence()
 	needed := quiet >= silent || h.t.demand.Load() > 0
@@ -114,7 +118,7 @@ func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duratio
 		h.t.mayHoldClaim.Store(true)
 		h.v.Claim(&archivevoter.Claimant{Epoch: h.t.epoch, Held: h.t.heldNow, Renewed: h.t.keeper.ArchivePromised(h.v.ID())})
 		h.t.logger.Info("the archive holds the lease with this node: it is needed", "epoch", h.t.epoch, "silent", quiet)
-		if !h.t.began.Load() { // the imminent write of the promotion will include the claim
+		if !h.t.began.Load() { // no separate write: the promotion is about to be written, with the claim
 			return silent / 8
 		}
 	case calm && h.t.othersCaughtUp():
@@ -163,15 +167,15 @@ func (t *ArchiveSession) Release(ctx context.Context) {
 }
 
 // Await prepares for a removal that leaves only this node and the archive as voters. It activates the
-// archive voter early and waits for its promise, so that the lease continues. For any other remaining
-// voters it returns immediately.
+// archive voter early and waits until that voter has granted the lease, so that the lease continues. For
+// any other remaining voters it returns immediately.
 func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {
 	id := t.member.ArchiveVoter()
 	if id == "" || slices.ContainsFunc(remaining, func(v string) bool { return v != t.member.Self() && v != id }) {
 		return nil
 	}
 	t.demand.Add(1)
-	time.AfterFunc(ExpectAtMost, func() { t.demand.Add(-1) }) // the removal has succeeded or failed by then
+	time.AfterFunc(ExpectAtMost, func() { t.demand.Add(-1) }) // the removal should have succeeded or failed by then
 	if err := t.keeper.AwaitFresh(ctx, id); err != nil {
 		return fmt.Errorf("wait for the archive to hold the lease: %w", err)
 	}
@@ -194,9 +198,9 @@ func (t *ArchiveSession) othersCaughtUp() bool {
 }
 
 // AwaitNeeded blocks until this primary needs the archive voter for its syncs and the store is ready for
-// another write. The voter is needed when no other host responds, or when urgent is done, which the caller
-// uses if a host responds but does not accept the shipped commits. Afterwards [ArchiveVoter.Held] returns
-// the commits that the record holds in this term.
+// another write. The voter is needed when no other host responds, or when the urgent context is done. The
+// caller cancels that context if a host responds but does not accept the shipped commits. Afterwards
+// [ArchiveVoter.Held] returns the commits that the record holds in this term.
 func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 	for wanted := false; ; {
 		switch v := t.vote.voting(); {
@@ -221,9 +225,9 @@ func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 	}
 }
 
-// Hold writes the result of [Archive.Held] to the archive voter's record together with the lease, unless
-// enough accepts what the record already holds. It returns the commits in the record. Every later primary
-// will have them.
+// Hold writes the commits that [Archive.Held] returns to the archive voter's record, and renews the lease
+// in the same write. It skips the write if the record has this term's lease claim and the enough callback
+// accepts its commits. It returns the commits in the record. Every later primary will have them.
 func (t *ArchiveSession) Hold(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error) {
 	v := t.vote.voting()
 	if v == nil {

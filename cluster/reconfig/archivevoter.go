@@ -29,7 +29,7 @@ type Archive interface {
 	// later commits.
 	Ready() error
 	// Held returns the commits that the voter's record should hold in this node's term, given those that it
-	// holds now. The result must cover at least old. Held must not block.
+	// holds now. The result must reach at least the same positions. Held must not block.
 	Held(old archivevoter.Held) archivevoter.Held
 	// Drop deletes a former voter's record and all objects that belong to it.
 	Drop(ctx context.Context, id string) error
@@ -40,7 +40,7 @@ type ArchiveConfig struct {
 	DataDir string
 	Name    string        // the node's name
 	Archive Archive       // nil if the archive cannot vote
-	Fenced  func() uint64 // returns the newest epoch that is known to be fenced
+	Fenced  func() uint64 // returns the highest epoch in which no primary can write any more
 	Timing  member.Timing
 	Logger  *slog.Logger
 }
@@ -52,11 +52,11 @@ type ArchiveVoter struct {
 	config ArchiveConfig
 	logger *slog.Logger
 
-	muted atomic.Bool // the voter is being added, and the other host does not know yet
+	muted atomic.Bool // set while the voter is being added; Raft must not use it yet
 
 	mu       sync.Mutex
 	voter    *archivevoter.Voter // nil if this node cannot act for a voter; guarded by mu
-	saved    archivevoter.Saved  // guarded by mu
+	saved    archivevoter.Saved  // content of the voter file in the data directory; guarded by mu
 	moved    bool                // the record is in another store than the configured one; guarded by mu
 	obstacle error               // why the archive does not vote although it should; guarded by mu
 }
@@ -137,8 +137,8 @@ func (a *ArchiveVoter) voting() *archivevoter.Voter {
 	return nil
 }
 
-// learn waits until the replicated state names the voter id, then durably saves its identity and starts
-// acting for it. Both hosts do this before the voter is added.
+// learn waits until the replicated state has the archive voter with the given ID. It then durably saves the
+// voter's ID and key, and starts acting for it. Both hosts do this before the voter is added.
 func (a *ArchiveVoter) learn(ctx context.Context, id string) error {
 	if a.config.Archive == nil {
 		return fmt.Errorf("%w: node %s has no archive that can vote: start it with the same --archive", member.ErrInvalid,
@@ -213,7 +213,7 @@ func (a *ArchiveVoter) persist() error {
 	if errors.Is(status.Err, archivevoter.ErrLost) {
 		next.Lost = true
 	}
-	// for a voter that was not added yet, setObstacle reports the reason
+	// Log only for an active voter. For one that was not added yet, setObstacle reports the reason.
 	if next.Lost && a.member.ArchiveVoter() == next.ID {
 		a.logger.Error("the archive votes no more: its record was deleted or an old one was put back; with both hosts there it gets a new one",
 			"voter", next.ID)
@@ -238,9 +238,9 @@ func (a *ArchiveVoter) lost(id string) bool {
 	return v == nil || errors.Is(v.Status().Err, archivevoter.ErrLost)
 }
 
-// Ask requests the archive voter's promise and positions for a candidate in the given Raft term. It first
-// waits for closed, which signals that this node has fenced its own databases. It then waits until the
-// other hosts are unresponsive, but at most hostResponseWait.
+// Ask sends a candidate's position request to the archive voter, in the given Raft term. It first waits on
+// the closed channel, which signals that this node's databases reject writes. It then waits until the other
+// hosts are unresponsive, but at most hostResponseWait.
 func (a *ArchiveVoter) Ask(ctx context.Context, id string, term, epoch uint64,
 	closed <-chan struct{}) (promote.Answer, error) {
 	select {
@@ -273,8 +273,9 @@ func (a *ArchiveVoter) Ask(ctx context.Context, id string, term, epoch uint64,
 // voter.
 const hostResponseWait = 3 * time.Second
 
-// Quiet reads the archive voter's record and reports whether it holds no valid claim to the lease. A host
-// calls it when it stops hearing from the primary. It returns false if the record cannot be read.
+// Quiet reads the archive voter's record and reports whether the other host neither holds the lease there
+// nor is being elected. A host calls it when it stops hearing from the primary. It returns false if the
+// record cannot be read.
 func (a *ArchiveVoter) Quiet(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -306,8 +307,8 @@ type ArchiveStatus struct {
 	Err    error         // why the archive does not vote, or the last request's error
 }
 
-// Status returns the archive voter's current status. needed indicates that this primary's lease and syncs
-// may depend on it.
+// Status returns the archive voter's current status. The needed flag means that this primary's lease and
+// syncs may depend on the voter.
 func (a *ArchiveVoter) Status(needed bool) ArchiveStatus {
 	id := a.member.ArchiveVoter()
 	vote := ArchiveStatus{Wanted: a.member.State().ArchiveVoter().Wanted, Votes: id != "", Needed: id != "" && needed}
@@ -378,8 +379,8 @@ func (s *lazyStore) Delete(ctx context.Context, keys ...string) error {
 	return opened.Delete(ctx, keys...)
 }
 
-// release withdraws this node's claim, and reports whether that is known to have succeeded. Otherwise the
-// claim eventually expires.
+// release withdraws this node's lease claim from the archive, and reports whether that is known to have
+// succeeded. Otherwise the claim eventually expires.
 func (a *ArchiveVoter) release(ctx context.Context, v *archivevoter.Voter, epoch uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, v.Timing().Request/2)
 	defer cancel()

@@ -9,11 +9,12 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// planWitnessVote decides whether the witness should vote. It should only if the number of voters with
-// databases is even, because a further vote beside an odd number reduces availability.
+// planWitnessVote decides whether the witness should vote. It should only if the number of other voters is
+// even, because a further vote beside an odd number reduces availability.
 //
-// ready lists the members that are about to become voters. planWitnessVote returns that list, with the
-// witness appended if it should be added. surplus is the ID of a witness that should stop voting.
+// The ready argument lists the members that are about to become voters. planWitnessVote returns that list,
+// with the witness appended if it should be added. The result surplus is the ID of a witness that should
+// stop voting.
 func (vs *Voters) planWitnessVote(members, ready []consensus.Member) (_ []consensus.Member, surplus string) {
 	s := vs.member.State()
 	keepers := len(ready)
@@ -38,9 +39,9 @@ func (vs *Voters) planWitnessVote(members, ready []consensus.Member) (_ []consen
 	return ready, ""
 }
 
-// awaitEligible returns nil if a member can become a voter: its promise holds, and it has every
-// acknowledged commit. For a witness it waits for the other voters to catch up instead, because a lagging
-// voter and the witness would otherwise form a quorum that lacks commits.
+// awaitEligible returns nil if a member can become a voter: it has recently granted the lease, and it has
+// every acknowledged commit. For a witness it waits for the other voters to catch up instead, because a
+// lagging voter and the witness would otherwise form a quorum that lacks commits.
 func (vs *Voters) awaitEligible(ctx context.Context, id string) error {
 	switch {
 	case !vs.keeper.Fresh(id):

@@ -24,8 +24,8 @@ type Copies interface {
 	// CaughtUp reports whether a member may count as a voter: every acknowledged commit is durable on it, and
 	// it keeps up with the shipped commits.
 	CaughtUp(node string) bool
-	// Expect delays each sync, until release is called, until the commit is also durable on those of the given
-	// nodes that keep up. release may be called more than once.
+	// Expect makes each sync also wait for those of the given nodes that keep up with replication, until
+	// release is called. The release function may be called more than once.
 	Expect(nodes []string) (release func())
 }
 
@@ -45,13 +45,13 @@ type Voters struct {
 	term    uint64
 	keeper  *promise.Keeper
 	copies  Copies
-	archive *ArchiveSession // set by NewSession
+	archive *ArchiveSession // set by ArchiveVoter.NewSession
 	timing  member.Timing
 	logger  *slog.Logger
 
-	termCtx     context.Context // set by Within
+	termCtx     context.Context // done once membership changes are no longer allowed; set by Within
 	mu          sync.Mutex      // held during a membership change
-	leaving     atomic.Bool     // see Leave
+	leaving     atomic.Bool     // this node is handing over its role, so a second voter is kept
 	lastCatchUp time.Time       // when syncs last waited for prospective voters; used only by Run's goroutine
 }
 
@@ -78,8 +78,8 @@ func (vs *Voters) Settle() (resume func()) {
 	return vs.mu.Unlock
 }
 
-// Leave marks this node as handing over its role, until stay is called. Meanwhile the cluster keeps a
-// second voter instead of demoting it.
+// Leave marks this node as handing over its role, until the returned function is called. Meanwhile the
+// cluster keeps a second voter instead of demoting it.
 func (vs *Voters) Leave() (stay func()) {
 	vs.leaving.Store(true)
 	return func() { vs.leaving.Store(false) }
@@ -91,9 +91,9 @@ func (vs *Voters) Leaving() bool { return vs.leaving.Load() }
 // Change runs one membership change at a time, and then passes the new configuration to the lease keeper.
 // It returns [member.ErrNoPrimary] if the term has ended or the lease has expired.
 //
-// do receives a context that is canceled when the term ends, and the index of the current Raft
-// configuration. It passes that index to Raft, which rejects the change if the configuration has changed
-// since do checked it.
+// The callback receives a context that is canceled when the term ends, and the index of the current Raft
+// configuration. It must pass that index to Raft, which rejects the change if the configuration has changed
+// since.
 func (vs *Voters) Change(ctx context.Context, do func(ctx context.Context, since uint64) error) error {
 	vs.mu.Lock()
 	defer vs.mu.Unlock()
@@ -160,11 +160,11 @@ func (vs *Voters) FinishRemovals(ctx context.Context) {
 	}
 }
 
-// MajorityOf returns nil if every quorum of the given voters includes a node with all acknowledged commits,
-// which is required before they become the configuration. Otherwise the error wraps
-// [member.ErrNotCaughtUp].
+// MajorityOf returns nil if enough of the given voters have all acknowledged commits ([state.Caught]), so
+// that every quorum includes one of them. That is required before they become the configuration. Otherwise
+// the error wraps [member.ErrNotCaughtUp].
 func (vs *Voters) MajorityOf(voters []string) error {
-	// every quorum with the archive voter also includes a host
+	// Ignore the archive voter: every quorum with it also includes a host.
 	voters = slices.DeleteFunc(slices.Clone(voters), archivevoter.Is)
 	have, keepers := 0, vs.member.State().Keepers(voters)
 	for _, v := range keepers {
@@ -178,9 +178,9 @@ func (vs *Voters) MajorityOf(voters []string) error {
 	return nil
 }
 
-// AwaitCaughtUp retries check for a few seconds while it fails with [member.ErrNotCaughtUp], because under
-// load every node is briefly behind most of the time. It retries [member.ErrUnreachable] for one lease
-// duration, for a node that has just returned.
+// AwaitCaughtUp retries the check function while it fails with [member.ErrNotCaughtUp], for up to one lease
+// duration plus three seconds. Under load, every node is slightly behind most of the time. It retries
+// [member.ErrUnreachable] for one lease duration, for a node that has just returned.
 func (vs *Voters) AwaitCaughtUp(ctx context.Context, check func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, vs.currentTiming().Lease+3*time.Second)
 	defer cancel()
@@ -219,7 +219,7 @@ func (vs *Voters) Run(ctx context.Context) {
 }
 
 // adjust makes the next change to the voters. Two voters are less available than one, so a second voter is
-// added only together with a third, and is demoted when the third goes.
+// added only together with a third, and is demoted when the third is removed.
 func (vs *Voters) adjust(ctx context.Context) error {
 	members := vs.member.Raft.Configuration()
 	ready, release := vs.collectReady(ctx, members)
@@ -286,8 +286,8 @@ func (vs *Voters) collectReady(ctx context.Context, members []consensus.Member) 
 	return ready, release
 }
 
-// Expect is [Copies.Expect] limited to [ExpectAtMost], so that a node that dies meanwhile cannot block
-// syncs for longer.
+// Expect makes syncs also wait for the given nodes, as [Copies.Expect] does, but for no longer than
+// [ExpectAtMost]. A node that dies meanwhile thus cannot block syncs for long.
 func (vs *Voters) Expect(nodes []string) (release func()) {
 	end := vs.copies.Expect(nodes)
 	timer := time.AfterFunc(ExpectAtMost, end)
@@ -323,7 +323,8 @@ func (vs *Voters) ready(members []consensus.Member) (ready []consensus.Member, o
 	return ready, others
 }
 
-// AddVoter makes a member a voter, provided that its promise holds and it has every acknowledged commit.
+// AddVoter makes a member a voter, provided that it has recently granted the lease and has every
+// acknowledged commit. For a witness, enough of the other voters must have those commits instead.
 func (vs *Voters) AddVoter(ctx context.Context, m consensus.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, vs.member.Patience())
 	defer cancel()
@@ -361,7 +362,7 @@ func (vs *Voters) demote(ctx context.Context, id, reason string) error {
 	return nil
 }
 
-// refresh passes the members of the newest configuration to the lease keeper.
+// refresh passes the members of the newest configuration, except the archive voter, to the lease keeper.
 func (vs *Voters) refresh() {
 	var all []string
 	for _, m := range vs.member.Raft.Configuration() {
@@ -372,11 +373,12 @@ func (vs *Voters) refresh() {
 	vs.keeper.SetMembers(vs.Counting, all)
 }
 
-// Counting returns the voters of the newest configuration, committed or not. ok is false once the Raft term
-// differs from the one in which this primary's term started. A later leader may have added voters that
-// would be counted here, although they discarded the commits that they acknowledged to this primary.
+// Counting returns the voters of the newest configuration, committed or not. The ok result is false once
+// the Raft term differs from the one in which this primary was elected. A later leader may have added
+// voters that have discarded the commits they acknowledged to this primary, and those voters must not
+// count.
 func (vs *Voters) Counting() (ids []string, ok bool) {
-	// read before the term: Raft learns of a later term before it receives that term's entries
+	// Read the voters before the term: Raft learns of a later term before it receives that term's entries.
 	ids = vs.member.Raft.Voters()
 	return ids, vs.member.Raft.Status().Term == vs.term
 }

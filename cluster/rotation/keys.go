@@ -20,7 +20,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// methodTokens is the feature probe for token rotation.
+// methodTokens succeeds if the node's version supports token rotation.
 const methodTokens = "cluster.tokens"
 
 const (
@@ -51,7 +51,7 @@ type Keys struct {
 	logger *slog.Logger
 	keys   *secure.Keyring // set by Load
 	held   secure.Held     // set by Load, then owned by Run's goroutine
-	given  bool            // see Given
+	given  bool            // Load stored the configured token in a data directory without a cluster
 }
 
 // New returns a member's Keys.
@@ -174,8 +174,8 @@ func (k *Keys) followTokens(ctx context.Context) error {
 		Node: k.member.Self()}})
 }
 
-// tokensFor returns the token to use and the tokens to accept according to the state. use is zero if this
-// node has none of the tokens that the state names.
+// tokensFor returns the token to use and the other tokens to accept, according to the state. The first
+// result is zero if this node has none of the tokens that the state names.
 func (k *Keys) tokensFor(t *state.Tokens) (use secure.Token, accept []secure.Token, err error) {
 	r := t.Rotation
 	if r == nil {
@@ -199,7 +199,7 @@ func (k *Keys) tokensFor(t *state.Tokens) (use secure.Token, accept []secure.Tok
 	return from, []secure.Token{to}, nil
 }
 
-// known returns the token with the given key ID, or the zero token.
+// known returns this node's token with the given key ID, or the zero token.
 func (k *Keys) known(keyID string) secure.Token {
 	for _, t := range k.keys.Tokens() {
 		if t.KeyID() == keyID {
@@ -240,8 +240,8 @@ func (k *Keys) applyTokens(use secure.Token, accept []secure.Token, serial uint6
 }
 
 // drain replaces the connections that this node opened with the old token, letting requests in progress
-// finish. It returns when none is left, when the rotation has moved on, or after drainLimit, when it closes
-// the remaining ones.
+// finish. It returns when none is left, the rotation has moved on, or ctx is done. After drainLimit it
+// closes the remaining connections and returns.
 func (k *Keys) drain(ctx context.Context, serial uint64) {
 	began := time.Now()
 	tick := time.NewTicker(drainPollInterval)
@@ -252,7 +252,7 @@ func (k *Keys) drain(ctx context.Context, serial uint64) {
 		if k.config.CloseIdle != nil {
 			k.config.CloseIdle()
 		}
-		if time.Since(began) > drainGrace { // by now these are only waiting for new data
+		if time.Since(began) > drainGrace { // by now these connections are only waiting for new data
 			k.member.Mux.CloseOutdated(append(slices.Clone(k.config.Restartable), consensus.Protocol, gossip.Protocol)...)
 		}
 		left := k.member.Mux.Outdated()

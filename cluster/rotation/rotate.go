@@ -49,7 +49,7 @@ func (k *Keys) beginRotation(ctx context.Context, next secure.Token) (to string,
 	if next.Equal(old) {
 		return "", fmt.Errorf("to %v: %w: that is the cluster's token already", next, member.ErrInvalid)
 	}
-	// An older version would not follow the rotation, and its state would diverge.
+	// A node of an older version could not apply the rotation's commands.
 	if err := k.member.AllKnow(ctx, methodTokens, "can't"); err != nil {
 		return "", err
 	}
@@ -153,8 +153,9 @@ func (k *Keys) CancelRotation(ctx context.Context) error {
 	return k.member.Propose(ctx, state.Command{CancelRotation: &state.CancelRotation{To: r.To}})
 }
 
-// ConfirmArchive confirms that the archive's ownership proof is updated for the rotation's current phase,
-// or that there is no archive. The primary calls it. The change is committed on return.
+// ConfirmArchive confirms that the cluster's proof of ownership in the archive is updated for the
+// rotation's current phase, or that there is no archive. The primary calls it. The change is committed on
+// return.
 func (k *Keys) ConfirmArchive(ctx context.Context, r *state.Rotation) error {
 	return k.member.Propose(ctx, state.Command{ConfirmRotation: &state.ConfirmRotation{To: r.To, Phase: r.Phase,
 		Archive: true}})

@@ -90,9 +90,10 @@ func (h Held) withFormer(old, next Token) Held {
 	return h
 }
 
-// Take durably applies one rotation step to a data directory and returns the new state. If the token
-// changes, it first records both tokens as accepted and then replaces the token file. It writes accept and
-// serial last. After a crash in between, the node accepts both tokens and repeats the step.
+// Take durably applies one rotation step to a data directory and returns the new state. If the token in use
+// changes, Take first records both tokens as accepted and then replaces the token file. It writes the final
+// list of accepted tokens and the serial last. After a crash in between, the node accepts both tokens and
+// repeats the step.
 func (h Held) Take(dataDir string, old, use Token, accept []Token, serial uint64) (Held, error) {
 	if !old.Equal(use) {
 		both := h.withFormer(old, use)

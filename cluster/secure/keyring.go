@@ -26,7 +26,7 @@ type ring struct {
 	credentials []*Credentials
 }
 
-// NewKeyring returns a keyring that authenticates with use and also accepts the tokens in accept.
+// NewKeyring returns a keyring that authenticates with the first token and also accepts the others.
 func NewKeyring(nodeID string, use Token, accept ...Token) (*Keyring, error) {
 	k := &Keyring{nodeID: nodeID}
 	k.current.Store(&ring{})
@@ -85,11 +85,12 @@ func (k *Keyring) Accepts(keyID string) bool { return k.current.Load().find(keyI
 // Credentials returns the TLS credentials for each token, starting with the one in use.
 func (k *Keyring) Credentials() []*Credentials { return k.current.Load().credentials }
 
-// ServerConfig returns a new TLS configuration for incoming connections. protocols is called in every
-// handshake to list the supported ALPN protocols and must be safe for concurrent use. A client is rejected
-// before it receives any application data if it offers no supported protocol, names a key that is not
-// accepted, or presents no certificate issued with that key. The server sends its certificate only to
-// clients that name an accepted key. Use [Explain] to interpret handshake errors.
+// ServerConfig returns a new TLS configuration for incoming connections. The protocols function lists the
+// supported ALPN protocols. It is called during handshakes and must be safe for concurrent use.
+//
+// A client is rejected before it receives any application data if it offers no supported protocol, names a
+// key that is not accepted, or presents no certificate issued with that key. The server sends its
+// certificate only to clients that name an accepted key. Use [Explain] to interpret handshake errors.
 func (k *Keyring) ServerConfig(protocols func() []string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,
@@ -112,7 +113,7 @@ func (k *Keyring) ServerConfig(protocols func() []string) *tls.Config {
 				Certificates:                []tls.Certificate{c.certificate},
 				NextProtos:                  known,
 				SessionTicketsDisabled:      true,
-				DynamicRecordSizingDisabled: true, // as in ClientConfig
+				DynamicRecordSizingDisabled: true, // small initial records would only fragment a commit
 			}, nil
 		},
 	}

@@ -12,7 +12,8 @@ const infoSuccession = "lsnode 1 succession key"
 // errSealed means that a successor token could not be decrypted. The underlying error adds no information.
 var errSealed = errors.New("it was not sealed with this token, or was changed")
 
-// SealSuccessor encrypts next with a key derived from t. Decrypting it requires t and the same context.
+// SealSuccessor encrypts the next token with a key derived from t. Decrypting it requires t and the same
+// context string.
 func (t Token) SealSuccessor(next Token, context string) ([]byte, error) {
 	aead, err := t.successionAEAD()
 	if err != nil {

@@ -73,7 +73,8 @@ func TestParseToken(t *testing.T) {
 	}
 }
 
-// No formatting verb reveals the secret, even if the token is nested in another value.
+// Common formatting verbs, slog and JSON do not reveal the secret, even if the token is nested in another
+// value.
 func TestTokenIsNotPrinted(t *testing.T) {
 	token := parse(t, sample)
 	type config struct {

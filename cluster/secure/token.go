@@ -96,13 +96,13 @@ func (t Token) String() string {
 	return "token(" + t.KeyID() + ")"
 }
 
-// GoString is [Token.String], so that %#v does not show the secret.
+// GoString returns the key ID, so that %#v does not show the secret.
 func (t Token) GoString() string { return t.String() }
 
-// Format is [Token.String] for every verb, so that none shows the secret.
+// Format prints the key ID for every verb, so that none shows the secret.
 func (t Token) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, t.String()) }
 
-// LogValue is [Token.String].
+// LogValue returns the key ID, so that logs do not show the secret.
 func (t Token) LogValue() slog.Value { return slog.StringValue(t.String()) }
 
 // MarshalText returns [Token.String], so that marshaling a token by accident does not leak it. The result

@@ -12,21 +12,21 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// archiveWorld simulates an archive and the lives of the cluster that owns it: the original cluster, plus
-// one life for each bootstrap from the archive. cluster.json is real. The rest of the archive is modelled
-// as one list of positions per epoch.
+// archiveWorld simulates an archive and the successive clusters that own it, called lives: the original
+// cluster, plus one for each bootstrap from the archive. cluster.json is real. The rest of the archive is
+// modelled as one list of positions per epoch.
 type archiveWorld struct {
 	ctx      context.Context
 	rules    lifeRules
 	rand     *rand.Rand
 	store    *store.Memory
-	key      []byte               // key of the youngest life's token, which the operator holds
-	dirs     map[uint64]*epochDir // by epoch
-	lives    []*life              // lives that have started
-	youngest *life                // the last life to claim the archive; it may not have started yet
+	key      []byte               // archive key of the newest cluster's token, which the operator holds
+	dirs     map[uint64]*epochDir // archived data, by epoch
+	lives    []*life              // all clusters that have started
+	youngest *life                // the last cluster to claim the archive; it may not have started yet
 	restores []*bootstrap         // bootstraps in progress
 
-	terms       map[uint64]*life                  // by epoch
+	terms       map[uint64]*life                  // the cluster that had a primary in each epoch
 	before      map[state.Position]state.Position // maps each commit to its predecessor
 	epochRanges map[uint64]bool                   // epoch ranges already assigned; see newNodeID
 
@@ -125,7 +125,7 @@ func (a *archiveWorld) checkOwnership(l *life) error {
 	return err
 }
 
-// archive uploads the positions that a life has acknowledged.
+// archive uploads the positions that cluster l has acknowledged, if l owns the archive.
 func (a *archiveWorld) archive(l *life) {
 	n, epoch := len(l.acked), l.state.Primary.Epoch
 	if n == 0 || uint64(l.acked[n-1].Epoch) != epoch || a.checkOwnership(l) != nil {
@@ -138,8 +138,8 @@ func (a *archiveWorld) archive(l *life) {
 	f.log, l.archivedLog = slices.Clone(l.acked[f.branch:]), l.acked
 }
 
-// branch creates the directory for an epoch. Its parent is the newest older directory that shares history
-// with the life.
+// branch creates the archive directory for an epoch. Its parent is the newest older directory that shares
+// history with cluster l.
 func (a *archiveWorld) branch(l *life, epoch uint64) *epochDir {
 	for _, parent := range a.epochs() {
 		log := a.content(parent)
@@ -180,7 +180,7 @@ func (a *archiveWorld) newest() []state.Position {
 	return nil
 }
 
-// bootstrap is an attempt, in several steps, to start a new life from the archive.
+// bootstrap is an attempt, in several steps, to start a new cluster from the archive.
 type bootstrap struct {
 	node  string
 	own   owner.Owner
@@ -237,7 +237,7 @@ func (a *archiveWorld) startBootstrap() *bootstrap {
 	return r
 }
 
-// claim claims the archive for a new life. It returns false if the owner record has changed since it was
+// claim claims the archive for a new cluster. It returns false if the owner record has changed since it was
 // read.
 func (a *archiveWorld) claim(r *bootstrap) bool {
 	err := r.own.Renew(a.ctx, a.store, r.floor)
@@ -254,7 +254,7 @@ func (a *archiveWorld) claim(r *bootstrap) bool {
 }
 
 // checkRestore checks that a restored history is an unbroken chain of commits and includes everything that
-// the youngest life has archived.
+// the newest cluster has archived.
 func (a *archiveWorld) checkRestore(log []state.Position) {
 	for i := 1; i < len(log); i++ {
 		if a.before[log[i]] != log[i-1] {

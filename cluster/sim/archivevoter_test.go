@@ -12,8 +12,9 @@ import (
 // stores the data sent to it, and has a new identity each time it becomes a voter.
 func (n *node) archiveVoter() bool { return n.w.archiveNode.has(n.i) }
 
-// nextVoterChange returns the node whose vote changes next, given a random pick, or n.i for no change. The
-// archive is added only alongside exactly two hosts, and is removed when there are more or fewer.
+// nextVoterChange returns the node that gains or loses its vote next, or n.i for no change. That is
+// normally the randomly picked node. But the archive is added only alongside exactly two voting hosts, and
+// is removed when there are more or fewer.
 func (n *node) nextVoterChange(voters set, picked int) int {
 	two := (voters &^ n.w.archiveNode).size() == 2
 	switch {
@@ -38,12 +39,14 @@ func (s set) only() (i int) {
 // time, which models the other host being down or slow.
 func (n *node) shipsTo(to int) bool { return !n.w.archiveNode.has(to) || n.w.chance(0.5) }
 
-// enrol resets the archive to an empty record with a new identity before it becomes a voter.
+// enrol resets the archive to an empty record with a new identity if it is about to become a voter. For
+// other nodes it does nothing.
 func (w *world) enrol(voters set, node int, epoch uint64) {
 	if n := w.nodes[node]; n.archiveVoter() && !voters.has(node) {
 		n.wipe()
 		n.promised = epoch
-		n.voter = lease.NewVoter(timing, epoch, n.clock()-timing.Lease) // a new voter has no promises to wait out
+		// backdate its start, because a new voter has no earlier lease to wait for
+		n.voter = lease.NewVoter(timing, epoch, n.clock()-timing.Lease)
 	}
 }
 
@@ -92,8 +95,8 @@ func TestNoViolationWithArchive(t *testing.T) {
 	}
 }
 
-// TestEachRuleWithArchive is like [TestEachRuleIsNeeded] for the rules on voter changes that involve the
-// archive.
+// TestEachRuleWithArchive checks that disabling any one rule on voter changes with the archive leads to a
+// violation.
 func TestEachRuleWithArchive(t *testing.T) {
 	for name, c := range map[string]struct {
 		nodes int

@@ -63,7 +63,7 @@ func (n *levelNode) collect(epoch uint64, voter int) {
 	})
 }
 
-// renew sends one round of renewals and schedules the next, until the term ends.
+// renew sends one round of lease renewals and schedules the next, until the term ends.
 func (n *levelNode) renew(epoch uint64) {
 	if n.epoch != epoch {
 		return
@@ -130,7 +130,8 @@ func (n *levelNode) publish() {
 	n.w.checkOneWriter(n)
 }
 
-// endTerm either fences the databases and reports that to the voters, or fails to and leaves them to the guard.
+// endTerm ends the primary's term. At random, it either closes the databases to writers and notifies the
+// voters, or fails to close them and leaves that to the guard.
 func (n *levelNode) endTerm() {
 	epoch := n.epoch
 	n.levelPrimary = levelPrimary{}
@@ -157,7 +158,8 @@ func (n *levelNode) archiveTiming() archivevoter.Timing {
 	return archivevoter.Timing{Lease: 10 * time.Second, Margin: time.Second}
 }
 
-// renewArchive writes this primary's claim to the store, unless the archive has answered a higher epoch.
+// renewArchive writes this primary's lease claim to the store, unless the archive voter has promised a
+// higher epoch.
 func (n *levelNode) renewArchive(epoch uint64) {
 	a, t, sent := n.w.archive, n.archiveTiming(), n.clock()
 	n.w.transmit(n.i, archiveVoterIndex, func() {
@@ -175,8 +177,9 @@ func (n *levelNode) renewArchive(epoch uint64) {
 	})
 }
 
-// askArchive polls the store until the other host's claim has stayed unchanged for the archive's lease. The candidate
-// first saw the given version at since.
+// askArchive polls the store until the other host's lease claim has expired, and then counts the archive's
+// vote. The version and since arguments are the record version that the candidate last saw, and when it
+// first saw it.
 func (n *levelNode) askArchive(epoch uint64, version int, since time.Duration) {
 	a := n.w.archive
 	if n.w.epoch != epoch {

@@ -10,24 +10,25 @@ import (
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
 )
 
-// levelRules are the safety rules of adaptive timing. Each true field removes one.
+// levelRules lists the safety rules of adaptive timing. Each true field disables one, with the effect
+// described next to it. A voter's record is the maximum lease duration that it has stored on disk.
 type levelRules struct {
 	unstated       bool // a voter promises its own level's lease, whatever duration the renewal states
-	creditCurrent  bool // a response is credited with the primary's current level, not with its renewal's
-	creditAsked    bool // a response is credited with the requested duration, although the voter granted less
-	creditMargin   bool // a response is credited with the lowest level's margin
-	grantEarly     bool // a voter grants a longer lease while the record is still being written
-	grantUnstored  bool // a voter grants a longer lease although the record could not be written
-	grantLowering  bool // a voter grants the longer lease while the lower record is being written
-	settingUnsaved bool // the lease of an explicit setting is not recorded
+	creditCurrent  bool // the primary assumes its current level's lease, not the one it requested
+	creditAsked    bool // the primary assumes the requested lease, although the voter granted less
+	creditMargin   bool // the primary always subtracts the lowest level's margin
+	grantEarly     bool // a voter grants a longer lease while its new maximum is still being stored
+	grantUnstored  bool // a voter grants a longer lease although storing its new maximum failed
+	grantLowering  bool // a voter still grants the longer lease while a lower maximum is being stored
+	settingUnsaved bool // a lease duration set with --timing is not stored on disk
 	shortStartWait bool // a restarted voter waits for its configured lease, not for the recorded one
 	shortDeposed   bool // a deposed primary waits for its configured lease, not for the recorded one
-	askUnrecorded  bool // a primary requests a longer lease than its own record covers
-	lowerPromised  bool // a voter lowers its record before its longer promises have expired
-	lowerStarting  bool // a voter lowers its record before its startup wait has expired
+	askUnrecorded  bool // a primary requests a longer lease than its own stored maximum
+	lowerPromised  bool // a voter lowers its stored maximum before its longer grants have expired
+	lowerStarting  bool // a voter lowers its stored maximum before its startup wait has ended
 	guardMargin    bool // the guard uses the margin of the node's level, not the one that belongs to the deadline
 	archiveFollows bool // each host applies its own level to the archive voter
-	oldStarts      bool // an older binary starts although the record is raised
+	oldStarts      bool // an older binary starts although the stored maximum exceeds its lease
 }
 
 // levelCounts are totals that show whether the schedules reach the situations that the rules are for.
@@ -35,15 +36,16 @@ type levelCounts struct {
 	terms, longTerms, raised, lowered, failedWrites, crashedWrites, shortened, disagreed, refusedStarts int
 }
 
-// levelWorld is one schedule of level changes. It borrows the event queue and the network faults of [world], and
-// replaces Raft with its two guarantees that matter to leases: each candidacy gets a higher epoch, and only the newest
-// candidacy can be promoted. The level changes at arbitrary times, and nodes learn of it late or never.
+// levelWorld is one simulation run of timing level changes. It borrows the event queue and the network
+// faults of [world], and replaces Raft with its two guarantees that matter to leases: each candidacy gets a
+// higher epoch, and only the newest candidacy can be promoted. The level changes at arbitrary times, and
+// nodes learn of it late or never.
 type levelWorld struct {
 	*world
 	without levelRules
 	hosts   []*levelNode
 	voters  set
-	archive *levelArchive // the third voter of two hosts; nil: there is none
+	archive *levelArchive // the archive voter; nil unless there are exactly two hosts
 	level   lease.Level   // the level in the replicated state
 	epoch   uint64        // epoch of the newest candidacy
 	term    uint64        // epoch of the newest promotion
@@ -52,7 +54,8 @@ type levelWorld struct {
 
 const levelLength = 40 * time.Second
 
-// newLevelWorld returns a schedule for some hosts. If there are two, the archive is the third voter.
+// newLevelWorld returns a simulation with the given number of hosts. If there are two, the archive is the
+// third voter.
 func newLevelWorld(seed uint64, hosts int, without levelRules, totals *levelCounts) *levelWorld {
 	w := &levelWorld{world: &world{rand: rand.New(rand.NewPCG(seed, 4))}, without: without, voters: all(hosts),
 		totals: totals}
@@ -88,7 +91,7 @@ func (w *levelWorld) run() string {
 	return w.violation
 }
 
-// repeat calls do at random intervals of at most limit.
+// repeat calls the given function at random intervals of at most limit.
 func (w *levelWorld) repeat(limit time.Duration, do func()) {
 	w.after(w.between(20*ms, limit), func() {
 		do()
@@ -98,7 +101,7 @@ func (w *levelWorld) repeat(limit time.Duration, do func()) {
 
 func (w *levelWorld) anyHost() *levelNode { return w.hosts[w.rand.IntN(len(w.hosts))] }
 
-// delay returns a time that is usually below usual, and sometimes up to rare.
+// delay returns a random duration: up to usual in 90% of the calls, and otherwise up to rare.
 func (w *levelWorld) delay(usual, rare time.Duration) time.Duration {
 	if w.chance(0.1) {
 		return w.between(0, rare)
@@ -106,15 +109,15 @@ func (w *levelWorld) delay(usual, rare time.Duration) time.Duration {
 	return w.between(0, usual)
 }
 
-// transmit delivers a message late or never. That includes a node's messages to itself, because its own renewal can
-// be delayed like any other.
+// transmit delivers a message after a random delay, or loses it. That includes a node's messages to itself,
+// because its own renewal can be delayed like any other.
 func (w *levelWorld) transmit(from, to int, deliver func()) {
 	if !w.cut[from][to] && !w.chance(w.loss) {
 		w.after(w.delay(3*ms, 900*ms), deliver)
 	}
 }
 
-// changeLevel sets any level. Half of the changes come with a fault.
+// changeLevel sets a random timing level. Half of the changes are followed by a fault.
 func (w *levelWorld) changeLevel() {
 	w.level = lease.Level(w.rand.IntN(int(lease.LevelWAN) + 1))
 	for _, n := range w.hosts {
@@ -161,7 +164,7 @@ func (w *levelWorld) fault() {
 	}
 }
 
-// isolatePrimaries disconnects every unfenced node from the other hosts.
+// isolatePrimaries disconnects every primary that is open for writes from the other hosts.
 func (w *levelWorld) isolatePrimaries() {
 	for _, p := range w.hosts {
 		for i := range w.hosts {
@@ -172,7 +175,8 @@ func (w *levelWorld) isolatePrimaries() {
 	}
 }
 
-// checkOneWriter is called whenever a node's applications are allowed to write for longer.
+// checkOneWriter reports a violation if n and another host may both write. It is called whenever n
+// publishes a write deadline.
 func (w *levelWorld) checkOneWriter(n *levelNode) {
 	for _, other := range w.hosts {
 		if other != n && other.mayWrite() && n.mayWrite() {

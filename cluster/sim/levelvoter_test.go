@@ -13,7 +13,7 @@ type levelNode struct {
 	i         int
 	offset    time.Duration
 	rate      float64
-	diskFails bool // writes of the record report an error, whether or not they reach the disk
+	diskFails bool // storing the maximum lease reports an error, even if the write reached the disk
 
 	// Persistent state.
 	promised uint64
@@ -25,17 +25,18 @@ type levelNode struct {
 	setting    levelSetting
 	level      lease.Level // the level in force here, which may not be the replicated one
 	voter      *lease.Voter
-	stored     time.Duration // the record that is known to be on disk; zero: unknown
-	writing    *levelRecord  // the write in progress
+	stored     time.Duration // the maximum lease known to be on disk; zero if unknown
+	writing    *levelRecord  // the value being written to disk, or nil
 	waitEnd    time.Duration // when the startup wait ends
-	heldLong   time.Duration // when the last promise above the current level ends
+	heldLong   time.Duration // expiry of the last grant that was longer than the configured lease
 	levelPrimary
 
-	// writable is until when applications can write, on the node's clock. It outlives the process, as the guard does.
+	// writable is the time, on the node's clock, until which applications can write. It survives a crash, as
+	// the guard does.
 	writable time.Duration
 }
 
-// levelRecord is the longest lease that a voter may have promised.
+// levelRecord is the content of a voter's file: the longest lease that the voter may have granted.
 type levelRecord struct {
 	lease  time.Duration
 	raised bool // the lease is above the configured one, so the file has a version that older binaries refuse
@@ -45,7 +46,7 @@ type levelRecord struct {
 type levelSetting struct {
 	fixed bool
 	base  lease.Level
-	old   bool // a released binary with --timing lan: it has no record, and refuses longer renewals
+	old   bool // an older binary with --timing lan, which stores no maximum and refuses longer leases
 }
 
 func (n *levelNode) clock() time.Duration { return n.offset + time.Duration(float64(n.w.now)*n.rate) }
@@ -79,7 +80,7 @@ func (n *levelNode) chooseSetting() levelSetting {
 	case 0:
 		return levelSetting{fixed: true}
 	case 1:
-		// A released binary does not record an explicit wan either, so a downgrade must keep that setting.
+		// An older binary does not store the lease of --timing wan, so a downgrade from wan to lan is not modelled.
 		if n.record.raised || n.record.lease <= timing.Lease {
 			return levelSetting{fixed: true, old: true}
 		}
@@ -102,7 +103,7 @@ func (n *levelNode) start() {
 	}
 	n.up, n.level, n.stored = true, n.setting.base, n.record.lease
 	n.generation++
-	n.writable = 0 // a start fences the databases
+	n.writable = 0 // a starting node closes its databases to writers
 	n.voter = lease.NewVoter(base, n.promised, n.clock())
 	n.waitEnd, n.heldLong = n.clock()+n.record.lease, 0
 	switch {
@@ -138,7 +139,7 @@ func (n *levelNode) learnLevel() {
 	}
 }
 
-// maintainRecord writes the record whenever the voter needs another one, one write at a time.
+// maintainRecord stores the voter's maximum lease whenever it has to change, one write at a time.
 func (n *levelNode) maintainRecord() {
 	again := func() { n.after(n.w.between(0, 200*ms), n.maintainRecord) }
 	before, next := n.voter.Record(), n.nextRecord()
@@ -188,7 +189,8 @@ func (n *levelNode) finishWrite(before, next time.Duration) {
 	n.voter.Recorded(next)
 }
 
-// nextRecord returns the voter's decision, unless a rule about lowering is removed.
+// nextRecord returns the maximum lease to store. With lowerPromised or lowerStarting set, it lowers the
+// value too early.
 func (n *levelNode) nextRecord() time.Duration {
 	now, floor := n.clock(), n.level.Timing().Lease
 	next := n.voter.NextRecord(now, floor)

@@ -18,7 +18,7 @@ type life struct {
 	state  *state.State
 	logs   map[string][]state.Position // each member's log, by ID; all members vote
 	acked  []state.Position            // history up to the last acknowledged sync
-	key    []byte                      // key of this life's token
+	key    []byte                      // archive key of this cluster's token
 	hidden bool                        // a bootstrapping node cannot reach any member
 
 	ownershipTTL    int            // countdown of calls until archive ownership is checked again
@@ -29,7 +29,7 @@ type life struct {
 
 const clusterID = "c"
 
-// startLife starts a life with the given log and with epochs above floor.
+// startLife starts a new cluster on one node, with the given log and with epochs above floor.
 func (a *archiveWorld) startLife(l *life, node string, floor uint64, log []state.Position) {
 	l.number, l.state, l.logs, l.hidden = len(a.lives), state.New(), map[string][]state.Position{}, a.rand.IntN(2) == 0
 	if l.key == nil {
@@ -162,8 +162,8 @@ func (a *archiveWorld) recover(l *life) {
 	a.promote(l, self)
 }
 
-// join adds a voter. It is seeded from the archive if this life owns the archive and every acknowledged
-// commit is in it, and otherwise from the primary.
+// join adds a voter, unless there are five already. The voter is seeded from the archive if cluster l owns
+// the archive and every acknowledged commit is in it, and otherwise from the primary.
 func (a *archiveWorld) join(l *life) {
 	if len(l.logs) == 5 {
 		return
@@ -180,7 +180,7 @@ func (a *archiveWorld) join(l *life) {
 	l.add(a.newNodeID(), log)
 }
 
-// rotate changes a life's token, after updating the ownership proof in the archive.
+// rotate changes the token of cluster l, provided that it can update its proof of ownership in the archive.
 func (a *archiveWorld) rotate(l *life) {
 	next := fmt.Appendf(nil, "key %d", a.rand.Uint32())
 	began := l.state.Began()

@@ -5,12 +5,13 @@ import (
 	"testing"
 )
 
-// lifeRules lists the rules that keep the lives of a cluster apart. Each true field disables one.
+// lifeRules lists the rules that keep apart the clusters that were bootstrapped from one archive. Each true
+// field disables one.
 type lifeRules struct {
-	noFloor    bool // the ownership check ignores which life is asking
-	newest     bool // a life is identified by its newest term instead of its oldest
+	noFloor    bool // the ownership check does not distinguish an old cluster from its successor
+	newest     bool // a cluster is identified by its newest term instead of its oldest
 	sameEpochs bool // nodes that continue from the same epoch get the same epoch range
-	anyProof   bool // a former life may renew the archive's proof
+	anyProof   bool // a superseded cluster may update the archive's proof of ownership
 }
 
 type lifeCounts struct{ begun, outlived, living, overtaken, failovers, recovered, joined, seeded, rotated int }
@@ -27,10 +28,10 @@ func (c *lifeCounts) add(d lifeCounts) {
 	c.rotated += d.rotated
 }
 
-// TestOneArchiveOneLife repeatedly bootstraps a cluster from its archive while earlier lives keep running
-// unnoticed: they fail over, are recovered, seed new members from the archive and rotate their tokens. Only
-// the youngest life may own the archive, a restore must yield a single timeline, and no life may lose an
-// acknowledged commit in a failover.
+// TestOneArchiveOneLife repeatedly bootstraps a cluster from its archive while the earlier clusters keep
+// running unnoticed. They fail over, are recovered, seed new members from the archive and rotate their
+// tokens. Only the newest cluster may own the archive, a restore must yield a single timeline, and no
+// cluster may lose an acknowledged commit in a failover.
 func TestOneArchiveOneLife(t *testing.T) {
 	t.Parallel()
 	var total lifeCounts

@@ -29,7 +29,7 @@ type node struct {
 
 	// Volatile state.
 	up           bool
-	participates bool // the node may vote and promise
+	participates bool // the node may vote and grant leases
 	rejected     bool // permanently rejected as a duplicate instance
 	generation   int  // incremented at each start
 	offset       time.Duration
@@ -39,13 +39,13 @@ type node struct {
 	// confirmed means that the node has learned of a replicated state that was current after its last start. It
 	// must not truncate its log based on an older state.
 	confirmed bool
-	minState  [2]uint64 // epoch counter and newest term of the confirmed state
-	settling  uint64    // the newest term that this node has started to follow
-	settled   uint64    // the term to whose timeline the log was truncated
+	minState  [2]uint64 // epoch counter and primary epoch that the local state must reach to be current
+	settling  uint64    // epoch of the newest primary that this node has started to follow
+	settled   uint64    // epoch of the primary to whose timeline the log was truncated
 
 	primary
 	// writableUntil is the time, on the node's clock, until which the application can write to a database that
-	// the node left unfenced. The guard fences it then.
+	// the node failed to close. The guard closes it at that time.
 	writableUntil time.Duration
 }
 
@@ -63,10 +63,10 @@ func (n *node) clock() time.Duration {
 	return n.offset + time.Duration(float64(n.w.now)*n.rate)
 }
 
-// call sends a message to whichever instance of node to is reachable.
+// call sends a message to the node with the given index, or to its clone if only that is reachable.
 func (n *node) call(to int, deliver func(n *node)) { n.w.send(n, n.find(to), deliver) }
 
-// find returns the instance of node to that this node reaches.
+// find returns the node with the given index, or its clone if this node reaches that instead.
 func (n *node) find(to int) *node {
 	if to == n.i {
 		return n
@@ -100,13 +100,14 @@ func (n *node) start() {
 	n.checkDuplicates()
 	n.restartRaft()
 	if !n.soleVoter() {
-		n.writableUntil = 0 // a node fences its database at startup
+		n.writableUntil = 0 // a starting node closes its database to writers
 	}
 	n.announce()
 }
 
-// crash stops the node and discards its unsynced data. The application can keep writing until the guard
-// fences, either when the lease expires or earlier with a notification to the voters.
+// crash stops the node and discards its unsynced data. On a primary, the application can keep writing until
+// the guard closes the database. The guard does so when the lease expires, or earlier, in which case it
+// notifies the voters.
 func (n *node) crash() {
 	n.up = false
 	n.log = n.log[:n.durable]
@@ -122,7 +123,7 @@ func (n *node) crash() {
 	n.writableUntil = n.holder.Until()
 	n.becomeFollower()
 	if n.soleVoter() || n.w.chance(0.5) {
-		return // no early fence, for example because the host died too
+		return // the database stays writable until the lease expires
 	}
 	n.w.after(n.w.between(0, 100*ms), func() {
 		if n.generation == life {
@@ -250,7 +251,7 @@ func (n *node) handlePositionRequest(to *node, epoch uint64, line state.Line) {
 		return
 	}
 	if to == n && n.soleVoter() {
-		n.voter.Fenced(line.Newest()) // a sole voter cannot have made promises to another node
+		n.voter.Fenced(line.Newest()) // no other node can hold a lease, so skip the wait
 	}
 	d := n.voter.Ask(n.clock(), epoch, line.Newest())
 	if d.Wait > 0 {

@@ -21,12 +21,12 @@ type primary struct {
 	planned         bool
 	holder          *lease.Holder
 	initialVoters   set  // voters at the start of the term
-	open            bool // unfenced
+	open            bool // The primary has opened its database for writes.
 
-	// The sync barrier.
+	// State that decides when a sync is acknowledged.
 	base     state.Position         // position at which the term started
 	known    map[int]state.Position // each node's durable position, in any epoch
-	acked    state.Position         // the last position that a sync could acknowledge
+	acked    state.Position         // the newest position acknowledged to a sync
 	changing bool                   // a voter change is in progress
 }
 
@@ -45,7 +45,8 @@ func (n *node) leadershipLost(term int) {
 	}
 }
 
-// stepDown fences and then notifies the voters. A sole voter's database stays writable.
+// stepDown ends a candidacy or term. It closes the database to writers and, if a promotion was planned,
+// notifies the voters. A sole voter's database stays writable.
 func (n *node) stepDown() {
 	epoch, wasPlanned := n.epoch, n.planned
 	n.w.tracef(n, "steps down in epoch %d", epoch)
@@ -83,7 +84,8 @@ func (n *node) handOver(to int) {
 	n.call(to, func(t *node) { t.campaign() })
 }
 
-// lead campaigns for primary, and retries while this node is the Raft leader of term.
+// lead campaigns for primary, and retries while this node is the Raft leader in the given term. A witness
+// or the archive voter hands leadership over instead.
 func (n *node) lead(term int) {
 	if !n.raft.leader || n.raft.term != term {
 		return
@@ -280,9 +282,9 @@ func (n *node) promises(epoch uint64) bool {
 	return true
 }
 
-// serve unfences once the lease is held and the database is initialized. If no responding voter had any of
-// its data, the database must be initialized in this term first, or its positions would not be on the
-// timeline.
+// serve opens the database for writes once the lease is held and the database is initialized. If no
+// responding voter had any of its data, the database must be initialized in this term first, or its
+// positions would not be on the timeline.
 func (n *node) serve(epoch uint64) {
 	if n.epoch != epoch || n.open {
 		return
@@ -479,8 +481,9 @@ func (n *node) toggle(epoch uint64, node int) {
 	n.after(n.w.between(10*ms, []time.Duration{100 * ms, 4000 * ms}[n.w.rand.IntN(2)]), over)
 }
 
-// mayChange reports whether toggling a node's vote is safe: a new voter must have caught up, and for a
-// removal or a voter without data, enough of the others must have.
+// mayChange reports whether a node may gain or lose its vote. A new voter with databases must have caught
+// up. To remove a voter, or to add a witness or the archive, enough of the other voters must have caught
+// up.
 func (n *node) mayChange(voters set, node int) bool {
 	if n.w.rules.anyVoter {
 		return true

@@ -47,8 +47,8 @@ const (
 	raftTimeout = 400 * ms
 )
 
-// raft is a minimal Raft with single-voter configuration changes. It has no snapshots, sends the whole log
-// in each message, and allows elections at any time.
+// raft is a minimal Raft whose configuration changes add or remove one voter at a time. It has no
+// snapshots, sends the whole log in each message, and allows elections at any time.
 type raft struct {
 	// Persistent state.
 	term    int
@@ -70,7 +70,7 @@ type raft struct {
 type change struct {
 	toggle int
 	term   int // Raft term of the requesting primary
-	based  int // the index of the configuration that it was checked against
+	based  int // log index of the configuration against which the change was checked
 	done   func()
 }
 
@@ -325,8 +325,8 @@ func forcePromote(s *state.State, p state.Promote) *state.State {
 	return &next
 }
 
-// propose appends a command if the node is the leader. done is called only if this node applies the entry
-// in the same term; otherwise the outcome is unknown.
+// propose appends a command if the node is the leader. The done callback runs only if this node applies the
+// entry in the same term; otherwise the outcome is unknown.
 func (n *node) propose(c *state.Command, done func(result)) {
 	if n.raft.leader {
 		n.raft.waiting[len(n.raft.entries)+1] = done

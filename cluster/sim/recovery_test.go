@@ -11,8 +11,8 @@ import (
 // removes one rule.
 type recoveryRules struct {
 	noPeerCheck    bool // a candidate does not learn of a recovery from the recovered node
-	noArchiveCheck bool // a candidate does not learn of it from the archive
-	epochDecides   bool // the archive goes to whichever part has the higher epoch
+	noArchiveCheck bool // a candidate does not learn of a recovery from the archive
+	epochDecides   bool // the side with the higher epoch may always claim the archive
 	refusalStays   bool // the archive refuses a recovered cluster even after all other hosts have joined it
 	ignoreLived    bool // a cluster gives way to a recovery even if it had a primary all the time
 	forgetMissed   bool // a second recovery ignores the epoch of the first, which only the archive reported
@@ -21,8 +21,9 @@ type recoveryRules struct {
 // recoveryCounts show that the schedules reach the situations of interest.
 type recoveryCounts struct{ dropped, waited, unaware, yielded, refused, again int }
 
-// TestDroppedHostsReturn recovers one host, rightly or by mistake, and lets the others return together while
-// the recovered host and the archive come and go.
+// TestDroppedHostsReturn recovers one host, rightly or by mistake, and lets the others return together
+// while the recovered host and the archive come and go. Exactly one cluster must remain, and it must own
+// the archive.
 func TestDroppedHostsReturn(t *testing.T) {
 	t.Parallel()
 	var total recoveryCounts

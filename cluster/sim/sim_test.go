@@ -105,10 +105,9 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
-// TestEitherSuffices checks that two rules are each enough to protect acknowledged commits. With the
-// timeline check, a sync could safely count positions of earlier epochs, because later candidates only
-// consider positions on the same timeline. Conversely, if syncs count only the current epoch, as in Raft,
-// the timeline check is not needed for this.
+// TestEitherSuffices checks that acknowledged commits survive if only one of two rules is disabled. One
+// rule is that a sync counts only positions of the current epoch, as in Raft. The other is that a candidate
+// considers only positions on the timeline.
 func TestEitherSuffices(t *testing.T) {
 	for name, r := range map[string]rules{"line": {olderEpochs: true}, "epoch": {noLine: true}} {
 		t.Run(name, func(t *testing.T) {

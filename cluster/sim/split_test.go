@@ -23,8 +23,8 @@ type split struct {
 	store  *store.Memory
 	counts *recoveryCounts
 
-	old, recovered *side // nil once it has joined the other side or is permanently lost
-	mistake        bool  // the old hosts had a primary during the recovery and ever since
+	old, recovered *side // each is nil once it has joined the other side or is permanently lost
+	mistake        bool  // the recovery was a mistake: the old hosts have had a primary throughout
 	linked         bool  // the two sides can reach each other
 	archiveUp      bool
 	newest         *side // the side that wrote the archive's highest epoch, which a restore uses
@@ -46,7 +46,7 @@ type side struct {
 	// released means that the side runs an older release, which never checks for a recovery and adopts any
 	// promised epoch.
 	released bool
-	// epochOnly means that the side also claims the archive based on its epoch alone, as those releases do.
+	// epochOnly means that the side claims the archive based on its epoch alone, as older releases do.
 	epochOnly bool
 }
 
@@ -158,7 +158,8 @@ func (s *split) elect(x *side) {
 	s.promote(x, floor)
 }
 
-// waitsForArchived reports whether the archive, now or when it was last read, keeps a side from electing.
+// waitsForArchived reports whether a side must not elect a primary because the archive records a recovery.
+// If the archive is down, the last result applies.
 func (s *split) waitsForArchived(x *side) bool {
 	if s.rules.noArchiveCheck {
 		return false
@@ -195,7 +196,8 @@ func (s *split) tellDropped() {
 	}
 }
 
-// merge makes the hosts of one side join the other, which moves above the epochs that they have promised.
+// merge makes the hosts of one side join the other. The remaining side first raises its epoch above that of
+// the joining hosts, if necessary.
 func (s *split) merge(from, to *side) {
 	s.tracef("the %s side joins the %s side", from.name, to.name)
 	if from == s.old && s.mistake {
@@ -219,7 +221,8 @@ func (s *split) merge(from, to *side) {
 	}
 }
 
-// recoverAgain loses the recovered host permanently while the old hosts wait for it, and recovers one of them.
+// recoverAgain simulates the permanent loss of the recovered host while the old hosts wait for it, and
+// recovers one of them.
 func (s *split) recoverAgain() {
 	if s.old.missed.Epoch == 0 {
 		return
@@ -268,7 +271,7 @@ func (s *split) archive(x *side) {
 	}
 }
 
-// recoveryOf returns what a side presents to the archive.
+// recoveryOf returns the recovery information that a side passes when it claims the archive.
 func (s *split) recoveryOf(x *side) owner.Recovery {
 	return owner.Recovery{
 		Epoch: x.state.Recovered, At: x.state.RecoveredAt,

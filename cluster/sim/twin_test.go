@@ -12,9 +12,11 @@ import (
 // twins describes a node whose disk, including its promises and Raft vote, was cloned while it ran. The
 // clone runs too, so one identity has two instances.
 type twins struct {
-	copy       *node
-	home       *node // the instance at the member's address as the other nodes know it
-	generation int   // generation of the original when it was cloned; 0 if there may be times when no node reaches both
+	copy *node
+	home *node // the instance, original or clone, at the address that the other nodes know
+	// generation is the original's start count when it was cloned. It is 0, which disables checkCloneVote, if
+	// no node is guaranteed to reach both instances.
+	generation int
 }
 
 // clone copies a node's disk and starts the copy at a separate network address.
@@ -111,8 +113,8 @@ func (n *node) watchLeader() {
 	})
 }
 
-// checkCloneVote is called when a node votes or promises. The clone must not do so while another node
-// reaches both instances and the original has not restarted.
+// checkCloneVote is called when a node votes or grants a lease. It reports a violation if the clone does so
+// while another node reaches both instances and the original has not restarted.
 func (n *node) checkCloneVote(what string) {
 	t := n.w.twins
 	if t == nil || n != t.copy || n.w.nodes[n.i].generation != t.generation {
@@ -182,8 +184,8 @@ func (w *world) split() {
 	w.after(w.between(1000*ms, 4000*ms), w.split)
 }
 
-// TestSecondBodyIsRefused checks that a clone neither votes nor promises while some node can reach both it
-// and the original.
+// TestSecondBodyIsRefused checks that a clone of a running node neither votes nor grants leases while some
+// node can reach both instances.
 func TestSecondBodyIsRefused(t *testing.T) {
 	t.Parallel()
 	try := func(r rules, n int) (violation string, total counts) {
@@ -234,8 +236,8 @@ func TestTwoBodiesAcrossAPartition(t *testing.T) {
 	t.Errorf("it does not happen any more that %q: docs/guarantees.md says it may", missing)
 }
 
-// TestTwoBodiesOneEpoch shows that the two sides of such a partition can even give their primaries the same
-// epoch.
+// TestTwoBodiesOneEpoch shows that, if a partition separates a node from its clone, both sides can promote
+// a primary in the same epoch.
 func TestTwoBodiesOneEpoch(t *testing.T) {
 	w := newWorld(0, 3, false, rules{})
 	before := w.nodes[0].raft.entries

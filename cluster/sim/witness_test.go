@@ -10,7 +10,8 @@ import (
 // witness reports whether this node is a witness, which votes but stores no databases.
 func (n *node) witness() bool { return n.w.witnesses.has(n.i) }
 
-// enoughReplicas reports whether a position that is durable on the nodes in have may be acknowledged.
+// enoughReplicas reports whether a position may be acknowledged, given the set of nodes on which it is
+// durable.
 func (w *world) enoughReplicas(have, voters set) bool {
 	if w.rules.fewCopies {
 		return w.mayVote(have, voters)

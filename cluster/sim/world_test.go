@@ -13,11 +13,11 @@ import (
 // rules lists the protocol's safety rules. Each true field disables one, with the effect described next to
 // it.
 type rules struct {
-	noHold           bool // a voter acknowledges a renewal without making a promise
+	noHold           bool // a voter acknowledges a renewal but still responds to candidates at once
 	noStartWait      bool // a restarted voter responds to candidates without waiting
 	noMargin         bool // the primary writes until the very end of the lease
 	countFromReply   bool // the lease counts from the response instead of the request
-	fencedTooEarly   bool // the voters are notified before the database is fenced
+	fencedTooEarly   bool // the voters are told that writes have stopped before the database is closed
 	forgetPromise    bool // the promised epoch is lost in a crash
 	acceptLower      bool // data from an epoch below the promised one is accepted
 	anyAnswer        bool // the candidate's own response is enough for promotion
@@ -29,8 +29,8 @@ type rules struct {
 	noLine           bool // positions compete by epoch and TXID alone, as in Raft, ignoring the timeline
 	anyCandidacy     bool // an old candidacy can be promoted
 	unconfirmed      bool // a node truncates its log based on a history that is still being replayed
-	syncStart        bool // a sync counts the voters from the start of the term
-	leaseStart       bool // the lease counts the voters from the start of the term
+	syncStart        bool // a sync keeps counting the voters that the term started with
+	leaseStart       bool // the lease keeps counting the voters that the term started with
 	leaseLate        bool // the lease counts new voters only after the change request returns
 	anyVoter         bool // voters are added and removed regardless of who has caught up
 	unguarded        bool // a voter change is not tied to the configuration that it was checked against
@@ -43,7 +43,8 @@ type rules struct {
 	archiveAtOnce    bool // the archive becomes a voter before the hosts have caught up
 	recordFirst      bool // the archive voter's record is deleted before its vote is removed
 	sameHost         bool // a replacement host is mistaken for its predecessor
-	// with a witness, a sync waits only for enough replicas to intersect every quorum of the newest voters
+	// With a witness, a sync waits for fewer replicas than a majority: just enough to intersect every quorum of
+	// the newest voters.
 	fewCopies bool
 }
 
@@ -115,7 +116,7 @@ type world struct {
 	faultInterval  time.Duration // maximum time between faults
 	partial        float64       // probability that a pull is interrupted
 	deaf           *deafness     // drops Raft messages only; may be nil
-	closing        *rand.Rand    // source of fencing delays; nil means that fencing is instant
+	closing        *rand.Rand    // random source for how long closing a database takes; nil means no delay
 	twins          *twins        // nil unless a node was cloned
 	// witnesses vote but store no databases.
 	witnesses   set
@@ -127,12 +128,12 @@ type world struct {
 	committed []entry
 	states    []*state.State
 	results   []result
-	// reinitialized means that the database was initialized again after the newest candidacy. Its promotion may
-	// then be rejected legitimately, for positions that its voters considered to be on the timeline.
+	// reinitialized means that the database was started from scratch after the newest candidacy. The promotion
+	// may then fail legitimately, because the positions that the voters reported are no longer on the timeline.
 	reinitialized bool
 
 	acked     map[state.Position]bool
-	primaries map[uint64]string // by epoch: the node and its generation
+	primaries map[uint64]string // the primary's ID and start count, by epoch
 	counts    counts
 	violation string
 	trace     func(line string) // receives trace lines, if set
@@ -270,8 +271,8 @@ func (d *deafness) at(now time.Duration, nodes int) int {
 	return d.node
 }
 
-// sendRaft is send for Raft messages. Raft has its own connections, so a leader may learn late that it was
-// deposed while other traffic still arrives.
+// sendRaft sends a Raft message, which can also be dropped by w.deaf. Raft has its own connections, so a
+// leader may learn late that it was deposed while other traffic still arrives.
 func (w *world) sendRaft(from, to *node, deliver func(n *node)) {
 	if from.participates && (w.deaf == nil || w.deaf.at(w.now, len(w.nodes)) != to.i) {
 		w.send(from, to, func(n *node) {

@@ -18,8 +18,9 @@ import (
 const CommandVersion = 1
 
 // MaxHistory limits the number of retained terms and MaxStarts the total number of their start positions,
-// so that the history fits in one message. Older terms are dropped unless they hold the newest start of
-// some database. A replica whose log ends before the retained history is repaired by comparing pages.
+// so that the history fits in one message. Older terms are dropped unless they hold the newest start
+// position of some database. A replica whose log ends before the retained history is repaired by comparing
+// pages.
 const (
 	MaxHistory = 512
 	MaxStarts  = 20_000
@@ -82,8 +83,8 @@ type RemoveNode struct {
 }
 
 // AddDatabase registers a database and starts it from the zero position in the term of Epoch, unless that
-// term already has a start for it. If Epoch is zero, it only registers the database or, if File is set,
-// only records the file name.
+// term already has a start position for it. If Epoch is zero, it only registers the database or, if File is
+// set, only records the file name.
 type AddDatabase struct {
 	Name  string `json:"name"`
 	Epoch uint64 `json:"epoch,omitempty"`
@@ -214,7 +215,7 @@ func (s *State) apply(c Command) error {
 	case c.Promote != nil:
 		return s.promote(*c.Promote)
 	case c.RaiseEpoch != nil:
-		// raising it voids a pending candidacy, because promote compares epochs
+		// Raising the counter invalidates a pending candidacy, because promote compares epochs.
 		s.Epoch = max(s.Epoch, c.RaiseEpoch.Floor)
 		return nil
 	case c.Archive != nil:
@@ -325,8 +326,8 @@ func (s *State) addDatabase(c AddDatabase) error {
 }
 
 // startDatabase starts a database from the zero position in the newest term, unless that term already has a
-// start for it. This is safe even if a newer candidate has already collected positions, because its starts
-// are checked against the timeline at promotion.
+// start position for it. This is safe even if a newer candidate has already collected positions, because
+// those are checked against the timeline at promotion.
 func (s *State) startDatabase(db string, epoch uint64) error {
 	last := len(s.History) - 1
 	if last < 0 || s.History[last].Epoch != epoch {
@@ -378,7 +379,7 @@ func (s *State) promote(c Promote) error {
 		case !line.OnLine(db, p) || uint64(p.Epoch) >= c.Epoch:
 			return fmt.Errorf("promote node %s in epoch %d: database %s at %s: %w", c.Node, c.Epoch, db, p, ErrOffLine)
 		case p.IsZero() && len(line.Segments(db)) > 0:
-			// Record no start: a node that has the data may still return.
+			// Record no start position: a node that has the data may still return.
 		default:
 			start[db] = p
 		}
@@ -392,9 +393,9 @@ func (s *State) promote(c Promote) error {
 }
 
 // trimHistory drops the oldest terms beyond MaxHistory and MaxStarts, except those that hold the newest
-// start of a database.
+// start position of a database.
 func trimHistory(history []Term) []Term {
-	keep, starts := 0, 0 // count the newest terms that fit, and their starts
+	keep, starts := 0, 0 // number of newest terms that fit, and of their start positions
 	for keep < min(len(history), MaxHistory) {
 		starts += len(history[len(history)-1-keep].Start)
 		if starts > MaxStarts && keep > 0 {

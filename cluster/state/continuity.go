@@ -10,10 +10,10 @@ const (
 	ClocksDiffer = 2 * time.Second
 )
 
-// LivedThrough reports whether the cluster has operated continuously from at until a later contact with its
-// primary, according to the retained failover records. lastContact is the last contact with the current
-// primary, or zero if there was none since this node started. This distinguishes a quorum that stayed up
-// from one that came back after an outage.
+// LivedThrough reports whether the cluster has operated continuously from the given time until a later
+// contact with its primary, according to the retained failover records. lastContact is the last contact
+// with the current primary, or zero if there was none since this node started. This distinguishes a quorum
+// that stayed up from one that came back after an outage.
 func (s *State) LivedThrough(at, lastContact time.Time) bool {
 	if s.Primary.Since.IsZero() {
 		return false
@@ -38,7 +38,7 @@ func (s *State) LivedThrough(at, lastContact time.Time) bool {
 			return false
 		}
 		if !end.After(at) {
-			return true // at falls within a short failover
+			return true // the given time falls within a short failover
 		}
 		if i == 0 {
 			return false // earlier records are not retained

@@ -33,12 +33,14 @@ func (s *State) DroppedBy(r Recovery, lastContact, now time.Time) bool {
 	return now.Sub(lastContact) >= maxInterruption || !s.LivedThrough(r.At, lastContact)
 }
 
-// FromRecovery reports whether an epoch that a voter has promised belongs to a recovery that a candidate in
-// epoch own does not continue from. Elections count up by one; a recovery skips to the next step.
+// FromRecovery reports whether a voter's promised epoch comes from a recovery that the candidate has
+// missed. The own argument is the candidate's epoch. Elections raise the epoch by one, whereas a recovery
+// jumps past the next multiple of epochStep.
 func FromRecovery(promised, own uint64) bool { return promised >= nextStep(own) }
 
-// HasJoined reports whether each of the named nodes is a member that joined at or after since. A name that a
-// dropped node has as well does not count: that node may still be running elsewhere.
+// HasJoined reports whether each of the named nodes is a member that joined at or after the given time. It
+// returns false if a node that a recovery dropped has one of the names, because that node may still be
+// running elsewhere.
 func (s *State) HasJoined(names []string, since time.Time) bool {
 	for _, n := range s.Dropped {
 		if slices.Contains(names, n.Name) {

@@ -8,9 +8,9 @@ import (
 
 // Limits on failover records, which keep the state small.
 const (
-	MaxFailovers   = 64 // only the newest are retained
-	maxCandidates  = 16 // per failover
-	maxPositions   = 16 // databases per candidate
+	MaxFailovers   = 64 // failover records retained; older ones are dropped
+	maxCandidates  = 16 // voters recorded per failover
+	maxPositions   = 16 // database positions recorded per voter
 	maxQuarantined = 64 // quarantine entries per failover
 )
 
@@ -23,8 +23,9 @@ const (
 	CauseRestart    Cause = "restart"    // the same node is primary again
 	CauseSwitchover Cause = "switchover" // requested switchover, or clean shutdown of the primary
 	CauseGuard      Cause = "guard"      // lsnode died or hung on the old primary, and its guard fenced the databases
-	CauseFenced     Cause = "fenced"     // the old primary lost its lease and fenced itself
-	CauseLost       Cause = "lost"       // the old primary stopped responding
+	// the old primary ended its term and closed its databases, as after losing the lease
+	CauseFenced Cause = "fenced"
+	CauseLost   Cause = "lost" // the old primary stopped responding
 )
 
 // Failover records the steps of one change of primary. Times are from the new primary's clock. A zero time
@@ -39,13 +40,13 @@ type Failover struct {
 
 	Contact   time.Time `json:"contact,omitzero"`   // last contact with the old primary
 	Stopped   time.Time `json:"stopped,omitzero"`   // start of the write outage, as far as known
-	Fenced    time.Time `json:"fenced,omitzero"`    // the new primary learned that the old one is fenced
-	Elected   time.Time `json:"elected,omitzero"`   // it won the Raft election
-	Candidacy time.Time `json:"candidacy,omitzero"` // its candidacy was committed
+	Fenced    time.Time `json:"fenced,omitzero"`    // the new primary learned that the old one had stopped writing
+	Elected   time.Time `json:"elected,omitzero"`   // the new primary won the Raft election
+	Candidacy time.Time `json:"candidacy,omitzero"` // the new primary's candidacy was committed
 	Answered  time.Time `json:"answered,omitzero"`  // a quorum promised the epoch and reported its positions
-	Advanced  time.Time `json:"advanced,omitzero"`  // it caught up with those positions
+	Advanced  time.Time `json:"advanced,omitzero"`  // the new primary caught up with the reported positions
 	Promoted  time.Time `json:"promoted,omitzero"`
-	Opened    time.Time `json:"opened,omitzero"` // its databases became writable
+	Opened    time.Time `json:"opened,omitzero"` // the new primary's databases became writable
 	Wrote     time.Time `json:"wrote,omitzero"`  // first commit on the new primary
 	// OutageMS is the duration of the write outage, from Stopped to Opened, in milliseconds on a monotonic
 	// clock. It is zero if unknown.
@@ -57,7 +58,7 @@ type Failover struct {
 
 // Candidate records the positions that a voter reported during a promotion.
 type Candidate struct {
-	Node      string              `json:"node"` // ID
+	Node      string              `json:"node"` // the voter's node ID
 	Name      string              `json:"name"`
 	Positions map[string]Position `json:"positions,omitempty"` // by database; truncated if there are many
 	More      int                 `json:"more,omitempty"`      // number of databases omitted
@@ -66,7 +67,7 @@ type Candidate struct {
 // Quarantined describes commits on a node that were lost from the cluster's timeline in a failover.
 type Quarantined struct {
 	ID       string    `json:"id"`   // ID of the quarantine entry on that node
-	Node     string    `json:"node"` // ID
+	Node     string    `json:"node"` // ID of the node that holds the commits
 	Name     string    `json:"name"`
 	Database string    `json:"database"`
 	Epoch    uint64    `json:"epoch"` // epoch of the commits
@@ -84,8 +85,8 @@ type Opened struct {
 	OutageMS float64   `json:"outageMS,omitempty"`
 }
 
-// NewCandidate returns a Candidate with at most maxPositions positions. It prefers the databases in
-// differs, on whose position the voters disagree.
+// NewCandidate returns a Candidate with at most maxPositions positions. It prefers the databases in the
+// differs set, for which the voters reported different positions.
 func NewCandidate(node, name string, positions map[string]Position, differs map[string]bool) Candidate {
 	c := Candidate{Node: node, Name: name, Positions: map[string]Position{}}
 	names := slices.SortedFunc(maps.Keys(positions), func(a, b string) int {
@@ -139,7 +140,8 @@ func (s *State) recordOpened(c Opened) error {
 	return nil
 }
 
-// recordQuarantined adds q to the first failover after q's epoch. Duplicates are ignored.
+// recordQuarantined adds q to the first failover after q's epoch. It ignores q if there is no such
+// failover, q is a duplicate, or the record already has maxQuarantined entries.
 func (s *State) recordQuarantined(q Quarantined) error {
 	i := slices.IndexFunc(s.Failovers, func(f Failover) bool { return f.Epoch > q.Epoch })
 	if i < 0 {

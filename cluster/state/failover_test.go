@@ -11,7 +11,7 @@ var noon = time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
 
 func TestFailoverRecord(t *testing.T) {
 	record := Failover{
-		// the state overrides Node and Epoch
+		// Apply overrides the wrong Node and Epoch given here.
 		Cause: CauseLost, Contact: noon, Stopped: noon, Elected: noon.Add(time.Second), Node: "somebody", Epoch: 99,
 		Quarantined: []Quarantined{{ID: "made up"}},
 	}
@@ -22,9 +22,9 @@ func TestFailoverRecord(t *testing.T) {
 		Command{Opened: &Opened{Epoch: 2, Wrote: noon.Add(4 * time.Second)}},
 		Command{Opened: &Opened{Epoch: 7, Wrote: noon}}, // no such record: ignored
 		Command{Quarantined: &Quarantined{ID: "q1", Node: "id-n1", Database: "app", Epoch: 1, Commits: 3}},
-		// duplicate: ignored
+		// A duplicate is ignored.
 		Command{Quarantined: &Quarantined{ID: "q1", Node: "id-n1", Database: "app", Epoch: 1, Commits: 3}},
-		// from the current term: ignored
+		// Commits of the current term have no later failover, so the entry is ignored.
 		Command{Quarantined: &Quarantined{ID: "q2", Node: "id-n1", Database: "app", Epoch: 2, Commits: 3}},
 	)
 	want := []Failover{

@@ -105,11 +105,12 @@ func (s Segment) contains(p Position) bool {
 	return true
 }
 
-// effectiveSegments returns the database's segments, plus an open segment for the newest term if that term
-// has no start for the database yet. A term can start a database after its promotion, and the resulting
-// positions can show up before the updated timeline does: in a follower's log, or on a candidate whose
-// timeline is slightly stale. Such positions are valid, because they exist only if the start was committed,
-// which is possible only while the term is the newest.
+// effectiveSegments returns the database's segments. If there are any, but the newest term has not started
+// the database, it adds an open segment for that term.
+//
+// A term can start a database after its promotion. The resulting positions can appear before the updated
+// timeline does, in a follower's log or on a candidate with a slightly stale timeline. Such positions are
+// valid: they exist only if the start was committed, which is possible only while the term is the newest.
 func (l Line) effectiveSegments(db string) []Segment {
 	segments := l.Segments(db)
 	if newest := walstream.Epoch(l.Newest()); len(segments) > 0 && segments[0].Epoch < newest {
@@ -138,8 +139,8 @@ func (l Line) OnLine(db string, p Position) bool {
 type Lookup func(epoch walstream.Epoch, txid walstream.TXID) (Position, bool)
 
 // Cut returns the position to which a database's log must be truncated: its last position that is on the
-// timeline. The result is last if nothing has diverged, and zero if nothing can be retained. Cut calls at
-// only to step back from diverged positions.
+// timeline. That is the log's end if nothing has diverged, and zero if nothing can be retained. Cut calls
+// the Lookup function only to step back from diverged positions.
 func (l Line) Cut(db string, last Position, at Lookup) Position {
 	segments := l.effectiveSegments(db)
 	if len(segments) == 0 {

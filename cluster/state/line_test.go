@@ -151,7 +151,8 @@ func TestNotBegunYet(t *testing.T) {
 	}
 }
 
-// For any log, Cut returns a position on the timeline and removes no position that is on it.
+// For every log of three sample positions, Cut returns a position on the timeline and removes no position
+// that is on it.
 func TestCutIsOnLine(t *testing.T) {
 	var all []Position
 	for epoch := uint64(1); epoch <= 8; epoch++ {

@@ -16,10 +16,9 @@ const (
 	epochSlots    = epochStep / 2 / epochSlotSize
 )
 
-// Beyond returns an epoch above any that unreachable nodes can have used, given the highest known epoch.
-// Those nodes may have advanced further, and an epoch must never be reused. The result includes an offset
-// hashed from the node ID, so two nodes that independently continue from the same epoch are unlikely to
-// collide.
+// Beyond returns an epoch far above the highest known one. Unreachable nodes may have advanced further, and
+// an epoch must never be reused. The result includes an offset hashed from the node ID, so two nodes that
+// independently continue from the same epoch are unlikely to collide.
 func Beyond(known uint64, node string) uint64 {
 	return nextStep(known) + uint64(crc32.ChecksumIEEE([]byte(node))%epochSlots)*epochSlotSize
 }
@@ -56,7 +55,7 @@ func (s *State) Recover(self string, floor uint64) (*State, error) {
 	next.Recovered, next.Candidate = next.Epoch, ""
 	next.recoverRotation()
 	next.Paused = nil                            // a pause could prevent this node's promotion
-	if vote := s.ArchiveVoter(); vote.ID != "" { // the dropped nodes may still be using this voter
+	if vote := s.ArchiveVoter(); vote.ID != "" { // discard the archive voter, which the dropped nodes may still be using
 		next.ArchiveVote = &ArchiveVote{Wanted: vote.Wanted}
 	}
 	return next, nil

@@ -5,24 +5,25 @@ import (
 	"maps"
 )
 
-// ResumeDatabase records the position from which a term continues a database that it was promoted without,
-// for example because the database was unregistered at that time. Without this record the timeline would
-// end at that term, and every position of an earlier epoch would count as diverged. Earlier versions stop
-// at this command.
+// ResumeDatabase records the position from which a primary continues a database that was not part of its
+// promotion, for example because the database was unregistered at that time. Without this record the
+// timeline would end at that term, and every position of an earlier epoch would count as diverged. Earlier
+// versions stop at this command.
 type ResumeDatabase struct {
 	Name  string   `json:"name"`
 	Epoch uint64   `json:"epoch"`
 	From  Position `json:"from"` // the last position before the term's epoch record
 }
 
-// Resumable reports whether the term of epoch has no start for a database and can continue its timeline at
-// from.
+// Resumable reports whether the term of epoch can continue a database's timeline from the given position.
+// The term must not have a start position for the database yet, and the position must be on the timeline,
+// in an earlier epoch.
 func (l Line) Resumable(db string, epoch uint64, from Position) bool {
 	_, begun := l.Start(db, epoch)
 	return !begun && !from.IsZero() && uint64(from.Epoch) < epoch && len(l.Segments(db)) > 0 && l.OnLine(db, from)
 }
 
-// resumeDatabase does nothing if the term has a start for the database already.
+// resumeDatabase sets the database's start position in the newest term, unless the term already has one.
 func (s *State) resumeDatabase(c ResumeDatabase) error {
 	line, last := s.Line(), len(s.History)-1
 	if last < 0 || line.Newest() != c.Epoch {

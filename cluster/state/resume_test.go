@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// A database is unregistered in epoch 1, registered again in epoch 2, and promoted in epoch 3. A replica that still
-// ends in epoch 1 has diverged only if it is beyond the position from which epoch 2 continued.
+// A database is missing from the promotion of epoch 2 and is resumed later in that term. A replica whose
+// log ends in epoch 1 has diverged only if it is past the position from which epoch 2 continued, or has
+// another checksum there.
 func TestResumeKeepsEarlierEpochsOnLine(t *testing.T) {
 	resume := func(epoch uint64, from Position) Command {
 		return Command{ResumeDatabase: &ResumeDatabase{Name: "app", Epoch: epoch, From: from}}

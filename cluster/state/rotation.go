@@ -15,7 +15,7 @@ var ErrRotating = errors.New("the cluster's token is being changed")
 const maxSealedToken = 1024
 
 // RotationPhase is a phase of a token rotation. A phase ends when every member that was not left behind has
-// confirmed it.
+// confirmed it. The use and retire phases also wait for the archive.
 type RotationPhase string
 
 // The phases, in their order.
@@ -25,8 +25,8 @@ const (
 	RotationRetire RotationPhase = "retire" // nodes accept only the new token
 )
 
-// Tokens is the replicated state of the cluster token. Its only secret is encrypted. A Tokens value is
-// replaced, never modified.
+// Tokens is the replicated state of the cluster token. It contains no token in plain text. A Tokens value
+// is replaced, never modified.
 type Tokens struct {
 	// Serial increases with each step of a rotation. It lets a node recognize steps that are replayed after a
 	// restart.
@@ -70,7 +70,7 @@ type BeginRotation struct {
 type ConfirmRotation struct {
 	To      string        `json:"to"`
 	Phase   RotationPhase `json:"phase"`
-	Node    string        `json:"node,omitempty"` // ID
+	Node    string        `json:"node,omitempty"` // ID of the confirming node
 	Archive bool          `json:"archive,omitempty"`
 }
 
@@ -78,7 +78,7 @@ type ConfirmRotation struct {
 // the new token.
 type LeaveBehind struct {
 	To    string   `json:"to"`
-	Nodes []string `json:"nodes"` // IDs
+	Nodes []string `json:"nodes"` // IDs of the members to skip
 }
 
 // CancelRotation aborts a rotation. It is allowed only in the accept phase, before any node uses the new
@@ -219,8 +219,8 @@ func (s *State) advanceRotation() {
 
 // recoverRotation adjusts a token rotation when a node continues alone. A rotation in the accept phase is
 // canceled, which is safe because nodes that already use the new token still accept the old one. A later
-// phase continues, because the members have the new token by then. The serial jumps above any that the
-// dropped nodes can have seen.
+// phase continues, because the members have the new token by then. The serial jumps to the next multiple of
+// epochStep, to get ahead of the dropped nodes.
 func (s *State) recoverRotation() {
 	if s.Tokens == nil {
 		return

@@ -156,8 +156,8 @@ func TestRotationRecovered(t *testing.T) {
 	}
 }
 
-// For commands in random order, the serial increases exactly once per step, no phase ends before all
-// members have confirmed it, and published states are not modified.
+// For commands in random order, the serial increases exactly once per step, no phase ends while several
+// members still have to confirm it, and published states are not modified.
 func TestRotationInAnyOrder(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)

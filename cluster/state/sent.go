@@ -23,8 +23,8 @@ type Sent struct {
 	Epoch uint64 `json:"epoch"`
 	// Places maps each [SentKey] to its cursor: the ID of the last change that the sink accepted.
 	Places map[string]string `json:"places"`
-	// Receivers lists the names of all configured sinks. If there are too many cursors, those of other sinks
-	// are dropped.
+	// Receivers lists the names of all configured sinks. If there are more than MaxSent cursors, those of sinks
+	// that are not listed are dropped.
 	Receivers []string `json:"receivers"`
 }
 

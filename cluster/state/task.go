@@ -86,8 +86,8 @@ func (s *State) TaskRuns(t Task) bool {
 	return t.ID != "" && t.End == "" && t.Epoch == s.Primary.Epoch
 }
 
-// TaskRival returns a running task, other than id, that shares a database with the given set. A task that
-// lists no databases conflicts with every other task.
+// TaskRival returns a running task, other than id, that shares a database with the given set. An empty set
+// of databases, on either side, always conflicts.
 func (s *State) TaskRival(id string, databases map[string]string) (Task, bool) {
 	for _, t := range s.Tasks {
 		if t.ID == id || !s.TaskRuns(t) {

@@ -16,14 +16,15 @@ type TimingCause string
 
 // The causes of a timing change.
 const (
-	TimingStall   TimingCause = "stall"   // a deposed primary returned without having restarted
+	TimingStall   TimingCause = "stall"   // a primary lost its role while a renewal was late, without crashing
 	TimingSlow    TimingCause = "slow"    // renewals repeatedly used more than half the lease
 	TimingQuiet   TimingCause = "quiet"   // no renewal was slow for a long time
 	TimingSetting TimingCause = "setting" // a member has an explicit timing, or no member has one any longer
 )
 
-// TimingChange is one change of the timing level. As a command it is refused unless Seq follows the newest change,
-// so that a decision never applies to a level other than the one it was made for. Older binaries stop at it.
+// TimingChange is one change of the timing level. As a command it is rejected unless Seq follows the newest
+// change, so that a decision never applies to a level other than the one it was made for. Older binaries
+// stop at this command.
 type TimingChange struct {
 	Seq   uint64      `json:"seq"` // counts the changes, from 1
 	Level lease.Level `json:"level"`
@@ -32,7 +33,7 @@ type TimingChange struct {
 	Fixed  bool        `json:"fixed,omitempty"`
 	Cause  TimingCause `json:"cause"`
 	Reason string      `json:"reason"` // human-readable explanation
-	Epoch  uint64      `json:"epoch"`  // of the newest primary at the time; set by the state
+	Epoch  uint64      `json:"epoch"`  // the primary's epoch at the time; set by Apply
 	At     time.Time   `json:"at"`
 }
 

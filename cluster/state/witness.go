@@ -3,8 +3,8 @@ package state
 import "slices"
 
 // Caught returns how many members of a proposed voter set must have all acknowledged commits before the set
-// may take effect. voters includes witnesses. Every quorum must contain at least one such member. Without
-// witnesses, a full majority is required.
+// may take effect. The number of voters includes the witnesses. Every quorum must contain at least one such
+// member. Without witnesses, a full majority is required.
 //
 // This is not the number for which a sync waits. A sync needs a majority, with witnesses counted as voters
 // but never as replicas. With fewer, newly added voters could acknowledge a commit that a quorum of the
@@ -19,8 +19,8 @@ func Caught(voters, witnesses int) int {
 // IsWitness reports whether a member is a witness, which votes but stores no databases.
 func (s *State) IsWitness(id string) bool { return s.Nodes[id].Witness }
 
-// Keepers returns the nodes in ids that store databases. If there is no witness among them, it returns ids
-// itself.
+// Keepers returns the given node IDs without those of witnesses. If there is no witness among them, it
+// returns the same slice.
 func (s *State) Keepers(ids []string) []string {
 	if !slices.ContainsFunc(ids, s.IsWitness) {
 		return ids

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// Any set of Caught replicas intersects every quorum. If there are witnesses, no smaller number is enough.
+// Any set of replicas of the size that Caught returns intersects every quorum. If there are witnesses, no
+// smaller size is enough.
 func TestCaughtMeetsEveryMajority(t *testing.T) {
 	for voters := 1; voters <= 7; voters++ {
 		for witnesses := 0; witnesses < voters; witnesses++ {

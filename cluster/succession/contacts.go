@@ -8,7 +8,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// TermEnd describes how a term ended. A primary or its guard sends it once the databases are fenced.
+// TermEnd describes how a primary's term ended. The primary or its guard sends it once the databases are
+// closed to writers.
 type TermEnd struct {
 	Reason state.Cause   `json:"reason,omitempty"`
 	Held   time.Duration `json:"held,omitempty"` // how long writers have already been locked out
@@ -49,12 +50,12 @@ func (c *Contacts) Hear(node string, at time.Time) {
 func (c *Contacts) Leave(node string, epoch uint64, f TermEnd, at time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if w := c.termEnds[node]; w.epoch < epoch { // both the guard and the node may send one
+	if w := c.termEnds[node]; w.epoch < epoch { // both the guard and the node may send a notice
 		c.termEnds[node] = receivedTermEnd{TermEnd: f, epoch: epoch, at: at}
 	}
 }
 
-// Chosen reports whether the previous primary, was, handed over to node.
+// Chosen reports whether the given previous primary handed over to node in a switchover.
 func (c *Contacts) Chosen(was state.Primary, node string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -62,8 +63,8 @@ func (c *Contacts) Chosen(was state.Primary, node string) bool {
 	return was.Node != "" && termEnd.epoch == was.Epoch && termEnd.Heir == node
 }
 
-// Before returns a failover record with the facts about the previous primary, was, filled in. stopped is
-// when writes stopped, with a monotonic clock reading, or zero if that is unknown.
+// Before returns a failover record with the facts about the given previous primary filled in. It also
+// returns when writes stopped, with a monotonic clock reading, or the zero time if that is unknown.
 func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, stopped time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -73,12 +74,12 @@ func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, sto
 		f.Cause = state.CauseStart
 		return f, stopped
 	case was.Node == self:
-		f.Cause, f.Contact = state.CauseRestart, state.Wall(heard) // the end of its own term
+		f.Cause, f.Contact = state.CauseRestart, state.Wall(heard) // when this node's own term ended
 		return f, stopped
 	case termEnd.epoch == was.Epoch:
 		f.Cause, f.Fenced = cmp.Or(termEnd.Reason, state.CauseFenced), state.Wall(termEnd.at)
 		stopped = heard
-		if termEnd.Held > 0 { // writes were possible until the lockout
+		if termEnd.Held > 0 { // writes stopped when the primary locked writers out
 			stopped = termEnd.at.Add(-termEnd.Held)
 		}
 	default:

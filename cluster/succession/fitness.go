@@ -7,17 +7,17 @@ import (
 )
 
 const (
-	methodQuiet    = "cluster.quiet"    // voter to voter: report fitness and time since the last renewal
+	methodQuiet    = "cluster.quiet"    // voter to voter: report Fitness and the time since the last renewal
 	methodCampaign = "cluster.campaign" // a dead primary's guard to one voter: start an election
-	MethodFenced   = "cluster.fenced"   // former primary or its guard to every voter: the epoch is fenced
+	MethodFenced   = "cluster.fenced"   // former primary or its guard to every voter: writes in the epoch have stopped
 )
 
 // Fitness describes how suitable a voter is as the next candidate.
 type Fitness struct {
-	LastIndex uint64 `json:"lastIndex"` // of its Raft log; a node whose log is behind a quorum's cannot be elected
+	LastIndex uint64 `json:"lastIndex"` // last index of the node's Raft log, which decides whether it can be elected
 	Abstains  bool   `json:"abstains"`  // the node declines to be primary
 	Priority  int    `json:"priority"`
-	Full      bool   `json:"full,omitempty"` // see [promote.Merit]
+	Full      bool   `json:"full,omitempty"` // a disk of the node is full
 }
 
 func (f Fitness) merit() promote.Merit { return promote.Merit{Full: f.Full, Priority: f.Priority} }

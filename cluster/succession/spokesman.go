@@ -82,10 +82,12 @@ func dialPeer(ctx context.Context, config *tls.Config, address string) (net.Conn
 func (s *Spokesman) Close() error { return s.client.Close() }
 
 // TellFenced notifies the voters that nothing can be written in epoch or any lower one, and then asks the
-// best of them to campaign immediately. The caller must have made sure that the databases are fenced.
+// best of them to campaign immediately. The caller must have made sure that the databases are closed to
+// writers.
 //
-// It waits for the voters' responses until ctx is done, but only briefly once a quorum has responded. heard
-// is the number of voters that responded. A voter that misses the notice waits until its promises expire.
+// It waits for the voters' responses until ctx is done, but only briefly once a quorum has responded. It
+// returns the number of voters that responded. A voter that misses the notice waits for the lease to
+// expire.
 func (s *Spokesman) TellFenced(ctx context.Context, epoch uint64, voters []Peer) (heard int, err error) {
 	results := s.notifyAll(ctx, epoch, voters)
 	var errs []error
@@ -153,7 +155,7 @@ func (s *Spokesman) notifyAll(ctx context.Context, epoch uint64, voters []Peer) 
 		case <-grace:
 			return all
 		}
-		// The fenced node is a voter too, but is not in voters.
+		// Add one for the dead primary, which is a voter too but is not in the list.
 		if grace == nil && heard > (len(voters)+1)/2 {
 			grace = time.After(notifyGrace)
 		}

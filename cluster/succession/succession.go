@@ -84,7 +84,7 @@ func New(m *member.Member, config Config) *Succession {
 	return &Succession{member: m, config: config, renewals: newRenewalTimer(config.Timing.Lease - config.Timing.Margin)}
 }
 
-// Renewed is [Succession.RenewedFor] with the configured lease.
+// Renewed records that this node has granted the primary a lease of the configured duration.
 func (s *Succession) Renewed(primary string) { s.RenewedFor(primary, s.config.Timing.Lease) }
 
 // RenewedFor records that this node has granted the primary a lease of the given length.
@@ -116,7 +116,7 @@ func (s *Succession) Run(ctx context.Context) {
 
 // replacePrimary polls the voters and campaigns when it is this node's turn. Among the voters that no
 // longer hear the primary, the best one campaigns first, and the next one follows every half lease. It
-// returns when there is a new leader or the primary renews again.
+// returns when there is a new leader, the primary renews again, this node is not a voter, or ctx is done.
 func (s *Succession) replacePrimary(ctx context.Context) {
 	for turn := 0; ctx.Err() == nil; {
 		length, primary, term := s.renewals.since()
@@ -147,9 +147,10 @@ func (s *Succession) replacePrimary(ctx context.Context) {
 	}
 }
 
-// pollVoters asks the other voters how long they have received no renewal. wait is zero if the lease has
-// expired on a quorum, and otherwise the time until the next poll. rank is the number of better candidates
-// among the voters on which it has expired, or -1 if this node must not campaign.
+// pollVoters asks the other voters for the time since their last renewal. The result wait is zero if the
+// lease has expired on a quorum, and otherwise the time until the next poll. The result rank counts the
+// better candidates among the voters on which the lease has expired. It is -1 if this node must not
+// campaign.
 func (s *Succession) pollVoters(ctx context.Context, primary string) (rank int, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, s.member.Timing().Renewal)
 	defer cancel()
@@ -218,8 +219,8 @@ func (s *Succession) Fitness() Fitness {
 	}
 }
 
-// campaign starts an election immediately to replace the node from, which can no longer be primary. If
-// another node already leads, it does nothing and returns true.
+// campaign starts an election immediately. The from argument is the ID of the primary to replace. If a
+// different node already leads, campaign does nothing and returns true.
 func (s *Succession) campaign(ctx context.Context, from string) (began bool, err error) {
 	if leader := s.member.Leader(); leader != "" && leader != from {
 		return true, nil
@@ -236,7 +237,7 @@ func (s *Succession) Willing(ctx context.Context, id string) bool {
 		!answer.Abstains
 }
 
-// Fittest returns the other voters that have databases and respond, best candidate first.
+// Fittest returns the other voters that respond, except witnesses, best candidate first.
 func (s *Succession) Fittest(ctx context.Context) []string {
 	others := slices.DeleteFunc(slices.Clone(s.member.State().Keepers(s.member.Voters())),
 		func(id string) bool { return id == s.member.Self() })

@@ -6,11 +6,11 @@ import (
 	"testing"
 )
 
-// Needed fails the test unless some schedule causes a violation. run simulates one seed with a rule
-// disabled, and returns the violation or "".
+// Needed fails the test unless some seed causes a violation. The run function simulates one seed with a
+// rule disabled, and returns the violation or "".
 //
-// Needed first tries the seed found, which is known to show the violation. If that no longer works, or with
-// LSNODE_LONG=1, it tries the seeds below search in order and logs the first that does.
+// The found argument is a seed known to show the violation, and is tried first. If it no longer does, or
+// with LSNODE_LONG=1, Needed tries the seeds 0 to search-1 and logs the first that does.
 func Needed(t *testing.T, found, search uint64, run func(seed uint64) (violation string)) {
 	t.Helper()
 	shown := func(seed uint64) bool {

@@ -71,7 +71,7 @@ func (h *host) askArchive(now time.Duration) {
 		if !h.selfYes && h.handlePositionRequest(epoch, h.newest()) {
 			h.selfYes = true
 		}
-		// the request voids this host's own claim, so its databases must be fenced first
+		// The request clears this host's own lease claim, so its databases must be closed first.
 		if !h.selfYes && !rules.askEarly {
 			return
 		}
@@ -102,8 +102,8 @@ func (h *host) applyTermRule(r *archivevoter.Record) *archivevoter.Record {
 	return &free
 }
 
-// write replicates the leader's Raft log to the record. From the promotion on it also renews the claim, and
-// as primary it includes the synced transactions.
+// write replicates the leader's Raft log to the archive voter's record. From the promotion on it also
+// renews the lease claim, and as primary it includes the synced transactions.
 func (h *host) write(now time.Duration, seen func(archivevoter.Verdict, bool, archivevoter.Record) bool) {
 	rules := &h.w.rules
 	term, epoch, log, was, attempt := h.term, h.epoch, h.log, h.phase, h.attempt
@@ -180,7 +180,7 @@ func (h *host) lift() {
 	},
 		func(v archivevoter.Verdict, ok bool, r archivevoter.Record, _ time.Duration) {
 			term := max(own, r.Raft.Term) + 1
-			// the host rechecks the conditions for its own vote
+			// Before voting for the archive, the host checks its term and log again.
 			if !ok || v != archivevoter.Write || h.term >= term || atLeastAsNew(h.log, r.Raft.Entries) && !h.w.rules.blindCopy {
 				return
 			}

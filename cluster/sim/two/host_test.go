@@ -29,7 +29,7 @@ type phase int
 
 const (
 	follower   phase = iota
-	preVoting        // pre-vote
+	preVoting        // asking whether it could win an election
 	voting           //
 	proposing        // Raft leader whose candidacy is not yet committed
 	collecting       // collecting positions
@@ -72,7 +72,7 @@ type host struct {
 	heard          time.Duration // send time of the latest request that the other host responded to
 	nextTry        time.Duration
 	phaseAt        time.Duration
-	ready          time.Duration // when a candidate has finished fencing its databases
+	ready          time.Duration // when a candidate will have closed its databases to writers
 	attempt        int
 	epoch          uint64 // epoch of this host's candidacy
 	peerYes        bool
@@ -81,7 +81,7 @@ type host struct {
 	peerMatch      int // Raft entries replicated to the other host in this term
 	archiveMatch   int
 	best           []txn
-	mayHoldClaim   bool          // the record may still hold a claim of this host
+	mayHoldClaim   bool          // the archive voter's record may still hold this host's lease claim
 	archiveSent    time.Duration // when the last leader write to the record was sent
 	archiveNext    time.Duration // earliest time for the next request to the archive
 	peerDurable    int           // number of transactions durable on the other host in this epoch
@@ -102,8 +102,8 @@ func (h *host) wall() time.Duration  { return h.w.now + h.skew }
 func (h *host) other() *host         { return h.w.hosts[1-h.id] }
 func (h *host) writable() bool       { return h.open && h.clock() < h.deadline }
 
-// run calls do if the given generation of the process is still running. If the process is frozen, the call
-// is deferred.
+// run calls the given function if the process with the given start count is still running. If the process
+// is frozen, the call is deferred.
 func (h *host) run(life int, do func()) {
 	switch {
 	case h.generation != life || !h.up:
@@ -122,7 +122,8 @@ func (h *host) after(d time.Duration, do func()) {
 
 func (h *host) start() {
 	*h = host{
-		w: h.w, id: h.id, rate: h.rate, off: h.off, skew: h.skew, up: true, generation: h.generation + 1, // a node starts fenced
+		// the databases start closed to writers
+		w: h.w, id: h.id, rate: h.rate, off: h.off, skew: h.skew, up: true, generation: h.generation + 1,
 		term: h.term, voteTerm: h.voteTerm, vote: h.vote, log: h.log, promised: h.promised, data: h.data, synced: h.synced,
 	}
 	h.voter = lease.NewVoter(hosts, h.promised, h.clock())
@@ -217,7 +218,7 @@ func (h *host) handlePositionRequest(epoch, term uint64) bool {
 		return false
 	}
 	h.promised = max(h.promised, epoch)
-	if h.clock() >= h.deadline { // the guard has fenced by now
+	if h.clock() >= h.deadline { // the guard has closed the databases by now
 		h.open = false
 	}
 	return true
@@ -266,7 +267,7 @@ func (h *host) stepDown(why string) {
 		closing = w.between(40*ms, 1500*ms) // blocked by an application's transaction
 	}
 	h.after(closing, func() {
-		if w.chance(0.1) { // fencing fails, which leaves it to the guard at the lease deadline
+		if w.chance(0.1) { // closing fails, so the guard does it at the lease deadline
 			if w.rules.shortWait {
 				h.voter = lease.NewVoter(hosts, h.promised, h.clock()-time.Hour)
 			} else {
@@ -282,7 +283,7 @@ func (h *host) stepDown(why string) {
 	})
 }
 
-// release withdraws this host's claim from the record.
+// release withdraws this host's lease claim from the archive voter's record.
 func (h *host) release(epoch uint64) {
 	if !h.mayHoldClaim || h.busy {
 		return
@@ -313,7 +314,7 @@ func (h *host) tick() {
 	silent := now-h.heard > silence
 	switch h.phase {
 	case follower:
-		if h.open && now >= h.deadline { // the guard has fenced by now
+		if h.open && now >= h.deadline { // the guard has closed the databases by now
 			h.open = false
 		}
 		if now-h.lastBeat >= hosts.Lease-hosts.Margin && now >= h.nextTry && !h.open {
@@ -358,7 +359,7 @@ func (h *host) tick() {
 	}
 }
 
-// renewSelf obtains this host's own promise under the same rules as any voter's.
+// renewSelf renews the lease with this host's own voter, under the same rules as with any other.
 func (h *host) renewSelf() {
 	if h.voter.Renew(h.clock(), h.epoch, hosts.Lease) {
 		h.holder.Answered(name(h.id), h.clock())

@@ -7,8 +7,8 @@ import (
 )
 
 // longestOutage partitions the hosts just as their primary resigns, and returns the longest time without an
-// acknowledged sync. Both hosts can reach a fast store. closing is the time that a candidate on an
-// overloaded machine takes to fence its databases.
+// acknowledged sync. Both hosts can reach a fast store. The closing argument is how long a candidate takes
+// to close its databases to writers.
 func longestOutage(seed uint64, closing time.Duration, r rules) (longest time.Duration) {
 	w := newWorld(seed, r)
 	w.loss, w.slow, w.closing, w.calmAt = 0, false, closing, 1

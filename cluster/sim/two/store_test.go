@@ -54,8 +54,8 @@ func (w *world) requestTimeout() time.Duration {
 	return 400 * ms
 }
 
-// request runs exec at the store and calls then exactly once with the outcome, unless the process crashes
-// first.
+// request runs the exec function at the store. It passes the outcome to the second callback exactly once,
+// unless the process crashes first.
 func (h *host) request(exec func() outcome, then func(outcome)) {
 	w, life, over := h.w, h.generation, false
 	finish := func(o outcome) {
@@ -81,8 +81,9 @@ func (h *host) request(exec func() outcome, then func(outcome)) {
 }
 
 // updateRecord models how package archivevoter updates the record: read it unless it is cached, call
-// decide, write conditionally, and reread if the write is not confirmed. Only one update runs at a time.
-// then receives the previous record and the time at which the write was sent.
+// decide, write conditionally, and reread if the write is not confirmed. It does nothing while another
+// update is running. The second callback receives the previous record and the time at which the write was
+// sent.
 func (h *host) updateRecord(decide func(*archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict), then func(v archivevoter.Verdict, ok bool, old archivevoter.Record, sent time.Duration)) {
 	if h.busy {
 		return
@@ -162,7 +163,8 @@ func (h *host) observe(r register, own bool) {
 	h.reg, h.known = r, true
 }
 
-// claimBlocks reports whether the other host's claim is still in force for this host.
+// claimBlocks reports whether the other host's lease claim still prevents this host from using the
+// archive's vote.
 func (h *host) claimBlocks(r *archivevoter.Record) bool {
 	seen := h.clock() - h.claimed
 	switch {

@@ -284,8 +284,8 @@ func (w *world) checkNewPrimary(h *host) {
 	}
 }
 
-// ack acknowledges the transactions up to index to, and checks them against earlier acknowledgements and
-// newer epochs.
+// ack acknowledges the given number of transactions from the start of the host's log, and checks them
+// against earlier acknowledgements and newer epochs.
 func (w *world) ack(h *host, to int) {
 	w.lastAck = w.now
 	w.counts.acked++

@@ -74,8 +74,8 @@ func TestEachRuleIsNeeded(t *testing.T) {
 }
 
 // These three rules are a second line of defense, so disabling one causes no violation. The lease also
-// counts the holder's own promise, which has the short host-to-host duration and expires before the other
-// host can be promoted by mistake.
+// depends on the primary's own grant. That has the short host-to-host duration, and expires before the
+// other host can be promoted by mistake.
 func TestSecondLine(t *testing.T) {
 	for name, r := range map[string]rules{
 		"nobody's written time counts":                   {storeClock: true},

@@ -22,9 +22,9 @@ type rules struct {
 	storeClock bool // a claim's age is computed from its writer's wall clock
 	replyTime  bool // the lease counts from the response instead of the request
 	countFreed bool // the lease counts a claim that was released
-	openFreed  bool // a claim is released before the databases are fenced
-	askEarly   bool // a new candidacy voids a claim before the databases are fenced
-	shortWait  bool // a host that failed to fence responds to candidates without waiting
+	openFreed  bool // a lease claim is released while the databases are still writable
+	askEarly   bool // a new candidacy clears a lease claim while the databases are still writable
+	shortWait  bool // a host that failed to close its databases responds to candidates at once
 	bareData   bool // a sync counts data that was written without checking the record
 	forgetData bool // a promoted host continues from its own position
 	dropEarly  bool // releasing a claim also deletes the record's data
@@ -78,7 +78,7 @@ type world struct {
 	cut      [3]bool          // links that are down: host to host, host 0 to store, host 1 to store
 	loss     float64
 	slow     bool          // the store has high latency
-	closing  time.Duration // how long a candidate takes to fence and report its position
+	closing  time.Duration // how long a candidate takes to close its databases and report its position
 	calmAt   time.Duration // when faults stopped, or 0 while they continue
 	mark     uint64
 	txns     uint64
@@ -128,7 +128,7 @@ type ending int
 const (
 	allWell     ending = iota
 	noStore            // both hosts are up, but the store is unreachable
-	onlyFirst          // the other host is permanently down
+	onlyFirst          // the second host is permanently down
 	onlySecond         //
 	partitioned        // the hosts are partitioned, and both reach the store
 	oneLink            // the hosts are partitioned, and only the first reaches the store
