@@ -92,7 +92,7 @@ func TestRenewRace(t *testing.T) {
 	}
 }
 
-// A malformed second proof is an error.
+// Read fails if the "also" field of cluster.json is not a valid HMAC.
 func TestUnreadableSecondProof(t *testing.T) {
 	s := store.NewMemory(nil)
 	if err := owner.Claim(t.Context(), s, "c", keyA); err != nil {

@@ -59,7 +59,8 @@ func (p Policy) WithDefaults() Policy {
 	return p
 }
 
-// Validate returns an error for each invalid setting. The defaults must already be applied.
+// Validate checks the settings, except Progress, SegmentBytes and Test, and reports all problems together.
+// The defaults must already be applied.
 func (p Policy) Validate() error {
 	var errs []error
 	positive := func(what string, d time.Duration) {
@@ -107,8 +108,8 @@ func (p Policy) SweepEvery() time.Duration {
 	return max(least/24, p.Segment)
 }
 
-// catchUp is the minimum ratio of the commit time that a backlog segment spans to the duration of an
-// upload. It makes a backlog upload that much faster than it was committed.
+// catchUp is how much faster a backlog should upload than it was committed. Each backlog segment may cover
+// commits from catchUp times the duration of the previous upload.
 const catchUp = 30
 
 // Span returns the range of commit times that one segment of a backlog may cover. age is the age of the

@@ -67,8 +67,8 @@ func (s *Source) nextIsFutureDated(ctx context.Context, chain Chain, boundary wa
 	return time.Until(at) > maxClockSkew, err
 }
 
-// contiguousAfter reports whether the transaction after boundary is in an object, or the chain ends at
-// boundary. After a gap the chain continues from a snapshot, which has no history.
+// contiguousAfter reports whether the archive continues without a gap after the given transaction, or ends
+// there. A snapshot that skips transactions counts as a gap.
 func (c Chain) contiguousAfter(boundary walstream.TXID) bool {
 	more := false
 	for _, s := range c.stepsUntil(math.MaxUint64) {
@@ -82,8 +82,8 @@ func (c Chain) contiguousAfter(boundary walstream.TXID) bool {
 	return !more
 }
 
-// nearestRestorable returns the nearest restorable boundary at or after from (direction 1), or at or before
-// from (direction -1). It returns 0 if there is none.
+// nearestRestorable returns the restorable TXID nearest to the argument from, which itself qualifies. It
+// searches forward if direction is 1 and backward if it is -1. It returns 0 if there is none.
 func (c Chain) nearestRestorable(from walstream.TXID, direction int) walstream.TXID {
 	var ends []walstream.TXID
 	for _, s := range c.stepsUntil(math.MaxUint64) {

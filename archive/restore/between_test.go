@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// TestDatedAhead checks that a target time is rejected while the next segment has a future timestamp from a
-// clock that ran ahead, because the state at that time is unknown.
+// TestDatedAhead checks that a restore by time fails if the next segment's timestamp is in the future. A
+// clock ran ahead, so the state at the target time is unknown.
 func TestDatedAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := store.NewMemory(nil)
@@ -32,8 +32,8 @@ func TestDatedAhead(t *testing.T) {
 	})
 }
 
-// TestTimesThatGoBack uses an archive of an earlier version whose clock ran ahead for a while, and checks
-// that times after the correction restore correctly.
+// TestTimesThatGoBack archives some segments with a clock that is two hours ahead. A restore by time must
+// still find commits made after the clock was corrected.
 func TestTimesThatGoBack(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1")
@@ -67,7 +67,7 @@ func TestMomentsBetween(t *testing.T) {
 	for _, tt := range []struct {
 		name, script  string
 		target        restore.Target
-		before, after string // empty if no error is expected
+		before, after string // Restore points that the error must name; empty if no error is expected.
 		want          walstream.TXID
 	}{
 		{"within a segment", hole, restore.Target{TXID: 5}, "transaction 3, of", "transaction 6, of", 3},

@@ -29,8 +29,7 @@ type Checked struct {
 // Problem describes one defect in an archive.
 type Problem struct {
 	Err error `json:"-"`
-	// Unread means that restores do not use the object, because its epoch is not on the chain or it lies beyond
-	// a branch point.
+	// Unread means that a default restore does not use the object, because it belongs to an abandoned timeline.
 	Unread bool   `json:"unread"`
 	Text   string `json:"error"`
 }
@@ -92,7 +91,7 @@ type vanished struct {
 type checker struct {
 	source   *Source
 	progress func(Progress)
-	posts    map[walstream.TXID]Step // for each boundary, an object on the chain that ends there
+	posts    map[walstream.TXID]Step // For each TXID, an object on the current timeline that ends there.
 
 	mu       sync.Mutex
 	checked  Checked
@@ -110,9 +109,9 @@ func (c *checker) addProblems(unread bool, errs ...error) {
 	}
 }
 
-// checkCompleteness records missing folders and objects. If objects vanished during the check, all must be
-// a listing made afterwards. A vanished object that is no longer listed was deleted by retention and is not
-// a problem.
+// checkCompleteness records the folders and objects that the listing shows to be missing. If objects
+// vanished during the check, the listing must have been made afterwards. A vanished object that is no
+// longer listed is assumed to have expired.
 func (c *checker) checkCompleteness(all *survey) {
 	c.addProblems(false, all.lost)
 	c.addProblems(false, all.chain.gaps()...)

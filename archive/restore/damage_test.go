@@ -112,11 +112,11 @@ func TestEveryDamageIsTold(t *testing.T) {
 // undetectable lists the objects whose removal cannot be detected, because the remainder looks like an
 // earlier state of the archive or like the result of retention.
 var undetectable = map[string]bool{
-	// each is covered by another level
+	// Another level has the same transactions.
 	"1/0/2-3": true, "1/1/2-4": true, "1/1/5-10": true, "3/0/11-11": true, "3/1/11-15": true,
-	"1/0/4-4":   true,                                // bridged by a snapshot
-	"1/0/11-12": true,                                // after the branch
-	"3/0/17-20": true,                                // the newest
+	"1/0/4-4":   true,                                // A snapshot ends at this transaction.
+	"1/0/11-12": true,                                // Epoch 3 abandoned these transactions.
+	"3/0/17-20": true,                                // Without the newest segment, the archive just ends earlier.
 	"1/9/1":     true, "1/9/4": true, "3/9/12": true, // other snapshots remain
 }
 

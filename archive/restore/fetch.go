@@ -19,14 +19,14 @@ type opened struct {
 	step     Step
 	header   ltxfile.Header
 	head     []byte // the header's bytes
-	end      int64  // offset of the end mark
+	end      int64  // Offset of the end mark, which follows the last page frame.
 	data     []byte // the entire object; nil if it is too large
 	attrs    store.Object
 	contents layout.Contents // zero in a Litestream replica
 }
 
-// open reads the header and trailer of an object, or the entire object if it has at most small bytes.
-// Errors name the object.
+// open reads and validates the header and trailer of an object. If the object's size is at most the limit
+// in small, it reads the entire object into memory. Errors name the object.
 func open(ctx context.Context, st store.Store, step Step, small int64) (*opened, error) {
 	o := &opened{step: step}
 	if err := o.read(ctx, st, small); err != nil {

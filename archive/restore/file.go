@@ -32,12 +32,13 @@ type FileOptions struct {
 const leftoverPrefix = ".lsnode-restore-"
 
 // File executes a plan and stores the database at path. It writes a temporary file in the same directory,
-// with a name that starts with [leftoverPrefix], syncs it, and renames it atomically and durably. Until
-// then, and after an error, path is unchanged. The exception is Force with an existing -wal, -shm or
-// -journal file: these must be removed first, so for a moment there is no file at path.
+// with a name that starts with [leftoverPrefix], syncs it, and renames it atomically and durably. Until the
+// rename, path is unchanged. The exception is Force with an existing -wal, -shm or -journal file: these and
+// the old database are removed first, so for a moment there is no file at path.
 //
 // The new file inherits the owner, group and mode of the file it replaces. File also removes the temporary
-// files of killed restores to the same path. Errors wrap [ErrExists] or [ErrInUse], or come from [Write].
+// files of killed restores to the same path. Errors wrap [ErrExists] or [ErrInUse], or come from [Write] or
+// the file system.
 func File(ctx context.Context, st store.Store, p *Plan, path string, o FileOptions) (result Result, err error) {
 	defer func() {
 		if err != nil {

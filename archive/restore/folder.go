@@ -88,7 +88,8 @@ func splitLevel(rest string) (level layout.Level, name string, directory bool) {
 // Chain is a list of folders of one database, newest first, each followed by its parent.
 type Chain []*Folder
 
-// limit returns the last TXID of the folder at index i that is part of the chain's history.
+// limit returns the last TXID that a restore may read from the folder at index i: the earliest point at
+// which a newer folder branches off. The newest folder has no limit.
 func (c Chain) limit(i int) walstream.TXID {
 	limit := walstream.TXID(math.MaxUint64)
 	for _, child := range c[:i] {
@@ -109,7 +110,8 @@ type Step struct {
 // Key returns the object's key in the store.
 func (s Step) Key() string { return s.Folder.Key(s.Segment) }
 
-// stepsUntil returns all objects that end at or before both target and their folder's limit.
+// stepsUntil returns the objects that end at or before target. It omits objects beyond the point at which a
+// newer folder branches off.
 func (c Chain) stepsUntil(target walstream.TXID) []Step {
 	var steps []Step
 	for i, f := range c {

@@ -10,9 +10,10 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Hole is an error that identifies a missing or damaged part of an archive. Its Step is an object, a
-// folder's manifest (with the zero segment), or a range of missing transactions expressed as the segment
-// that would hold them.
+// Hole is an error that identifies a missing or damaged part of an archive. Its Step is one of:
+//   - an object
+//   - a folder's manifest, if the segment is zero
+//   - a range of missing transactions, expressed as the segment that would hold them
 type Hole struct {
 	Step
 	Err error // wraps [ErrMissing] or [ErrDamaged]

@@ -88,8 +88,8 @@ func (s *Source) List(ctx context.Context) (*Listing, error) {
 	return l, nil
 }
 
-// add adds a folder to the listing. If the folder is on the chain, objects that end after limit are counted
-// in Beyond.
+// add adds a folder to the listing. If restores use the folder (onChain), objects that end after limit are
+// counted in ListedEpoch.Beyond.
 func (l *Listing) add(ctx context.Context, s *Source, f *Folder, onChain bool, limit walstream.TXID) error {
 	m := f.Manifest
 	e := ListedEpoch{Epoch: m.Epoch, Node: m.Node, NodeName: f.NodeName, Created: m.Created, Parent: m.Parent,

@@ -117,7 +117,7 @@ func TestCheckComparesObjects(t *testing.T) {
 		t.Fatal(err)
 	}
 	checked, err := source.Check(t.Context(), 1, nil)
-	// mismatches with the snapshot, the child's segment and the branch point
+	// The foreign segment disagrees with the snapshot, the next epoch's segment and that epoch's manifest.
 	if err != nil || len(checked.Problems) != 3 {
 		t.Errorf("%v %v", checked, err)
 	}
@@ -151,8 +151,8 @@ func TestManySegments(t *testing.T) {
 	t.Logf("restored in %s", time.Since(began))
 }
 
-// A segment of another database that overlaps the snapshot escapes the adjacency check. The checksum of the
-// result must expose it.
+// A restore fails if it applies a segment of another database. This segment overlaps the snapshot, so only
+// the checksum of the result can expose it.
 func TestRestoreComparesTheResult(t *testing.T) {
 	const script = "epoch 1\nsnapshot 4\nraw 3-6"
 	st, other := store.NewMemory(nil), store.NewMemory(nil)

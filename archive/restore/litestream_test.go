@@ -209,7 +209,7 @@ func awaitMore(t *testing.T, st store.Store, n int) {
 	}
 }
 
-// compareBoundaries compares lsnode's and Litestream's restores at several boundaries.
+// compareBoundaries checks that lsnode and Litestream restore the same bytes for several TXIDs.
 func (l *litestream) compareBoundaries(st store.Store, source *restore.Source, url string) {
 	l.t.Helper()
 	listing, err := source.List(l.t.Context())

@@ -17,9 +17,9 @@ type Place struct {
 	Open func(context.Context) (store.Store, error) // called at most once per search
 }
 
-// Patience is how long to wait for the other destinations after the first has responded, in cases where
-// choosing an older state would be permanent. It is long because listing hundreds of thousands of objects
-// is slow.
+// Patience is how long to wait for the other destinations once one has returned a restore point. It is for
+// callers that would lose data by choosing an older state. It is long because listing hundreds of thousands
+// of objects is slow.
 const Patience = 10 * time.Minute
 
 // findResult is the result of searching one destination.
@@ -110,7 +110,7 @@ func (p Place) find(ctx context.Context, name string, target Target) (*Point, er
 }
 
 // DatabasesIn returns the sorted names of the databases in any of the destinations. It returns an error
-// only if it found no database and a destination could not be read.
+// only if it found no database and at least one destination could not be read.
 func DatabasesIn(ctx context.Context, places []Place) (names []string, err error) {
 	var errs []error
 	for _, p := range places {

@@ -30,10 +30,12 @@ type folderOutline struct {
 	epoch walstream.Epoch
 	count int                             // number of objects at the last full listing, or more if more were seen since
 	from  map[layout.Level]walstream.TXID // for each level, the TXID from which to list
-	extra []layout.Segment                // segments of the plan that lie before from
+	// Planned segments that the listing would skip; they are looked up individually.
+	extra []layout.Segment
 }
 
-// outline returns the outline of p. before is the outline from which p was planned, or nil.
+// outline summarizes p for the next call of PlanNewest. The argument before is the outline from which p was
+// planned, or nil.
 func (p *Plan) outline(before *Outline) *Outline {
 	o := &Outline{}
 	for i, f := range p.chain {
@@ -49,7 +51,7 @@ func (p *Plan) outline(before *Outline) *Outline {
 			for _, s := range p.Steps[1:] {
 				switch {
 				case s.Folder != f || s.Level != level:
-				case s.Max <= covered: // between a snapshot and the first merge after it
+				case s.Max <= covered: // The segment lies between the snapshot and the next merged segment.
 					x.extra = append(x.extra, s.Segment)
 				default:
 					from, end = min(from, s.Min), max(end, s.Max)
@@ -62,8 +64,9 @@ func (p *Plan) outline(before *Outline) *Outline {
 	return o
 }
 
-// nextStart returns the first TXID of the first object in a level, existing or future, that can continue
-// from txid. That is the TXID after the last object that ends at or before txid, but at least from.
+// nextStart returns the TXID from which to list a level in order to find the objects that follow txid. It
+// is the TXID after the level's last object that ends at or before txid, but no less than the argument
+// from.
 func (f *Folder) nextStart(level layout.Level, txid, from walstream.TXID) walstream.TXID {
 	for _, o := range f.Objects {
 		if o.Level == level && o.Max <= txid {
@@ -73,8 +76,8 @@ func (f *Folder) nextStart(level layout.Level, txid, from walstream.TXID) walstr
 	return from
 }
 
-// PlanNewest returns a plan for the newest state and an outline to pass to the next call. before is the
-// outline from the previous call, or nil to list everything. Errors are those of [Source.Plan].
+// PlanNewest returns a plan for the newest state and an outline to pass to the next call. The argument
+// before is the previous call's outline, or nil to list all objects. Errors are those of [Source.Plan].
 func (s *Source) PlanNewest(ctx context.Context, before *Outline) (*Plan, *Outline, error) {
 	if before != nil {
 		plan, err := s.planFromOutline(ctx, before)
@@ -116,7 +119,8 @@ func (s *Source) planFromOutline(ctx context.Context, before *Outline) (*Plan, e
 	return MakePlan(s.database, chain, math.MaxUint64)
 }
 
-// readOutlined lists the objects of a folder that x selects, or all objects if the folder is small.
+// readOutlined lists the objects of a folder that the last plan used or that are newer, as recorded in x.
+// It lists all objects if the folder is small.
 func (s *Source) readOutlined(ctx context.Context, x folderOutline) (*Folder, error) {
 	if x.count < outlineAbove {
 		return s.Folder(ctx, x.epoch)

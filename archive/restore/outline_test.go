@@ -87,8 +87,8 @@ func (b *busyArchive) work() {
 	}
 }
 
-// A plan made from an outline equals one made from a full listing but lists far fewer objects. The plans
-// must also agree after new epochs, snapshots and lost objects.
+// PlanNewest with the previous call's outline must return the same plan as a full listing, while listing
+// far fewer objects. This must also hold after new epochs, snapshots and lost objects.
 func TestPlanFromOutline(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")

@@ -9,15 +9,15 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Plan lists the objects to read in order to restore a database to a boundary.
+// Plan lists the objects to read in order to restore a database to a transaction.
 type Plan struct {
 	Database string
-	TXID     walstream.TXID // the boundary
+	TXID     walstream.TXID // The transaction to which the plan restores.
 	Newest   bool           // TXID is the end of the archive
-	Steps    []Step         // the base, then segments in ascending order
-	After    walstream.TXID // for an incremental plan, which has no base, the starting TXID; otherwise 0
+	Steps    []Step         // A full copy of the database (omitted if incremental), then segments in ascending order.
+	After    walstream.TXID // The TXID from which an incremental plan starts; 0 for a full restore.
 
-	chain Chain // the chain from which the plan was made
+	chain Chain // The folders from which the plan was made.
 }
 
 // Bytes returns the total size of the plan's objects.
@@ -28,9 +28,10 @@ func (p *Plan) Bytes() (n int64) {
 	return n
 }
 
-// MakePlan returns a plan for the newest boundary at or before target: the newest object that holds the
-// entire database, followed by the fewest segments. Segments may overlap, and the newest image of each page
-// wins. Errors wrap [ErrTooEarly] or, for a gap, [ErrMissing].
+// MakePlan returns a plan for the newest restore point at or before target. The plan starts with the newest
+// object that holds the entire database, followed by the fewest segments. Segments may overlap, and the
+// newest image of each page wins. Errors wrap [ErrTooEarly] or, for a gap or an archive without a snapshot,
+// [ErrMissing].
 func MakePlan(database string, chain Chain, target walstream.TXID) (*Plan, error) {
 	boundary := chain.newest(target)
 	base, ok := chain.base(boundary)
@@ -47,8 +48,8 @@ func MakePlan(database string, chain Chain, target walstream.TXID) (*Plan, error
 	}, nil
 }
 
-// segmentPath returns the fewest segments that advance a database from at to boundary. It greedily picks
-// the segment that reaches furthest. The error wraps [ErrMissing] if there is a gap.
+// segmentPath returns the fewest segments that advance a database from the first TXID to the second. It
+// greedily picks the segment that reaches furthest. The error wraps [ErrMissing] if there is a gap.
 func (c Chain) segmentPath(at, boundary walstream.TXID) (steps []Step, err error) {
 	rest := slices.DeleteFunc(c.stepsUntil(boundary), func(s Step) bool { return s.Max <= at || s.Min == 1 })
 	slices.SortStableFunc(rest, func(a, b Step) int { return cmp.Compare(a.Min, b.Min) })
@@ -91,7 +92,7 @@ func (c Chain) oldestBase() (first Step) {
 	return first
 }
 
-// tooEarly returns the error for a target that has no base.
+// tooEarly returns the error for a target that has no snapshot at or before it.
 func (c Chain) tooEarly(target walstream.TXID) error {
 	first, where := c.oldestBase().Max, c.last().Level(9)
 	if first == 0 {

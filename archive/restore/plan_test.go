@@ -35,8 +35,8 @@ func randomChain(rng *rand.Rand) Chain {
 	return c
 }
 
-// naive is a brute-force reference for MakePlan. It returns the boundary, the end of the base and the
-// minimum number of steps, which is 0 if no plan exists.
+// naive is a brute-force reference for MakePlan. It returns the TXID to restore to, the TXID of the
+// snapshot to start from, and the minimum number of objects, which is 0 if no plan exists.
 func naive(c Chain, target walstream.TXID) (boundary, base walstream.TXID, steps int) {
 	var counts []Object
 	limit := walstream.TXID(math.MaxUint64)

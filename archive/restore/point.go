@@ -25,9 +25,9 @@ type Point struct {
 	others []Place // other destinations to fall back to
 }
 
-// Use calls read with p. If read fails because an object is damaged, missing or unreadable, Use retries
-// with the newest point among the other destinations that [Newest] searched. It passes the reasons for each
-// fallback to onFallback.
+// Use calls the function read with p. If that fails because an object is damaged, missing or unreadable,
+// Use retries with the newest point among the other destinations that [Newest] searched. It passes the
+// reasons for each fallback to onFallback.
 func (p *Point) Use(ctx context.Context, onFallback func(why error), read func(*Point) error) error {
 	for {
 		err := read(p)
@@ -77,8 +77,8 @@ type discardWriter struct{}
 
 func (discardWriter) WriteAt(b []byte, _ int64) (int, error) { return len(b), nil }
 
-// Write restores the point to w and returns a base header and the page checksums. mark is the mark for page
-// 1; see [Options].
+// Write restores the database to w, and returns a log header for the restored state and the page checksums.
+// mark is the value for byte 18 of the file, which can make it read-only; 0 keeps the archived value.
 func (p *Point) Write(ctx context.Context, w io.WriterAt, mark byte,
 	progress func(Progress)) (*walstream.Header, *PageSums, error) {
 	sums := &PageSums{}

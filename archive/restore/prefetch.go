@@ -12,7 +12,7 @@ import (
 type prefetcher struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	ready  chan (<-chan fetched) // in order
+	ready  chan (<-chan fetched) // One result channel per object, newest object first.
 	slots  chan struct{}
 }
 

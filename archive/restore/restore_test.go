@@ -304,7 +304,7 @@ func TestRestoreWithAMark(t *testing.T) {
 	}
 }
 
-// Objects larger than a chunk are read in parts.
+// A snapshot that is too large for one request is restored correctly, with one worker or several.
 func TestRestoreLargeObjects(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := archivetest.New(t, st, "app", archivetest.Options{PageSize: 16384, Pages: 500}, `

@@ -134,7 +134,7 @@ func (s *Source) manifest(ctx context.Context, f *Folder, epoch walstream.Epoch)
 	return nil
 }
 
-// list adds to f the objects under prefix whose keys sort after after. within is the part of prefix that is
+// list adds to f the objects under prefix, starting after the given key. The argument within is prefix
 // relative to the folder.
 func (s *Source) list(ctx context.Context, f *Folder, prefix, within, after string) error {
 	for o, err := range s.store.List(ctx, prefix, after, false) {
@@ -163,7 +163,8 @@ func (s *Source) replica(ctx context.Context) (*Folder, error) {
 	return f, nil
 }
 
-// chain returns a chain of one folder: that of the given epoch, or of the newest epoch if it is 0.
+// chain reads the folder of the given epoch, or of the newest epoch if epoch is 0, and returns it as a
+// Chain of one element. For a Litestream replica it ignores epoch.
 func (s *Source) chain(ctx context.Context, epoch walstream.Epoch) (Chain, error) {
 	if s.database == "" {
 		f, err := s.replica(ctx)

@@ -21,13 +21,13 @@ type Range struct {
 // survey is the listing of all folders of a database.
 type survey struct {
 	chain  Chain
-	others []*Folder // folders that are not on the chain
-	lost   error     // why the chain ends prematurely, if it does
-	errs   []error   // errors from folders that are not on the chain
+	others []*Folder // Folders that are neither the newest nor one of its readable ancestors.
+	lost   error     // Why an ancestor folder could not be read; nil if it merely expired or all were read.
+	errs   []error   // Errors from reading the folders of abandoned timelines.
 }
 
-// survey lists all folders: first the chain, as far back as it exists, and then the others. A parent that
-// is entirely gone is not an error if the newest state does not need it, because retention has deleted it.
+// survey lists all folders: first the newest one and its ancestors, then the others. An ancestor that is
+// entirely gone is assumed to have expired, unless restoring the newest state needs it.
 func (s *Source) survey(ctx context.Context) (*survey, error) {
 	chain, err := s.chain(ctx, 0)
 	if err != nil {
@@ -145,9 +145,9 @@ func (p *Plan) Holes() (all []*Hole) {
 	return all
 }
 
-// holes returns the gaps between consecutive objects of each level. Retention deletes only from the start
-// of a level, so such a gap is a loss, unless it ends at a snapshot, which may bridge transactions that
-// were never archived.
+// holes returns the gaps between consecutive objects of each level. Retention deletes only the oldest
+// objects of a level, so such a gap means lost objects. A gap that ends at a snapshot is ignored, because
+// its transactions may never have been archived.
 func (f *Folder) holes() (all []*Hole) {
 	bridged := map[walstream.TXID]bool{}
 	for _, o := range f.Objects {

@@ -25,16 +25,18 @@ import (
 // This happens for a transaction inside a segment, or after an outage that outlasted the primary's log.
 type Target struct {
 	TXID walstream.TXID // the state after this transaction
-	Time time.Time      // the newest boundary committed at or before this time
+	Time time.Time      // Restore to the newest restore point committed at or before this time.
 	// Before selects the nearest earlier restore point if the archive lacks the exact target.
 	Before bool
-	// Epoch selects the timeline if the archive has several. Later epochs are ignored, so this epoch's objects
-	// beyond their branch points are used. The default is the newest epoch.
+	// Epoch selects the timeline if the archive has several. The restore ignores later epochs, so it can reach
+	// commits that they abandoned. The default is the newest epoch.
 	Epoch walstream.Epoch
 }
 
-// boundaryAt returns the newest boundary committed at or before t, and the chain, extended as far as the
-// search required. Commit times ascend, so only a few objects are queried. In archives of earlier versions,
+// boundaryAt returns the newest restore point committed at or before t. It also returns the chain, extended
+// with any older folders that it had to read.
+//
+// Commit times ascend, so only a few objects are queried. In archives written by earlier lsnode versions,
 // times can decrease where a clock was set back. The search starts at the newest objects because later
 // times are more likely to be correct.
 func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (walstream.TXID, Chain, error) {
@@ -58,8 +60,8 @@ func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (wals
 	}
 }
 
-// checkNotPastEnd returns an error if the target is beyond the end of the archive. The chain must suffice
-// for the target.
+// checkNotPastEnd returns an error wrapping [ErrTooLate] if the target is a TXID after the archive's end,
+// or a future time after its last commit. The chain must include all folders needed to plan the target.
 func (s *Source) checkNotPastEnd(ctx context.Context, chain Chain, t Target) error {
 	end := chain.newest(math.MaxUint64)
 	if end == 0 || t.TXID <= end && !t.Time.After(time.Now()) {
@@ -104,7 +106,8 @@ func (s *Source) searchByTime(ctx context.Context, ends []Step, t time.Time) (wa
 	return ends[n-1].Max, nil
 }
 
-// ends returns one object for each of the folder's boundaries up to limit, in ascending order.
+// ends returns, in ascending order, one object for each TXID up to limit at which an object of the folder
+// ends.
 func (f *Folder) ends(limit walstream.TXID) []Step {
 	byEnd := map[walstream.TXID]Object{}
 	for _, o := range f.Objects {

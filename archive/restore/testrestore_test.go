@@ -34,7 +34,7 @@ func TestTest(t *testing.T) {
 	}
 }
 
-// getHookStore calls reads with the key before each Get.
+// getHookStore calls its reads function with the key before each Get.
 type getHookStore struct {
 	store.Store
 	reads func(key string)

@@ -33,12 +33,13 @@ const maxRawSteps = 100
 type Trail struct {
 	source      *Source
 	newest      *Folder        // the newest folder, without its objects; nil if unknown
-	from        walstream.TXID // first TXID of the last raw segment seen in newest; 0 if unknown
-	snapshotEnd walstream.TXID // TXID of the newest snapshot seen in newest
+	from        walstream.TXID // First TXID of the last raw segment seen in the newest folder; 0 if unknown.
+	snapshotEnd walstream.TXID // TXID of the last snapshot seen in the newest folder.
 	avoid       avoided
 }
 
-// avoided holds the objects of a plan that failed because one of them is damaged. Later plans exclude them.
+// avoided holds the objects of an incremental plan that failed on a damaged object. Later plans exclude
+// them until one succeeds.
 type avoided struct {
 	keys map[string]bool
 	why  error
@@ -47,10 +48,10 @@ type avoided struct {
 // NewTrail returns a Trail for the database s.
 func NewTrail(s *Source) *Trail { return &Trail{source: s} }
 
-// Next returns a plan that brings a replica from at to the newest state, or nil if the replica is up to
-// date. The zero position means that there is no replica. The plan is incremental if possible, and
-// otherwise restores the entire database. In that case why gives the reason, or is nil if the full restore
-// is simply smaller. Errors are those of [Source.Plan].
+// Next returns a plan that brings a replica from the given position to the newest state, or nil if the
+// replica is up to date. The zero position means that there is no replica. The plan is incremental if
+// possible, and otherwise restores the entire database. The result why then holds the reason, or is nil if
+// the full restore is simply smaller. Errors are those of [Source.Plan].
 func (t *Trail) Next(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	defer func() {
 		if err != nil {
@@ -86,9 +87,9 @@ func (t *Trail) Write(ctx context.Context, plan *Plan, w io.WriterAt, o Options)
 	return r, err
 }
 
-// next returns the steps that bring a replica from at to the end of the chain. It returns none if the
-// replica is at or past the end, as when a new primary has not archived that far yet. why is non-nil if
-// there is no incremental path.
+// next returns the segments that bring a replica from the given position to the end of the chain. It
+// returns none if the replica is at or past the end, as when a new primary has not archived that far yet.
+// It returns an error if the replica needs a full restore.
 func (c Chain) next(at walstream.Position) (steps []Step, why error) {
 	if at.IsZero() {
 		return nil, ErrNoCopy
@@ -114,8 +115,8 @@ func (c Chain) incrementalPlan(database string, at walstream.TXID, steps []Step)
 	return &Plan{Database: database, After: at, TXID: steps[len(steps)-1].Max, Newest: true, Steps: steps, chain: c}
 }
 
-// pollNewest is the fast path of Next. It returns a chain of just the newest folder, with the raw segments
-// that may follow at. It returns nil if a full listing is needed.
+// pollNewest is the fast path of Next. It lists only the newest folder's raw segments that may follow the
+// given TXID, and returns them as a chain of one folder. It returns nil if a full listing is needed.
 func (t *Trail) pollNewest(ctx context.Context, at walstream.TXID) (Chain, error) {
 	if t.avoid.why != nil {
 		return nil, nil
@@ -137,7 +138,8 @@ func (t *Trail) pollNewest(ctx context.Context, at walstream.TXID) (Chain, error
 		return nil, nil
 	case n > 0 && f.Objects[n-1].Max > at:
 		return Chain{f}, nil
-	case t.from == 0, f.Litestream(): // at may be inside a segment, or Litestream may have reinitialized its replica
+	// The replica's position may be inside a segment, or Litestream may have reinitialized its replica.
+	case t.from == 0, f.Litestream():
 		return nil, nil
 	}
 	if more, err := t.hasNewSnapshotOrEpoch(ctx, at); err != nil || more {
@@ -164,11 +166,11 @@ func (t *Trail) loadNewestEpoch(ctx context.Context) error {
 	return nil
 }
 
-// segments lists the raw segments of the newest folder that may contain transactions after at.
+// segments lists the raw segments of the newest folder that may contain transactions after the given TXID.
 func (t *Trail) segments(ctx context.Context, at walstream.TXID) (*Folder, error) {
 	f, from := *t.newest, at+1
 	if t.from != 0 {
-		from = min(from, t.from) // at may be inside a segment if it came from another destination
+		from = min(from, t.from) // The position may be inside a segment if it came from another destination.
 	}
 	prefix := f.Level(layout.LevelRaw)
 	if err := t.source.list(ctx, &f, prefix, strings.TrimPrefix(prefix, f.Prefix+"/"), prefix+from.String()); err != nil {
@@ -180,9 +182,9 @@ func (t *Trail) segments(ctx context.Context, at walstream.TXID) (*Folder, error
 	return &f, nil
 }
 
-// hasNewSnapshotOrEpoch reports whether a snapshot after at (as follows a gap) or a newer epoch has
-// appeared, or the folder has disappeared. One listing suffices because these keys sort after all segments
-// of the newest folder.
+// hasNewSnapshotOrEpoch reports whether the archive has a newer epoch or a snapshot beyond the given TXID,
+// or whether the newest folder has disappeared. One listing suffices, because snapshots and newer epochs
+// sort after all segments of the newest folder.
 func (t *Trail) hasNewSnapshotOrEpoch(ctx context.Context, at walstream.TXID) (bool, error) {
 	f := t.newest
 	known := f.Key(layout.Segment{Level: layout.LevelSnapshot, Min: 1, Max: t.snapshotEnd})

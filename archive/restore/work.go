@@ -14,12 +14,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// objectWork tracks an object whose pages have been claimed.
+// objectWork tracks the download of one object and records which of its pages to write.
 type objectWork struct {
 	*opened
 	index *ltxfile.Index
 	owned []bitmap       // for each chunk, the indexes of the pages to write
-	pages uint32         // pages seen so far in the chunk being claimed
+	pages uint32         // Number of index entries read so far for the current chunk.
 	sums  []ltxfile.Sums // for each chunk, set by the worker that processes it
 	left  atomic.Int64   // number of unprocessed chunks
 	done  func()         // releases the object's prefetch slot
@@ -93,7 +93,8 @@ func (w *worker) do(ctx context.Context, t task) error {
 	return nil
 }
 
-// processPage decompresses a page and, if this object owns it, buffers it for writing.
+// processPage decompresses a page. If owned is true, this is the page's newest image, and it is buffered
+// for writing.
 func (w *worker) processPage(step Step, no uint32, owned bool) error {
 	dst := w.page
 	if owned {

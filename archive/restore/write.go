@@ -22,11 +22,11 @@ type Options struct {
 	// Parallelism is the number of concurrent workers that download and decode pages. The default is 6 and the
 	// maximum is 16.
 	Parallelism int
-	// Mark is the value to write to byte 18 of page 1. By default the archived value is kept, which is
-	// [sqlitefile.MarkWAL] in lsnode's archives.
+	// Mark is the value for byte 18 of page 1, SQLite's write version, which can make the file read-only. By
+	// default the archived value is kept, which is [sqlitefile.MarkWAL] in lsnode's archives.
 	Mark byte
-	// Sums, if not nil, receives the checksum of every page written, with page 1 normalized. It is called
-	// concurrently and in no particular order. [pagesum.Table.Set] is suitable.
+	// Sums, if not nil, receives the checksum of every page written. Mark does not affect the checksum of page
+	// 1. Sums is called concurrently and in no particular order. [pagesum.Table.Set] is suitable.
 	Sums func(no uint32, sum walstream.Checksum)
 	// Progress, if not nil, receives progress updates, from one goroutine at a time.
 	Progress func(Progress)
@@ -83,8 +83,8 @@ func (p *Plan) name() string {
 	return p.Database
 }
 
-// execution is one run of a plan. One goroutine claims pages, while others prefetch objects and process
-// chunks.
+// execution is one run of a plan. One goroutine decides which object supplies each page, while others
+// prefetch objects and decode their chunks.
 type execution struct {
 	store   store.Store
 	plan    *Plan
@@ -172,8 +172,8 @@ func adjacent(a Step, before layout.Contents, b Step, after layout.Contents) err
 		after.Pre)
 }
 
-// claimObject reads an object's index and claims its unclaimed pages. An object without pages has no
-// chunks, so it is verified here.
+// claimObject reads an object's index and selects for writing the pages that no newer object has. An object
+// without pages has no chunks for the workers, so it is verified here.
 func (e *execution) claimObject(ctx context.Context, o *opened, done func()) (*objectWork, error) {
 	work := &objectWork{opened: o, done: done}
 	size := e.newest.header.Commit
@@ -202,7 +202,8 @@ func (e *execution) claimObject(ctx context.Context, o *opened, done func()) (*o
 	return work, nil
 }
 
-// complete checks that some object provided every page, unless the plan is incremental.
+// complete checks that every page except SQLite's lock-byte page was found in an object. It does not check
+// incremental plans.
 func (e *execution) complete() error {
 	if e.plan.After != 0 {
 		return nil

@@ -14,7 +14,7 @@ type Fault struct {
 	Kind  Kind   // empty matches all kinds; Replace counts as KindPut
 	Key   string // path.Match pattern for the key (for List, the prefix); empty matches all
 	Skip  int    // number of matching calls to let through first
-	Times int    // number of calls to affect after those; 0 means unlimited
+	Times int    // Number of calls to affect after the skipped ones; 0 means unlimited.
 
 	// These fields set the effect. They can be combined.
 	Err   error         // returned without performing the operation

@@ -26,8 +26,8 @@ func withBarrier(ctx context.Context, writes int) context.Context {
 	return context.WithValue(ctx, barrierKey{}, m)
 }
 
-// InParts reports whether a store should send the body of a write with this context in two parts, calling
-// [PartSent] between them.
+// InParts reports whether ctx belongs to a write by [CheckRace]. The store should then send the body in two
+// parts and call [PartSent] between them, so that the racing writes overlap.
 func InParts(ctx context.Context) bool { return ctx.Value(barrierKey{}) != nil }
 
 // PartSent blocks until the other writes that share ctx have also sent their first part, or until a timeout

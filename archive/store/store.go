@@ -67,17 +67,19 @@ func Pause(ctx context.Context, d time.Duration) error {
 // values of printable ASCII. The total size is limited to 2 KiB.
 type Meta map[string]string
 
-// MetaTime is the metadata key for the point in time that a segment brings its database to. The value is
-// RFC 3339 with nanoseconds. Litestream v0.5 uses the same key and format on S3.
+// MetaTime is the metadata key for the time of a segment's last commit. The value is RFC 3339 with
+// nanoseconds. Litestream v0.5 uses the same key and format on S3.
 const MetaTime = "litestream-timestamp"
 
 // Object describes an object.
 type Object struct {
-	Key      string
-	Size     int64
-	Modified time.Time // time of the write by the store's clock; in a directory, the object's MetaTime
-	Version  string    // changes with the content; pass it to Replace; List may leave it empty
-	Meta     Meta      // nil in List results
+	Key  string
+	Size int64
+	// Modified is the time of the write by the store's clock. In a directory, Put sets it to the object's
+	// MetaTime, if there is one.
+	Modified time.Time
+	Version  string // Version changes with the content and is the condition for Replace. List may leave it empty.
+	Meta     Meta   // nil in List results
 }
 
 // Query encodes the parameters as a URL query, omitting those with empty values.
@@ -127,10 +129,10 @@ type Store interface {
 	// Stat returns an object's attributes and metadata.
 	Stat(ctx context.Context, key string) (Object, error)
 
-	// List iterates in ascending key order over the objects whose keys start with prefix and sort after the key
-	// after, fetching one page at a time. If delimited is set, keys that contain a "/" after the prefix are
-	// grouped: each common prefix up to and including that "/" is yielded once, as an Object with only Key set.
-	// Iteration stops after an error.
+	// List iterates in ascending key order over the objects whose keys start with prefix and are greater than
+	// the argument after. It fetches one page at a time. If delimited is set, keys that contain a "/" after the
+	// prefix are grouped: each common prefix up to and including that "/" is yielded once, as an Object with
+	// only Key set. Iteration stops after an error.
 	List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[Object, error]
 
 	// Delete removes objects. Deleting an object that does not exist is not an error.

@@ -27,7 +27,8 @@ func login(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, `{"token_type": "Bearer", "expires_in": 3599, "access_token": %q}`, azuretest.Token)
 }
 
-// Every authentication method works over TLS, and no error contains a secret.
+// Account keys, SAS tokens, connection strings, client secrets and workload identities work over TLS. Wrong
+// or missing credentials yield an error that contains no secret.
 func TestCredentials(t *testing.T) {
 	mux := http.NewServeMux()
 	mux.Handle("/"+azuretest.Account+"/", azuretest.New())

@@ -51,7 +51,8 @@ func content(t *testing.T, s store.Store, key string) ([]byte, error) {
 	return b, errors.Join(err, r.Close())
 }
 
-// A persistent error is returned after the expected number of attempts, as a single line with advice.
+// A persistent service error is retried only if it is retryable, and is returned as a single line that
+// wraps the matching store error.
 func TestErrorClasses(t *testing.T) {
 	for _, tt := range []struct {
 		status   int

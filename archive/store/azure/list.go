@@ -89,10 +89,12 @@ func (l listing) startKey(after string) string {
 	return l.prefix + rest
 }
 
-// probeStartFrom tests startFrom by listing from key, which must exist and must not be the first. If the
-// response starts with key, the service supports the parameter and treats it as a full name. If it were
-// treated as relative, the listing would start at a name with the prefix doubled. That name normally sorts
-// after key; when it does not, the result would be ambiguous and the probe is skipped.
+// probeStartFrom tests whether the service honors the startFrom parameter, by listing from key. The key
+// must exist and must not be the listing's first. If the response starts with key, later listings use the
+// parameter.
+//
+// A service that treats the parameter as relative would start at a name with the prefix doubled. The probe
+// is skipped unless that name sorts after key, because the result would be ambiguous.
 func (s *Store) probeStartFrom(ctx context.Context, l listing, key string) {
 	l.from, l.limit = l.startKey(key), 1
 	if l.from != key || strings.TrimPrefix(key, l.prefix) >= s.name(key) {

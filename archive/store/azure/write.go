@@ -29,8 +29,8 @@ func ifVersion(version string) *blob.AccessConditions {
 	return &blob.AccessConditions{ModifiedAccessConditions: &blob.ModifiedAccessConditions{IfMatch: &etag}}
 }
 
-// section returns a reader for n bytes of body starting at from, and their MD5 checksum for the service to
-// verify.
+// section returns a reader for n bytes of body at the given offset, and their MD5 checksum for the service
+// to verify.
 func section(body store.Body, from, n int64) (io.ReadSeekCloser, blob.TransferValidationType, error) {
 	sum, err := exchange.MD5(body, from, n)
 	return streaming.NopCloser(io.NewSectionReader(body, from, n)), blob.TransferValidationTypeMD5(sum), err

@@ -23,7 +23,7 @@ var _ store.Store = (*Store)(nil)
 type Store struct {
 	path     string
 	observer store.Observer
-	anchor   string    // key of an object that must exist in the directory; "" disables the check
+	anchor   string    // Key of an object whose presence shows that the disk is mounted; "" disables the check.
 	sweep    sync.Once // removes temporary files left by crashed writers
 }
 
@@ -43,8 +43,8 @@ func (s *Store) Anchored(key string) *Store {
 	return &Store{path: s.path, observer: s.observer, anchor: key}
 }
 
-// openRoot opens the directory for an operation on key. It returns [store.ErrNotMounted] if the anchor is
-// required and missing.
+// openRoot opens the directory for an operation on key. It returns [store.ErrNotMounted] if the object
+// named by s.anchor is missing, unless the operation is on that object.
 func (s *Store) openRoot(key string) (*os.Root, error) {
 	anchored := s.anchor != "" && key != s.anchor
 	root, err := os.OpenRoot(s.path)

@@ -108,7 +108,8 @@ func (s *Store) replace(ctx context.Context, key, old string, content []byte, me
 	case version(info) != old:
 		return "", store.ErrChanged
 	case !at.After(info.ModTime()):
-		at = info.ModTime().Add(time.Nanosecond) // the time must advance; see version
+		// The modification time is part of the object's version, so it must advance.
+		at = info.ModTime().Add(time.Nanosecond)
 	}
 	name, err := w.writeTemp(ctx, store.Bytes(content), at)
 	if err != nil {
@@ -159,8 +160,8 @@ type writeOp struct {
 	temps []string // temporary files that close removes
 }
 
-// beginWrite prepares a modification of key. It creates the store's directory, if the anchor setting allows
-// that, and the internal subdirectories.
+// beginWrite opens the store for a modification of key and creates the internal subdirectories. It creates
+// the store's directory too, unless s.anchor names another object that must already exist there.
 func (s *Store) beginWrite(ctx context.Context, key string) (_ *writeOp, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
@@ -246,8 +247,8 @@ func (w *writeOp) installMeta(key, name string) error {
 	return errors.Join(err, w.sync(parent(key)))
 }
 
-// install durably moves the temporary file name to the path as. It replaces an existing file unless
-// createOnly is set.
+// install durably moves a temporary file to its final path. It replaces an existing file unless createOnly
+// is set.
 func (w *writeOp) install(name, as string, createOnly bool) error {
 	if createOnly {
 		return w.link(name, as)
@@ -258,8 +259,7 @@ func (w *writeOp) install(name, as string, createOnly bool) error {
 	return w.sync(parent(as))
 }
 
-// link durably links the temporary file name to the path as. It returns [store.ErrExists] if that path
-// exists.
+// link durably links a temporary file to its final path. It returns [store.ErrExists] if that path exists.
 func (w *writeOp) link(name, as string) error {
 	err := w.root.Link(name, as)
 	if errors.Is(err, fs.ErrExist) {
@@ -294,7 +294,7 @@ func (w *writeOp) delete(ctx context.Context, key string) (err error) {
 		return nil
 	}
 	for dir := parent(key); ; dir = parent(dir) {
-		if dir == "." || w.root.Remove(dir) != nil { // not empty
+		if dir == "." || w.root.Remove(dir) != nil { // Stop at the root or at the first directory that is not empty.
 			return w.sync(dir)
 		}
 	}
