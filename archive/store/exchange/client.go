@@ -48,7 +48,8 @@ type Client struct {
 	Observer store.Observer    // may be nil
 }
 
-// errStalled reports a stalled request. Unlike a context error, it is retryable.
+// errStalled is returned for a request that made no progress within Client.Timeout. It replaces the context
+// error, so that a stall is not mistaken for cancellation by the caller.
 var errStalled = errors.New("no byte sent or received for too long")
 
 // stall is a watchdog that cancels a request with errStalled after timeout without progress.
@@ -71,7 +72,8 @@ func (s *stall) reset() { s.timer.Reset(s.timeout) }
 // pause stops the watchdog while the caller is not waiting for the server.
 func (s *stall) pause() { s.timer.Stop() }
 
-// explain returns errStalled if the watchdog caused err, and otherwise err.
+// explain returns an error wrapping errStalled if a request failed after the watchdog fired. Otherwise it
+// returns err unchanged.
 func (s *stall) explain(err error) error {
 	if err != nil && err != io.EOF && errors.Is(context.Cause(s.ctx), errStalled) {
 		return fmt.Errorf("%w (%v)", errStalled, s.timeout)

@@ -12,7 +12,8 @@ import (
 // maxConcurrent is the maximum number of concurrent requests per call to Each.
 const maxConcurrent = 4
 
-// Each calls do for 0 through n-1 with limited concurrency. It stops at the first error and returns it.
+// Each calls the function do for 0 through n-1, at most maxConcurrent at a time. It stops at the first
+// error and returns it.
 func Each(ctx context.Context, n int, do func(ctx context.Context, i int) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrent)
@@ -27,7 +28,7 @@ func Each(ctx context.Context, n int, do func(ctx context.Context, i int) error)
 	return g.Wait()
 }
 
-// MD5 returns the MD5 checksum of the n bytes of body starting at from.
+// MD5 returns the MD5 checksum of n bytes of body at the given offset.
 func MD5(body io.ReaderAt, from, n int64) ([]byte, error) {
 	h := md5.New()
 	if _, err := io.Copy(h, io.NewSectionReader(body, from, n)); err != nil {

@@ -19,8 +19,8 @@ type Part struct {
 	Body   io.ReadCloser // nil if the range is empty
 }
 
-// Ask fetches the bytes of an object in the range [from, to). A negative to reads to the end. It returns
-// the same errors as [store.Store].
+// Ask fetches the bytes of an object in the range [from, to). If the end offset is negative, it reads to
+// the end of the object. It returns the same errors as [store.Store].
 type Ask func(ctx context.Context, key string, from, to int64) (Part, error)
 
 // Retries limits how an interrupted read is retried.
@@ -81,7 +81,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 		if n > 0 {
 			r.at += int64(n)
 			r.failures = 0
-			return n, nil // if err is set, the next Read of the body returns it again
+			return n, nil // Return the data first; the next Read handles a broken body.
 		}
 		if err == nil {
 			continue
@@ -119,7 +119,7 @@ func (r *Reader) resume(readErr error) error {
 	}
 	old := r.body
 	r.body = part.Body
-	_ = old.Close() // it has already failed
+	_ = old.Close() // The old body has already failed.
 	return nil
 }
 

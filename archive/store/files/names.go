@@ -15,8 +15,8 @@ const Private = "~lsnode"
 // MetaName returns the name of an object's metadata file.
 func MetaName(key string) string { return key + "~meta" }
 
-// A temporary file's name starts with its creation time. No upload takes a day, so older files were left by
-// a crashed writer, and the first write of a later process removes them.
+// A temporary file's name starts with its creation time in the format tempTime. A file older than tempAge
+// is assumed to have been left by a crashed writer, and a later process removes it on its first write.
 const (
 	tempTime = "20060102T150405"
 	tempAge  = 24 * time.Hour

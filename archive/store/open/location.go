@@ -185,7 +185,8 @@ type Options struct {
 	// [s3.Options], [azure.Options] and [sftp.Options].
 	Attempts int
 	Keys     *sealed.Keys // encryption keys; nil means no encryption
-	Anchor   string       // key of an object that must exist in a directory store; "" disables the check
+	// Key of an object whose presence shows that a directory or SFTP store is mounted; "" disables the check.
+	Anchor string
 }
 
 // Open returns the store at l without contacting it.

@@ -26,7 +26,7 @@ type paced struct {
 	rate int64
 
 	mu   sync.Mutex
-	free time.Time // when the bytes read so far are paid for at the given rate; guarded by mu
+	free time.Time // Earliest time at which the rate limit allows more reading; guarded by mu.
 }
 
 // Get implements [store.Store].

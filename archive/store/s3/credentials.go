@@ -38,8 +38,8 @@ func (k *credentialReloader) Retrieve(ctx context.Context) (aws.Credentials, err
 	return c, err
 }
 
-// renewEvery is the minimum interval between credential changes. A role returns new credentials on every
-// request, all with the same permissions, so a real denial would otherwise be retried repeatedly.
+// renewEvery is the minimum interval between credential changes. Reloading a role can yield new credentials
+// each time, all with the same permissions, so a real denial would otherwise be retried repeatedly.
 const renewEvery = time.Minute
 
 func (k *credentialReloader) current() (aws.CredentialsProvider, int) {
@@ -48,8 +48,9 @@ func (k *credentialReloader) current() (aws.CredentialsProvider, int) {
 	return k.source, k.renewal
 }
 
-// renew reloads the credentials if necessary and reports whether they have changed since the counter had
-// the value renewal.
+// renew reports whether a rejected request should be retried with new credentials. renewal is the value of
+// k.renewal when the request was sent. Unless the credentials have changed since then, renew reloads them,
+// but not within renewEvery of the last change.
 func (k *credentialReloader) renew(ctx context.Context, renewal int) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -45,7 +45,8 @@ func TestCredentialsRenewed(t *testing.T) {
 	}
 }
 
-// A role returns new credentials on every request. A denied operation is retried only once with them.
+// The credential process returns new credentials each time it runs. A denied operation must still be
+// retried only once.
 func TestRoleMayNot(t *testing.T) {
 	requests := 0
 	fake := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

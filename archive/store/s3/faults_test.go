@@ -58,7 +58,7 @@ func read(t *testing.T, s store.Store, key string) ([]byte, store.Object, error)
 	return b, o, errors.Join(err, r.Close())
 }
 
-// keys clears the proxy's faults and returns all keys in the store.
+// credentialReloader clears the proxy's faults and returns all keys in the store.
 func credentialReloader(t *testing.T, p *s3server.Proxy, s store.Store) []string {
 	t.Helper()
 	p.Set(s3server.Faults{})

@@ -60,7 +60,7 @@ func (g *google) translateResponse(h http.Header) {
 	renameHeaders(h, googlePrefix+"Meta-", amazonPrefix+"Meta-")
 }
 
-// renameHeaders replaces the prefix from with to in all header names.
+// renameHeaders replaces one prefix with another in all header names.
 func renameHeaders(h http.Header, from, to string) {
 	for _, name := range slices.Collect(maps.Keys(h)) {
 		if rest, ok := strings.CutPrefix(name, from); ok {

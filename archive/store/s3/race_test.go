@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// earlyCheckServer evaluates write conditions before reading the body. It rechecks only one kind of
-// condition afterwards.
+// earlyCheckServer is a faulty S3 server that evaluates write conditions before reading the body.
+// Afterwards it rechecks at most one kind of condition.
 type earlyCheckServer struct {
 	recheck string // name of the condition header that is rechecked
 

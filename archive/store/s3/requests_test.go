@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/s3"
 )
 
-// interceptedStore returns a store behind a proxy that calls front for each request. The function can
-// respond itself or modify the request before it is forwarded.
+// interceptedStore returns a store behind a proxy that calls the function front for each request. That
+// function can modify the request before it is forwarded, or respond itself and return true.
 func interceptedStore(t *testing.T, front func(w http.ResponseWriter, r *http.Request) (answered bool)) *s3.Store {
 	t.Helper()
 	target, err := url.Parse(serverEndpoint(t))

@@ -19,7 +19,7 @@ type signer struct {
 	customEndpoint bool // an endpoint other than Amazon's default is configured
 
 	mu     sync.Mutex
-	secret string     // secret that next was created for; guarded by mu
+	secret string     // Secret access key for which the cached signer was created; guarded by mu.
 	next   *v4.Signer // guarded by mu
 }
 
@@ -38,9 +38,9 @@ func (s *signer) signerFor(secret string) *v4.Signer {
 
 const (
 	acceptEncoding = "Accept-Encoding"
-	// tigrisStrict is the header that makes Tigris serve reads and evaluate conditions against the latest write
-	// in any region. It is sent to every custom endpoint, since Tigris may run under any host name and other
-	// servers ignore it.
+	// tigrisStrict is the header that asks Tigris to serve reads and evaluate conditions against the latest
+	// write in any region. Tigris may run under any host name, so the header is sent to every custom endpoint
+	// except Google's.
 	tigrisStrict = "X-Tigris-Consistent"
 )
 

@@ -19,8 +19,8 @@ import (
 // anyETag is the If-None-Match value that requires the object not to exist.
 const anyETag = "*"
 
-// contentMD5 returns the Content-MD5 header for n bytes of body starting at from. Buckets with Object Lock
-// require a checksum, and MD5 is the only one that every server supports.
+// contentMD5 returns the Content-MD5 header for n bytes of body at the given offset. Buckets with Object
+// Lock require a checksum, and MD5 is the most widely supported one.
 func contentMD5(body io.ReaderAt, from, n int64) (*string, error) {
 	sum, err := exchange.MD5(body, from, n)
 	return aws.String(base64.StdEncoding.EncodeToString(sum)), err

@@ -237,8 +237,8 @@ func sshKey(t *testing.T, kind, passphrase string) (public, file string) {
 	return public, file
 }
 
-// FuzzGet checks that, whatever bytes are stored, Get returns either the original plaintext or stored bytes
-// that were never encrypted.
+// FuzzGet stores arbitrary bytes. A successful Get must return part of the original plaintext or part of
+// the stored bytes.
 func FuzzGet(f *testing.F) {
 	keys, m := newKeys(f), store.NewMemory(nil)
 	put(f, sealed.New(m, keys), "a", []byte("content"), nil)

@@ -52,7 +52,8 @@ func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	}
 	var h *header
 	if err == nil && o.raw != nil {
-		// Sizes need only the header's length. If it cannot be decrypted, reading the manifest reports that.
+		// Plaintext sizes need only the header's length, so ignore a decryption error here. Reading the manifest
+		// reports it.
 		if h, err = s.unlock(o, manifest, nil); err != nil {
 			h = &header{raw: o.raw}
 		}
@@ -103,9 +104,10 @@ func (s *Store) fetchHeader(ctx context.Context, key string) (_ *object, attrs s
 	return start, attrs, err
 }
 
-// unlock decrypts the header of an object in directory f, which may be nil. It returns nil if the object is
-// not encrypted. It reports [store.ErrDamaged] for a plaintext object in an encrypted directory, and for an
-// object that no key decrypts although one decrypts the manifest.
+// unlock decrypts an object's header, or returns nil if the object is not encrypted. f describes the
+// object's directory and may be nil. The error wraps [store.ErrDamaged] if the header was altered or does
+// not fit the directory: the object is plaintext in an encrypted directory, or the keys decrypt the
+// manifest but not the object.
 func (s *Store) unlock(o *object, key string, f *folder) (*header, error) {
 	if o.raw == nil {
 		if f != nil && f.manifest != nil {

@@ -14,8 +14,8 @@ import (
 type guarded struct{ store.Store }
 
 // Guard wraps a store for a caller that has no keys. Reading an encrypted object from its start fails with
-// an error that wraps [store.ErrSealed]; without Guard, the object would appear corrupt. Guard adds no
-// requests.
+// an error that wraps [store.ErrSealed], unless the range is shorter than age's first header line. Without
+// Guard, the object would appear corrupt. Guard adds no requests.
 func Guard(st store.Store) store.Store { return guarded{st} }
 
 // Get implements [store.Store].

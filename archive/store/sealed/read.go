@@ -95,8 +95,8 @@ func (s *Store) cacheObject(key string, o *object) {
 }
 
 // getUncached reads and caches the header of an object. If the wanted range is near the start of an
-// encrypted object, the same request fetches it too. Otherwise the returned reader is nil, and the caller
-// must call getCached.
+// encrypted object, the same request fetches that range too. Otherwise the returned reader is nil, and the
+// caller must call getCached.
 func (s *Store) getUncached(ctx context.Context, key string, f *folder,
 	want span) (_ io.ReadCloser, _ store.Object, _ *object, err error) {
 	chunkOffset := int64(maxHeader + nonceSize)
@@ -133,7 +133,7 @@ func (s *Store) getUncached(ctx context.Context, key string, f *folder,
 		return nil, plain, nil, err
 	}
 	body := newReader(ctx, buffered, r, o.payload, plain.Size, want)
-	// skips at most nearStart bytes plus their tags
+	// Skip to the first chunk of the range, which is near the start of the object.
 	if _, err := buffered.Discard(int(body.i * sealedChunk)); err != nil {
 		return nil, plain, nil, err
 	}
@@ -195,7 +195,8 @@ func (s *Store) getCached(ctx context.Context, key string, f *folder, o *object,
 	if err != nil {
 		return nil, plain, errors.Join(err, r.Close())
 	}
-	// The range starts past the end, and only the last chunk authenticates where the end is.
+	// If the range starts past the end, read the last chunk anyway: only that chunk proves that the object was
+	// not truncated.
 	if last := chunksOf(plain.Size) - 1; want.first() > last {
 		if err := r.Close(); err != nil {
 			return nil, plain, err

@@ -162,8 +162,8 @@ func describe(o store.Object, f *folder, own *header) (store.Object, error) {
 	return o, err
 }
 
-// List implements [store.Store]. To compute plaintext sizes, it makes an extra request for the header of
-// each object outside an epoch directory.
+// List implements [store.Store]. To compute plaintext sizes, it reads the header of each epoch directory's
+// manifest, unless cached, and of each object outside such a directory.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return func(yield func(store.Object, error) bool) {
 		for o, err := range s.Store.List(ctx, prefix, after, delimited) {

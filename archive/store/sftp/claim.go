@@ -15,10 +15,11 @@ import (
 
 const (
 	private  = files.Private + "/sftp"
-	newDir   = private + "/new"   // staging directories of writes in progress
-	claimDir = private + "/claim" // claims that are currently held
-	// maxRejections limits failed renames onto a claim that has no holder, and maxBreaks limits attempts to
-	// break one claim. Beyond that, the server is assumed not to support the operation.
+	newDir   = private + "/new"   // Staging directories of writes in progress.
+	claimDir = private + "/claim" // Lock directories of the objects being changed.
+	// maxRejections limits the failed attempts to take an object's lock while nobody holds it. maxBreaks limits
+	// the attempts to remove one stale lock. Beyond these limits, the server is assumed not to support the
+	// operation.
 	maxRejections = 20
 	maxBreaks     = 3
 )
@@ -64,8 +65,8 @@ func (s *Store) newClaim(c *session, key string) (*claim, error) {
 	return k, nil
 }
 
-// path returns the path of a file in the claim's directory. A rename from or to that path fails once the
-// claim is broken.
+// path returns the path of a file in this writer's staging directory. Renaming from or to that path fails
+// once another writer has broken the lock.
 func (k *claim) path(name string) string { return path.Join(k.dir, name) }
 
 // claimOf returns the path of the directory that serves as the lock for key.
@@ -73,8 +74,8 @@ func (s *Store) claimOf(key string) string {
 	return s.path(path.Join(claimDir, fmt.Sprintf("%.16x", sha256.Sum256([]byte(key)))))
 }
 
-// acquire blocks until it holds the claim on key. It breaks a claim whose holder has not changed for
-// Options.Patience.
+// acquire blocks until this writer holds the lock on key. It breaks the lock of a writer that has held it
+// for Options.Patience.
 func (k *claim) acquire(ctx context.Context, key string) error {
 	at := k.store.claimOf(key)
 	holder, since, refused, broken := "", time.Now(), 0, 0
@@ -120,7 +121,7 @@ func (k *claim) acquire(ctx context.Context, key string) error {
 	}
 }
 
-// holder returns the ID of the writer that holds the claim directory at, or "".
+// holder returns the ID of the writer that holds the given lock directory, or "" if there is none.
 func (c *session) holder(at string) (string, error) {
 	infos, err := c.list(at)
 	if files.Absent(err) {
@@ -135,8 +136,8 @@ func (c *session) holder(at string) (string, error) {
 	return "", nil
 }
 
-// release gives up the claim. It ignores errors: other writers clean up leftovers, as they do after a
-// crash.
+// release removes the staging directory, which frees the lock. It ignores errors: other writers clean up
+// leftovers, as they do after a crash.
 func (k *claim) release() {
 	k.session.discard(k.dir)
 	_ = k.session.RemoveDirectory(k.outer) // fails harmlessly if another writer holds it by now
@@ -157,7 +158,7 @@ func (c *session) discard(dir string) {
 	_ = c.RemoveDirectory(dir)
 }
 
-// abandon uses session c to remove the leftovers of an attempt that lost its connection.
+// abandon uses the session c to remove the staged files and lock of an earlier, failed attempt.
 func (k *claim) abandon(c *session, key string) {
 	for _, outer := range []string{k.store.path(path.Join(newDir, k.id)), k.store.claimOf(key)} {
 		c.discard(path.Join(outer, k.id))

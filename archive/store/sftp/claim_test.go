@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/sshserver"
 )
 
-// storeWithHeldClaim returns a store, a claim on key held by a second store with content and metadata
-// staged, and the directory that both use.
+// storeWithHeldClaim opens two stores on one directory. The second stages content and metadata, and locks
+// key. The results are the first store, the second store's lock, and the directory.
 func storeWithHeldClaim(t *testing.T, key string) (*Store, *claim, string) {
 	t.Helper()
 	if testing.Short() {
@@ -56,7 +56,7 @@ func storeWithHeldClaim(t *testing.T, key string) (*Store, *claim, string) {
 	return both[0], k, root
 }
 
-// A writer whose claim was broken can no longer create, replace or delete the object.
+// A writer whose lock was broken can no longer create, replace or delete the object.
 func TestBrokenClaim(t *testing.T) {
 	s, late, _ := storeWithHeldClaim(t, "a/b")
 	meta := store.Meta{"k": "v"}
@@ -77,7 +77,7 @@ func TestBrokenClaim(t *testing.T) {
 	}
 }
 
-// While a claim is held, other writers cannot modify the object.
+// While one writer holds the lock on a key, a second writer's Put waits and then fails with ErrExists.
 func TestClaimHolds(t *testing.T) {
 	s, first, _ := storeWithHeldClaim(t, "a")
 	s.options.Patience = time.Hour

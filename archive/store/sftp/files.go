@@ -37,7 +37,8 @@ func (c *session) exists(name string) (bool, error) {
 	return true, nil
 }
 
-// checkAnchor returns [store.ErrNotMounted] if an operation on key requires the anchor object and it is missing.
+// checkAnchor returns [store.ErrNotMounted] if the object named by Options.Anchor is missing. It skips the
+// check if there is no such option or key is that object.
 func (s *Store) checkAnchor(c *session, key string) error {
 	if s.options.Anchor == "" || key == s.options.Anchor {
 		return nil
@@ -49,7 +50,7 @@ func (s *Store) checkAnchor(c *session, key string) error {
 	return err
 }
 
-// write creates a file in the claim's directory, sets its time and mode, and syncs it.
+// write stores body in a new file in the staging directory, sets the file's time and mode, and syncs it.
 func (k *claim) write(ctx context.Context, as string, body store.Body, at time.Time) (err error) {
 	name := k.path(as)
 	f, err := k.session.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL)

@@ -18,8 +18,8 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 	})
 }
 
-// readDir returns the entries of a directory. A missing directory is treated as empty, unless the anchor is
-// missing too.
+// readDir returns the entries of a directory. A missing directory is treated as empty, unless the object
+// named by Options.Anchor is missing too, which means that the disk is not mounted.
 func (s *Store) readDir(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	return withRetry(ctx, s, func(c *session) ([]fs.DirEntry, error) {
 		infos, err := c.list(s.path(dir))

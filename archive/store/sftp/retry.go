@@ -15,9 +15,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// withRetry calls f with a session and retries with backoff after a lost connection or a broken claim. It
-// returns as soon as ctx is canceled. In that case f, which must check ctx between requests, finishes in
-// the background, and a successful result is passed to cleanup unless that is nil.
+// withRetry calls f with a session, and retries with backoff if the connection is lost or another writer
+// breaks f's lock. It returns as soon as ctx is canceled. In that case f finishes in the background, so it
+// must check ctx between requests. If f then succeeds, its result is passed to cleanup, which may be nil.
 func withRetry[T any](ctx context.Context, s *Store, f func(*session) (T, error), cleanup func(T)) (T, error) {
 	for failed := 1; ; failed++ {
 		v, err := await(ctx, func() (v T, err error) {
@@ -91,7 +91,7 @@ type bodyError struct{ error }
 
 func (b bodyError) Unwrap() error { return b.error }
 
-// errBroken means that another writer has broken this writer's claim.
+// errBroken means that another writer presumed this writer dead and removed its lock.
 var errBroken = errors.New("another writer took this one for dead")
 
 // transient reports whether a retry may succeed.

@@ -38,8 +38,8 @@ type Options struct {
 	// Timeout is how long to wait for data from the server. Idle connections are also closed after this time.
 	// The default is 60 s.
 	Timeout time.Duration
-	// Patience is how long another writer may hold the claim on an object before it is presumed dead and the
-	// claim is broken. The default is 10 s.
+	// Patience is how long another writer may hold the lock on an object before it is presumed dead and its
+	// lock is removed. The default is 10 s.
 	Patience time.Duration
 
 	// Anchor is the key of an object that identifies the directory as the archive. While it is missing, writes

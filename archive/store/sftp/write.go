@@ -14,7 +14,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// File names in a claim's directory.
+// File names in a writer's staging directory.
 const (
 	newContent = "content"
 	newMeta    = "meta"
@@ -181,8 +181,8 @@ func (s *Store) delete(ctx context.Context, key string) error {
 	})
 }
 
-// withClaim calls f with a new claim and releases it afterwards, retrying as withRetry does. The function f
-// must acquire the claim after staging its files.
+// withClaim calls f with a new staging directory and removes the directory afterwards, retrying as
+// withRetry does. After staging its files, f must lock the object by calling acquire.
 func (s *Store) withClaim(ctx context.Context, key string, f func(*session, *claim) error) error {
 	var before *claim // claim of the previous attempt
 	_, err := withRetry(ctx, s, func(c *session) (struct{}, error) {

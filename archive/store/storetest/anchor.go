@@ -8,8 +8,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// RunAnchored tests a file-based store whose anchor is the object "anchor" and whose directory is the local
-// path. It simulates unmounting and remounting the disk.
+// RunAnchored checks that a file-based store returns [store.ErrNotMounted] while its directory is missing
+// or empty, and works again afterwards. The store must be located at the local directory path, and
+// configured to require the object "anchor".
 func RunAnchored(t *testing.T, path string, s store.Store) {
 	put := func(key string) error { return s.Put(t.Context(), key, store.Bytes([]byte("x")), store.Meta{"n": "1"}) }
 	expectUnavailable := func(when string) {

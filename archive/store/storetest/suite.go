@@ -237,8 +237,7 @@ func (s suite) replace(t *testing.T) {
 	expect(t, "replace by too much", err, store.ErrKey)
 }
 
-// replaceRace has concurrent writers each append a mark by read-modify-write. A lost update shows as a
-// missing mark.
+// replaceRace checks that Replace loses no updates when concurrent writers each append bytes to one object.
 func (s suite) replaceRace(t *testing.T) {
 	first, second := s.open(t)
 	ctx := t.Context()
