@@ -15,7 +15,7 @@ import (
 const module = "github.com/lsnode/lsnode/"
 
 // clusterBase lists the imports allowed in every subpackage of cluster: protocols, pure logic and file
-// handling.
+// handling. A path includes its subpackages unless it ends in " itself".
 var clusterBase = []string{
 	"cluster/aligned", "cluster/archivevoter", "cluster/consensus", "cluster/discover", "cluster/gossip", "cluster/identity", "cluster/internal",
 	"cluster/lease", "cluster/mux", "cluster/promote", "cluster/rpc", "cluster/secure", "cluster/state", "walstream itself", "walstream/durable", "walstream/notify",
@@ -34,8 +34,9 @@ var allowed = []struct {
 }{
 	{"cmd/lsnode", []string{"node/cli", "testcluster/demo"}},
 	{"node/cli", []string{"node", "archive", "walstream"}},
-	{"node/internal/database/dbfile", []string{"node", "cluster/aligned", "cluster/state", "walstream"}}, // makes no RPCs
-	// generate imports native to build the extension, so native must stand alone
+	// dbfile makes no RPCs, so it may import little of cluster.
+	{"node/internal/database/dbfile", []string{"node", "cluster/aligned", "cluster/state", "walstream"}},
+	// Package generate imports native to build the extension, so native may import nothing from this module.
 	{"node/extension/native", nil},
 	{"node/extension/generate", []string{"node/extension/native"}},
 	{"node", []string{"node", "cluster", "archive", "walstream"}},
@@ -47,7 +48,7 @@ var allowed = []struct {
 	{"cluster/succession", clusterBaseAnd("cluster/member", "cluster/founding")},
 	{"cluster/reconfig", clusterBaseAnd("cluster/member", "cluster/promise")},
 	{"cluster/joining", clusterBaseAnd("cluster/member", "cluster/founding", "cluster/reconfig", "cluster/rotation", "cluster/recovery")},
-	// for positions, durable file writes and notifications
+	// From walstream, cluster needs only positions, durable file writes and notifications.
 	{"cluster", []string{"cluster", "walstream itself", "walstream/durable", "walstream/notify"}},
 	{"archive", []string{"archive", "walstream"}},
 	{"walstream/sqlitefile", nil},
@@ -57,15 +58,15 @@ var allowed = []struct {
 	{"testcluster", []string{"testcluster", "node", "cluster", "archive", "walstream"}},
 }
 
-// nodeLayers lists the parts of node from the bottom up. A part includes the packages below its directory,
-// unless they are listed themselves. A package may import its own part and parts in lower layers, so the
-// parts of one layer never import each other.
+// nodeLayers assigns the directories below node to layers, lowest first. Each entry, or part, includes its
+// subdirectories unless they are listed themselves. A package may import its own part and the parts in
+// lower layers, so the parts of one layer never import each other.
 var nodeLayers = [][]string{
 	{"internal/host", "events", "quarantine", "sql/hrana", "sqldriver", "web", "extension/native",
 		"internal/cdc/debezium"},
 	{"api", "child", "proxy", "internal/database/dbtest"},
-	// fanout and the change log's packages need no running node. config validates its settings with
-	// them, and a database notifies fanout of each commit.
+	// fanout and changelog need no running node, and higher layers import them: config to validate settings,
+	// and database to notify fanout of each commit.
 	{"internal/metrics", "internal/archiving/fanout", "internal/cdc/changelog"},
 	{"internal/cdc/sink"},
 	{"config"},
@@ -190,8 +191,8 @@ func TestImportViolation(t *testing.T) {
 	}
 }
 
-// Every import in the module follows the rules above. Test files are exempt, so that they can use any
-// package, including testcluster.
+// Every import follows the layering rules of importViolation. Files in the module's root are exempt, and so
+// are test files, which may use any package, including testcluster.
 func TestImportDirection(t *testing.T) {
 	root, err := filepath.Abs(filepath.Join("..", ".."))
 	if err != nil {

@@ -11,12 +11,15 @@ import (
 	"testing"
 )
 
-// allowedCallers lists the packages that may call each function that opens, creates or releases a database
-// file, or writes to it without SQLite. Within a node that is mainly dbfile, which knows whether the file
-// is a replica, may be written, and has been quarantined; package database creates replicas.
-// archive/livecopy maintains replicas outside any node. walstream implements these functions and is exempt.
+// allowedCallers maps each restricted function to the packages that may call it. A function is restricted
+// if it opens, creates or releases a database file, or writes to one without SQLite.
+//
+// Within a node, the main caller is dbfile, which knows whether a file is a replica, may be written, or has
+// been quarantined. Package database creates replicas, and archive/livecopy maintains replicas outside any
+// node. walstream implements these functions and is exempt.
 var allowedCallers = map[string][]string{
-	// archiving opens a file to reject a fenced one as a new cluster's initial state
+	// Package archiving opens a file to check that a new cluster does not start from a fenced (write-blocked)
+	// database.
 	"sqlitedb.Open":               {"node/internal/database/dbfile", "archive/livecopy", "node/internal/archiving"},
 	"sqlitefile.NewWriter":        {"node/internal/database/dbfile"},
 	"apply.Open":                  {"node/internal/database/dbfile", "archive/livecopy"},
@@ -24,13 +27,13 @@ var allowedCallers = map[string][]string{
 	"apply.CreateWith":            {"node/internal/database", "archive/livecopy"},
 	"apply.CreatePlaceholder":     {"node/internal/database/dbfile"},
 	"apply.CreatePlaceholderLike": {"node/internal/database/dbfile", "archive/livecopy"},
-	// catalog removes its placeholders if the node has not become a member
+	// Package catalog removes its placeholder files if the node has not become a cluster member.
 	"apply.RemovePlaceholder": {"node/internal/database/dbfile", "node/internal/database/catalog"},
 	"apply.Release":           {"node/cli", "archive/livecopy"},
 }
 
-// forbiddenCalls returns the restricted functions that file uses although its directory, dir, is not
-// allowed to.
+// forbiddenCalls returns the functions of allowedCallers that the given file uses without permission. dir
+// is the file's directory.
 func forbiddenCalls(dir string, file *ast.File) (wrong []string) {
 	ast.Inspect(file, func(n ast.Node) bool {
 		call, ok := n.(*ast.SelectorExpr)

@@ -56,12 +56,12 @@ type archiveFlags struct {
 	spool string // directory for restore data that does not fit in memory
 }
 
-// find resolves named, which is a URL, the name of a database in --archive, or empty for all databases in
-// --archive. With --archive, each database is read from the destination that has the newest restore point
-// at or before target.
+// find locates the databases that the argument named selects: a URL, the name of a database in --archive,
+// or "" for all databases in --archive. With --archive, each database is read from the destination that has
+// the newest restore point at or before target.
 //
-// If inspect is true, the caller only inspects the archive, so databases that cannot be restored are
-// returned too. Otherwise the transactions that only the archive voter holds are included.
+// If inspect is true, find also returns databases that cannot be restored. If it is false, the returned
+// stores also include the transactions that only the archive voter holds.
 func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect bool) ([]*archiveLocation, error) {
 	urls := nonEmptyURLs(f.Archive)
 	keys, err := f.keys()
@@ -152,7 +152,8 @@ func (a *app) firstWithData(places []restore.Place, name string, restoreErr erro
 	return nil, restoreErr
 }
 
-// findOne is like find, but returns a usage error if several databases match.
+// findOne locates exactly one database to restore, by URL or by its name in --archive. It returns a usage
+// error if several databases match.
 func (f *archiveFlags) findOne(a *app, named string, target restore.Target) (*archiveLocation, error) {
 	all, err := f.find(a, named, target, false)
 	if err != nil {

@@ -25,8 +25,8 @@ func newBar(w io.Writer) *bar {
 	return &bar{}
 }
 
-// show draws the progress of a restore or check, at most every 100 ms until all objects are read. It is not
-// safe for concurrent use.
+// show draws the progress of a restore or check. It skips an update within 100 ms of the previous one,
+// unless all objects have been read. It is not safe for concurrent use.
 func (b *bar) show(p restore.Progress) {
 	if b.w == nil || p.AllBytes == 0 || time.Since(b.lastDrawn) < 100*time.Millisecond && p.Objects < p.AllObjects {
 		return
@@ -49,8 +49,8 @@ func restoreProgressLine(p restore.Progress) string {
 		p.Objects, p.AllObjects)
 }
 
-// replicaProgressLine formats a progress bar for the first database that reports progress, and counts the
-// others that do. It returns "" if there is none.
+// replicaProgressLine formats a progress bar for the first database that reports progress, followed by the
+// number of other such databases. It returns "" if no database reports progress.
 func replicaProgressLine(databases []api.Database) string {
 	first, more := "", 0
 	for _, db := range databases {

@@ -49,7 +49,8 @@ func (c *changesCmd) Run(a *app) error {
 			return c.print(a.out, change)
 		})
 		if answer := new(api.Error); errors.As(err, &answer) && answer.Code == http.StatusServiceUnavailable {
-			err = fmt.Errorf("%w: %s", io.EOF, err) // the change log is not ready yet; io.EOF causes a retry
+			// The change log is not ready yet. Wrapping io.EOF makes followStream retry.
+			err = fmt.Errorf("%w: %s", io.EOF, err)
 		}
 		return err
 	})

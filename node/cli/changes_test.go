@@ -117,8 +117,8 @@ func TestChangedRows(t *testing.T) {
 	}
 }
 
-// expectStream runs a streaming command until it has printed each string of want, in order, and then kills
-// it.
+// expectStream runs a streaming command and kills it once it has printed the expected strings, in order.
+// The test fails if any of them is missing.
 func expectStream(t *testing.T, h host, line string, want ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -146,8 +146,8 @@ func expectStream(t *testing.T, h host, line string, want ...string) {
 	}
 }
 
-// followStream reconnects after a connection error if it has received an event, but fails if the first
-// connection never delivered one.
+// followStream reconnects after a connection reset if it has received an event. It returns the error if the
+// first connection is reset before any event.
 func TestFollowConnectsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, interrupt := context.WithCancel(t.Context())

@@ -70,8 +70,8 @@ func (c *changesCmd) restoreAndOpen(a *app, target restore.Target, path string) 
 	return f, r, err
 }
 
-// printDiff prints an event for each row or table definition that differs between before and after, and
-// returns the number of events.
+// printDiff prints an event for each row or table definition that differs between the two database states,
+// and returns the number of events. It skips internal tables and those that --table excludes.
 func (c *changesCmd) printDiff(a *app, before, after filePages, txid uint64) (count int, err error) {
 	changed, err := before.changedPages(after)
 	if err != nil {
@@ -104,7 +104,8 @@ func (c *changesCmd) printDiff(a *app, before, after filePages, txid uint64) (co
 	return count, keyed.Flush()
 }
 
-// warnUnknownTables prints a warning for each --table that matches none of the given tables.
+// warnUnknownTables prints a warning for each --table value that names no table in tables. Internal tables
+// do not count.
 func (c *changesCmd) warnUnknownTables(a *app, tables []*rows.Table) {
 	for _, name := range c.Table {
 		if !slices.ContainsFunc(tables, func(t *rows.Table) bool { return !t.Internal && strings.EqualFold(t.Name, name) }) {
@@ -158,8 +159,8 @@ func (p filePages) changedPages(q filePages) (numbers []uint32, err error) {
 	return numbers, nil
 }
 
-// isChangeCursor reports whether from looks like a position in the change log (empty, "start", a bookmark
-// or a change ID) rather than a time.
+// isChangeCursor reports whether the --from value looks like a position in the change log (empty, "start",
+// a bookmark or a change ID) rather than a time.
 func isChangeCursor(from string) bool {
 	return from == "" || from == "start" || strings.HasPrefix(strings.ToLower(from), "lsb1-")
 }

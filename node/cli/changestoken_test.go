@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// A token from "token new --for-changes" works with "lsnode changes". Removing it ends its stream, even if it was
-// the last token in the file.
+// A token from "token new --for-changes" works with "lsnode changes". Removing the token from the node's
+// token file ends its stream, even if the file is then empty.
 func TestChangesToken(t *testing.T) {
 	t.Parallel()
 	h := host{dir: t.TempDir()}

@@ -64,15 +64,16 @@ type cli struct {
 
 // app holds the process state that commands use: context, standard streams and settings.
 type app struct {
-	ctx      context.Context                         // canceled by the first SIGINT or SIGTERM; see also cancelOnHangup
+	// Canceled by the first SIGINT or SIGTERM, and for most commands by SIGHUP.
+	ctx      context.Context
 	in       io.Reader                               // standard input; nil if there is none
 	out, err io.Writer                               // out receives results, err receives messages and the log
 	settings *settings                               // supplies the flags that are not on the command line
 	runNode  func(context.Context, nodeConfig) error // runs a node until the context is canceled
-	program  Program                                 // provided by the main package
+	program  Program                                 // The version and the demo implementation, from package main.
 	args     []string                                // the command line, without the program name
 	level    string                                  // name of the log level; set when the command line is parsed
-	logLevel slog.LevelVar                           // the same level, shared by all loggers
+	logLevel slog.LevelVar                           // Minimum log level, shared by all loggers.
 }
 
 // usageError wraps an error caused by wrong usage. It results in exit status 2.
@@ -102,8 +103,8 @@ func (a *app) main(args []string) int {
 	return 1
 }
 
-// execute parses args and runs the command. It returns the name of the command, as far as it was
-// recognized, even on error.
+// execute parses args and runs the command. Even on error, it returns as much of the command's name as was
+// recognized.
 func (a *app) execute(args []string) (command string, err error) {
 	command, parsed, err := a.parse(args)
 	if err != nil {
@@ -138,8 +139,8 @@ func (a *app) parser(c *cli) (*kong.Kong, error) {
 	return parser, nil
 }
 
-// parse reads the command line, the environment and the configuration file. It returns the name of the
-// command, as far as it was recognized, even on error.
+// parse reads the command line, the environment and the configuration file. Even on error, it returns as
+// much of the command's name as was recognized.
 func (a *app) parse(args []string) (command string, _ *parsed, err error) {
 	if err := checkUTF8(args, a.settings.environ); err != nil {
 		return "", nil, usageError{err}
@@ -175,8 +176,8 @@ func commandOf(ctx *kong.Context) string {
 	return strings.Join(names, " ")
 }
 
-// formatHelp returns the help text of v. For a flag it appends the default and the name of the environment
-// variable.
+// formatHelp returns the help text of a flag or argument. For a configurable flag it appends the name of
+// the environment variable, and the default if the flag has a placeholder.
 func formatHelp(v *kong.Value) string {
 	if v.Flag == nil || !configurable(v.Flag) {
 		return v.Help

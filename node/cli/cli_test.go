@@ -26,7 +26,8 @@ func call(t *testing.T, environ []string, runErr error, args ...string) outcome 
 	return callWithInput(t, "", environ, runErr, args...)
 }
 
-// callWithInput is like call, but provides answers as standard input.
+// callWithInput runs lsnode in process, with answers as its standard input. A stub that returns runErr
+// replaces the node.
 func callWithInput(t *testing.T, answers string, environ []string, runErr error, args ...string) outcome {
 	t.Helper()
 	var o outcome

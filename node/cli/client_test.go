@@ -113,7 +113,7 @@ func startNode(t *testing.T, token string, status api.Status) *fakeNode {
 	return startNodeTLS(t, nil, token, status)
 }
 
-// startNodeTLS is like startNode, but serves TLS if tlsConfig is not nil.
+// startNodeTLS starts a fakeNode that accepts token, and serves TLS if tlsConfig is not nil.
 func startNodeTLS(t *testing.T, tlsConfig *tls.Config, token string, status api.Status) *fakeNode {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -194,7 +194,8 @@ func TestStatusVersions(t *testing.T) {
 	}
 }
 
-// Run with LSNODE_GOLDEN=1 to regenerate the golden files in testdata.
+// The text output of "status" matches the golden files in testdata and has a table for each archive
+// destination. Run with LSNODE_GOLDEN=1 to regenerate the files.
 func TestStatusTable(t *testing.T) {
 	lagging := tableStatus()
 	lagging.Archive = api.Archive{URL: "file:///a", State: api.ArchiveFailing, Databases: []api.ArchiveDatabase{
@@ -405,8 +406,8 @@ func TestHealth(t *testing.T) {
 	}
 }
 
-// "token new" generates a valid cluster token. With -o it does not print the token, and keeps an existing
-// one.
+// "token new" generates a valid cluster token. With -o it does not print the token, and reports that the
+// file already has one when run again.
 func TestTokenNew(t *testing.T) {
 	shown := call(t, nil, nil, "token", "new")
 	if _, err := secure.ParseToken(shown.out); err != nil || shown.code != 0 {

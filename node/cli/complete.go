@@ -22,7 +22,7 @@ type completion struct {
 	node        *kong.Node   // the command recognized so far
 	flag        *kong.Flag   // the flag whose value comes next, or nil
 	args        int          // number of positional arguments so far
-	afterDashes bool         // "--" was seen, so no more flags follow
+	afterDashes bool         // True after "--", which ends the flags.
 	given       []*kong.Flag // flags already on the command line
 }
 
@@ -133,8 +133,9 @@ func (c *completion) candidates(word string) (all []candidate) {
 	return all
 }
 
-// completeValue returns the completions of partial as a value of v, each preceded by prefix. If v is not an
-// enum and its placeholder, kind, denotes a file or directory, it returns anyFile or anyDirectory.
+// completeValue returns the completions of a partially typed value of the flag or argument v. For an enum,
+// these are the matching values, each preceded by prefix. Otherwise it returns anyFile or anyDirectory if
+// kind, the placeholder of v, denotes a file or directory.
 func completeValue(v *kong.Value, kind, prefix, partial string) (all []candidate) {
 	if v.Enum != "" {
 		before := ""

@@ -31,7 +31,7 @@ func TestComplete(t *testing.T) {
 		{"run --db a --d", "--data-dir --db --db-dir --db-dir-nested"},
 		{"run --data-dir d --data-", ""}, // a flag that was already given is not offered again
 		{"run --config=", ":file"},
-		{"run --name ", ""}, // free-form value
+		{"run --name ", ""}, // A free-form value has no completions.
 		{"events --types role,pri", "role,primary"},
 		{"release ", ":file"},
 		{"release a ", ":file"}, // release accepts several paths
@@ -54,8 +54,8 @@ func TestComplete(t *testing.T) {
 	}
 }
 
-// Completion never panics on odd combinations of words, and every candidate starts with the word being
-// typed.
+// Completion never panics on odd combinations of words. Every candidate, except the markers ":file" and
+// ":directory", starts with the word being typed.
 func TestCompleteAnything(t *testing.T) {
 	m := model(t)
 	offered := 0

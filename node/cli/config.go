@@ -45,9 +45,8 @@ type checkedFile struct {
 	missing []string // required settings that must come from flags or the environment
 }
 
-// checkFile reads a configuration file as --config would and validates it against this host. LSNODE_
-// variables do not override the file here, but every variable that the file references must be set in
-// environ.
+// checkFile reads a configuration file as --config would, and validates it against this host. environ is
+// used only to expand ${NAME} in the file: LSNODE_ variables do not override settings here.
 func (a *app) checkFile(path string, environ []string) (c checkedFile, err error) {
 	checked := &app{ctx: a.ctx, program: a.program, out: a.out, err: a.err, settings: &settings{environ: environ, fileOnly: true}}
 	c.command = "run"

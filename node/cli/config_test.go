@@ -64,7 +64,8 @@ func TestConfigCheck(t *testing.T) {
 		{"address", "listen: somewhere\n", `listen address "somewhere": want HOST:PORT`},
 		{"peer", "peers: [7400]\n", `peer "7400": want HOST:PORT`},
 		{"token twice", "token: x\ntoken-file: y\n", "--token and --token-file are both given"},
-		// Errors that a node would otherwise report only at startup, most of them specific to the host.
+		// "config check" also finds errors that a node would otherwise report only at startup. Most depend on the
+		// host.
 		{"token", "token: x\n", "token"},
 		{"address of another host", "listen: 203.0.113.9:7400\n", "--listen 203.0.113.9:7400"},
 		{"data dir", "data-dir: /proc/version/x\n", "/proc/version is no directory"},
@@ -94,7 +95,7 @@ func TestConfigCheck(t *testing.T) {
 }
 
 // On a real SIGHUP, a node applies the changes in its configuration file and forwards the signal to its
-// application. An invalid file changes nothing.
+// application. If the file is invalid, the node logs the error and keeps running.
 func TestReloadBySignal(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -131,7 +132,7 @@ func TestReloadBySignal(t *testing.T) {
 			return err
 		})
 	}
-	awaitAppSignals() // the application creates the file after installing its trap
+	awaitAppSignals() // Waits for the signal log, which the application creates after installing its trap.
 	hup := func() {
 		t.Helper()
 		if err := cmd.Process.Signal(syscall.SIGHUP); err != nil {

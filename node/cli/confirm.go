@@ -9,7 +9,8 @@ import (
 // confirm prompts the user and returns an error unless the answer is "yes".
 func (a *app) confirm(question string) error { return a.confirmWith("--yes", question) }
 
-// confirmWith is like confirm, but its error names flag as the way to skip the prompt.
+// confirmWith prompts the user and returns an error unless the answer is "yes". The error names the given
+// flag as the way to skip the prompt.
 func (a *app) confirmWith(flag, question string) error {
 	a.messagef("%s [yes/no] ", question)
 	answer := ""

@@ -24,7 +24,7 @@ import (
 // root is the module's root directory, relative to this package.
 const root = "../.."
 
-// page is a page of the manual: README.md or a file in docs.
+// page is a page of the manual: README.md, CONTRIBUTING.md or a Markdown file in docs.
 type page struct {
 	path   string // relative to root
 	text   string
@@ -160,8 +160,8 @@ func parserOf(t *testing.T) *kong.Kong {
 	return parser
 }
 
-// checkCall returns an error if a command line has an unknown command or flag. If complete is true and the
-// line has no "…" or --help, it must also parse without error.
+// checkCall returns an error if a command line has an unknown command or flag. If complete is true, the
+// whole line must also parse, unless it contains "…" or --help.
 func checkCall(t *testing.T, call string, complete bool) error {
 	args := shellWords(call)[1:]
 	if slices.Contains(args, "…") || slices.Contains(args, "--help") {
@@ -283,8 +283,8 @@ func TestPagesCommandsCanFail(t *testing.T) {
 	}
 }
 
-// Every relative link in the manual points to an existing file and heading. A Go file named after a link
-// must exist in the linked directory.
+// Every relative link in the manual points to an existing file and heading. A Go file name in a code span
+// must exist in the directory of the preceding link.
 func TestPagesLinks(t *testing.T) {
 	links := 0
 	for _, p := range pages(t) {

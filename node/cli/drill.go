@@ -99,14 +99,14 @@ func (c *drillCmd) trigger(ctx context.Context, a *app, client *api.Client, befo
 	}
 	_, err := client.Drill(ctx, c.Timeout)
 	if _, answered := errors.AsType[*api.Error](err); !answered && before.Node == before.Primary {
-		return nil // the request went to the primary itself, which died without responding
+		return nil // The request went to the primary itself, so no response is expected: it was killed.
 	}
 	return err
 }
 
-// watchers returns clients for the nodes that can report the outcome of the drill: the node that local
-// connects to, and the other live non-primary nodes reachable from this host. It never includes the node to
-// be killed.
+// watchers returns clients for the nodes that can report the outcome of the drill. These are the node that
+// the client local connects to, unless it is to be killed, and the other live, reachable nodes except the
+// primary.
 func (c *drillCmd) watchers(ctx context.Context, local *api.Client, st api.Status) (all []*api.Client) {
 	if !c.Kill || st.Node != st.Primary {
 		all = append(all, local)
@@ -124,8 +124,9 @@ func (c *drillCmd) watchers(ctx context.Context, local *api.Client, st api.Statu
 	return all
 }
 
-// awaitFailover waits until a primary with an epoch later than epoch accepts writes, then briefly for its
-// first commit, and returns the record of that failover.
+// awaitFailover waits until a primary of a later epoch than the given one accepts writes, and returns the
+// record of that failover. It waits up to firstCommitTimeout more for the record to include the first
+// commit.
 func awaitFailover(ctx context.Context, watchers []*api.Client, epoch uint64) (api.Failover, error) {
 	var (
 		found  api.Failover

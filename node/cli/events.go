@@ -60,9 +60,11 @@ func (c *eventsCmd) Run(a *app) error {
 	})
 }
 
-// followStream calls stream until the command is interrupted, and calls it again whenever the node or the
-// connection ends the stream. stream must call received for every event. followStream gives up with an
-// error if the first connection fails, the node rejects a request, or the output cannot be written.
+// followStream runs the stream function until the command is interrupted, and restarts it whenever the
+// connection ends. The stream function must call received for every event.
+//
+// followStream returns an error if the node rejects a request or the output cannot be written. It also does
+// so if the first connection fails, other than with io.EOF, before any event has arrived.
 func (a *app) followStream(f *localFlags, what string, stream func(received func()) error) error {
 	lost, receivedAny := false, false
 	for first := true; ; first = false {
@@ -88,7 +90,8 @@ func (c *eventsCmd) print(w io.Writer, e events.Event) error {
 	return printEvent(w, c.JSON, e, describeEvent(e))
 }
 
-// printEvent prints one line: event as JSON if asJSON is set, and otherwise text, unless text is empty.
+// printEvent prints an event on one line, as JSON if asJSON is set and as the given text otherwise. In text
+// mode, an empty text prints nothing.
 func printEvent(w io.Writer, asJSON bool, event any, text string) (err error) {
 	if asJSON {
 		err = json.NewEncoder(w).Encode(event)

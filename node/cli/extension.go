@@ -24,7 +24,7 @@ func (c *extensionCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	// the default name identifies the content, so an existing file is reused
+	// The default file name identifies the content, so without -o an existing file is reused.
 	if _, err := os.Stat(path); err != nil || c.Output != "" {
 		built, err := native.Load(a.ctx)
 		if err != nil {
@@ -40,8 +40,8 @@ func (c *extensionCmd) Run(a *app) error {
 	return c.showLine(a, map[string]string{"path": path}, path)
 }
 
-// path returns the absolute output path. Without -o it is in the user's cache directory, where path creates
-// a subdirectory if needed.
+// path returns the absolute output path. Without -o, the file goes into the directory "lsnode" in the
+// user's cache directory, which is created if needed.
 func (c *extensionCmd) path() (string, error) {
 	if c.Output != "" {
 		return filepath.Abs(c.Output)

@@ -7,8 +7,10 @@ import (
 )
 
 // cancelOnHangup makes SIGHUP cancel a.ctx, as SIGTERM does, so that a command stops gracefully when its
-// terminal closes. Calling end removes the handler. It does nothing if SIGHUP is ignored (nohup), or for
-// "run" and "join", which reload on SIGHUP; see reloadOnHangup.
+// terminal closes. The returned function removes the handler.
+//
+// No handler is installed if SIGHUP is ignored (nohup), or for "run" and "join", which reload their
+// configuration on SIGHUP.
 func (a *app) cancelOnHangup(command string) (end func()) {
 	if command == "run" || command == "join" || signal.Ignored(syscall.SIGHUP) {
 		return func() {}

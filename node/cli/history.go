@@ -98,8 +98,8 @@ var causes = map[string]string{
 	"lost":       "nothing was heard of the former primary any more",
 }
 
-// writeFailover writes the details of one change of primary, including each step with the time elapsed
-// since the first.
+// writeFailover writes the details of one change of primary. Each step is shown with the time elapsed since
+// the first step.
 func writeFailover(b *strings.Builder, f api.Failover) {
 	fmt.Fprintf(b, "epoch %d: %s", f.Epoch, printable(f.Primary))
 	if f.Was != "" && f.Was != f.Primary {

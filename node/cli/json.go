@@ -22,7 +22,7 @@ func (f jsonFlag) show(a *app, result any, printText func() error) error {
 	return a.printJSON(result)
 }
 
-// showLine is like show, but the text form is one line on standard output.
+// showLine prints result as JSON if --json is set, and otherwise prints line. Both go to standard output.
 func (f jsonFlag) showLine(a *app, result any, line string) error {
 	return f.show(a, result, func() error {
 		_, err := fmt.Fprintln(a.out, line)
@@ -30,7 +30,8 @@ func (f jsonFlag) showLine(a *app, result any, line string) error {
 	})
 }
 
-// showMessage is like show, but the text form is a message on standard error; see [app.messagef].
+// showMessage prints result as JSON if --json is set, and otherwise prints the formatted message to
+// standard error.
 func (f jsonFlag) showMessage(a *app, result any, format string, values ...any) error {
 	if !f.JSON {
 		a.messagef(format, values...)

@@ -50,7 +50,8 @@ func (f *localFlags) readClient() (*api.Client, error) {
 	return c, err
 }
 
-// setToken passes the token of --token or --token-file to a client.
+// setToken gives c the token from --token or --token-file. If the token file is a regular file, c also gets
+// its path, to read it again later.
 func (f *localFlags) setToken(c *api.Client) (err error) {
 	c.Token, err = resolveToken(f.Token, f.TokenFile)
 	if st, statErr := os.Stat(f.TokenFile); statErr == nil && st.Mode().IsRegular() { // a pipe can be read only once
@@ -89,8 +90,8 @@ func firstToken(path string) (string, error) {
 	return tokens[0], nil
 }
 
-// client returns a client for the node of --data-dir. It falls back to --http if no address is recorded
-// there, and to the default address if neither flag is set. It does not apply the token flags.
+// client returns a client for the node whose address is recorded in --data-dir. Without such an address it
+// uses --http, and if neither flag is set, 127.0.0.1:7480. It ignores the token flags.
 func (f *localFlags) client() (*api.Client, error) {
 	if f.DataDir != "" {
 		c, err := api.LocalClient(f.DataDir)
@@ -121,9 +122,9 @@ func (f *localFlags) clientAt(address string) (*api.Client, error) {
 	return c, err
 }
 
-// connectPeer returns a client for cluster member n, at the HTTP address that another node reported, and
-// n's status. It fails if a different node responds. It never sends the cluster token, because the address
-// may be a loopback address that belongs to an unrelated process on this host.
+// connectPeer connects to cluster member n at the HTTP address that another node reported, and returns a
+// client and n's status. It fails if a different node responds. It never sends the cluster token, because
+// the address may be a loopback address that belongs to an unrelated process on this host.
 func (f *localFlags) connectPeer(ctx context.Context, cluster string, n api.Node) (*api.Client, api.Status, error) {
 	c, err := f.clientAt(n.HTTP)
 	if err == nil && f.HTTPTokenFile != "" {
@@ -139,8 +140,8 @@ func (f *localFlags) connectPeer(ctx context.Context, cluster string, n api.Node
 	return c, st, err
 }
 
-// request calls do with a deadline of timeout plus responseGrace. It adds advice to common connection,
-// authentication and TLS errors.
+// request runs the callback with a deadline of timeout plus responseGrace. It adds advice to common
+// connection, authentication and TLS errors.
 func (a *app) request(f *localFlags, timeout time.Duration, do func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(a.ctx, timeout+responseGrace)
 	defer cancel()
@@ -156,7 +157,7 @@ func (a *app) request(f *localFlags, timeout time.Duration, do func(ctx context.
 	return withTLSAdvice(err)
 }
 
-// requestValue is like [app.request] for a request that returns a value.
+// requestValue runs a request that returns a value, with the deadline and error advice of [app.request].
 func requestValue[T any](a *app, f *localFlags, timeout time.Duration,
 	do func(context.Context) (T, error)) (answer T, err error) {
 	err = a.request(f, timeout, func(ctx context.Context) (err error) {
@@ -166,7 +167,8 @@ func requestValue[T any](a *app, f *localFlags, timeout time.Duration,
 	return answer, err
 }
 
-// adminRequest is like [app.request], but passes do a client from [localFlags.adminClient].
+// adminRequest runs the callback with a client that has an admin or cluster token, and with the deadline
+// and error advice of [app.request].
 func (a *app) adminRequest(f *localFlags, timeout time.Duration, do func(context.Context, *api.Client) error) error {
 	client, err := f.adminClient()
 	if err != nil {
@@ -191,7 +193,8 @@ func (f *localFlags) unauthorizedHint() string {
 	return "the token is another cluster's"
 }
 
-// withTLSAdvice appends advice to a TLS error, and returns other errors unchanged.
+// withTLSAdvice appends advice to three common TLS errors: an unknown authority, a server without TLS, and
+// an alert from the server. It returns other errors unchanged.
 func withTLSAdvice(err error) error {
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		return fmt.Errorf("%w: give the authority that has signed it with --http-ca", err)

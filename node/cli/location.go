@@ -37,8 +37,8 @@ func (p *archiveLocation) plan(ctx context.Context, target restore.Target) (*res
 	return &restore.Point{Store: p.store, Plan: plan}, err
 }
 
-// resolveLocation determines what the URL raw refers to. It tries, in order, a database named by the last
-// path element, a Litestream replica, and an entire archive.
+// resolveLocation determines what a URL refers to. It tries, in order, a database named by the last path
+// element, a Litestream replica, and an entire archive.
 func resolveLocation(ctx context.Context, raw string, options open.Options) (*archiveLocation, error) {
 	at, err := open.Parse(raw)
 	if err != nil {

@@ -19,8 +19,8 @@ const (
 )
 
 // throttleHandler is a [slog.Handler] that suppresses identical records, so that an operation that fails
-// every two seconds does not flood the log. The next record that passes has the number suppressed in its
-// "repeated" attribute. Debug records are never suppressed.
+// every two seconds does not flood the log. When the record is next logged, its "repeated" attribute holds
+// the number of suppressed repetitions. Debug records are never suppressed.
 type throttleHandler struct {
 	slog.Handler
 	keyPrefix string // the handler's attributes and groups, part of each record's key
@@ -35,8 +35,8 @@ type throttleState struct {
 
 // repeatState tracks the repetitions of one record.
 type repeatState struct {
-	count int           // occurrences since the current suppression period began, or in total before the first
-	until time.Time     // end of the suppression period; zero before the first
+	count int           // Occurrences since suppression last began; until then, all occurrences.
+	until time.Time     // End of the suppression period; zero if the record was never suppressed.
 	next  time.Duration // length of the next suppression period
 	last  time.Time
 }
@@ -93,8 +93,8 @@ func attrKey(a slog.Attr) string {
 	return " " + a.Key + "=" + a.Value.String()
 }
 
-// allow reports whether the record with key line should be logged, and how many repetitions were suppressed
-// since it was last logged.
+// allow reports whether a record should be logged, and how many repetitions were suppressed since it was
+// last logged. line is the key that identifies the record.
 func (s *throttleState) allow(line string, now time.Time) (suppressed int, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// unknownCommandError matches kong's error for an unknown command, if kong made no suggestion, and captures
-// the command.
+// unknownCommandError matches kong's error for an unknown command and captures the command. It does not
+// match if the error already has a suggestion.
 var unknownCommandError = regexp.MustCompile(`^unexpected argument (\S+)$`)
 
 // suggest appends the most similar command to an unknown-command error for which kong made no suggestion.
@@ -40,8 +40,8 @@ func didYouMean(word string, known []string) string {
 	return ""
 }
 
-// nearest returns the known word with the smallest edit distance to word, or "" if every distance exceeds a
-// third of word's length, rounded up.
+// nearest returns the known word with the smallest edit distance to word, ignoring case, hyphens and
+// underscores. It returns "" if every distance exceeds a third of word's length, rounded up.
 func nearest(word string, known []string) string {
 	best, bestDistance := "", (len(word)+2)/3+1
 	for _, k := range known {

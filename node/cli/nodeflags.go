@@ -120,10 +120,10 @@ func (f *nodeFlags) config(a *app) (node.Config, error) {
 		Logger: a.logger(), Version: a.version(),
 	}
 	if cfg.AuditInterval = f.AuditInterval; cfg.AuditInterval <= 0 {
-		cfg.AuditInterval = -1 // disabled; in node.Config, zero selects the default
+		cfg.AuditInterval = -1 // -1 disables audits; zero would select the default.
 	}
 	if f.ArchiveTestInterval <= 0 {
-		cfg.ArchivePolicy.Test = -1 // disabled; zero would select the default
+		cfg.ArchivePolicy.Test = -1 // -1 disables test restores; zero would select the default.
 	}
 	if urls := nonEmptyURLs(f.Archive); len(urls) > 0 {
 		cfg.Archive, cfg.ArchiveAlso = urls[0], append(cfg.ArchiveAlso, urls[1:]...)
@@ -155,7 +155,7 @@ func (f *nodeFlags) configureProxies(cfg *node.Config) error {
 		Hold: f.ProxyHold, Sync: f.ProxySync}
 	for _, d := range []*time.Duration{&cfg.ProxyRules.Wait, &cfg.ProxyRules.Hold} {
 		if *d <= 0 {
-			*d = -1 // no wait; in proxy.Rules, zero selects the default
+			*d = -1 // -1 disables waiting; zero would select the default.
 		}
 	}
 	return nil
@@ -172,7 +172,7 @@ func (a *app) run(configure func(*app) (node.Config, error), model *kong.Applica
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
-	named, err := cfg.WithDefaults() // for the node's name in the messages below
+	named, err := cfg.WithDefaults() // Only needed for the node's default name in the messages below.
 	if err != nil {
 		return err
 	}
@@ -191,8 +191,8 @@ func (a *app) run(configure func(*app) (node.Config, error), model *kong.Applica
 	return nil
 }
 
-// secretWarnings returns a warning for each secret on the command line, where every user of the host can
-// read it.
+// secretWarnings returns a warning for each cluster token, sink secret or NATS password on the command
+// line, where every user of the host can read it.
 func (a *app) secretWarnings() (warnings []string) {
 	for i, arg := range a.args {
 		next := ""

@@ -130,7 +130,8 @@ func (o *onceRun) attempt(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// once the command runs, signals go to it and must not close the connection
+	// Once the command runs, signals are forwarded to it. They also cancel ctx, which must then not close the
+	// connection to the node.
 	requestCtx, hangUp := context.WithCancel(context.WithoutCancel(ctx))
 	defer hangUp()
 	stop := context.AfterFunc(ctx, hangUp)
@@ -218,8 +219,8 @@ func (o *onceRun) rollbackHint(step api.OnceStep) string {
 func (o *onceRun) start(client *api.Client, attempt uint64, hangUp func()) (*command, error) {
 	r, err := startCommand(o.cmd.Command, o.app)
 	if err != nil {
-		// Report status 127, as a shell does. Another host is unlikely to do better, because all hosts run the same
-		// release.
+		// Report status 127, as a shell does for a command that it cannot find. Another host is unlikely to do
+		// better, because all hosts run the same release.
 		_, ended := client.EndOnce(context.WithoutCancel(o.app.ctx), api.OnceEnd{ID: o.req.ID, Attempt: attempt, Status: 127},
 			onceEndTimeout)
 		return nil, errors.Join(err, ended)

@@ -42,7 +42,7 @@ func startCommand(argv []string, a *app) (*command, error) {
 	signal.Notify(c.signals, forwardedSignals...)
 	started := make(chan error)
 	go func() { // ends when the child exits
-		runtime.LockOSThread() // Pdeathsig fires when the thread that started the child exits, so keep it alive
+		runtime.LockOSThread() // Pdeathsig fires when the thread that started the child exits, so keep this thread alive.
 		defer runtime.UnlockOSThread()
 		err := c.cmd.Start()
 		started <- err
@@ -65,7 +65,7 @@ func (c *command) wait() {
 	for {
 		select {
 		case s := <-c.signals:
-			// in a shared process group, the terminal sends these two to the child directly
+			// If the child shares our process group, the terminal already sends it SIGINT and SIGQUIT.
 			if c.ownGroup || s != syscall.SIGINT && s != syscall.SIGQUIT {
 				c.signal(s.(syscall.Signal))
 			}

@@ -40,7 +40,7 @@ func (f *quarantineFlags) open() (node.Quarantine, error) {
 	return node.QuarantineOf(f.DataDir), nil
 }
 
-// find opens the quarantine and finds an entry in it.
+// find opens the quarantine and returns the entry with the given ID or ID prefix.
 func (f *quarantineFlags) find(id string) (node.Quarantine, node.Kept, error) {
 	q, err := f.open()
 	if err != nil {
@@ -92,7 +92,8 @@ func txidOf(position string) string {
 	return strconv.FormatUint(uint64(pos.TXID), 10)
 }
 
-// describeCommits formats the number of commits in an entry, and how many of them were never captured.
+// describeCommits formats the number of commits in a quarantine entry, and how many of them never reached
+// the node's transaction log.
 func describeCommits(e node.Kept) string {
 	text := strconv.FormatUint(e.Commits(), 10)
 	if !e.Exact {
@@ -199,12 +200,12 @@ type quarantineDiff struct {
 // tableDiff counts the rows of a table that differ.
 type tableDiff struct {
 	Table   string `json:"table"`
-	Kept    int64  `json:"kept"` // rows that only the entry has
-	Now     int64  `json:"now"`  // rows that only the database has
+	Kept    int64  `json:"kept"` // Rows that only the quarantine entry has.
+	Now     int64  `json:"now"`  // Rows that only the current database has.
 	Changed int64  `json:"changed"`
 	LeftOut int64  `json:"left_out"` // differing rows that are omitted from the SQL
-	// Conflicts counts the rows that the SQL only mentions in comments, because either version may be the right
-	// one.
+	// Conflicts counts the rows for which either the quarantined or the current version may be right. The SQL
+	// mentions these rows only in comments.
 	Conflicts int64 `json:"conflicts"`
 }
 

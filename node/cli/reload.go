@@ -11,11 +11,12 @@ import (
 	"github.com/lsnode/lsnode/node"
 )
 
-// reloadOnHangup rereads the configuration on each SIGHUP and sends it on configs. The command line and
-// environment stay the same, but files are read again. An invalid configuration is logged and ignored. If
-// the SIGHUP comes from the node's terminal closing, it calls stopNode instead.
+// reloadOnHangup starts a goroutine that rereads the configuration on each SIGHUP and sends it on configs.
+// The command line and environment stay the same, but files are read again. An invalid configuration is
+// logged and ignored. If the SIGHUP means that the node's terminal has closed, the goroutine calls stopNode
+// instead.
 //
-// Calling end stops the goroutine and waits for it to exit.
+// The returned function stops the goroutine and waits for it to exit.
 func (a *app) reloadOnHangup(ctx context.Context, cfg node.Config, stopNode func()) (configs <-chan node.Config, end func()) {
 	hadTerminal := isTerminal(a.err)
 	log := cfg.Logger

@@ -40,7 +40,7 @@ type service struct {
 	fresh       bool                 // setup has never run on this host
 	member      bool                 // the node already belongs to a cluster
 	token       string               // token of the cluster that the node is in or will join; empty if none
-	givenToken  string               // token passed to this invocation; empty if none
+	givenToken  string               // Cluster token passed to this run of "lsnode setup"; empty if none.
 }
 
 // openService reads the service's current configuration, environment, user and token.
@@ -59,7 +59,7 @@ func (a *app) openService() (*service, error) {
 	errs = append(errs, err)
 	from := serviceToken
 	if s.member = cluster != ""; s.member {
-		from = filepath.Join(serviceData, api.TokenFile) // this file is current even after a token rotation
+		from = filepath.Join(serviceData, api.TokenFile) // The node updates this file when the token is rotated.
 	}
 	s.token = strings.TrimSpace(read(from))
 	parser, err := a.parser(new(cli))
@@ -73,7 +73,7 @@ func (a *app) openService() (*service, error) {
 }
 
 // apply merges the given settings into the configuration, validates it, and installs the service's files.
-// It returns the keys of the changed settings or, if there are none, the changed files.
+// It returns the keys of the changed settings or, if no setting changed, the changed files.
 func (s *service) apply(given []systemd.Setting, user string) (changed []string, err error) {
 	switch {
 	case s.givenToken != "" && s.member && s.givenToken != s.token:
@@ -126,9 +126,9 @@ func (s *service) apply(given []systemd.Setting, user string) (changed []string,
 	return changed, err
 }
 
-// changedSettings returns the given settings that differ from the configuration. On a cluster member it
-// ignores peers and bootstrap-expect, which only matter for joining, and adds databases to the existing
-// list.
+// changedSettings returns the given settings that differ from the configuration. If the node is already a
+// cluster member, peers and bootstrap-expect are ignored, because they only matter for joining. Given
+// databases then extend the existing list instead of replacing it.
 func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Setting, err error) {
 	for _, one := range given {
 		have := s.values[one.Key].values
@@ -147,8 +147,8 @@ func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Settin
 	return all, nil
 }
 
-// replicatedDatabases returns the db values of a member's configuration. If setup has never run, the file
-// may be the packaged default, so only databases with state in the data directory count.
+// replicatedDatabases returns the "db" values of the configuration file. If setup has never run, the file
+// may be the packaged default, so databases without state in the data directory are omitted.
 func (s *service) replicatedDatabases() []string {
 	return slices.DeleteFunc(slices.Clone(s.values["db"].values), func(text string) bool {
 		db, err := node.ParseDatabase(text)
@@ -160,8 +160,9 @@ func (s *service) replicatedDatabases() []string {
 	})
 }
 
-// mergeDatabases returns have, followed by the databases of want that it lacks. It fails if a name would
-// get a different path. It never drops a database: that deliberately requires "lsnode unregister".
+// mergeDatabases returns the existing databases (have) followed by the requested ones (want) that are new.
+// It fails if a name would get a different path. It never drops a database: that deliberately requires
+// "lsnode unregister".
 func mergeDatabases(have, want []string) ([]string, error) {
 	all, paths := slices.Clone(have), map[string]string{}
 	for _, text := range have {
@@ -190,7 +191,8 @@ func mergeDatabases(have, want []string) ([]string, error) {
 // check validates the new configuration, including that its proxy ports are free, before the running node
 // is stopped.
 func (s *service) check(next, token systemd.File) (c checkedFile, err error) {
-	if err := token.Write(); err != nil { // the configuration refers to this file, and a running node does not read it
+	// Validation needs the token file. Writing it now is safe, because a running node does not read it.
+	if err := token.Write(); err != nil {
 		return c, err
 	}
 	next.Path += ".new"

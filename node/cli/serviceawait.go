@@ -20,7 +20,7 @@ import (
 const (
 	serviceTimeout      = 90 * time.Second
 	servicePollInterval = 500 * time.Millisecond
-	archiveTimeout      = 20 * time.Second // per database
+	archiveTimeout      = 20 * time.Second // Limit for archiving one database.
 )
 
 // await waits until the node serves its databases, the archive has them, and the application that the node
@@ -53,8 +53,8 @@ func (s *service) await() error {
 	}
 }
 
-// checkService performs the checks of [service.await] once. It returns a summary, or an error for the first
-// check that fails.
+// checkService checks once that the node is ready, its databases are archived, and the application that it
+// runs accepts connections. It returns a summary, or an error for the first check that fails.
 func checkService(ctx context.Context, cfg node.Config) (summary string, err error) {
 	client, err := api.LocalClient(cfg.DataDir)
 	if err != nil {
@@ -87,9 +87,11 @@ func checkService(ctx context.Context, cfg node.Config) (summary string, err err
 }
 
 // checkArchived waits until each replicated database is archived, except those in unmade, which do not
-// exist yet. It does nothing on a follower, because only the primary knows the archive's state. It requests
-// a sync rather than trusting the status, which may come from the previous primary and describe a different
-// archive.
+// exist yet. It does nothing without an archive or on a follower, because only the primary knows the
+// archive's state.
+//
+// It requests a sync instead of trusting the status, which may come from the previous primary and describe
+// a different archive.
 func checkArchived(ctx context.Context, client *api.Client, st api.Status, unmade []string) error {
 	if st.Archive.State == api.ArchiveOff || st.Role != api.RolePrimary {
 		return nil

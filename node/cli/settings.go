@@ -23,13 +23,13 @@ const maxConfigFile = 1 << 20
 // settings is a [kong.Resolver] that supplies the flags missing from the command line, first from the
 // environment and then from the configuration file.
 type settings struct {
-	environ  []string // "KEY=value"
+	environ  []string // The environment, as "KEY=value" entries.
 	fileOnly bool     // use environ only to expand ${NAME} in the file, not to set flags
 	path     string   // path of the configuration file; empty if there is none
 	file     map[string]fileValue
 }
 
-// fileValue is the value of one key of the file.
+// fileValue is the value of one key in the configuration file.
 type fileValue struct {
 	line   int
 	values []string // exactly one element unless list is true
@@ -55,7 +55,7 @@ func (s *settings) env(name string) string {
 }
 
 // load reads the file named by --config or LSNODE_CONFIG, if any. It rejects keys that are not a flag of
-// any command.
+// any command, except in a client-only build.
 func (s *settings) load(args []string, model *kong.Application) error {
 	s.path = cmp.Or(configPath(args), s.env(envName("config")))
 	if s.path == "" {
@@ -106,8 +106,8 @@ func flagNames(model *kong.Application) []string {
 	return slices.Compact(names)
 }
 
-// parseFile parses a YAML mapping from keys to scalars or lists of scalars, and expands ${NAME} from
-// environ in the values. Errors include the path and the line number.
+// parseFile parses a YAML mapping from keys to scalars or lists of scalars, and expands ${NAME} in the
+// values from environ. An error about a key or value includes the path and the line number.
 func parseFile(path string, body []byte, known, environ []string) (map[string]fileValue, error) {
 	if !systemd.HasSettings(string(body)) {
 		return nil, nil
@@ -191,7 +191,7 @@ func (s *settings) Resolve(_ *kong.Context, _ *kong.Path, flag *kong.Flag) (any,
 	switch {
 	case !ok:
 		return nil, nil
-	case !text: // kong splits other lists at commas, as on the command line
+	case !text: // For a list of non-strings, kong splits the value at commas, as on the command line.
 		return strings.Join(v.values, ","), nil
 	case list:
 		return toAnySlice(v.values), nil
@@ -225,7 +225,7 @@ func toAnySlice(values []string) []any {
 }
 
 // misspelledVariables returns a warning for each LSNODE_ variable that resembles a setting but is not one.
-// It is not an error, because other software, such as Kubernetes, also sets variables with this prefix.
+// Such variables are not errors, because other software, such as Kubernetes, also uses this prefix.
 func (s *settings) misspelledVariables(model *kong.Application) []string {
 	known := append(flagNames(model), "config")
 	var warnings []string

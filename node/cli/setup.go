@@ -64,7 +64,8 @@ func (c *setupCmd) explicitSettings(k *kong.Context) (all []systemd.Setting, err
 	has := func(key string) bool {
 		return slices.ContainsFunc(all, func(s systemd.Setting) bool { return s.Key == key })
 	}
-	own := []string{"help", "user", "port", "env", "await", "token", "token-file"} // Run handles these
+	// These flags are not written to the configuration file.
+	own := []string{"help", "user", "port", "env", "await", "token", "token-file"}
 	for _, p := range k.Path {
 		if p.Flag != nil && p.Flag.Name == "config" {
 			if p.Resolved {
@@ -121,8 +122,8 @@ func settingOf(flag *kong.Flag) systemd.Setting {
 	return s
 }
 
-// loadSecrets stores the token from the flags and the variables from --env in s. A nonempty LSNODE_TOKEN in
-// --env replaces the token, and is not added to the service's environment.
+// loadSecrets copies the token flags and the variables of the --env file into s. A nonempty LSNODE_TOKEN in
+// that file overrides the token flags. LSNODE_TOKEN is never added to the service's environment.
 func (c *setupCmd) loadSecrets(s *service) (err error) {
 	if s.givenToken, err = resolveToken(c.Token, c.TokenFile); err != nil || c.Env == "" {
 		return err

@@ -79,8 +79,8 @@ func (s *sqlSession) run(text string) error {
 	return nil
 }
 
-// close closes the stream, which rolls back any open transaction. If report is true, it returns an error
-// for a failed close or an open transaction; otherwise it returns nil.
+// close closes the stream, which rolls back any open transaction. If report is true, close returns an error
+// when the request fails or a transaction was still open. If report is false, it always returns nil.
 func (s *sqlSession) close(report bool) error {
 	open := hrana.ParseBaton(s.baton).Transaction
 	if s.baton != "" {

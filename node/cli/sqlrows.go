@@ -13,7 +13,8 @@ import (
 // maxCell is the number of characters at which table output truncates a value.
 const maxCell = 200
 
-// show prints a statement's rows or, if it has no result columns, the number of rows that it changed.
+// show prints a statement's rows. If the statement has no result columns, show prints the number of changed
+// rows, unless that is zero.
 func (s *sqlSession) show(r *hrana.StmtResult) error {
 	if len(r.Cols) == 0 {
 		if r.Affected > 0 {
@@ -28,7 +29,7 @@ func (s *sqlSession) show(r *hrana.StmtResult) error {
 	for i, col := range r.Cols {
 		names[i] = printable(col.Name)
 	}
-	t := newTable(false, names...) // no colors: user data could look like a state column
+	t := newTable(false, names...) // No colors: a result column named STATE, for example, would be colored like a status.
 	for _, row := range r.Rows {
 		cells := make([]string, len(row))
 		for i, v := range row {
@@ -43,7 +44,7 @@ func (s *sqlSession) show(r *hrana.StmtResult) error {
 	return t.print(s.app.out)
 }
 
-// formatCell formats v as a SQL literal, except that text is not quoted.
+// formatCell formats v for display: text without quotes, a blob as x'…', and a null as NULL.
 func formatCell(v hrana.Value) string {
 	native, err := v.Native()
 	switch native := native.(type) {

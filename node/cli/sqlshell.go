@@ -70,8 +70,8 @@ func (s *sqlSession) readLoop(line func() (string, error), prompt func(string)) 
 	}
 }
 
-// dotCommand translates a command such as .tables into SQL. It returns [io.EOF] for .quit and .exit, and
-// the help text as an error for anything unknown.
+// dotCommand translates a command such as .tables into SQL. It returns [io.EOF] for .quit and .exit. For
+// .help and unknown commands it returns the help text as an error.
 func dotCommand(line string) (sql string, err error) {
 	const objects = "SELECT %s FROM sqlite_schema WHERE name NOT LIKE 'sqlite\\_%%' ESCAPE '\\' AND %s ORDER BY name;"
 	words := strings.Fields(line)

@@ -19,8 +19,8 @@ func (s *sqlSession) fileToken() string {
 	return token
 }
 
-// awaitLine waits for the next line of input. If the token is rotated meanwhile, it continues the open transaction
-// with the new token, because the node would otherwise roll the transaction back.
+// awaitLine waits for the next line of input. If the token file changes meanwhile and a transaction is
+// open, awaitLine sends a request with the new token. Otherwise the node would roll the transaction back.
 func (s *sqlSession) awaitLine(line func() (string, error)) (string, error) {
 	if !hrana.ParseBaton(s.baton).Transaction {
 		return line()
@@ -32,7 +32,8 @@ func (s *sqlSession) awaitLine(line func() (string, error)) (string, error) {
 	polling.Go(func() {
 		for backoff.Sleep(ctx, tokenPollInterval) {
 			if s.fileToken() != s.token {
-				_, _ = s.send(hrana.Request{Type: "get_autocommit"}) // the next statement reports a lost transaction
+				// If this fails, the next statement reports the lost transaction.
+				_, _ = s.send(hrana.Request{Type: "get_autocommit"})
 			}
 		}
 	})

@@ -39,7 +39,7 @@ func (p palette) paint(color, text string) string {
 func (p palette) state(word string) string { return p.paint(colorOf(word), word) }
 
 // colorOf returns the color of a role, state or result: green for healthy, yellow for transitional or
-// uncertain, and red if an operator must act.
+// uncertain, and red if an operator must act. It returns "" for any other word.
 func colorOf(word string) string {
 	// strip the percentage, as in "seeding 49%"
 	if state, _, ok := strings.Cut(word, " "); ok && strings.HasSuffix(word, "%") {
@@ -113,8 +113,8 @@ func (t *table) writeRow(b *strings.Builder, cells []string, widths []int, color
 	b.WriteByte('\n')
 }
 
-// cellColor returns the color of a cell. Only state columns are colored, so that a node named "primary" is
-// not.
+// cellColor returns the color of a cell, or "". Only the columns ROLE, STATE, RESULT and ALIVE are colored,
+// so a node named "primary" stays plain.
 func (t *table) cellColor(column int, cell string) string {
 	if column >= len(t.header) {
 		return ""

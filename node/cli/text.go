@@ -14,7 +14,7 @@ func (a *app) messagef(format string, values ...any) {
 	fmt.Fprint(a.err, printableLines(fmt.Sprintf(format, values...)))
 }
 
-// printableLines is like printable, but preserves newlines.
+// printableLines replaces non-printable characters in text, but preserves newlines.
 func printableLines(text string) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {

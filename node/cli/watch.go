@@ -45,8 +45,8 @@ func (i *interval) Decode(ctx *kong.DecodeContext) error {
 	return nil
 }
 
-// watch polls get and shows each status on v until the command is interrupted. It returns an error if the
-// first call of get fails. Later failures are shown and retried.
+// watch calls get at the given interval and shows each status on v, until the command is interrupted. It
+// returns an error if the first call fails or v cannot write. Later failures of get are shown and retried.
 func (a *app) watch(every time.Duration, v view, get func() (api.Status, error)) (err error) {
 	defer func() { err = errors.Join(err, v.finish()) }()
 	for reached := false; ; {
@@ -93,7 +93,7 @@ func (c *statusCmd) newView(a *app) view {
 type appendView struct {
 	w, err         io.Writer
 	json           bool
-	last           []byte // JSON of the last status printed, after withoutClocks
+	last           []byte // JSON of the last status printed, with its time-dependent fields zeroed.
 	outageReported bool   // the current outage has already been reported
 }
 
@@ -134,7 +134,8 @@ func (v *appendView) showUnreachable(cause error) error {
 
 func (v *appendView) finish() error { return nil }
 
-// withoutClocks returns st with the fields zeroed that change merely because time passes.
+// withoutClocks returns a copy of st without replication lag and backlog age, which change merely because
+// time passes.
 func withoutClocks(st api.Status) api.Status {
 	st.Databases = slices.Clone(st.Databases)
 	for i := range st.Databases {
@@ -157,8 +158,8 @@ func withoutBacklogAge(databases []api.ArchiveDatabase) []api.ArchiveDatabase {
 	return databases
 }
 
-// screenView redraws a terminal in place, without flicker. Long lines are clipped at the right edge, and
-// lines that do not fit below are replaced by their count.
+// screenView redraws a terminal in place, without flicker. Long lines are clipped at the right edge. Lines
+// beyond the bottom of the screen are replaced by "… N more lines".
 type screenView struct {
 	w       io.Writer
 	palette palette
