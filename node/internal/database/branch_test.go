@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// The state before a quarantine entry's commits, captured or not, can be reconstructed from the log's page
-// images, or else from the cluster's database.
+// BranchPoint reconstructs the database as it was before the quarantined commits, whether or not they were
+// captured. It uses the page images in the log, or else the cluster's current database.
 func TestBranchPointIsKept(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

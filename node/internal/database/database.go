@@ -16,8 +16,8 @@ import (
 // Only one role drives it at a time, but the pull server may take snapshots concurrently.
 type Database struct {
 	*dbfile.Database
-	Syncs      batch.Group[api.Synced] // batches requests to sync to a quorum
-	RollbackMu sync.Mutex              // held during a rollback
+	Syncs      batch.Group[api.Synced] // Batches concurrent requests to wait until a quorum has the commits on disk.
+	RollbackMu sync.Mutex              // Held while an operator rolls the database back to an earlier state.
 	InDirtySet atomic.Bool             // set while the database is on the node's list of changed databases
 	reported   time.Time               // when repair progress was last logged; used only by the current role
 }

@@ -23,8 +23,9 @@ func displaced(err error) bool {
 	return errors.Is(err, capture.ErrReplaced) || errors.Is(err, capture.ErrRewritten)
 }
 
-// handleDisplaced carries out the decision of [reconcile.DecidePrimary] after capture has stopped on a
-// replaced or modified file. It returns nil if capture can continue.
+// handleDisplaced reacts to a database file that was replaced or modified outside SQLite, after capture has
+// stopped with the error reason. [reconcile.DecidePrimary] chooses the reaction. handleDisplaced returns
+// nil if capture can continue.
 func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reason error) error {
 	d := r.Database
 	wrong, rewritten := errors.AsType[*capture.Rewritten](reason)
@@ -34,7 +35,7 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 		return c.Ignore(ctx, wrong.Pages)
 	case reconcile.HandOver:
 		return r.handOver(ctx, c, wrong)
-	case reconcile.Capture: // the returned error makes Run reopen the file
+	case reconcile.Capture: // Keep this node as primary. The returned error makes Run reopen the file.
 		if rewritten {
 			d.MarkOverwritten(ctx)
 			return reason
@@ -46,7 +47,7 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 		d.RemoveStaleWAL()
 		return errors.Join(reason, d.AwaitReplacement(ctx))
 	}
-	if rewritten { // new commits may depend on the externally written pages
+	if rewritten { // Do not hand over: new commits may depend on the pages that were written outside SQLite.
 		d.MarkOverwritten(ctx)
 		return r.refuse(reason)
 	}
@@ -63,8 +64,8 @@ var errWALLost = errors.New("the -wal or -shm file was removed or damaged: appli
 // lostWALWait limits how long drainLostWAL waits for a write transaction.
 const lostWALWait = 2 * time.Second
 
-// drainLostWAL logs the commits that are still readable in a lost WAL, and stops further ones. If that fails, they are
-// quarantined later.
+// drainLostWAL logs the commits that are still readable in a WAL that was removed or damaged, and then
+// fences the database. If it fails, those commits are quarantined later.
 func (r *Primary) drainLostWAL(ctx context.Context, c *capture.Capture) {
 	d := r.Database
 	d.Progress.SetState(api.StateRefused, errWALLost)
@@ -94,8 +95,8 @@ func (r *Primary) refuse(reason error) error {
 }
 
 // handOver switches over to another node so that damaged pages in this node's file can be repaired. If no
-// node can take over, the term still ends if the local log has those pages; otherwise this node remains
-// primary.
+// node can take over but the local log has those pages, the term ends anyway. If neither is the case,
+// handOver returns nil and this node remains primary.
 func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *capture.Rewritten) error {
 	d := r.Database
 	if err := c.Ignore(ctx, wrong.Pages); err != nil { // skip the damaged pages so that capture of the others continues

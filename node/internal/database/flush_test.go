@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// If an application re-creates the primary's file, its commits are not captured. Flush must fail, also
-// while the primary is still looking for a successor.
+// If an application re-creates the primary's file, commits to the new file are not captured. Flush must
+// then fail, both immediately and while the primary is trying to switch over.
 func TestFlushOfAReplacedFile(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
@@ -48,8 +48,9 @@ func TestFlushOfAReplacedFile(t *testing.T) {
 	dbtest.Must(t, ended())
 }
 
-// The WAL is removed and a backup is copied over the file while an application keeps using both. Its later
-// commits must not be logged, even by a switchover, and the term must end without waiting for a successor.
+// An operator removes the WAL and copies a backup over the database file, while an application still has
+// both open. The application's later commits must not be logged, even by a switchover. The term must end
+// without waiting for a successor.
 func TestBackupUnderAnApplicationWithoutItsWAL(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)

@@ -31,7 +31,8 @@ var errAnnounced = errors.New("a transaction is to be pulled")
 // transactions pulled later.
 const inboxSize = 256
 
-// Upstream describes the primary of one term. All databases on a follower share it.
+// Upstream describes the primary that a follower replicates from during one term. All databases on the
+// follower share it.
 type Upstream struct {
 	Epoch walstream.Epoch
 	Line  state.Line
@@ -55,7 +56,7 @@ type Upstream struct {
 	// Pulls limits concurrent pulls, so that databases share connections. If it is nil, there is no limit.
 	Pulls dbfile.Limiter
 
-	clients sync.Map // node ID to *pull.Client
+	clients sync.Map // Maps a node ID to its *pull.Client.
 }
 
 // arrival is a live message and the time at which it was received.
@@ -71,9 +72,10 @@ type Follower struct {
 	Upstream        *Upstream
 	inbox           chan arrival
 	missed          chan struct{}                      // signaled when a message was dropped or the primary is known to be ahead
-	lastTip         atomic.Pointer[walstream.Position] // the primary's position in its previous tip message
+	lastTip         atomic.Pointer[walstream.Position] // The position that the primary last announced; see ObserveTip.
 	repairRequested chan struct{}                      // signaled when a request is added to pendingRepairs
-	// the unknown local file was already looked up on the primary; used only by Run
+	// lookedUp is set once the primary has been asked whether an unknown local file is an earlier state of the
+	// database. Only Run uses it.
 	lookedUp bool
 
 	repairMu       sync.Mutex
@@ -100,8 +102,9 @@ func (f *Follower) Offer(m *stream.Message) {
 // Nudge makes the follower pull any missing transactions.
 func (f *Follower) Nudge() { nudge.Send(f.missed) }
 
-// Run follows the primary until ctx is done. It reports errors and retries with backoff; readers see the
-// last good state in the meantime.
+// Run follows the primary until ctx is done. It reports errors and retries with backoff, while readers see
+// the last good state. Once this node has promised a higher epoch to a candidate, Run stops retrying and
+// waits for ctx.
 func (f *Follower) Run(ctx context.Context) {
 	wait := backoff.MinDelay
 	for ctx.Err() == nil {
@@ -119,7 +122,8 @@ func (f *Follower) Run(ctx context.Context) {
 			wait = backoff.MinDelay
 		}
 		if f.Database.Gate.Refuses(f.Upstream.Epoch) {
-			<-ctx.Done() // a higher epoch was promised, so nothing more is accepted from this primary
+			// This node has promised a higher epoch to a candidate, so it accepts nothing more from this primary.
+			<-ctx.Done()
 			return
 		}
 		if errors.Is(err, errRepairRequested) {
@@ -133,7 +137,8 @@ func (f *Follower) Run(ctx context.Context) {
 	}
 }
 
-// runOnce settles the database, seeds or repairs it if necessary, and then streams until an error occurs.
+// runOnce reconciles the file with the log and the timeline, and seeds or repairs the replica if necessary.
+// It then applies the primary's transactions until an error occurs.
 func (f *Follower) runOnce(ctx context.Context) error {
 	if err := f.Database.ResolveComparison(ctx, f.lookupChecksum); err != nil {
 		return err
@@ -165,14 +170,14 @@ func (f *Follower) runOnce(ctx context.Context) error {
 	return f.stream(ctx)
 }
 
-// recognise asks the primary, once per term, whether an unknown file at the replica's path is an earlier
-// state of the database.
+// recognise reports whether an unknown file at the replica's path is an earlier state of the database. It
+// asks the primary. After one successful lookup, it returns false for the rest of the term.
 func (f *Follower) recognise(ctx context.Context) bool {
 	if f.lookedUp || f.Upstream.LookupChecksum == nil {
 		return false
 	}
 	known, err := f.Database.Recognise(ctx, f.lookupChecksum)
-	f.lookedUp = err == nil // do not repeat it: it reads the whole file
+	f.lookedUp = err == nil // Do not repeat a successful lookup, because it reads the whole file.
 	if err != nil && ctx.Err() == nil {
 		f.Database.Logger.Warn("it is not known whether the file in the copy's place is an earlier state of the database",
 			"database", f.Database.Name, "error", err)
@@ -238,8 +243,9 @@ func (f *Follower) nextFileCheck() <-chan time.Time {
 	return aligned.AfterAmong(fileCheckInterval, fileCheckStagger, f.Database.Name)
 }
 
-// checkFile returns an error if the replica was replaced or overwritten, which makes Run settle it again.
-// It starts a background verification if the quick check could not cover every page.
+// checkFile returns an error if the replica was replaced or overwritten, which makes Run reconcile the file
+// with the log again. If the quick check could not cover every page, checkFile starts Upstream.Examine in
+// the background.
 func (f *Follower) checkFile(ctx context.Context) error {
 	many, err := f.Database.CheckTampering(ctx)
 	if err == nil && many && f.Upstream.Examine != nil {
@@ -294,8 +300,9 @@ func (f *Follower) handleMessage(ctx context.Context, m arrival) error {
 	return nil
 }
 
-// receive logs and then applies a transaction that continues the log. record is its encoded form, or nil to
-// have the log encode it. authority is the sender's epoch, which the gate checks.
+// receive logs and then applies a transaction that continues the log. record is the encoded transaction, or
+// nil to have the log encode it. authority is the sender's epoch: receive fails if this node has promised a
+// higher one to a candidate.
 func (d *Database) receive(ctx context.Context, authority walstream.Epoch, txn *walstream.Txn, record []byte) error {
 	var records [][]byte
 	if record != nil {

@@ -77,7 +77,7 @@ func TestLiveMessages(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3 4 5 6")
 }
 
-// The next message reveals that one was lost, and both transactions are pulled.
+// If a live message is lost, the next one reveals the gap, and the follower pulls both transactions.
 func TestGapIsFilled(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -91,8 +91,8 @@ func TestGapIsFilled(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3 4 5")
 }
 
-// If the last message is lost, tips reveal it. The first tip might merely have overtaken the message, so
-// only the second triggers a pull.
+// If the last live message is lost, the primary's periodic position announcements (tips) reveal that. The
+// first tip might have overtaken the message, so only the second triggers a pull.
 func TestLostLastMessageIsFound(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -157,8 +157,8 @@ func TestFullInbox(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3 4 5")
 }
 
-// After a higher epoch is promised, nothing is logged on behalf of the lower one, whether it arrives live
-// or by pull.
+// After the node has promised a higher epoch to a candidate, it logs nothing on behalf of the lower epoch,
+// whether the transaction arrives live or is pulled.
 func TestNothingOfALowerEpochIsLogged(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)

@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// A node that stalls between promotion and unfencing must not lift the fence. Unfence rechecks the lease
-// while it holds the write lock.
+// Unfence rechecks the lease and leaves the fence in place if the lease has expired. This covers a node
+// that stalls between its promotion and unfencing.
 func TestNoFenceIsLiftedWithoutLease(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
@@ -67,7 +67,8 @@ func TestGuardIsToldWhatIsOpen(t *testing.T) {
 	}
 }
 
-// A candidate times out on a file with an open write transaction, and the error names the file.
+// SettleCandidate times out while an application has a write transaction open, and the error names the
+// file. It succeeds after the commit.
 func TestSettleCandidateWithin(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)

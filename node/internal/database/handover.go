@@ -28,7 +28,8 @@ const fenceConcurrency = 8
 // NewHandover returns a handover that holds no locks yet.
 func NewHandover() *handover { return &handover{held: map[*Database]*sqlitedb.WriteLock{}} }
 
-// Drain concurrently acquires the write lock of each database and captures its remaining commits.
+// Drain concurrently acquires the write lock of each database and captures its remaining commits. It skips
+// databases that are not being captured.
 func (h *handover) Drain(ctx context.Context, all []*Database) error {
 	group, ctx := errgroup.WithContext(ctx)
 	for _, d := range all {
@@ -51,7 +52,7 @@ func (h *handover) Drain(ctx context.Context, all []*Database) error {
 }
 
 // Fence durably fences all drained databases. After an error, some may be fenced and the others remain
-// locked. replicated is true if another node has all of their commits.
+// locked. The caller sets replicated if another node has all commits of these databases.
 func (h *handover) Fence(ctx context.Context, replicated bool) error {
 	var group errgroup.Group
 	group.SetLimit(fenceConcurrency)

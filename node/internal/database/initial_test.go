@@ -15,7 +15,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// eachJournalMode runs a test with the SQL that creates table t, with row 1, in each journal mode.
+// eachJournalMode runs test once for WAL mode and once for rollback journal mode. It passes the SQL that
+// sets the mode and creates table t with row 1.
 func eachJournalMode(t *testing.T, test func(t *testing.T, create string)) {
 	for _, mode := range []string{"wal", "delete"} {
 		t.Run(mode, func(t *testing.T) {
@@ -32,8 +33,8 @@ func (s *testNode) aside() []string {
 	return files
 }
 
-// The renamed file stays read-only if a process has it open. A connection that has run no statement holds
-// no lock, like one that opens the file just before the rename.
+// A file that --replace renames stays read-only if a process has it open, even without a lock. That is the
+// state of a connection that opens the file just before the rename.
 func TestReplacedFileRejectsLateWriter(t *testing.T) {
 	t.Parallel()
 	eachJournalMode(t, func(t *testing.T, create string) {
@@ -79,7 +80,9 @@ func TestFreezeInitial(t *testing.T) {
 	})
 }
 
-// A follower keeps an equal file, renames one that lost the comparison, and leaves any other file alone.
+// A follower keeps an existing file that equals the primary's initial file. It renames a different file
+// that took part in the initial comparison and was not chosen. It refuses a different file that was never
+// compared or has changed since.
 func TestFollowerWithInitialFile(t *testing.T) {
 	t.Parallel()
 	eachJournalMode(t, func(t *testing.T, create string) {

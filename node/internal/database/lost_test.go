@@ -66,7 +66,8 @@ func TestSyncCopy(t *testing.T) {
 	})
 }
 
-// After giving up on a lost database, an operator can put a backup in place of its unusable file.
+// A file that awaits repair does not count as a replica. After MoveUnrepairedAside has renamed it, a backup
+// that an operator puts at the path does count.
 func TestLeaveUnrepaired(t *testing.T) {
 	t.Parallel()
 	_, s, _, stop := followed(t)

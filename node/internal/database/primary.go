@@ -27,8 +27,8 @@ type Session struct {
 	Valid           func() bool                                // reports whether the lease is currently held
 	HandingOver     atomic.Bool                                // set during a switchover, which fences the databases itself
 	Register        func(ctx context.Context, db string) error // adds a new database to the cluster state
-	// Registered reports whether the cluster state lists a database, as registered or as unregistered by an
-	// operator. If it is nil, every database counts as registered.
+	// Registered reports whether the cluster state knows a database. That includes a database that an operator
+	// has unregistered. If the field is nil, every database counts as registered.
 	Registered func(db string) bool
 	OnWrite    func()      // called for each captured transaction that was written in this term
 	Sole       func() bool // reports whether no other node can become primary
@@ -39,11 +39,11 @@ type Session struct {
 	// can take over.
 	HandOver       func(ctx context.Context) error
 	HandOverWithin time.Duration // how long to retry a required switchover; 0 means the default
-	// Compare, if not nil, returns an error while this node may not adopt its file for a new database because
-	// other hosts have, or may have, a different file.
+	// Compare, if not nil, is called before this node adopts its file as a new database. It returns an error
+	// while other hosts have, or may have, a different file for that database.
 	Compare func(ctx context.Context, d *Database) error
-	// Fetch copies a database from another node when this node has no rows for it. The error wraps
-	// [ErrNoSource] if no node has any; other errors explain why the caller must wait.
+	// Fetch copies a database from another node when this node has no usable data for it. The error wraps
+	// [ErrNoSource] if no reachable node has any data. Other errors explain why the caller must wait.
 	Fetch    func(ctx context.Context, d *Database) error
 	Archiver *fanout.Archiver // nil if there is no archive
 }
@@ -66,12 +66,13 @@ func (t *Session) awaitWritable(ctx context.Context) bool {
 // termPollInterval is how often awaitWritable checks the lease.
 const termPollInterval = 20 * time.Millisecond
 
-// Primary captures and ships one database for one term. [Primary.Run] does this work in a single goroutine.
+// Primary captures the commits of one database for one term, logs them and publishes them to the followers.
+// [Primary.Run] does this work in a single goroutine.
 type Primary struct {
 	Database  *Database
 	Session   *Session
 	archive   fanout.Database // unset if there is no archive, or until capture has started
-	capturing bool            // transactions captured now were written in this term
+	capturing bool            // Set once startup is complete, so captured transactions are new writes of this term.
 	termEnded bool            // the term has ended, and its last commits are being captured
 }
 
@@ -101,14 +102,14 @@ func (r *Primary) Run(ctx context.Context) error {
 		why := err.Error()
 		if r.notCreated(err) {
 			err = fmt.Errorf("%w: %w", dbfile.ErrNotCreated, err)
-			why = "unmade" // do not log again when a missing file becomes an empty one
+			why = "unmade" // Use one reason for a missing file and an empty one, so that it is logged only once.
 		}
 		r.Database.Progress.SetState(api.StateRefused, err)
 		if why != last { // log each reason once; the status keeps showing it
 			r.logRefused(err)
 			last = why
 		}
-		if errors.Is(err, sqlitedb.ErrMalformed) { // each attempt reads the whole file
+		if errors.Is(err, sqlitedb.ErrMalformed) { // Wait longer, because each attempt reads the whole file.
 			backoff.Sleep(ctx, time.Since(began))
 		}
 		wait = backoff.Wait(ctx, wait)
@@ -116,8 +117,8 @@ func (r *Primary) Run(ctx context.Context) error {
 	return nil
 }
 
-// fencedBySwitchover reports whether the fence mark that stopped capture was set by a switchover. If the
-// mark has since disappeared, it belonged to a switchover that failed.
+// fencedBySwitchover reports whether a switchover set the fence mark that stopped capture. That is the case
+// if a switchover is in progress, or if the mark is gone again because a failed switchover removed it.
 func (r *Primary) fencedBySwitchover() bool {
 	if r.Session.HandingOver.Load() {
 		return true
@@ -158,7 +159,8 @@ func (r *Primary) notCreated(err error) bool {
 func (r *Primary) runOnce(ctx context.Context) (err error) {
 	var c *capture.Capture
 	release := r.Database.OpenLimiter.AcquireBriefly(ctx)
-	sqlitedb.Apart(func() { c, err = r.begin(ctx) }) // keeps this long-lived goroutine's stack small
+	// Run begin in another goroutine, to keep the stack of this long-lived one small.
+	sqlitedb.Apart(func() { c, err = r.begin(ctx) })
 	release()
 	if err == nil {
 		err = r.runCapture(ctx, c)
@@ -202,7 +204,8 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 			}
 			continue // resume, skipping the damaged pages
 		}
-		// no commit was missed: capture still holds its read lock
+		// If the lease is renewed after all, resume. No commit was missed, because capture still holds its read
+		// lock.
 		if errors.Is(err, dbfile.ErrDeposed) && r.Session.awaitWritable(ctx) {
 			r.Database.Logger.Info("the lease was renewed at the last moment: capture goes on", "database", r.Database.Name)
 			continue
@@ -220,9 +223,12 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 	}
 }
 
-// drainAndFence logs the last commits at the end of a term and fences the database. Without that, those
-// commits would exist only in this node's file, invisible to the next candidate. They are not logged if a
-// later epoch was already promised. Failures are left to the caller's later fencing of all databases.
+// drainAndFence logs the last commits at the end of a term and fences the database. Otherwise those commits
+// would exist only in this node's file, where the next candidate cannot see them. They are not logged if
+// this node has already promised a later epoch.
+//
+// It does nothing during a switchover or on a sole voter. After a failure, the database stays unfenced
+// until the caller of Run fences all databases.
 func (r *Primary) drainAndFence(c *capture.Capture) {
 	if r.Session.HandingOver.Load() || r.Session.Sole() {
 		return
@@ -250,8 +256,9 @@ func unrecoverable(err error) bool {
 	}, func(end error) bool { return errors.Is(err, end) })
 }
 
-// begin prepares the database for capture. It adopts the database if it is new, logs and ships the epoch
-// record, lifts the fence, and ships whatever the application wrote while capture was not running.
+// begin prepares the database for capture. It adopts the database if it is new, logs and publishes the
+// record that starts the epoch, and lifts the fence. It then ships any commits that applications made while
+// capture was not running.
 func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	d := r.Database
 	if err := r.openOrFetch(ctx); err != nil {
@@ -266,13 +273,14 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		}
 	} else if err := r.checkNewest(ctx); err != nil {
 		return nil, err
-	} else if r.Session.Registered != nil && !r.Session.Registered(d.Name) { // an earlier process adopted it but died before registering it
+	} else if r.Session.Registered != nil && !r.Session.Registered(d.Name) { // Register the database if an earlier process adopted it but died before registering it.
 		if err := r.Session.Register(ctx, d.Name); err != nil {
 			return nil, fmt.Errorf("register %s: %w", d.Name, err)
 		}
 	}
 	record := d.Replica.Record()
-	written := record.Open || !record.Mine // applications may have committed beyond the log; capture will ship that
+	// If written is true, applications may have made commits that the log lacks. Capture ships them.
+	written := record.Open || !record.Mine
 	last, _ := d.TXLog.LastHeader(d.Name)
 	var err error
 	if last.Post.Epoch < r.Session.Epoch {
@@ -281,7 +289,9 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		}
 	}
 	if !written {
-		if !r.Session.AfterSwitchover && !r.Session.Sole() { // otherwise none of the previous primary's commits was lost
+		// After a failover, change the schema version, because connections may have cached a schema that was lost.
+		// A switchover or a sole voter loses no commits.
+		if !r.Session.AfterSwitchover && !r.Session.Sole() {
 			if last, err = d.RenewSchema(ctx, r.Session.Epoch, last, r.ship); err != nil {
 				return nil, err
 			}
@@ -298,7 +308,7 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		last.Place = place
 	}
 	c, err := d.Resume(ctx, dbfile.CaptureOptions{Epoch: r.Session.Epoch, Sink: r, Sole: r.Session.Sole()}, last)
-	if err == nil && written { // the file is now the database, whatever its origin
+	if err == nil && written { // Capture has accepted the file, so record it as this node's writable database.
 		if err = d.Replica.ExpectWriters(); err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
@@ -316,8 +326,9 @@ func (r *Primary) checkNewest(ctx context.Context) error {
 	return r.Session.Newest(ctx, r.Database.Name)
 }
 
-// openOrFetch opens the database. If this node has neither a log nor any rows for it, it first tries to
-// fetch it from another node.
+// openOrFetch opens the database. It tries to fetch the database from another node in two cases: this node
+// has neither a log nor any rows for it, or this node has a log but no usable replica and is not the sole
+// voter.
 func (r *Primary) openOrFetch(ctx context.Context) error {
 	d := r.Database
 	if r.Session.Compare != nil && d.TXLog.Last(d.Name).IsZero() {
@@ -358,9 +369,9 @@ func (r *Primary) openOrFetch(ctx context.Context) error {
 	return err
 }
 
-// findReplica fetches a database for which this node has only the log, from a node that has come back with
-// a replica. Meanwhile a placeholder prevents applications from creating a new file, which would replace
-// the cluster's database.
+// findReplica fetches a replica from another node when this node has only the database's log. If the file
+// is missing, it first creates a placeholder. That prevents applications from creating a new file, which
+// would replace the cluster's database.
 func (r *Primary) findReplica(ctx context.Context) error {
 	d := r.Database
 	if d.Missing() {
@@ -375,9 +386,9 @@ func (r *Primary) findReplica(ctx context.Context) error {
 	return nil
 }
 
-// openEpoch logs and ships the record that starts the epoch for this database. The record's WAL location is
-// where capture will resume: the current end of the WAL for a clean replica, or the last logged location if
-// applications may have written beyond it.
+// openEpoch logs and ships the record that starts the epoch for this database. The record holds the WAL
+// location at which capture resumes. If written is true, applications may have made commits that the log
+// lacks, so that location is the last logged one. Otherwise it is the current end of the WAL.
 func (r *Primary) openEpoch(ctx context.Context, last walstream.Header, written bool) (walstream.Header, error) {
 	h := last
 	h.Kind, h.Time, h.Pre, h.Post.Epoch = walstream.KindEpoch, r.Database.Now(), last.Post, r.Session.Epoch

@@ -16,7 +16,7 @@ import (
 
 // pull fetches all transactions up to the current end of the primary's log. If the primary is unreachable
 // or has truncated its log, pull tries the other nodes. If no log reaches back far enough, or the replica
-// has diverged, it requests a repair.
+// has diverged, pull requests a repair and returns errRepairRequested.
 func (f *Follower) pull(ctx context.Context, query pull.Since) error {
 	after := f.Database.TXLog.Last(f.Database.Name)
 	err := f.pullFrom(ctx, f.Upstream.Primary, query)
@@ -32,8 +32,9 @@ func (f *Follower) pull(ctx context.Context, query pull.Since) error {
 	return err
 }
 
-// timeline returns the current timeline, or the one from the start of the term if a newer term has begun.
-// It determines what a repair must quarantine.
+// timeline returns the cluster's current timeline. If that is unavailable or a newer term has begun, it
+// returns the timeline from the start of this term. A repair quarantines the commits that are not on the
+// returned timeline.
 func (t *Upstream) timeline() state.Line {
 	if t.Now != nil {
 		if line := t.Now(); line.Newest() == uint64(t.Epoch) {
@@ -90,8 +91,9 @@ var errQuiet = errors.New("nothing more to pull")
 const followLinger = 20 * time.Millisecond
 
 // PullFrom logs and applies the transactions that another node has beyond the local log. It fails at the
-// first one that is not on the timeline, which a node that has not settled yet may send. With query.Follow
-// it continues for as long as large transactions keep arriving; small ones come through the live stream.
+// first transaction that is not on the timeline; a node that has not yet reconciled its own log may send
+// one. If query.Follow is set, PullFrom continues while large transactions keep arriving. Small ones come
+// through the live stream.
 func (d *Database) PullFrom(ctx context.Context, authority walstream.Epoch, line state.Line, dial pull.Dialer,
 	query pull.Since) error {
 	return d.pullBy(ctx, authority, line, pull.NewClient(pull.ClientConfig{Dial: dial}), query)
@@ -104,12 +106,14 @@ func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line s
 	defer cancel()
 	pullCtx, stopPull := context.WithCancelCause(ctx)
 	defer stopPull(nil)
-	// the timer runs only while waiting for the next transaction
+	// quiet ends the pull when no transaction arrives in time. It is stopped while a transaction is being
+	// applied.
 	quiet := time.AfterFunc(time.Hour, func() { stopPull(errQuiet) })
 	defer quiet.Stop()
 	buffer := new(pull.RecordBuffer)
 	for pulled, err := range client.Since(pullCtx, query) {
-		// dropping a transaction that just arrived is safe: it is also announced
+		// If the timer fired just as a transaction arrived, dropping that transaction is safe: the live stream also
+		// announces it.
 		if errors.Is(err, errQuiet) || !quiet.Stop() {
 			return nil
 		}

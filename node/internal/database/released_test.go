@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// Earlier versions wrote a "doubt" file when a database could differ from its log. Open migrates it,
-// overriding the state record.
+// Earlier versions wrote a "doubt" file when a database could differ from its log. Open transfers its
+// meaning to the state record and removes the file. Open fails if the content is unknown.
 func TestDoubtOfEarlierVersions(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{"reigned\n": "open", "repairing\n": "of no use", "something else\n": ""} {

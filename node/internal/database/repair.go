@@ -81,7 +81,9 @@ func (f *Follower) seedFromArchive(ctx context.Context) error {
 	return f.Database.RestoreFromArchive(ctx, f.Upstream.Epoch, p)
 }
 
-// checkSource returns an error unless the replica may be reset to position at, which a source has offered.
+// checkSource returns an error unless the replica may be reset to the position that a node or the archive
+// offers. That position must be on the timeline, and not before the last local commit that is on the
+// timeline.
 func (d *Database) checkSource(line state.Line, at walstream.Position) error {
 	if !line.OnLine(d.Name, at) {
 		return fmt.Errorf("%w: it stands at %s", errOffTimeline, at)
@@ -110,16 +112,17 @@ func (d *Database) RestoreReplica(ctx context.Context, authority walstream.Epoch
 }
 
 // repair fetches the pages that differ from another node's replica and applies them as one transaction, so
-// that readers are not interrupted. The log then restarts at that node's position.
+// that readers are not interrupted. The log then restarts at that node's position. If the page size
+// differs, the replica is recreated instead.
 //
-// It first rescans the file to bring the checksum table up to date, unless found, the result of a recent
-// verification, lists all the damage. The pages in found are always fetched, because page checksums do not
-// cover every fault.
+// The parameter found is the result of a recent verification, or nil. Unless it lists every damaged page,
+// repair first rescans the file to update the checksum table. The listed pages are always fetched, because
+// page checksums do not detect every fault.
 func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial pull.Dialer, line state.Line,
 	found *dbfile.Report) error {
-	damaged := 0 // damaged pages that this node reported while it was primary
+	damaged := 0 // Number of damaged pages that this node reported while it was primary.
 	if found == nil {
-		found = &dbfile.Report{Unlisted: 1} // no pages are listed, which forces a rescan
+		found = &dbfile.Report{Unlisted: 1} // Claim damage on an unknown page, to force a rescan.
 		damaged = d.Progress.Status(d.Name, d.Path, time.Now()).DamagedPages
 	}
 	done, err := d.FetchLimiter.Acquire(ctx)
@@ -298,8 +301,9 @@ func (d *Database) reportProgress(p pull.Progress) {
 const progressEvery = 5 * time.Second
 
 // restartLog restarts the log at the position of a repaired or seeded replica, whose content must already
-// be durable. After a crash before this step, the replica's recorded position is not in the log, so it is
-// repaired again. pages is the number of pages written to an existing replica.
+// be durable. After a crash before this step, the replica's recorded position is not in the log, so the
+// replica is repaired again. The pages argument is the number of pages that a repair wrote, or 0 for a new
+// replica.
 func (d *Database) restartLog(ctx context.Context, txn *walstream.Txn, pages int) error {
 	base := txn.Header
 	base.Kind, base.Pre, base.Place = walstream.KindBase, walstream.Position{}, walstream.Place{}

@@ -33,9 +33,9 @@ func (f *Follower) RequestPageRepair(found *dbfile.Report) <-chan struct{} {
 // errRepairRequested interrupts streaming so that a requested repair can start.
 var errRepairRequested = errors.New("the copy is repaired, as was asked for")
 
-// replaceUnopenable handles the error from settling a replica before a requested repair. If the file is
-// foreign or cannot be opened, it renames the file and returns [dbfile.ErrAbsent]. Otherwise it returns
-// err.
+// replaceUnopenable handles an error that Settle returned before a requested repair. If err means that the
+// file is not this cluster's replica or cannot be opened, replaceUnopenable renames the file and returns
+// [dbfile.ErrAbsent]. Otherwise it returns err.
 func (d *Database) replaceUnopenable(ctx context.Context, err error) error {
 	if sqlitedb.Refused(err) == "" && !errors.Is(err, dbfile.ErrForeign) {
 		return err

@@ -109,8 +109,8 @@ func TestRejoinIsCutOff(t *testing.T) {
 	})
 }
 
-// Seeding works if the replica is on another file system than the spool, so that the spool's file cannot be
-// moved into place.
+// Seeding works if the replica and the downloaded pages are on different file systems, so that the download
+// cannot be renamed into place.
 func TestSeedOntoAnotherFileSystem(t *testing.T) {
 	t.Parallel()
 	primary, _, _, stop := followed(t)
@@ -211,7 +211,8 @@ func TestUnmarkedCopyIsKept(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3 4")
 }
 
-// A new page size requires a new replica file. An open read transaction continues to see the old content.
+// When the primary's page size changes, the follower creates a new replica file. An open read transaction
+// continues to see the old content.
 func TestPageSizeChanges(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)

@@ -8,7 +8,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// otherDatabase returns a database with row 77 in the given journal mode.
+// otherDatabase creates a database with row 77 in the given journal mode, and returns its path.
 func otherDatabase(t *testing.T, mode string) string {
 	t.Helper()
 	other := filepath.Join(t.TempDir(), "other.db")
@@ -16,8 +16,8 @@ func otherDatabase(t *testing.T, mode string) string {
 	return other
 }
 
-// After a switchover, Fence must not return while a file that was moved over the primary's file is writable: the next
-// primary starts then.
+// If the primary's file is replaced or removed during a switchover, no connection can write once Fence has
+// returned. That matters because the next primary starts at that point.
 func TestFenceCoversTheFileAtThePath(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"wal", "delete", "removed"} {
@@ -48,7 +48,8 @@ func TestFenceCoversTheFileAtThePath(t *testing.T) {
 	}
 }
 
-// A file that replaces a follower's file right before a stop is read-only afterwards, and is still quarantined.
+// If a follower's file is replaced just before shutdown, the new file is read-only after the shutdown and
+// is quarantined after the restart.
 func TestStopFencesTheFileAtThePath(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ command, mode string }{{"cp", "wal"}, {"cp", "delete"}, {"mv", "wal"}, {"mv", "delete"}} {
@@ -72,7 +73,7 @@ func TestStopFencesTheFileAtThePath(t *testing.T) {
 	}
 }
 
-// A stop fails if the file that was copied over the replica is incomplete, and so cannot be fenced.
+// CloseFenced fails if a truncated database, which cannot be fenced, was copied over the replica.
 func TestStopFailsIfTheFileCannotBeFenced(t *testing.T) {
 	t.Parallel()
 	_, s, _, stop := followed(t)

@@ -21,8 +21,8 @@ import (
 )
 
 // RestoreFromArchive creates a fenced replica from a restore point and restarts the log there. The replica
-// must not exist yet. Downloaded objects are kept until it succeeds, so an interrupted restore resumes.
-// authority is the epoch on whose behalf it acts.
+// must not exist yet. Downloaded objects are kept until the restore succeeds, so an interrupted restore can
+// resume. The restore fails if this node has promised an epoch higher than authority.
 func (d *Database) RestoreFromArchive(ctx context.Context, authority walstream.Epoch, p *restore.Point) error {
 	spooled, err := spool.Open(p.Store, d.archiveSpoolPath())
 	if err != nil {
@@ -31,7 +31,8 @@ func (d *Database) RestoreFromArchive(ctx context.Context, authority walstream.E
 	from := *p
 	from.Store = spooled
 	err = d.restoreOnce(ctx, authority, &from)
-	if errors.Is(err, restore.ErrDamaged) { // a crash may have corrupted the spool: retry without it
+	// A crash may have corrupted the downloaded objects, so delete them and read the archive directly.
+	if errors.Is(err, restore.ErrDamaged) {
 		if rerr := spooled.Remove(); rerr != nil {
 			return errors.Join(err, rerr)
 		}
@@ -68,7 +69,8 @@ func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p
 		}
 		sums.Into(table)
 		made = *h
-		// Enter the gate only after the slow download, because holding it blocks promises to candidates.
+		// Enter the gate only after the slow download. While the gate is held, this node cannot promise a new epoch
+		// to a candidate.
 		leave, err := d.Gate.Enter(authority)
 		if err == nil {
 			release = leave
@@ -106,15 +108,16 @@ func (d *Database) prepareForReplica() error {
 	return apply.RemoveLeftovers(d.Path)
 }
 
-// clearStrayWAL renames a non-empty -wal whose database is gone, since SQLite would delete it. That
-// includes a -wal beside a placeholder, which must have arrived later, for example as the second file of a
-// backup.
+// clearStrayWAL removes the -wal and -shm files if the database file is missing or is a placeholder. It
+// renames a non-empty -wal instead of deleting it, because it may hold data. For example, an operator may
+// be copying a backup into place file by file.
 func (d *Database) clearStrayWAL() error {
 	if _, err := os.Lstat(d.Path); !errors.Is(err, fs.ErrNotExist) && !apply.IsPlaceholder(d.Path) {
 		return err
 	}
 	wal := d.Path + "-wal"
-	if st, err := os.Lstat(wal); err == nil && st.Size() > 0 { // it may belong to a file that was being renamed
+	// The WAL may belong to a database file that was renamed, so keep it.
+	if st, err := os.Lstat(wal); err == nil && st.Size() > 0 {
 		aside := d.AsidePath() + "-wal"
 		d.Logger.Warn("put a WAL aside whose database is gone", "database", d.Name, "path", wal, "aside", aside)
 		if err := os.Rename(wal, aside); err != nil {

@@ -97,8 +97,8 @@ func TestPutBackForgetsNoSchema(t *testing.T) {
 	dbtest.WantRows(t, primary.path, "1")
 }
 
-// A rollback waits for an open transaction and is ordered after it. A failed rollback changes nothing, and
-// writers can continue.
+// A failed rollback changes nothing, and writers can continue. A rollback waits for an open write
+// transaction and commits after it.
 func TestPutBackWaitsAndFails(t *testing.T) {
 	t.Parallel()
 	primary := newTestNode(t)

@@ -35,14 +35,15 @@ func afterPowerLoss(t *testing.T) *testNode {
 	app.Kill()
 	dbtest.Must(t, durable.Remove(s.path+"-shm"))
 	for _, suffix := range []string{"", "-wal"} {
-		dbtest.Run(t, "mv", before+suffix, s.path+suffix) // use a new inode, so that the file's identity proves nothing
+		// Use a new inode, so that lsnode cannot recognize the file by its identity.
+		dbtest.Run(t, "mv", before+suffix, s.path+suffix)
 	}
 	s.open()
 	return s
 }
 
-// A file that is behind its log after a power loss is rolled forward. No commit is undone or shipped again,
-// and a diverged tail is quarantined with everything that the log had.
+// After a power loss, a file that is behind its log is rolled forward. Logged commits that are not on the
+// timeline are quarantined, and so is a file that an application has written to in the meantime.
 func TestFileLosesPower(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -52,7 +53,7 @@ func TestFileLosesPower(t *testing.T) {
 		repair bool
 		rows   string   // rows in the file afterwards
 		kept   []string // rows in each quarantine entry
-		logged []uint64 // logged commits that each entry reports
+		logged []uint64 // Expected Logged count of each quarantine entry.
 	}{
 		"as follower":                 {rows: "1 2 3 4"},
 		"as candidate":                {keep: true, rows: "1 2 3 4"},

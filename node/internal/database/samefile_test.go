@@ -9,8 +9,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// Content that replaces a primary's file under the same inode number while lsnode is stopped is not
-// mistaken for application commits. Foreign content is quarantined, and the log is unchanged.
+// If a primary's file is overwritten while lsnode is stopped and keeps its inode number, the new content is
+// not mistaken for application commits. Another database's content is quarantined, and the log is
+// unchanged.
 func TestFileWrittenOverWhileStopped(t *testing.T) {
 	t.Parallel()
 	const schema = "CREATE TABLE u(a);"

@@ -55,8 +55,8 @@ func TestReadersLeaveCopyOfAnotherPageSize(t *testing.T) {
 	}
 }
 
-// The commit that renews the schema is not application data. It neither causes a quarantine entry nor
-// counts in one.
+// After a failover, the new primary makes a commit that only changes the schema version. If that commit is
+// lost, it neither causes a quarantine entry nor is counted in one.
 func TestRenewedSchemaIsNoLostCommit(t *testing.T) {
 	t.Parallel()
 	for _, commits := range []uint64{0, 2} {

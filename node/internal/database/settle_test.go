@@ -144,7 +144,7 @@ func TestUncountedTailIsKept(t *testing.T) {
 	dbtest.WantRows(t, copied, "1 2 3 4 5")
 }
 
-// A primary that stopped with all commits captured quarantines nothing.
+// A primary that stopped after capturing all commits quarantines nothing when it becomes a follower.
 func TestNothingIsKeptWithoutNeed(t *testing.T) {
 	t.Parallel()
 	for what, gone := range map[string]bool{"with its WAL": false, "without": true} {
@@ -172,7 +172,7 @@ func TestNothingIsKeptWithoutNeed(t *testing.T) {
 	}
 }
 
-// A node that becomes primary again captures what its application wrote in between.
+// A node that becomes primary again captures the commits that its application made between the two terms.
 func TestCommitsStayForTheNextTerm(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -249,8 +249,8 @@ func TestFileBehindItsLog(t *testing.T) {
 	dbtest.WantRows(t, s.path, "11 12 13 14 15")
 }
 
-// A follower's diverged tail is included in the quarantined database even if it was never applied, and even
-// if the state record is lost.
+// A follower quarantines logged commits that are not on the timeline, even if it never applied them to its
+// file, and even if its state record is lost.
 func TestTailThatWasNotAppliedIsKept(t *testing.T) {
 	t.Parallel()
 	for _, unknown := range []bool{false, true} {
@@ -296,7 +296,8 @@ func TestTableIsLost(t *testing.T) {
 	}
 }
 
-// A primary that has lost its checksum table cannot tell what it missed, so it scans the file.
+// A primary that has lost its checksum table rebuilds it, and still ships the commit that was made while it
+// was stopped.
 func TestPrimaryLosesItsTable(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -315,8 +316,8 @@ func TestPrimaryLosesItsTable(t *testing.T) {
 	dbtest.WantRows(t, follower.path, "1 2 3 4")
 }
 
-// A file that is not in WAL mode, or not a database at all, gets the same error as any other foreign file,
-// because the remedy is the same.
+// A file that is not in WAL mode, or not a database at all, gets ErrForeign like any other file that is not
+// this cluster's replica. With --replace it is renamed.
 func TestForeignFileOfAnotherKind(t *testing.T) {
 	t.Parallel()
 	for name, make := range map[string]func(path string){
@@ -342,7 +343,8 @@ func TestForeignFileOfAnotherKind(t *testing.T) {
 	}
 }
 
-// A foreign file is left alone by default. With --replace it is renamed together with its WAL.
+// A file that is not this cluster's replica is left alone by default. With --replace it is renamed together
+// with its WAL.
 func TestForeignFile(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
@@ -398,7 +400,8 @@ func TestReplaceSparesOwnCopies(t *testing.T) {
 	}
 }
 
-// A follower whose data directory was wiped must not become a second primary.
+// A node without a log refuses to adopt a fenced replica. Otherwise a follower whose data directory was
+// wiped could become a second primary.
 func TestFencedFileIsNotAdopted(t *testing.T) {
 	t.Parallel()
 	_, follower, _, stop := followed(t)

@@ -41,8 +41,8 @@ func cleanlyStopped(t *testing.T) (s *testNode, last walstream.Position, early s
 	return s, last, early
 }
 
-// After a clean shutdown the file has no commits beyond the log, so anything copied over it is detected,
-// whatever its change counters say.
+// After a clean shutdown, the file has no commits beyond the log. Any file that is copied over it is
+// therefore detected, regardless of the change counters in its header.
 func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 	t.Parallel()
 	for name, put := range map[string]func(t *testing.T, s *testNode, early string){
@@ -79,7 +79,7 @@ func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 			if got := s.d.TXLog.Last("app"); got != last {
 				t.Errorf("the log stands at %s, not at %s", got, last)
 			}
-			if want != "1 2" { // an earlier state of the log needs no quarantine
+			if want != "1 2" { // The file is not quarantined if it is only an earlier state of the logged database.
 				if _, copied := s.quarantineEntry(); dbtest.Rows(t, copied) != want {
 					t.Errorf("it has kept %q, not %q", dbtest.Rows(t, copied), want)
 				}
@@ -110,7 +110,7 @@ func TestReleasedAfterAnOrderlyStop(t *testing.T) {
 	}
 }
 
-// A file that was only read while lsnode was stopped is still trusted.
+// A file that was only read while lsnode was stopped needs neither repair nor quarantine.
 func TestReadAfterAnOrderlyStop(t *testing.T) {
 	t.Parallel()
 	s, last, _ := cleanlyStopped(t)

@@ -26,7 +26,8 @@ func soleWithWAL(t *testing.T) (s *testNode, app *dbtest.Application, stop func(
 	return s, app, stop
 }
 
-// A sole voter restores the commits of a lost WAL from its log, and ships nothing for that.
+// If a sole voter's WAL is removed or emptied, the node restores those commits from its log without logging
+// a new transaction.
 func TestSoleVoterRestoresLostWAL(t *testing.T) {
 	t.Parallel()
 	for name, script := range map[string]string{
@@ -39,7 +40,7 @@ func TestSoleVoterRestoresLostWAL(t *testing.T) {
 			s.spoil(script)
 			s.until("the loss", func() bool { return s.status().State == api.StateRefused })
 			s.until("capture", func() bool { return s.status().State == api.StatePrimary })
-			app.Quit() // must not checkpoint its old WAL
+			app.Quit() // Closing the old connection must not checkpoint the lost WAL into the file.
 			if last := s.d.TXLog.Last("app"); last != before || s.status().Warning != "" {
 				t.Errorf("the log went from %s to %s: %+v", before, last, s.status())
 			}
@@ -51,7 +52,8 @@ func TestSoleVoterRestoresLostWAL(t *testing.T) {
 	}
 }
 
-// A file that is put in place of a sole voter's file wins, with a warning that names the way back.
+// If a sole voter's file is replaced or reverts to an older state while lsnode is stopped, the node accepts
+// the file. The status warning names the rollback command that undoes this.
 func TestSoleVoterWarnsOfAnotherFile(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ script, warning, rows string }{

@@ -72,8 +72,8 @@ var tamperings = []struct {
 	}, "2 3 81"},
 }
 
-// hotBackup returns a backup that was copied while an application had the database open, so that the
-// statements in last are only in its WAL.
+// hotBackup returns the path of a backup that was copied, with its WAL, while an application had it open.
+// The changes made by the SQL argument are only in that WAL.
 func hotBackup(t *testing.T, path, last string) string {
 	t.Helper()
 	backup := filepath.Join(t.TempDir(), "backup.db")
@@ -141,8 +141,8 @@ func TestCopyIsPutBackInItsPlace(t *testing.T) {
 	}
 }
 
-// A file that is moved in beside the replica's WAL is detected, although it looks like the replica when
-// read through that WAL.
+// If another file is renamed over the replica and the replica's WAL remains, the follower detects that,
+// although the new file looks like the replica when read through that WAL.
 func TestFileBesideTheWALOfTheCopy(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -192,8 +192,8 @@ func TestOtherDatabaseWrittenOverACopyInUse(t *testing.T) {
 	}
 }
 
-// An old page image written over a page that is still in the WAL must not become visible when the WAL
-// restarts.
+// If a page's newest version is in the WAL and an older version is written into the main file, readers must
+// not see the older version after the WAL restarts.
 func TestOlderPageBelowTheWAL(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -321,8 +321,8 @@ func TestOverwrittenCopyIsNotShipped(t *testing.T) {
 	}
 }
 
-// A file that has tables but no rows, apart from migration records, becomes the replica. A file with rows
-// is left alone.
+// If an existing file has tables but no rows, apart from migration records, the follower replaces it with
+// the replica. A file with other rows is refused and left alone.
 func TestTablesMadeBeforeTheCopy(t *testing.T) {
 	t.Parallel()
 	for _, made := range []struct {
@@ -404,15 +404,15 @@ func TestPrimaryGetsTheOnlyCopy(t *testing.T) {
 	defer stop()
 	dbtest.SQLite(t, second.path, "INSERT INTO t VALUES(3)")
 	goal := second.reach(2)
-	// promoted without a start position for this database
+	// The second node was promoted without a start position for this database.
 	line.Terms = append(line.Terms, state.Term{Epoch: 2, Node: "n2"})
 	first.follow(second, 2, line, goal)
 	dbtest.WantRows(t, first.path, "1 2 3")
 	first.wantQuarantined("")
 }
 
-// A replica that becomes unreadable while it is open is renamed and seeded again. That can happen when a
-// file that an application uses with another WAL is moved over it.
+// If a replica becomes unreadable while it is open, it is renamed and seeded again. In practice this
+// happens when a database that is in use with another WAL is moved over the replica.
 func TestCopyBecomesUnreadable(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)

@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// lapse makes an application commit on a primary whose lease has expired. renew restores the lease. before
-// is the last TXID before that commit.
+// lapse returns a primary on which an application has committed after the lease expired. It also returns
+// the last TXID before that commit, and a function that restores the lease.
 func lapse(t *testing.T) (s *testNode, before walstream.TXID, renew func()) {
 	t.Helper()
 	s = newTestNode(t)

@@ -103,8 +103,8 @@ func (s *testNode) crash() {
 	s.open()
 }
 
-// lead runs the node as primary in the given epoch until stop is called. stop leaves the database unfenced,
-// as SIGKILL would.
+// lead runs the node as sole voter and primary in the given epoch until stop is called. Calling stop leaves
+// the database unfenced, as SIGKILL would.
 func (s *testNode) lead(epoch walstream.Epoch) (stop func()) {
 	s.t.Helper()
 	return s.leadWhile(epoch, func() bool { return true })
@@ -301,8 +301,7 @@ func (s *testNode) wantRecord(want string) {
 	}
 }
 
-// settle settles the database as a follower, or as a candidate whose log ends where the next term starts.
-// It assumes that other nodes have replicas.
+// settle calls Settle, or SettleCandidate if candidate is true. It assumes that other nodes have replicas.
 func (s *testNode) settle(line state.Line, candidate bool) (repair bool, err error) {
 	s.t.Helper()
 	if candidate {

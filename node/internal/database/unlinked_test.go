@@ -9,8 +9,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A former primary's unlinked file is quarantined if its last commits exist only in this node's log. The
-// log cannot preserve them: it is not a complete database, and it restarts with the next replica.
+// If a former primary's file is unlinked and its last commits have not reached a quorum, the file is
+// quarantined. The log cannot preserve those commits, because it is not a complete database and is reset
+// when the next replica is seeded.
 func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

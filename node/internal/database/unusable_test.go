@@ -11,10 +11,11 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// unusableFiles lists states of a database's files in which the fence mark cannot be committed, or does not
-// reach every connection. In the scripts, $1 is the database and $2 a valid backup. kept is set if a commit
-// that only the WAL has must end up in quarantine. The scripts run in other processes, because closing a
-// descriptor in this one would drop SQLite's locks.
+// unusableFiles lists ways to damage a database's files so that the fence mark cannot be committed, or does
+// not reach every connection. In the scripts, $1 is the database and $2 is a valid backup. The field kept
+// is true if a commit that exists only in the WAL must end up in quarantine.
+//
+// The scripts run in other processes, because closing a descriptor in this one would drop SQLite's locks.
 var unusableFiles = []struct {
 	name, script string
 	kept         bool
@@ -32,7 +33,7 @@ var unusableFiles = []struct {
 	{"file replaced", `rm $1-wal $1-shm; mv $2 $1`, true},
 }
 
-// spoil runs a script of unusableFiles.
+// spoil runs a shell script with the node's database as $1 and a new, valid database as $2.
 func (s *testNode) spoil(script string) {
 	s.t.Helper()
 	backup := filepath.Join(s.t.TempDir(), "backup.db")
@@ -64,8 +65,9 @@ func (s *testNode) quarantined(row string) bool {
 	return false
 }
 
-// A deposed primary fences its database whatever state the files are in, quarantines what only it has, and follows the
-// next primary without a restart while the application keeps its old connection.
+// A deposed primary fences its database even if the files are damaged, and quarantines its uncaptured
+// commit where that is still readable. It then follows the next primary without a restart, while the
+// application keeps its old connection.
 func TestFenceUnusableFiles(t *testing.T) {
 	t.Parallel()
 	for _, c := range unusableFiles {
@@ -84,7 +86,7 @@ func TestFenceUnusableFiles(t *testing.T) {
 			old.follow(next, 2, line, next.reach(5))
 			dbtest.WantRows(t, old.path, "1 2 3 4")
 			old.wantLockedOut(app)
-			app.Quit() // must not checkpoint its old WAL into the replica
+			app.Quit() // Closing the old connection must not checkpoint its WAL into the replica.
 			dbtest.WantRows(t, old.path, "1 2 3 4")
 			if c.kept && !old.quarantined("77") {
 				t.Error("the commit that was not captured is not in quarantine")
@@ -93,7 +95,8 @@ func TestFenceUnusableFiles(t *testing.T) {
 	}
 }
 
-// A node that starts while an application still uses a wal-index whose WAL is gone locks that application out.
+// If the WAL is removed while an application still uses its wal-index, a restarted node still locks that
+// application out.
 func TestFenceUnusableFilesAfterRestart(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -172,7 +175,8 @@ func TestCopiedOverFollowerThenStopped(t *testing.T) {
 			dbtest.SQLite(t, other, "CREATE TABLE u(a); INSERT INTO t VALUES(77)")
 			dbtest.Run(t, "cp", other, s.path)
 			s.close()
-			dbtest.TrySQLite(s.path, "SELECT * FROM t") // as the last connection it checkpoints whatever WAL is there
+			// As the last connection, this shell checkpoints any WAL that is present.
+			dbtest.TrySQLite(s.path, "SELECT * FROM t")
 			s.open()
 			app.Insert(5)
 			s.follow(primary, 1, timelineOf(), primary.reach(6))

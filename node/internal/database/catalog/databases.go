@@ -45,8 +45,8 @@ func NewDatabases(config *config.Config, cluster *cluster.Cluster, known *Regist
 	return &Set{Config: config, Cluster: cluster, Registry: known, Shared: shared, Metrics: metrics, Moved: moved}
 }
 
-// Names returns the sorted names of the cluster's databases and of those configured on this node, excluding
-// unregistered ones.
+// Names returns the sorted names from [Set.ClusterDatabases] and [Registry.Local], without the databases
+// that were unregistered.
 func (s *Set) Names() []string {
 	all := s.ClusterDatabases()
 	for name := range s.Registry.Local() {
@@ -57,8 +57,9 @@ func (s *Set) Names() []string {
 	return slices.Sorted(maps.Keys(all))
 }
 
-// unregistered reports whether a database was unregistered. The local record counts even if the cluster
-// state disagrees, because that state may be stale. Only [Set.Reclaim] clears it.
+// unregistered reports whether the cluster state or the local registry marks a database as unregistered.
+// The local mark counts even if the cluster state disagrees, because that state may be stale. [Set.Reclaim]
+// clears the local mark.
 func (s *Set) unregistered(name string) bool {
 	return s.Cluster.State().IsUnregistered(name) || s.Registry.Detached(name)
 }
@@ -77,8 +78,8 @@ func (s *Set) ClusterDatabases() map[string]bool {
 	return all
 }
 
-// Peek returns the named database for inspecting its file, without adding it to the set. It returns nil if
-// no path is known.
+// Peek returns the named database so that the caller can inspect its file. Unlike [Set.Get], it does not
+// add the database to the set. It returns nil if no path is known.
 func (s *Set) Peek(name string) *database.Database {
 	if d := s.Known(name); d != nil {
 		return d
@@ -134,8 +135,9 @@ func (s *Set) All() []*database.Database {
 	return s.sorted
 }
 
-// Fence fences every cluster database for which this node has a file. It does so concurrently, so that a
-// busy database does not delay the others.
+// Fence fences every database in [Set.ClusterDatabases] that has a path on this node. It works
+// concurrently, so that a busy database does not delay the others. A file that is unusable or is not this
+// cluster's replica is marked as refused and causes no error.
 func (s *Set) Fence(ctx context.Context) error {
 	var (
 		wg   sync.WaitGroup

@@ -24,7 +24,7 @@ func (s *Set) ArchivedName(name string) string {
 // NameFiles runs until ctx is done. It publishes the file names of databases that an earlier version
 // registered without one, and warns about local replicas whose file name differs from the cluster's.
 func (s *Set) NameFiles(ctx context.Context) error {
-	// tried maps a database to the primary under which its name was last published
+	// tried maps a database to the node that was primary when its file name was last published.
 	tried, warned := map[string]string{}, map[string]bool{}
 	for {
 		changed, started := s.Cluster.Changed(), time.Now()
@@ -41,7 +41,8 @@ func (s *Set) NameFiles(ctx context.Context) error {
 			if s.Registry.File(name) != "" || tried[name] == primary || filepath.Ext(at) == ".db" || !s.Registry.Found(name) {
 				continue
 			}
-			tried[name] = primary // retry under the next primary, since an older leader drops the name
+			// Try once per primary, because a leader that runs an older version drops the file name.
+			tried[name] = primary
 			if err := s.Cluster.NameFile(ctx, name, s.FileName(name)); err != nil && ctx.Err() == nil {
 				s.Shared.Logger.Warn("tell other nodes how a database's file is called", "database", name, "path", at, "error", err)
 			}

@@ -30,17 +30,17 @@ type Registry struct {
 	file        string                         // DATA-DIR/databases.json
 	replicaPath func(name, file string) string // returns the default path for a replica
 	watched     string                         // the watched directory, or empty
-	nested      bool                           // also watch its subdirectories
+	nested      bool                           // Subdirectories of the watched directory are watched too.
 	log         *slog.Logger
 
 	mu         sync.Mutex
-	flags      map[string]string // guarded by mu; name to path, from --db
-	remembered map[string]string // guarded by mu; persisted; name to path that the node chose or found earlier
-	added      map[string]string // guarded by mu; persisted; name to path, registered at run time
-	detached   map[string]bool   // guarded by mu; persisted; databases that were unregistered and closed here
-	found      map[string]string // guarded by mu; name to path, from the watched directory
-	gone       map[string]bool   // guarded by mu; names in found whose files were missing in the last scan
-	// guarded by mu; maps each name, file or directory that the last scan rejected to the reason
+	flags      map[string]string // Paths by database name, from --db. Guarded by mu.
+	remembered map[string]string // Paths by database name that the node chose or found earlier. Persisted. Guarded by mu.
+	added      map[string]string // Paths by database name, registered at run time. Persisted. Guarded by mu.
+	detached   map[string]bool   // Databases that were unregistered and closed on this node. Persisted. Guarded by mu.
+	found      map[string]string // Paths by database name, from the watched directory. Guarded by mu.
+	gone       map[string]bool   // Keys of the found map whose files were missing in the last scan. Guarded by mu.
+	// refused maps each name, file or directory that the last scan rejected to the reason. Guarded by mu.
 	refused map[string]string
 	folders []string        // guarded by mu; directories visited by the last scan
 	changed notify.Notifier // notified when the set of databases changes
@@ -99,9 +99,10 @@ func (r *Registry) Local() map[string]string {
 	return all
 }
 
-// Declare applies a reloaded list of configured databases. added lists the new ones. moved lists those
-// configured with a different path, and gone those no longer configured; neither of these changes takes
-// effect. A new database whose file already belongs to another is skipped and reported in err.
+// Declare applies a reloaded list of configured databases. It returns the names of the new databases
+// (added), of those configured with a different file (moved), and of those no longer configured (gone).
+// Only the additions take effect. A new database whose file already belongs to another database is skipped
+// and reported in err.
 func (r *Registry) Declare(databases []config.Database) (added, moved, gone []string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -180,7 +181,7 @@ func (r *Registry) Lookup(name string) (path string, ok bool) {
 // Path returns a database's path. If it has none, Path chooses one and persists it.
 func (r *Registry) Path(name string) (string, error) { return r.AssignPath(name, r.File(name)) }
 
-// AssignPath is like [Registry.Path], with an explicit file name for a new path.
+// AssignPath is like [Registry.Path], but if it has to choose a path, it uses the given file name.
 func (r *Registry) AssignPath(name, file string) (string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -197,9 +198,10 @@ func (r *Registry) AssignPath(name, file string) (string, error) {
 	return path, nil
 }
 
-// Misnamed reports whether a replica that was not configured explicitly has a different file name than the
-// cluster's, because earlier versions named every replica NAME.db. at is its current path, and want the
-// correct one.
+// Misnamed reports whether a replica's file name differs from the cluster's file name for that database.
+// This happens because earlier versions named every replica NAME.db. Paths that were configured, registered
+// or are outside the default directory never count. Misnamed also returns the current path and the correct
+// one.
 func (r *Registry) Misnamed(name string) (at, want string, ok bool) {
 	file := r.File(name)
 	r.mu.Lock()
@@ -407,7 +409,8 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// Vacant reports whether the last scan found no file for the name. It returns false before the first scan.
+// Vacant reports whether the last scan of the watched directory found no file for the named database. It
+// returns false before the first scan.
 func (r *Registry) Vacant(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -99,8 +99,8 @@ func TestTwoFilesOfOneName(t *testing.T) {
 	}
 }
 
-// A name is vacant while its file is gone, even if that was only renamed. No name is vacant before the
-// first scan.
+// Vacant is true while a database's file is missing from the watched directory, even if the file was only
+// renamed. It is false before the first scan.
 func TestVacantNames(t *testing.T) {
 	dir := t.TempDir()
 	r := registryAt(t, config.Config{DataDir: t.TempDir(), DBDir: dir})
@@ -125,7 +125,8 @@ func TestVacantNames(t *testing.T) {
 	vacant(false)
 }
 
-// A database stays detached across a restart, and another file can take over its name.
+// The mark that Detach sets survives a restart, and another file can take over the name of a detached
+// database.
 func TestLeftDatabases(t *testing.T) {
 	cfg := config.Config{DataDir: t.TempDir(), DBDir: t.TempDir()}
 	r := registryAt(t, cfg)
@@ -233,8 +234,8 @@ func TestRegistryRefusesWhatItDoesNotKnow(t *testing.T) {
 	}
 }
 
-// A new replica gets the cluster's file name. One that an earlier version named differently keeps its name
-// until an operator renames it.
+// A new replica gets the cluster's file name. A replica that an earlier version named differently keeps its
+// name until an operator renames it.
 func TestFilesAreCalledAlike(t *testing.T) {
 	cfg := config.Config{DataDir: t.TempDir(), DBDir: t.TempDir()}
 	old, right := filepath.Join(cfg.DBDir, "app.db"), filepath.Join(cfg.DBDir, "app.sqlite3")

@@ -18,11 +18,13 @@ var ErrWitness = errors.New("this node is a witness and keeps no databases")
 // for that.
 const WritablePollInterval = 10 * time.Millisecond
 
-// relistInterval is how long AwaitWritable polls a single database before it lists them all again. The last
-// one by name usually opens last, so polling it is enough, but it may have been removed in the meantime.
+// relistInterval is how long AwaitWritable polls a single database before it lists all databases again. It
+// polls the last pending database by name, which usually opens last. Listing again notices if that database
+// was removed.
 const relistInterval = 200 * time.Millisecond
 
-// Wait blocks until local readers see the given position of a database. See [api.Backend].
+// Wait blocks until local readers see the given position of a database. It fails if the database is
+// unknown, the position was lost in a failover, or ctx is done.
 func (s *Set) Wait(ctx context.Context, name string, pos walstream.Position) error {
 	d := s.Known(name)
 	if d == nil && s.Config.Witness {

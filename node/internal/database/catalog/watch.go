@@ -23,8 +23,8 @@ const (
 		unix.IN_MOVED_FROM | unix.IN_ONLYDIR
 	// directoryPoll is the scan interval when inotify is unavailable.
 	directoryPoll = 2 * time.Second
-	// directoryRest throttles scans: after a scan, the watcher sleeps for this multiple of its duration, at
-	// most directoryPoll. Applications with thousands of databases cause events constantly.
+	// directoryRest throttles scans, because applications with thousands of databases cause events constantly.
+	// After a scan, the watcher sleeps for directoryRest times the scan's duration, but at most directoryPoll.
 	directoryRest = 20
 )
 
@@ -37,9 +37,10 @@ func pollDirectory(ctx context.Context, changed func() []string) error {
 	}
 }
 
-// watchDirectory calls changed whenever database files in dir may have appeared, been completed or
-// disappeared, until ctx is done. changed returns the directories to watch, including dir. If an inotify
-// limit is reached, it falls back to polling; other inotify errors are returned.
+// watchDirectory calls the changed callback whenever database files in dir may have appeared, been
+// completed or disappeared, until ctx is done. The callback returns the directories to watch, including
+// dir. If no inotify instance is available, or no watch is left for a subdirectory, watchDirectory falls
+// back to polling. It returns other inotify errors.
 func watchDirectory(ctx context.Context, dir string, changed func() []string) (err error) {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if errors.Is(err, unix.EMFILE) { // no inotify instance is available
@@ -95,7 +96,8 @@ type folderWatch struct {
 	watched map[string]bool
 }
 
-// add watches the directories that are not watched yet, skipping those that no longer exist.
+// add watches the directories that are not watched yet. A directory that no longer exists is skipped,
+// unless nothing is watched yet, in which case add fails.
 func (w *folderWatch) add(folders []string) error {
 	for _, dir := range folders {
 		if w.watched[dir] {

@@ -30,7 +30,7 @@ const inUse = time.Minute
 func InUseFirst(names []string, last func(name string) (walstream.Header, bool), now time.Time) []string {
 	var used, idle []string
 	for _, name := range names {
-		// Transactions that lsnode itself created have no WAL location or no pages.
+		// Count only application commits. Records that lsnode itself created have no WAL location or no pages.
 		if h, _ := last(name); h.Kind == walstream.KindPages && h.Place != (walstream.Place{}) && now.Sub(h.Time) < inUse {
 			used = append(used, name)
 		} else {
@@ -40,8 +40,9 @@ func InUseFirst(names []string, last func(name string) (walstream.Header, bool),
 	return append(used, idle...)
 }
 
-// KeepOnly stops the workers of databases that are not in names, which must be sorted, and drops those
-// databases. It calls forget for each, after the worker has stopped and before the drop.
+// KeepOnly stops the workers of databases that are not in the sorted slice names, and drops those databases
+// from the set. For each one, it calls forget after the worker has stopped and before the drop. It also
+// drops unregistered databases that have no worker.
 func (s *Set) KeepOnly(ctx context.Context, names []string, workers map[string]*Worker, forget func(name string)) {
 	for name, w := range workers {
 		if _, still := slices.BinarySearch(names, name); !still && ctx.Err() == nil {
@@ -55,8 +56,8 @@ func (s *Set) KeepOnly(ctx context.Context, names []string, workers map[string]*
 	s.dropUnregistered(ctx, workers)
 }
 
-// dropUnregistered drops unregistered databases that have no worker. They remain if the node was down when
-// they were unregistered, or found them in its log before it knew the cluster state.
+// dropUnregistered drops unregistered databases that have no worker. Such databases exist if the node was
+// down when they were unregistered, or if it found them in its log before it knew the cluster state.
 func (s *Set) dropUnregistered(ctx context.Context, workers map[string]*Worker) {
 	for _, name := range s.Cluster.State().Unregistered {
 		if workers[name] != nil || ctx.Err() != nil || s.Known(name) == nil &&
@@ -72,13 +73,15 @@ func (s *Set) dropUnregistered(ctx context.Context, workers map[string]*Worker) 
 	}
 }
 
-// Reregistered returns the databases that are detached locally but registered in the cluster state.
+// Reregistered returns the databases that this node has marked as unregistered but that the cluster state
+// lists as registered.
 func (s *Set) Reregistered() []string {
 	return slices.DeleteFunc(slices.Clone(s.Cluster.State().Databases),
 		func(name string) bool { return !s.Registry.Detached(name) })
 }
 
-// Reclaim reattaches the databases that [Set.Reregistered] returns. The cluster state must be up to date.
+// Reclaim clears the local unregistered mark of the databases that [Set.Reregistered] returns. The cluster
+// state must be up to date.
 func (s *Set) Reclaim() {
 	for _, name := range s.Reregistered() {
 		if err := s.Registry.Reattach(name); err != nil {

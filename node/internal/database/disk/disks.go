@@ -31,7 +31,8 @@ const (
 	hangTimeout = 10 * time.Second
 	// probeWait is how long [Disks.Probe] waits for results.
 	probeWait = 200 * time.Millisecond
-	// measureWait is how long an election waits for the free space to be measured.
+	// measureWait is how long [Disks.Full] waits for the free space to be measured. It is short because
+	// elections call Full.
 	measureWait = 20 * time.Millisecond
 )
 
@@ -46,7 +47,7 @@ type Disks struct {
 	mu     sync.Mutex
 	probes map[uint64]*probe // latest probe of each device; guarded by mu
 
-	measuring chan struct{} // closed when the running measurement ends; nil: none runs; guarded by mu
+	measuring chan struct{} // Closed when the running free-space measurement ends; nil if none is running. Guarded by mu.
 	full      bool          // result of the last measurement; guarded by mu
 }
 
@@ -115,7 +116,8 @@ func (d *Disks) startProbes() map[uint64]*probe {
 	return tries
 }
 
-// Err returns an error for each disk that was found unwritable, or nil. A full disk is not an error.
+// Err returns the joined errors of all disks that are unwritable or hung, or nil. A full disk is not an
+// error.
 func (d *Disks) Err() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A slow disk keeps its previous result until the probe times out, and gets the new result once the probe
-// returns.
+// While a probe hangs, Err returns the previous result, and a timeout error after hangTimeout. Once the
+// probe returns, Err returns its result.
 func TestHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answers := make(chan error, 1)
@@ -75,7 +75,8 @@ func TestReadOnly(t *testing.T) {
 	}
 }
 
-// Full follows the free space of every file system, and does not wait for a measurement that hangs.
+// Full reports whether a file system is currently full. If the measurement hangs, it returns the previous
+// result.
 func TestFull(t *testing.T) {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"); err != nil {

@@ -51,7 +51,7 @@ type Status struct {
 	Alive    bool   // the guard has a recent heartbeat
 	Restarts int    // number of guards that died or failed to start
 	Err      string // why no guard is running
-	Late     Late   // late fences, including those of earlier runs of the node
+	Late     Late   // Times that a guard fenced too late, including in earlier runs of the node.
 }
 
 // Client is the node's side of the guard. It publishes the lease and the writable databases, and keeps a
@@ -63,7 +63,7 @@ type Client struct {
 	self   *os.File // a pidfd of this process
 
 	mu     sync.Mutex
-	slot   slot        // guarded by mu
+	slot   slot        // The values that were last published in the shared page. Guarded by mu.
 	tables tableWriter // guarded by mu
 	table  table       // the last table written; guarded by mu
 	status Status      // guarded by mu
@@ -85,7 +85,8 @@ func Open(config Config) (_ *Client, err error) {
 	return c, nil
 }
 
-// Lease is [Client.LeaseTiming] for a lease with the configured timing.
+// Lease publishes the deadline until which the node may write in an epoch. The guard applies the configured
+// lease duration and margin.
 func (c *Client) Lease(epoch uint64, deadline time.Duration) {
 	c.LeaseTiming(epoch, deadline, lease.Timing{})
 }
@@ -102,7 +103,7 @@ func (c *Client) LeaseTiming(epoch uint64, deadline time.Duration, timing lease.
 	c.slot.epoch, c.slot.deadline = epoch, deadline
 	c.slot.lease, c.slot.margin = timing.Lease, timing.Margin
 	c.page.put(c.slot)
-	if begins { // the guard polls slowly while the lease is unlimited
+	if begins { // Wake the guard, because it polls slowly while the lease is unlimited.
 		c.wakeLocked()
 	}
 }
@@ -113,8 +114,9 @@ func (c *Client) Opening(db Database) error {
 	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
 }
 
-// Locked reports that the node keeps writers out of a database by its write lock, because the disk has no room for the
-// mark. The guard does not kill the node for that, and takes the lock over if the node dies.
+// Locked tells the guard that the node blocks writers by holding a database's write lock, because the disk
+// has no room for the fence mark. The guard does not kill the node for holding that lock, and acquires the
+// lock itself if the node dies.
 func (c *Client) Locked(db Database) error {
 	db.Locked = true
 	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
@@ -321,7 +323,7 @@ func (c *Client) start(group *cgroup) (*exec.Cmd, *os.File, error) {
 	cmd.Env = []string{}                    // the guard must not depend on the environment
 	cmd.Args[0] = filepath.Base(os.Args[0]) // the name shown by ps
 	cmd.Stderr = c.config.Output
-	cmd.ExtraFiles = []*os.File{c.page.file, c.self, wake} // fdPage, fdNode, fdAlarm
+	cmd.ExtraFiles = []*os.File{c.page.file, c.self, wake} // The guard receives these as fdPage, fdNode and fdAlarm.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	c.page.setBeat(0) // clear the previous guard's heartbeat
 	if err := errors.Join(cmd.Start(), wake.Close()); err != nil {

@@ -13,8 +13,9 @@ const (
 )
 
 const (
-	// pollInterval is the longest time between two reads of the page while there is something to guard. The
-	// deadline can move earlier when voters are added, which happens only after each of them has promised.
+	// pollInterval is the longest time between two reads of the shared page while a database may have to be
+	// fenced. Polling is needed because the deadline can move earlier when voters are added. That happens only
+	// after each of them has promised to honor the lease.
 	pollInterval = 100 * time.Millisecond
 	// holdPollInterval applies while writers are blocked. It is short so that they resume soon after a renewal.
 	holdPollInterval = 2 * time.Millisecond
@@ -28,9 +29,12 @@ type decision struct {
 	wait time.Duration
 }
 
-// decide returns the guard's next step. v lists only the databases not yet handled in its epoch. dead means
-// that the node has exited. stopped means that it is suspended, and only needs to be accurate within
-// [stoppedEarly] of the deadline. held means that the guard holds the write locks of all databases.
+// decide returns the guard's next step. Its inputs are:
+//
+//   - v: the published state, without the databases that were already handled in its epoch.
+//   - dead: the node has exited.
+//   - stopped: the node is suspended. This needs to be accurate only within [stoppedEarly] of the deadline.
+//   - held: the guard holds the write locks of all databases.
 //
 // The machine may be too busy to act exactly at the deadline, so the guard takes SQLite's write locks
 // shortly before it. That is reversible: if the node renews its lease, applications have only waited as for
@@ -67,7 +71,8 @@ func grace(t table) time.Duration { return t.Margin / 4 }
 // its renewals.
 func holdEarly(t table) time.Duration { return t.Margin }
 
-// stoppedEarly is like holdEarly for a suspended node, which cannot renew until it is resumed.
+// stoppedEarly returns how long before the deadline writers are blocked if the node is suspended. Such a
+// node cannot renew its lease until it is resumed.
 func stoppedEarly(t table) time.Duration { return max((t.Lease-t.Margin)/2, t.Margin) }
 
 // killTimeout returns how long a running node may hold a write lock before it is killed, counted from the
@@ -76,7 +81,7 @@ func stoppedEarly(t table) time.Duration { return max((t.Lease-t.Margin)/2, t.Ma
 func (v view) killTimeout() time.Duration { return v.table.Lease }
 
 // lastLease tracks the latest deadline seen in an epoch. A node that gives up its lease publishes an
-// expired deadline, but the voters' promises last until the original one.
+// expired deadline, but the voters still honor the original deadline.
 type lastLease struct {
 	epoch    uint64
 	deadline time.Duration

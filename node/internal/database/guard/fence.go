@@ -172,8 +172,9 @@ func withToken(tokens chan struct{}, do func() error) error {
 	return do()
 }
 
-// supervise cancels the jobs for databases that the node has fenced itself, and kills a hung node that
-// holds a write lock. It reports whether the node has restarted.
+// supervise cancels the jobs for databases that the node has fenced itself. It kills a hung node that holds
+// a write lock, unless the node has reported the lock with [Client.Locked]. It reports whether the node has
+// restarted.
 func (w *fenceRound) supervise() (superseded bool) {
 	g, now := w.g, bootTime()
 	g.page.setBeat(now)

@@ -58,7 +58,8 @@ type slot struct {
 	length   int
 	sum      uint32
 	number   uint64 // sequence number of the table
-	// lease and margin belong to the deadline, and replace those of the table unless lease is zero.
+	// The lease duration and margin that apply to the deadline. Unless lease is zero, they override the values
+	// in the table.
 	lease, margin time.Duration
 }
 
@@ -158,7 +159,8 @@ func (p *page) get() slot {
 			offset: int64(p.load(at + 4)), length: int(p.load(at + 5)), sum: uint32(p.load(at + 6)), number: p.load(at + 7),
 			lease: time.Duration(p.load(at + 8)), margin: time.Duration(p.load(at + 9)),
 		}
-		if p.load(wordTurn) == turn { // the writer only modifies the other slot until turn changes
+		// The copy is consistent if turn is unchanged, because the node writes only to the inactive slot.
+		if p.load(wordTurn) == turn {
 			return s
 		}
 	}
@@ -230,7 +232,7 @@ func (p *page) read() (view, error) {
 			p.cached, p.number = v.table, s.number
 			return newView(s, v.table), nil
 		}
-		if p.load(wordTurn) == turn { // a real error, not a concurrent update
+		if p.load(wordTurn) == turn { // The page did not change during the read, so the error is real.
 			return view{slot: s}, err
 		}
 	}

@@ -157,7 +157,8 @@ func TestChangedMeanwhile(t *testing.T) {
 	}
 }
 
-// edits returns a transaction of n random changes whose values start with who.
+// edits returns the SQL of a transaction with n random changes. The text values that it writes start with
+// the given prefix.
 func edits(r *rand.Rand, who string, n int) string {
 	b := strings.Builder{}
 	b.WriteString("BEGIN;\n")

@@ -11,11 +11,12 @@ import (
 
 // Options configures [Compare].
 type Options struct {
-	Limit int  // maximum statements, and maximum row comments, per table; default 100
+	Limit int  // Maximum number of statements per table, and also of row comments; default 100.
 	Still bool // no process writes to the current database, so it is read without locks
-	// Branch creates the database as of the branch point in a new file at path. now is an unfenced copy of the
-	// current database, from which it may take pages. If Branch returns false, the branch point is unknown and
-	// rows are only inserted. If Branch is nil, the current database is the branch point.
+	// Branch creates a new database file at path, with the content at the branch point (the last state that
+	// both sides shared). It may take pages from its first argument, the path of an unfenced copy of the
+	// current database. If Branch returns false, the branch point is unknown and rows are only inserted. If
+	// Branch is nil, the current database serves as the branch point.
 	Branch func(now, path string) (known bool, err error)
 	// Dir is the directory for temporary copies. It needs room for one copy of the database, or two if Branch
 	// is set. The default is TMPDIR, or else /var/tmp, because /tmp may be in memory.
@@ -44,11 +45,13 @@ type Table struct {
 // Equal reports whether the comparison was complete and found no differences.
 func (r Report) Equal() bool { return r.Schema == 0 && len(r.Tables) == 0 }
 
-// Compare writes to out the differences between the quarantined copy at path kept, which must not change,
-// and the current database at path now. The package comment describes the output.
+// Compare writes the differences between two databases to out. The argument kept is the path of the
+// quarantined copy, which must not change, and now is the path of the current database. The package comment
+// describes the output.
 //
 // A table that cannot be compared is listed in the report and does not affect the others. Compare returns
-// an error if a database cannot be read or copied, out cannot be written, or ctx is done.
+// an error if a database cannot be read or copied, Options.Branch fails, the trial run of the statements
+// cannot be completed, out cannot be written, or ctx is done.
 func Compare(ctx context.Context, kept, now string, out Out, o Options) (report Report, err error) {
 	o.Limit = cmp.Or(o.Limit, 100)
 	if o.Dir == "" && os.Getenv("TMPDIR") == "" {
@@ -88,7 +91,9 @@ func Compare(ctx context.Context, kept, now string, out Out, o Options) (report 
 
 // comparison is one run of [Compare].
 type comparison struct {
-	kept, branch, now *side // branch == now if there is no separate branch point
+	// The quarantined copy, the branch point and the current database. Without a separate branch point, branch
+	// == now.
+	kept, branch, now *side
 	out               Out
 	limit             int
 	branchUnknown     bool // the branch point is not known
@@ -98,7 +103,7 @@ type comparison struct {
 	tables            []*Table
 	notes             []string // comments about differences that no statement resolves
 	steps             []*step
-	taken             map[reference]bool // lost rows whose key now belongs to another row
+	taken             map[reference]bool // Quarantined rows whose key belongs to a different row in the current database.
 	suspendedTriggers []object           // triggers that the SQL drops and recreates
 }
 

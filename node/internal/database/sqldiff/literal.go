@@ -100,8 +100,8 @@ func joinExprs(parts []string, operator string) string {
 	return "(" + joinExprs(parts[:half], operator) + ")" + operator + "(" + joinExprs(parts[half:], operator) + ")"
 }
 
-// roundTrips reports whether every SQLite version parses the literal of value back to the same value. Some
-// versions get the last bit of a float with many digits wrong.
+// roundTrips reports whether SQLite can be trusted to parse the literal of value back to the same value. It
+// is false for floats with many digits, for which some SQLite versions get the last bit wrong.
 func roundTrips(value any) bool {
 	v, ok := value.(float64)
 	mantissa, _, _ := strings.Cut(strconv.FormatFloat(v, 'e', -1, 64), "e")

@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// decide emits a statement or a comment for a row that differs between the quarantined copy (kept) and the
-// branch point (was). now is the current row. A nil row does not exist on that side.
+// decide emits a statement or a comment for a row that the quarantined commits changed. It receives the
+// row's versions in the quarantined copy (kept), at the branch point (was) and in the current database
+// (now). A version is nil if the row does not exist there.
 func (t *tableDiff) decide(key, kept, was, now []any) {
 	if sameRow(kept, now) {
 		return // both sides made the same change
@@ -135,8 +136,8 @@ func (t *tableDiff) delete(key, was []any) string {
 		t.where(key, t.unchangedConditions(was, func(int) bool { return true })...))
 }
 
-// insert returns an INSERT statement for row. If the key is an implicit rowid and not nil, the statement
-// sets it too, to preserve the row's identity.
+// insert returns an INSERT statement for row. If the table is matched by implicit rowid and key is not nil,
+// the statement also sets the rowid, to preserve the row's identity.
 func (t *tableDiff) insert(key, row []any) string {
 	columns, values := quoted(t.columns), slices.Clone(row)
 	if t.implicitRowid && key != nil {
@@ -159,8 +160,9 @@ func (t *tableDiff) where(key []any, more ...string) string {
 	return joinExprs(append(tests, more...), " AND ")
 }
 
-// unchangedConditions returns conditions that hold while the non-key columns selected by matters keep their
-// old values. They use each column's collation, so they can miss a change such as one of letter case.
+// unchangedConditions returns SQL conditions that are true while the row still has its old values. They
+// cover the non-key columns for which the callback returns true, except floats that may not survive
+// parsing. They use each column's collation, so they can miss a change of letter case, for example.
 func (t *tableDiff) unchangedConditions(was []any, matters func(i int) bool) (tests []string) {
 	for i, c := range t.columns {
 		inKey := slices.ContainsFunc(t.key, func(k string) bool { return folded(k) == folded(identifier(c)) })

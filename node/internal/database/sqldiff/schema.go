@@ -87,7 +87,7 @@ func (c *comparison) tableNames() (names []string) {
 
 // selectSuspendedTriggers selects the triggers that must not fire while the SQL runs: those on tables that
 // a step modifies. Triggers that mention a virtual table stay active, because no step covers that table's
-// rows.
+// rows. So do triggers whose definition is not safe to print.
 func (c *comparison) selectSuspendedTriggers() {
 	var virtual []*regexp.Regexp
 	for _, o := range c.now.schema {

@@ -34,9 +34,9 @@ type step struct {
 	parents  []reference // rows that this row references
 }
 
-// dropMisdirectedChildren turns a step into a comment if its row references a lost row whose key now
-// belongs to another row, because it would attach to the wrong parent. It repeats until all descendants are
-// covered.
+// dropMisdirectedChildren turns a step into a comment if its row has a foreign key to a quarantined row
+// whose key belongs to a different row in the current database. The step would attach its row to the wrong
+// parent. The function repeats until it has covered all descendants.
 func (c *comparison) dropMisdirectedChildren() {
 	for before := -1; before != len(c.steps); {
 		before = len(c.steps)
@@ -90,7 +90,8 @@ func (t *trial) run(ctx context.Context) error {
 		return err
 	}
 	for _, o := range t.now.schema {
-		if o.kind != "trigger" { // drop all triggers; one that maintains a virtual table may need a missing module
+		// Drop all triggers. A trigger that maintains a virtual table may need a module that lsnode lacks.
+		if o.kind != "trigger" {
 			continue
 		}
 		if _, err := t.conn.ExecContext(ctx, "DROP TRIGGER "+identifier(o.name)); err != nil {
@@ -128,9 +129,9 @@ func (c *comparison) mayHaveForeignKeys() bool {
 	return slices.ContainsFunc(c.now.schema, func(o object) bool { return strings.Contains(folded(o.sql), "references") })
 }
 
-// runPhase runs steps that may be reordered, and returns those that succeeded in execution order. It
-// retries failed steps after the others, which may have freed a unique value. When no more progress is made
-// it tries swap, and otherwise turns the remaining steps into comments.
+// runPhase runs steps that may be reordered, and returns the successful ones in execution order. It retries
+// failed steps after the others, which may have freed a unique value. When no step succeeds any more, it
+// calls swap. If that fails too, it turns the remaining steps into comments.
 func (t *trial) runPhase(ctx context.Context, steps []*step) (done []*step, err error) {
 	for {
 		var left []*step
@@ -242,7 +243,7 @@ func (c *comparison) write() (Report, error) {
 	if len(c.steps) == 0 {
 		return report, c.out.err()
 	}
-	if c.mayHaveForeignKeys() { // otherwise a delete could cascade to rows of later commits
+	if c.mayHaveForeignKeys() { // Disable foreign keys, so that a delete cannot cascade to rows of later commits.
 		c.out.statement("PRAGMA foreign_keys=OFF")
 	}
 	c.out.statement("BEGIN IMMEDIATE")

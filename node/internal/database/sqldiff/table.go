@@ -12,11 +12,12 @@ import (
 // tableDiff compares the rows of one table.
 type tableDiff struct {
 	*comparison
-	stats         *Table
-	key           []string          // columns that identify a row, quoted as needed
-	columns       []string          // columns to compare
-	implicitRowid bool              // the key is an implicit rowid, which does not identify new rows across sides
-	allColumns    bool              // columns covers every column of the current table
+	stats   *Table
+	key     []string // columns that identify a row, quoted as needed
+	columns []string // columns to compare
+	// Rows are matched by implicit rowid, so new rows on different sides may share a key by chance.
+	implicitRowid bool
+	allColumns    bool              // Every column of the current table is compared.
 	dropped       bool              // the table is missing from the current database
 	baseUnknown   bool              // the table's state at the branch point is unknown
 	currentRow    *sql.Stmt         // finds a row in the current database; nil if no separate lookup is needed
@@ -243,7 +244,8 @@ func (t *tableDiff) byKey(ctx context.Context, kept, before sideTable) error {
 	})
 }
 
-// lookUp calls each for every row of one side, with the other side's matching row or nil.
+// lookUp iterates over the rows of one side. It passes the callback each row's key, the row, and the other
+// side's row with that key or nil.
 func (t *tableDiff) lookUp(ctx context.Context, of, other sideTable, each func(key, row, found []any) error) error {
 	stmt, err := t.prepareLookup(ctx, other)
 	if err != nil {
