@@ -43,8 +43,8 @@ var (
 	deploycheck = buildOnce(filepath.Join("..", "tools", "deploycheck"), ".")
 )
 
-// check runs tools/deploycheck, which parses a deployment file as strictly as its real consumer, and
-// returns the output.
+// check runs tools/deploycheck with args and returns its output. That tool parses and validates a
+// deployment file. With -short, check skips the test.
 func check(t *testing.T, stdin string, args ...string) string {
 	t.Helper()
 	if testing.Short() {
@@ -55,7 +55,7 @@ func check(t *testing.T, stdin string, args ...string) string {
 		t.Fatal(err)
 	}
 	for _, file := range args[1:] {
-		read(t, file) // invalidates the "go test" cache when the file changes
+		read(t, file) // Reading the file makes "go test" rerun the test when the file changes.
 	}
 	return runTool(t, ".", stdin, append([]string{path}, args...)...)
 }
@@ -112,7 +112,7 @@ func TestUnit(t *testing.T) {
 			t.Errorf("the configuration that is installed names %s, which the unit doesn't let lsnode write", path[1])
 		}
 	}
-	// lsnode need not be installed on the test machine.
+	// Substitute /bin/true for lsnode, which may not be installed on the test machine.
 	there := strings.ReplaceAll(unit, "/usr/local/bin/lsnode", "/bin/true")
 	if there == unit {
 		t.Fatal("the unit starts something else")
@@ -185,7 +185,8 @@ func TestKustomization(t *testing.T) {
 	}
 }
 
-// The Docker Compose plugin's loader accepts docker-compose.yml, and the nodes' flags exist.
+// The Compose loader accepts docker-compose.yml, and lsnode has every flag that the file passes to the
+// nodes.
 func TestComposeFile(t *testing.T) {
 	services := check(t, "", "compose", filepath.Join("..", "docker-compose.yml"))
 	if want := "app1\napp2\napp3\nn1\nn2\nn3\nrestore\ns3\ntoken\n"; services != want {
@@ -200,7 +201,8 @@ func TestComposeFile(t *testing.T) {
 	}
 }
 
-// The multi-host Compose file loads once the cluster-specific variables are set, and its flags exist.
+// compose.yml loads when LSNODE_TOKEN and LSNODE_PEERS are set, and "lsnode join" has every flag that the
+// file uses.
 func TestComposeFileForHosts(t *testing.T) {
 	t.Setenv("LSNODE_TOKEN", "token")
 	t.Setenv("LSNODE_PEERS", "host:7400")
@@ -220,7 +222,8 @@ func TestAlertsAndDashboard(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds tools/deploycheck")
 	}
-	if _, err := deploycheck(); err != nil { // makes the test cache depend on the module's sources
+	// Building the tool makes "go test" rerun this test when the tool's sources change.
+	if _, err := deploycheck(); err != nil {
 		t.Fatal(err)
 	}
 	for _, file := range []string{"alerts.yml", "grafana.json", filepath.Join("..", "node", "internal", "metrics", "testdata", "scrape.txt")} {

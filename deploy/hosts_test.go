@@ -77,8 +77,8 @@ func (h *hosts) writeFile(name, text string, mode os.FileMode) {
 	}
 }
 
-// run runs hosts.sh and returns its output. If lost is not empty, it selects the SSH call that fails; see
-// testdata/ssh.
+// run runs hosts.sh and returns its output. The argument lost makes one SSH call fail: "-N" fails call
+// number N before it runs, "+N" fails it afterwards, and "" fails none.
 func (h *hosts) run(lost string, argv ...string) (output string, err error) {
 	h.t.Helper()
 	ssh, err := filepath.Abs(filepath.Join("testdata", "ssh"))

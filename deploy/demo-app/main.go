@@ -71,7 +71,7 @@ func parsePeers(text string) (map[string]string, error) {
 func (a *application) run(ctx context.Context, listen string, every time.Duration) error {
 	server := &http.Server{Addr: listen, Handler: a.handler(), ReadHeaderTimeout: 5 * time.Second}
 	done := make(chan struct{})
-	go func() { // closes done, which is awaited on shutdown
+	go func() {
 		defer close(done)
 		a.writePeriodically(ctx, every)
 	}()
@@ -89,7 +89,8 @@ func (a *application) run(ctx context.Context, listen string, every time.Duratio
 	return fmt.Errorf("serve the page on %s: %w", listen, err)
 }
 
-// writePeriodically adds a note at each interval while this node is primary.
+// writePeriodically adds a note at each interval while this node is primary. It returns immediately if the
+// interval is not positive.
 func (a *application) writePeriodically(ctx context.Context, every time.Duration) {
 	if every <= 0 {
 		return

@@ -20,7 +20,7 @@ type notes struct {
 	path string
 }
 
-// note is one row.
+// note is one row of the notes table.
 type note struct {
 	ID   int64  `json:"id"`
 	Node string `json:"node"` // the node that wrote the note

@@ -36,7 +36,8 @@ type notesResponse struct {
 // requestTimeout limits requests to the node and to other application instances.
 const requestTimeout = 5 * time.Second
 
-// client does not follow redirects, which are meant for the browser.
+// client does not follow redirects, because forward treats the redirect after a POST as the sign of
+// success.
 var client = &http.Client{Timeout: requestTimeout, CheckRedirect: func(*http.Request, []*http.Request) error {
 	return http.ErrUseLastResponse
 }}
@@ -102,8 +103,8 @@ func (a *application) list(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(out) // fails only if the client has disconnected
 }
 
-// add handles POST /notes. It writes the note locally on the primary, and otherwise forwards it to the
-// primary's application.
+// add handles POST /notes. If this node is primary, add writes the note. Otherwise it forwards the note to
+// the application on the primary, but never forwards a note twice.
 func (a *application) add(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, 64<<10)
 	text := strings.TrimSpace(r.FormValue("text"))
@@ -131,7 +132,7 @@ func (a *application) add(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, "/", http.StatusSeeOther)
 }
 
-// forward posts a note to the application instance at URL to.
+// forward posts a note to the application instance with the given base URL.
 func forward(ctx context.Context, to, text string) error {
 	form := url.Values{"text": {text}, "forwarded": {"yes"}}
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, to+"/notes", strings.NewReader(form.Encode()))

@@ -173,7 +173,8 @@ func (r *run) maybeReport() error {
 	return r.out.Encode(r.report)
 }
 
-// pace blocks until step n is due at the configured rate. Without a rate it returns immediately.
+// pace blocks until step n is due at the rate set by --rate, or until ctx is done. Without a rate it
+// returns immediately.
 func (r *run) pace(ctx context.Context, start time.Time, n int64) {
 	if r.rate <= 0 {
 		return

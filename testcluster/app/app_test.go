@@ -251,7 +251,8 @@ import os; os._exit(0)`, db, fmt.Sprint(version)).CombinedOutput()
 	}
 }
 
-// Probes within an excluded interval are ignored, and no window extends across such an interval.
+// Windows ignores probes within an excluded interval, and returns no window that extends across such an
+// interval.
 func TestWindowsExcept(t *testing.T) {
 	notes := filepath.Join(t.TempDir(), "windows")
 	text := "S\nW 10 11\nW 20 21\nR 30 31\nW 40 41\nW 50 51\nW 60 61\nS\nW 70 71\nW 8"
@@ -311,7 +312,8 @@ func TestReaderOfMissingFile(t *testing.T) {
 	}
 }
 
-// With --ack, the bank requests a sync after each commit and records only the syncs that succeed.
+// With --ack, the bank application requests a sync after each commit and records only the syncs that
+// succeed.
 func TestBankSyncs(t *testing.T) {
 	asked := 0
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -21,8 +21,8 @@ CREATE TABLE IF NOT EXISTS last(worker INTEGER PRIMARY KEY, seq INTEGER NOT NULL
 CREATE TABLE IF NOT EXISTS meta(name TEXT PRIMARY KEY, value INTEGER);
 CREATE TABLE IF NOT EXISTS item(id INTEGER PRIMARY KEY, n INTEGER, body TEXT);`
 
-// Prepare creates the bank database at path in WAL mode, with the given number of accounts and no commits
-// in the register. Existing tables and rows are left unchanged.
+// Prepare creates the database for the bank workload at path, in WAL mode and with the given number of
+// accounts. Existing tables and rows are left unchanged.
 func Prepare(path string, accounts int64) error {
 	c, err := Open(path, Settings{Create: true, Busy: 5 * time.Second})
 	if err != nil {
@@ -50,7 +50,7 @@ type writer struct {
 	vacuumed bool
 	stmts    map[string]*sql.Stmt
 	remote   *stream      // if set, statements go to the cluster instead of conn
-	ack      func() error // waits for a sync after each commit; nil disables syncing
+	ack      func() error // Waits until the last commit is durable on a quorum; nil disables the wait.
 }
 
 func (r *run) newWriter() (*writer, error) {
@@ -74,7 +74,7 @@ func (r *run) newWriter() (*writer, error) {
 			return nil, err
 		}
 		w.log = log
-		// Mix in the log position so that a restarted writer generates different rows.
+		// Seed with the next sequence number as well, so that a restarted writer generates different rows.
 		w.rng = rand.New(rand.NewPCG(r.seed, uint64(r.worker)<<32+uint64(log.Next())))
 	}
 	return w, nil
@@ -154,8 +154,9 @@ func (w *writer) prepared(query string) (_ *sql.Stmt, err error) {
 	return w.stmts[query], err
 }
 
-// commit runs one transaction that calls change and inserts register row seq. It records the intent and the
-// outcome in the oracle log. Use [IsReadonly] and [IsBusy] to recognize retryable errors.
+// commit runs one transaction, which calls change and inserts row seq into the register table. If there is
+// an oracle log, commit records the attempt there, and then the outcome if it is known. Use [IsReadonly]
+// and [IsBusy] to recognize retryable errors.
 func (w *writer) commit(seq int64, payload []byte, change func() error) error {
 	crc := oracle.Sum(payload)
 	if err := w.exec("BEGIN IMMEDIATE"); err != nil {
@@ -182,13 +183,13 @@ func (w *writer) commit(seq int64, payload []byte, change func() error) error {
 		if IsBusy(err) || IsReadonly(err) || isNotApplied(err) {
 			return errors.Join(err, w.abort(seq))
 		}
-		return err // the outcome is unknown
+		return err // The commit may or may not have taken effect.
 	}
 	return w.committed(seq)
 }
 
-// committed records a successful commit in the oracle log and, if syncing is enabled, syncs it and records
-// that too. Without a log it does nothing.
+// committed records a successful commit in the oracle log. If w.ack is set, it then waits for the sync and
+// records that too. Without a log it does nothing.
 func (w *writer) committed(seq int64) error {
 	if w.log == nil {
 		return nil
@@ -203,7 +204,8 @@ func (w *writer) committed(seq int64) error {
 	return w.log.Synced(seq, Clock())
 }
 
-// abort rolls back the transaction and records the abort only if the rollback succeeded.
+// abort rolls back the transaction. If the rollback succeeds, it marks commit seq as aborted in the oracle
+// log, if any.
 func (w *writer) abort(seq int64) error {
 	if err := w.exec("ROLLBACK"); err != nil {
 		return fmt.Errorf("roll back: %w", err)
@@ -246,7 +248,7 @@ func runBank(ctx context.Context, r *run) error {
 	})
 }
 
-// runRegister appends register rows of 20 bytes to 1 MiB and changes nothing else.
+// runRegister appends rows of 20 bytes to 1 MiB to the register table. It makes no transfers.
 func runRegister(ctx context.Context, r *run) error {
 	return r.write(ctx, func(w *writer, seq int64) error {
 		size := 20 + w.rng.IntN(1000)
@@ -262,8 +264,8 @@ func runRegister(ctx context.Context, r *run) error {
 	})
 }
 
-// write calls step with successive sequence numbers until the run ends. It continues after the errors that
-// handleError tolerates and returns any other error.
+// write calls step repeatedly, with the sequence number of the next commit, until the run ends. It
+// continues after the errors that handleError tolerates and returns any other error.
 func (r *run) write(ctx context.Context, step func(w *writer, seq int64) error) (err error) {
 	w, err := r.newWriter()
 	if err != nil {
@@ -303,11 +305,11 @@ func (r *run) write(ctx context.Context, step func(w *writer, seq int64) error) 
 	return nil
 }
 
-// handleError counts a tolerable error, prepares for the next attempt and returns nil. It returns any other
-// error unchanged.
+// handleError returns nil if the writer can retry after err, and otherwise returns err. Before returning
+// nil, it counts the error in the report and prepares for the retry.
 //
-// Busy errors and errors from the cluster are always tolerated. A read-only or missing database is
-// tolerated with --reopen, and a full or failing disk with --reopen or --full.
+// Busy errors and a remoteError are always retried. A read-only or missing database is retried with
+// --reopen, and a full or failing disk with --reopen or --full.
 func (w *writer) handleError(ctx context.Context, err error) error {
 	switch sent := new(remoteError); {
 	case IsBusy(err):

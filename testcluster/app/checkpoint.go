@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// runCheckpoint runs checkpoints as an application would, cycling through the configured modes. The
-// report's Values holds the duration of each successful checkpoint.
+// runCheckpoint runs checkpoints as an application would, cycling through the modes in --mode. It stores
+// the duration of each successful checkpoint in [Report.Values].
 func runCheckpoint(ctx context.Context, r *run) (err error) {
 	modes := []string{"passive", "full", "restart", "truncate"}
 	if r.mode != "all" {

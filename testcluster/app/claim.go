@@ -7,9 +7,9 @@ import (
 	"path/filepath"
 )
 
-// runClaim commits once to each *.db file in the --db directory, in name order, retrying until the database
-// is writable. The report's First and Last are the times of the first and the latest commit, and Count is
-// the number of databases written.
+// runClaim commits once to each *.db file in the --db directory, in name order. It retries each database
+// until it is writable. In the report, First and Last are the times of the first and the latest commit, and
+// Count is the number of databases written.
 func runClaim(ctx context.Context, r *run) error {
 	paths, err := filepath.Glob(filepath.Join(r.db, "*.db"))
 	if err != nil || len(paths) == 0 {
@@ -39,8 +39,8 @@ func runClaim(ctx context.Context, r *run) error {
 	return nil
 }
 
-// claim commits to the database at path on a new connection, because a connection that has read a fenced
-// database stays read-only.
+// claim commits once to the database at path. It opens a new connection, because a connection that has seen
+// the database as read-only stays read-only.
 func claim(path string) error {
 	c, err := Open(path, Settings{})
 	if err != nil {

@@ -85,7 +85,7 @@ func (c *Conn) Prepare(query string) (*sql.Stmt, error) {
 	return c.conn.PrepareContext(context.Background(), query)
 }
 
-// Close closes the connection. It does nothing on nil.
+// Close closes the connection. It does nothing if c is nil.
 func (c *Conn) Close() error {
 	if c == nil {
 		return nil

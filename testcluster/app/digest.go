@@ -170,7 +170,7 @@ func (d *Digest) sumPages(main, wal *os.File, frames map[uint32]int64) error {
 			return fmt.Errorf("read page %d: %w", no, err)
 		}
 		if no == 1 {
-			page[4+18] = 2 // ignore the fence mark, so that a replica matches the primary
+			page[4+18] = 2 // Byte 18 marks a replica as read-only. Reset it so that replica and primary match.
 		}
 		sum ^= 1<<63 | crc64.Checksum(page, table)
 	}
@@ -178,7 +178,7 @@ func (d *Digest) sumPages(main, wal *os.File, frames map[uint32]int64) error {
 	return nil
 }
 
-// readContent hashes the schema and every value of every row.
+// readContent runs an integrity check, counts the rows of each table, and hashes the schema and all rows.
 func (d *Digest) readContent(ctx context.Context, path string) (err error) {
 	c, err := Open(path, Settings{Busy: 5 * time.Second})
 	if err != nil {

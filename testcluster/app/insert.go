@@ -14,7 +14,7 @@ import (
 // loadSchema creates the table that the benchmark workloads use.
 const loadSchema = `CREATE TABLE IF NOT EXISTS load(id INTEGER PRIMARY KEY, payload BLOB)`
 
-// loadTable opens the database and creates the load table if necessary.
+// loadTable opens the database and creates the table "load" if it does not exist.
 func (r *run) loadTable() (*Conn, error) {
 	c, err := Open(r.db, Settings{Busy: 5 * time.Second, Synchronous: r.sync, AutoCheckpoint: r.autockpt})
 	if err != nil {
@@ -94,7 +94,8 @@ func (r *run) waitUntilDue(start, n int64) int64 {
 	return Clock()
 }
 
-// shouldContinue reports whether step n should run, given ctx, --count and the --for duration since start.
+// shouldContinue reports whether step n should run. It returns false once ctx is done, n exceeds --count,
+// or the --for duration has passed since start.
 func (r *run) shouldContinue(ctx context.Context, start, n int64) bool {
 	return ctx.Err() == nil && (r.count == 0 || n <= r.count) &&
 		(r.stopAfter == 0 || time.Duration(Clock()-start) < r.stopAfter)

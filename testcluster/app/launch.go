@@ -40,8 +40,8 @@ type Report struct {
 	Values []int64 `json:"values,omitempty"`
 }
 
-// Launcher starts applications. Path is the binary, Args precede the application's own arguments, and Env
-// is added to this process's environment.
+// Launcher starts test applications as child processes. Path is the binary to run. Args are passed before
+// the application's name and flags. The child inherits this process's environment plus Env.
 type Launcher struct {
 	Path string
 	Args []string
@@ -152,9 +152,9 @@ func (c *Child) Wait() (Report, error) {
 	return c.last, c.err
 }
 
-// WaitFor blocks until the latest report satisfies ok. It returns an error if ctx is done first, or if the
-// application exits with an error or without satisfying ok. The string what describes the condition in
-// errors.
+// WaitFor blocks until ok returns true for the latest report. It returns an error if ctx is done first, or
+// if the application exits with an error or without such a report. The argument named "what" describes the
+// condition in error messages.
 func (c *Child) WaitFor(ctx context.Context, what string, ok func(Report) bool) (Report, error) {
 	for {
 		last, newer := c.newest()
@@ -226,7 +226,7 @@ type tail struct {
 
 const tailBytes = 8 << 10
 
-// Write never fails.
+// Write appends p and discards all but the last tailBytes bytes. It never fails.
 func (t *tail) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -29,7 +29,8 @@ func runMixed(ctx context.Context, r *run) error {
 	})
 }
 
-// mixed commits one transaction, whose kind is chosen from seq and the seeded random generator.
+// mixed commits one transaction, whose kind depends on seq and on the random generator. Occasionally it
+// runs VACUUM first.
 func (w *writer) mixed(seq int64) error {
 	// With --grow-to the database may exceed a gigabyte, so vacuum it only once: each VACUUM writes, ships and
 	// applies the whole database.

@@ -62,7 +62,8 @@ func runProber(ctx context.Context, r *run) (err error) {
 	return nil
 }
 
-// prober extends run with the long-lived connection, which is nil until it is opened.
+// prober is the state of runProber. Its connection longLived is reused across probes, and is nil while not
+// open.
 type prober struct {
 	*run
 	longLived *Conn
@@ -87,7 +88,7 @@ func (p *prober) round() (note string, err error) {
 		return note, err
 	}
 	if strings.HasPrefix(note, "W") && !strings.HasPrefix(second, "W") {
-		// A connection that has seen the fence stays read-only, so replace it.
+		// A connection that has seen the database as read-only stays read-only, so replace it.
 		err = p.longLived.Close()
 		p.longLived = nil
 		return note, err
@@ -133,8 +134,9 @@ type Window struct {
 	From, Until int64
 }
 
-// Windows parses a prober's output file. Probes that overlap an interval in except are ignored, and no
-// window extends across such an interval.
+// Windows returns the intervals in which the node accepted writes, according to the prober's output file at
+// path. The except argument lists intervals to exclude: probes that overlap one are ignored, and no window
+// extends across one.
 func Windows(path string, except ...Window) ([]Window, error) {
 	f, err := os.Open(path)
 	if err != nil {

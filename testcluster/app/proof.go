@@ -8,7 +8,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// proofSchema has a table with each kind of key, a cascade and a trigger.
+// proofSchema creates the tables for testing the change log: one for each kind of primary key, with a
+// cascading delete and a trigger. The table "proof" stores their checksums.
 const proofSchema = `
 CREATE TABLE IF NOT EXISTS proof(name TEXT PRIMARY KEY, sum INTEGER);
 CREATE TABLE IF NOT EXISTS parent(id INTEGER PRIMARY KEY, v);

@@ -54,8 +54,9 @@ type client interface {
 	close() error
 }
 
-// runReader queries the database repeatedly. It fails on any error, on a violated invariant and, with
-// --forward, if it sees an older state than before. With --reopen it waits for a missing file.
+// runReader queries the database repeatedly. It fails on an error, on a violated invariant and, with
+// --forward, if it sees an older state than before. With --reopen, a missing file is not an error: the
+// reader waits for it.
 //
 // With --looks, it appends its observations to that file:
 //
@@ -97,8 +98,8 @@ func (r *run) missing(err error) bool {
 	return err != nil && (isMissing(err) || os.IsNotExist(gone))
 }
 
-// readFrom creates a client and reads with it, starting at read number n. It returns the number at which to
-// resume.
+// readFrom creates a client and reads with it until the run ends or an error occurs. Reads are numbered,
+// starting at n; it returns the number of the next read.
 func (r *run) readFrom(ctx context.Context, start time.Time, n int64, notes io.Writer) (at int64, err error) {
 	c, err := newClient(r.client, r.db)
 	if err != nil {

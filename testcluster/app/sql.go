@@ -37,7 +37,8 @@ const (
 	sqlTimeout  = 10 * time.Second
 )
 
-// stream is a stream in libSQL's Hrana protocol that sends its statements to several nodes round-robin.
+// stream runs SQL statements over libSQL's Hrana protocol. It sends consecutive statements to different
+// nodes, round-robin.
 type stream struct {
 	nodes    []*api.Client
 	next     int
@@ -45,8 +46,8 @@ type stream struct {
 	baton    string
 }
 
-// newStream returns a stream for the comma-separated node addresses that authenticates with the token in
-// tokenFile.
+// newStream returns a stream to the nodes at the comma-separated addresses. The stream authenticates with
+// the token in tokenFile.
 func newStream(addresses, tokenFile, db string) (*stream, error) {
 	token, err := api.ReadToken(tokenFile)
 	if err != nil {
@@ -60,8 +61,8 @@ func newStream(addresses, tokenFile, db string) (*stream, error) {
 	return s, nil
 }
 
-// exec runs a statement and returns a [*remoteError] if it fails. ROLLBACK always reports success: a
-// transaction whose COMMIT is never sent is as good as rolled back.
+// exec runs a statement and returns a [*remoteError] if the request or the statement fails. ROLLBACK always
+// reports success, because a transaction never takes effect unless its COMMIT is sent.
 func (s *stream) exec(query string, args ...any) error {
 	if strings.HasPrefix(query, "BEGIN") {
 		s.baton = "" // abandon any transaction that is still open
@@ -119,8 +120,8 @@ func runExec(ctx context.Context, r *run) error {
 	return r.write(ctx, func(w *writer, seq int64) error { return w.execute(seq, w.payload(20+w.rng.IntN(200))) })
 }
 
-// addRow inserts a register row. A second execution corrupts the row on purpose, so that the oracle detects
-// it.
+// addRow inserts a row into the register table. If the statement runs twice for the same row, it corrupts
+// the row on purpose, so that the test detects the duplicate execution.
 const addRow = `INSERT INTO register(worker, seq, payload, crc) VALUES(?, ?, ?, ?) ON CONFLICT DO UPDATE SET payload=x'', crc=0`
 
 // execute adds one row through lsnode_exec, and increments Unseen if the row is not visible locally

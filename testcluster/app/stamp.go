@@ -52,9 +52,11 @@ func runStamp(ctx context.Context, r *run) (err error) {
 	return nil
 }
 
-// runWatch queries for new stamp rows whenever inotify reports a write to the WAL. Constant polling would
-// compete with replication for the CPU on a small machine. The report's Values holds the [Clock] time at
-// which each row was first seen, for rows added after the first query; the last value belongs to row Seq.
+// runWatch queries the table "stamp" for new rows whenever inotify reports a write to the WAL. Constant
+// polling would compete with replication for the CPU on a small machine.
+//
+// [Report.Values] holds the [Clock] time at which each row was first seen, except for rows that the first
+// query found. The last value belongs to row number [Report.Seq].
 func runWatch(ctx context.Context, r *run) (err error) {
 	c, err := Open(r.db, Settings{Busy: time.Second})
 	if err != nil {

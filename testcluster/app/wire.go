@@ -12,10 +12,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// wirePage is the page size of the four applications in this file, which measure the minimum time to move a
-// change between two files without lsnode. Each is a separate process: mark writes a numbered page to a
-// file, carry is woken by inotify and sends the page over TCP, land writes it to a second file, and spot is
-// woken by inotify and reads it.
+// wirePage is the page size of the four applications in this file. Together they measure the minimum time
+// to move a change between two files without lsnode. Each is a separate process:
+//   - "mark" writes a numbered page to a file.
+//   - "carry" is woken by inotify and sends the page over TCP.
+//   - "land" writes the page to a second file.
+//   - "spot" is woken by inotify and reads the page.
 
 const wirePage = 4096
 
@@ -105,7 +107,8 @@ func (r *run) ready() error {
 	return r.out.Encode(r.report)
 }
 
-// eachMark calls do with the page whenever the number in it has changed.
+// eachMark watches the --db file until ctx is done. Whenever it finds a new number in the file's first
+// page, it passes that page to the callback.
 func (r *run) eachMark(ctx context.Context, do func(page []byte) error) error {
 	f, err := os.Open(r.db)
 	if err != nil {

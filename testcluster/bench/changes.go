@@ -28,7 +28,7 @@ func (b *bench) changes(ctx context.Context) error {
 		return nil
 	}
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body) // a truncated delivery is retried
+		_, _ = io.Copy(io.Discard, r.Body) // lsnode retries a delivery that breaks off.
 	}))
 	defer receiver.Close()
 	hook := "hook=" + receiver.URL + "#secret=whsec_" + base64.StdEncoding.EncodeToString(make([]byte, 32))
@@ -78,7 +78,8 @@ func (b *bench) changeLogCost(ctx context.Context, size int, hook string) (err e
 			followers = append(followers, n.PID())
 		}
 	}
-	if size > 1 { // simulate separate hosts; applications inherit this process's CPUs
+	// Simulate separate hosts by giving the followers their own CPU. The writers inherit this process's CPUs.
+	if size > 1 {
 		restore, err := isolateCPUs(append(primaries, os.Getpid()), followers)
 		if err != nil {
 			return err
@@ -152,7 +153,7 @@ func (b *bench) eventLags(ctx context.Context, c *testcluster.Cluster, rate int)
 		return nil, err
 	}
 	last <- done.Seq
-	// an extra event makes the callback check for completion
+	// Commit one more row, so that the callback above runs again and notices that it has seen the last row.
 	if _, err := b.runApp("stamp", "--db", firstDB(c), "--count", "1"); err != nil {
 		return nil, err
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// group is a cluster with a bank application on every node. All banks continuously attempt writes, and only
-// the one on the primary succeeds.
+// group is a cluster with a test writer (the "bank" application) on every node. All writers continuously
+// attempt commits, and only the one on the primary succeeds.
 type group struct {
 	*testcluster.Cluster
 	banks map[*testcluster.Node]*app.Child
@@ -57,7 +57,8 @@ func (g *group) close() {
 	g.Close()
 }
 
-// ready waits until the cluster has settled and the primary's bank is committing, and returns the primary.
+// ready waits until the cluster has settled and the writer on the primary is committing. It returns the
+// primary.
 func (g *group) ready(ctx context.Context) (*testcluster.Node, error) {
 	if err := g.WaitSettled(ctx); err != nil {
 		return nil, err
@@ -70,7 +71,8 @@ func (g *group) ready(ctx context.Context) (*testcluster.Node, error) {
 	return primary, waitReport(ctx, g.banks[primary], func(r app.Report) bool { return r.First != 0 && r.Count > count+100 })
 }
 
-// verify stops the banks and checks that none of their successful commits was lost.
+// verify stops the writers and checks that each of their successful commits is in the database or in
+// quarantine.
 func (g *group) verify(ctx context.Context) (testcluster.Verdict, error) {
 	var records []string
 	for n, bank := range g.banks {
@@ -119,7 +121,8 @@ type failure struct {
 }
 
 func (b *bench) failovers(ctx context.Context, f failure) error {
-	// Fix the timing level. Automatic timing would raise it after the first failure and skew the later runs.
+	// Pin the timeouts with --timing. Otherwise lsnode would lengthen them after the first failure and skew
+	// later runs.
 	g, err := b.group(ctx, testcluster.Options{Namespace: f.namespace, Args: []string{"--timing", "lan"}}, "cluster")
 	if err != nil {
 		return err
@@ -210,7 +213,8 @@ func (b *bench) switchoverOnce(ctx context.Context, g *group) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	// Wait for the old primary's bank to report a rejection. That report has the time of its last commit.
+	// Wait until the writer on the old primary reports a rejected write. That report has the time of its last
+	// commit.
 	old := g.banks[primary]
 	refused := old.Last().Refused
 	if err := waitReport(ctx, old, func(r app.Report) bool { return r.Refused > refused }); err != nil {

@@ -117,7 +117,7 @@ func (b *bench) idleNode(ctx context.Context, databases int) error {
 		return b.addIdle(ctx, name, databases, processes(c.Nodes[0]), nil)
 	}
 	aims := idleAims{cpu: 1, memory: 120 * float64(databases) / 1000, files: 7}
-	if databases > 1000 { // at this scale the CPU target is looser
+	if databases > 1000 { // Above 1,000 databases, the CPU target is looser.
 		aims.cpu = 5
 	}
 	return b.addIdle(ctx, name, databases, processes(c.Nodes[0]), &aims)

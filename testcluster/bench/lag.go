@@ -75,8 +75,8 @@ func waitEqual(ctx context.Context, c *testcluster.Cluster) error {
 	return err
 }
 
-// lagConfig configures one lag measurement: rows are written to the file from at the given rate and watched
-// for in the file to.
+// lagConfig configures one lag measurement. A writer commits rows to the database at path "from", and a
+// watcher waits for them in the replica at path "to".
 type lagConfig struct {
 	from, to string
 	rate     int

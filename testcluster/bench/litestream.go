@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// build returns the path of an external binary. It uses given if that is set, and otherwise builds pkg in
-// module, at most once per run.
+// build returns the path of an external binary. If the user has given a path, build makes it absolute.
+// Otherwise it builds pkg in the module directory, at most once per run.
 func (b *bench) build(ctx context.Context, given, module, pkg string) (string, error) {
 	if given != "" {
 		return filepath.Abs(given)
@@ -56,7 +56,8 @@ type server struct {
 	log string
 }
 
-// serve starts argv in the background, with its output in name.log in the current part's directory.
+// serve starts argv in the background. The output goes to the file <name>.log in the directory of the
+// running benchmark.
 func (b *bench) serve(name string, env []string, argv ...string) (*server, error) {
 	if err := os.MkdirAll(b.partPath(""), 0o755); err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
@@ -66,7 +67,7 @@ func (b *bench) serve(name string, env []string, argv ...string) (*server, error
 	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
 	}
-	defer out.Close() // the process has its own descriptor
+	defer out.Close() // The child process has its own copy of the descriptor.
 	s.cmd.Stdout, s.cmd.Stderr = out, out
 	s.cmd.Env = append(os.Environ(), env...)
 	s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -82,7 +83,8 @@ func (s *server) stop() {
 	s.cmd.Wait()         //nolint:errcheck // it was killed
 }
 
-// until polls cond for up to two minutes. On timeout, the error includes the end of the server's log.
+// until polls cond until it returns true, for at most two minutes. On timeout or cancellation, the error
+// includes the end of the server's log.
 func (s *server) until(ctx context.Context, what string, cond func() bool) error {
 	for limit := time.Now().Add(2 * time.Minute); !cond(); time.Sleep(10 * time.Millisecond) {
 		if ctx.Err() != nil || time.Now().After(limit) {

@@ -145,7 +145,7 @@ type bench struct {
 	binary string
 	apps   app.Launcher
 	report report
-	part   string // name of the running part
+	part   string // name of the benchmark that is running
 	built  map[string]string
 }
 
@@ -182,8 +182,8 @@ func run(ctx context.Context, s settings) (err error) {
 	return errors.Join(append(errs, b.report.print(os.Stdout), b.report.save(s.Out))...)
 }
 
-// measure runs one part and removes its directory on success. If the part fails, the results it has already
-// added stay in the report.
+// measure runs one benchmark and removes its directory on success. If the benchmark fails, the results it
+// has already added stay in the report.
 func (b *bench) measure(ctx context.Context, p part) error {
 	b.part = p.name
 	logf("%s: %s", p.name, p.about)
@@ -198,7 +198,7 @@ func (b *bench) measure(ctx context.Context, p part) error {
 	return os.RemoveAll(b.partPath(""))
 }
 
-// skipError is returned by a part that cannot run in this environment.
+// skipError is returned by a benchmark that cannot run in this environment.
 type skipError struct{ reason string }
 
 // Error returns the reason.
@@ -210,7 +210,7 @@ func (b *bench) skip(what, reason string) {
 	b.report.Skipped = append(b.report.Skipped, skip{b.part, what, reason})
 }
 
-// add evaluates f against its targets and adds it to the report under the running part.
+// add checks f against its targets and adds it to the report as a result of the running benchmark.
 func (b *bench) add(f figure) {
 	f.Part = b.part
 	f.evaluate()
@@ -218,7 +218,7 @@ func (b *bench) add(f figure) {
 	logf("%s: %s: %s %s", f.Part, f.Name, f.text(), f.Unit)
 }
 
-// partPath returns the path of name in the running part's directory.
+// partPath returns the path of the named file in the directory of the running benchmark.
 func (b *bench) partPath(name string) string { return b.dir + "/" + b.part + "/" + name }
 
 // logf prints a timestamped progress message to stderr.

@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// manyRuns is the maximum number of runs for each kind of primary change with many databases.
+// manyRuns is the maximum number of failovers, and of switchovers, measured for each number of databases.
 const manyRuns = 5
 
 // failoverMany measures the time after a kill or a switchover until the first and the last of many
@@ -80,8 +80,9 @@ func (b *bench) settledMany(ctx context.Context, c *testcluster.Cluster, databas
 	return c.WaitPrimary(ctx)
 }
 
-// timeTakeover starts a claim application on every node except old and then calls change to replace the
-// primary. It returns the nanoseconds until the first and the last database were written.
+// timeTakeover calls change to replace the primary, and returns the nanoseconds until the first and the
+// last database were written on the new primary. Beforehand, it starts a writer on every other node, which
+// tries to commit once to each database.
 func (b *bench) timeTakeover(ctx context.Context, c *testcluster.Cluster, old *testcluster.Node, databases int,
 	change func(*testcluster.Node) error) (first, last int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*runTimeout)

@@ -110,8 +110,8 @@ func (b *bench) fill(path string, bytes int64) error {
 	return err
 }
 
-// rounds measures each of n configurations once per round. The order rotates between rounds, so that
-// background load affects all configurations equally.
+// rounds calls measure for each of n configurations in each of b.Rounds rounds. The order rotates between
+// rounds, so that background load affects all configurations equally.
 func (b *bench) rounds(n int, measure func(round, i int) error) error {
 	return b.manyRounds(b.Rounds, n, measure)
 }
@@ -119,8 +119,9 @@ func (b *bench) rounds(n int, measure func(round, i int) error) error {
 // shortRoundsFactor is the factor by which shortRounds multiplies the number of rounds.
 const shortRoundsFactor = 4
 
-// shortRounds is like rounds but runs more rounds, for differences of a few percent. The machine's speed
-// varies more than that from second to second, so such differences only show over many pairs.
+// shortRounds is like rounds but runs shortRoundsFactor times as many. Use it to measure differences of a
+// few percent: the machine's speed varies by more than that from second to second, so they show only over
+// many rounds.
 func (b *bench) shortRounds(n int, measure func(round, i int) error) error {
 	return b.manyRounds(shortRoundsFactor*b.Rounds, n, measure)
 }

@@ -12,7 +12,7 @@ import (
 type contender struct {
 	name string
 	db   string
-	aims []aim // targets for the ratio to the first contender
+	aims []aim // targets for this contender's result divided by the first contender's
 }
 
 // rate measures commits per second at full speed with bare SQLite, with several lsnode configurations, and
@@ -114,12 +114,12 @@ func (b *bench) latency(ctx context.Context) error {
 	return b.saturated([]string{bare, firstDB(c)})
 }
 
-// paced compares each contender's commit latency at 1,000 commits per second with the first contender's. It
-// also checks the second contender's tail latency.
+// paced measures commit latency at 1,000 commits per second, and compares the median of each contender with
+// that of all[0], bare SQLite. For all[1], lsnode, it also reports the tail latency.
 func (b *bench) paced(all []contender) error {
 	p50, p99 := make([][]float64, len(all)), make([][]float64, len(all))
 	var samples []int64
-	// Run longer in total than other parts, because p99.99 needs 10,000 commits.
+	// Measure for three times as long as other benchmarks, because p99.99 needs 10,000 commits.
 	err := b.shortRounds(len(all), func(round, i int) error {
 		r, err := b.runApp("insert", "--db", all[i].db, "--rate", "1000", "--for", (3 * b.Time / shortRoundsFactor).String())
 		if err != nil {
@@ -187,7 +187,7 @@ type writeStats struct {
 	busy  int64
 }
 
-// writers runs three processes that write at full speed.
+// writers runs three processes that write to db at full speed, and returns their combined result.
 func (b *bench) writers(db string) (w writeStats, err error) {
 	const writers = 3
 	length := 2 * b.Time

@@ -86,8 +86,8 @@ func (b *bench) restore(ctx context.Context) error {
 	return nil
 }
 
-// addRestores reports the restore results. The arrays are indexed by Litestream, lsnode, cp, cp with sync,
-// and download only.
+// addRestores reports the restore results. The array indexes are 0 for Litestream, 1 for lsnode, 2 for cp,
+// 3 for cp with sync, and 4 for the download alone.
 func (b *bench) addRestores(took, peaks [5][]float64) {
 	restore := fmt.Sprintf("restore of %d MB from S3", b.SizeMB)
 	b.add(medianFigure("litestream "+restore, "s", took[0]))

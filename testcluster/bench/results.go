@@ -20,10 +20,10 @@ type figure struct {
 	Name   string    `json:"name"`
 	Unit   string    `json:"unit"`
 	Values values    `json:"values"`
-	Rounds []float64 `json:"rounds,omitempty"` // the main value in each round
+	Rounds []float64 `json:"rounds,omitempty"` // One value per round, such as that round's ratio or median.
 	Count  int       `json:"count"`            // number of samples
 	Aims   []aim     `json:"aims,omitempty"`
-	Met    *bool     `json:"met,omitempty"` // whether all aims were met; nil if there are none
+	Met    *bool     `json:"met,omitempty"` // whether all targets were met; nil if there are none
 }
 
 // aim is a target: an upper or lower limit for one statistic.
@@ -132,7 +132,7 @@ func ratios(of, by []float64) []float64 {
 	return out
 }
 
-// each returns the result of applying f to each element of all.
+// each calls f on every element of the slice and returns the results.
 func each[T any](all []T, f func(T) float64) []float64 {
 	out := make([]float64, len(all))
 	for i, one := range all {

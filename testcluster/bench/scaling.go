@@ -14,12 +14,12 @@ import (
 // loadResult holds the replication lags and resource use measured during one run under load.
 type loadResult struct {
 	lags               []int64
-	primary, followers float64 // CPU use in percent of a core; followers is their total
+	primary, followers float64 // CPU use of the primary and of all followers together, in percent of a core.
 	memory             float64 // the primary's memory, in MB
 }
 
-// underLoad writes to the first node at the given rate, and measures resource use and the lag on the nodes
-// whose indexes are in on.
+// underLoad writes to the first node at the given rate and measures resource use and replication lag. The
+// last argument lists the indexes of the nodes whose lag is measured.
 func (b *bench) underLoad(ctx context.Context, c *testcluster.Cluster, rate int, on []int) (l loadResult, err error) {
 	var pids []int
 	for _, n := range c.Nodes[1:] {

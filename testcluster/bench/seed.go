@@ -78,7 +78,7 @@ func join(ctx context.Context, c *testcluster.Cluster, n *testcluster.Node) (flo
 		return 0, err
 	}
 	took := time.Since(begun).Seconds()
-	// Leave, so that every round starts with the same cluster.
+	// Remove the node, so that every round starts with the same cluster.
 	if _, err := n.Run(ctx, "leave"); err != nil {
 		return 0, err
 	}

@@ -15,7 +15,7 @@ type syncWriter struct {
 	args []string // flags for the "requests" application
 }
 
-// Indexes into the writers that syncs compares. rqlite is last because it is optional.
+// These constants index the list of writers in [bench.syncs]. rqlite is last because it is optional.
 const (
 	viaHTTP = iota
 	viaExtension

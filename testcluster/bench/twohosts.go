@@ -135,8 +135,9 @@ func (p *pair) waitHealthy(ctx context.Context) (*testcluster.Node, error) {
 	return primary, err
 }
 
-// waitSyncable retries for up to a minute until a sync succeeds with only one host and the store. With a
-// slow store, the lease can expire before it is written there, and the host must be elected again.
+// waitSyncable retries "lsnode sync" on n for up to a minute, until it succeeds. The retries are needed
+// when the quorum is one host and a slow object store: the lease can expire before the store has recorded
+// it, and the host must then be elected again.
 func waitSyncable(ctx context.Context, n *testcluster.Node) error {
 	for end := time.Now().Add(time.Minute); ; {
 		_, err := n.Run(ctx, "sync", testcluster.DatabaseName, "--timeout", "10s")
@@ -170,7 +171,8 @@ func (b *bench) singleHostSyncs(n *testcluster.Node, latency time.Duration) erro
 	return nil
 }
 
-// countStore counts requests to the store, both idle and with one writer, and scales them to one hour.
+// countStore reports the number of object store requests per hour, first while idle and then with one
+// writer. It extrapolates from a measurement of length b.Span.
 func (b *bench) countStore(ctx context.Context, p *pair, hosts string) error {
 	primary, err := p.WaitPrimary(ctx)
 	if err != nil {

@@ -105,7 +105,7 @@ func (p *Page) Problems() []string {
 	return p.problems
 }
 
-// Do runs actions.
+// Do runs the chromedp actions in this tab.
 func (p *Page) Do(actions ...chromedp.Action[chromedp.Void]) error {
 	return chromedp.Do(p.ctx, actions...)
 }
@@ -164,7 +164,7 @@ func (p *Page) Shot(name string) error {
 	return os.WriteFile(filepath.Join(p.shots, name+".png"), picture, 0o644)
 }
 
-// Picture resizes the viewport and saves it to path as a compact WebP image.
+// Picture resizes the viewport and saves a screenshot of it to path, as a WebP image.
 func (p *Page) Picture(path string, width, height int64) error {
 	if err := p.Size(width, height); err != nil {
 		return err

@@ -38,7 +38,8 @@ func healthy() *api.Overview {
 	}
 }
 
-// The headline is green only if everything is known to work.
+// The headline has state "ok" for a healthy cluster, and "warn" if any part is failing or its state is
+// unknown.
 func TestHeadlineNeedsEvidence(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -206,7 +206,7 @@ func TestPageWithArchiveVote(t *testing.T) {
 	}
 }
 
-// waitPlot waits until the lag plot has a line and the topology diagram a link for each follower. It then
+// waitPlot waits until each follower has a line in the lag plot and a link in the topology diagram. It then
 // checks that the lag table has data.
 func (s *fixture) waitPlot(followers int) {
 	s.t.Helper()
@@ -269,8 +269,8 @@ func (s *fixture) checkEscaping() {
 	eval[bool](s, "refresh(); true")
 }
 
-// checkKeyboard tabs through the page and checks that every control is reachable and has a visible focus
-// outline.
+// checkKeyboard tabs through the page. It checks that the expected controls are reached, and that each
+// focused element has a visible outline.
 func (s *fixture) checkKeyboard() {
 	s.t.Helper()
 	eval[bool](s, `document.activeElement.blur(); scrollTo(0, 0); true`)

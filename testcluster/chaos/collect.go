@@ -46,7 +46,7 @@ func (s *scenario) collect(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// exceptions reads the exceptions recorded so far from the history file.
+// exceptions reads from the history file the intervals in which a fault exempts a node from some checks.
 func (s *scenario) exceptions() ([]history.Exception, error) {
 	h, err := history.Read(filepath.Join(s.dir, historyName))
 	if err != nil {
@@ -108,8 +108,8 @@ func (s *scenario) collectCopies(ctx context.Context, database string, digests m
 	return nil
 }
 
-// recordedCommits returns the writers' records for a database, and the CRC of each row that they tried to
-// write.
+// recordedCommits returns the commit attempts that the writers logged for a database, and the CRC of each
+// attempted row.
 func (s *scenario) recordedCommits(database string) ([]oracle.Note, map[oracle.Key]uint32, error) {
 	records, err := filepath.Glob(filepath.Join(s.dir, "commits-"+database+"-*"))
 	if err != nil {
@@ -129,7 +129,7 @@ func (s *scenario) recordedCommits(database string) ([]oracle.Note, map[oracle.K
 // collectQuarantined records the rows in a node's quarantine entries for a database.
 func (s *scenario) collectQuarantined(ctx context.Context, n *testcluster.Node, database string,
 	crcs map[oracle.Key]uint32) error {
-	// includes data directories that a fault renamed
+	// The pattern also matches data directories that a fault has renamed.
 	entries, err := filepath.Glob(filepath.Join(n.DataDir+"*", "quarantine", "*", "entry.json"))
 	if err != nil {
 		return err

@@ -57,9 +57,9 @@ func run(args []string) error {
 	return nil
 }
 
-// tally counts the outcomes of the visits since begin.
+// tally counts the outcomes of visits.
 type tally struct {
-	begin, good           time.Time // good is the time of the last successful visit
+	begin, good           time.Time // When counting started, and when a visit last succeeded.
 	visits, errors, hangs int
 	longest               time.Duration
 }
@@ -69,8 +69,8 @@ func (t tally) String() string {
 		max(t.longest, time.Since(t.good)).Seconds())
 }
 
-// visitLoop visits url repeatedly until length has passed since SIGUSR1, or until startTimeout expires
-// without the signal.
+// visitLoop visits url repeatedly. After SIGUSR1 it resets the counters and continues for the given
+// duration. Without the signal, it stops after startTimeout.
 func visitLoop(ctx context.Context, url string, length time.Duration) tally {
 	reset := make(chan os.Signal, 1)
 	signal.Notify(reset, syscall.SIGUSR1)
