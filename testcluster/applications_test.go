@@ -147,9 +147,9 @@ func expectReplies(programs []*program, want, line string) {
 
 const insert = "INSERT INTO item(n) VALUES(1)"
 
-// reopenPause is the minimum interval at which a connection whose transactions begin with a read checks
-// whether it has become writable. Tests wait longer than this after a failover, because the previous check
-// may have been just before the kill.
+// reopenPause is the minimum time between a read-only connection's checks of whether it can write again. It
+// applies to transactions that begin with a read. Tests wait longer than this after a failover, because the
+// connection may have checked just before the kill.
 const reopenPause = 100 * time.Millisecond
 
 // checkSurvivesFailover checks that programs with open connections to n can write exactly when n is
@@ -194,8 +194,9 @@ func TestStacks(t *testing.T) {
 	expectReplies(programs, "unconfirmed", "transaction "+insert)
 }
 
-// TestPoolWithAssertions checks that SQLite's internal assertions hold when the extension makes a
-// connection writable again, also without connection mutexes, and that the same lsnode.so works with musl.
+// TestPoolWithAssertions checks that the extension can make a connection writable again without failing
+// SQLite's internal assertions. It tests a default build, a build without connection mutexes, and a musl
+// build, all with the same lsnode.so.
 func TestPoolWithAssertions(t *testing.T) {
 	if !long() {
 		t.Skip("SQLite is compiled for it: LSNODE_LONG=1")

@@ -45,7 +45,7 @@ func (a *onS3) list() listing {
 	return all[0]
 }
 
-// child returns the folder whose parent is the given epoch, or the zero value if there is none.
+// child returns the archive folder whose parent is the given epoch, or the zero value if there is none.
 func (l listing) child(of walstream.Epoch) listedFolder {
 	for _, f := range l.Epochs {
 		if f.Parent == of {
@@ -174,8 +174,8 @@ func (a *onS3) deposeOnce(through map[*testcluster.Node]*s3server.Proxy) {
 
 	a.waitArchived(old) // ensures that the epoch's folder exists
 
-	// Hold the primary's next segment in the proxy, so that it is in flight during the partition and arrives
-	// only after the new primary has started archiving.
+	// Hold the primary's next segment upload in the proxy. It then stays in flight during the partition, and
+	// arrives only after the new primary has started archiving.
 	arrive := make(chan struct{})
 	through[old].Set(s3server.Faults{Until: arrive})
 	through[old].Reset()
@@ -229,7 +229,8 @@ func (a *onS3) waitCommitsElsewhere(banks map[*testcluster.Node]*app.Child, exce
 	a.eventually("commits on other nodes", func() bool { return count() >= from+n }, from)
 }
 
-// eventually polls ok until it returns true. On timeout it fails the test and prints what and last.
+// eventually polls ok until it returns true. On timeout it fails the test, with what as the description of
+// the condition and last as the observed state.
 func (w *world) eventually(what string, ok func() bool, last any) {
 	w.t.Helper()
 	for !ok() {

@@ -91,8 +91,9 @@ func (a *onS3) runSteps(s *steps, primary *testcluster.Node, commits int) {
 	})
 }
 
-// restoreToPoint restores with args, verifies the rows, and returns the number of the restored commit. That
-// commit must not be later than most, or earlier than any commit in sure that precedes most.
+// restoreToPoint restores with args, verifies the rows, and returns the number of the restored commit. The
+// restored commit must not be later than the target commit, most. sure lists commits known to be
+// restorable; the result must not be earlier than any of those that precede the target.
 func (a *onS3) restoreToPoint(s *steps, sure []int, most int, args ...string) int {
 	a.t.Helper()
 	r, err := a.restore(a.direct(), args...)
@@ -110,13 +111,13 @@ func (a *onS3) restoreToPoint(s *steps, sure []int, most int, args ...string) in
 }
 
 // TestRetentionWhileRestoring runs restores while retention deletes old objects. A restore of the latest
-// state that finishes within the grace period must succeed. Any other restore must either succeed or report
-// what is missing.
+// state that finishes within the grace period must succeed. Any other restore may fail, but only by naming
+// a missing object or reporting that the target is outside the archived range.
 func TestRetentionWhileRestoring(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		grace, delay time.Duration
-		points       bool // restore to random past commits, with a random delay of up to delay
+		points       bool // Restore to random past commits, and randomize the proxy's delay.
 	}{
 		{2 * time.Second, 50 * time.Millisecond, false},
 		{200 * time.Millisecond, 400 * time.Millisecond, true},

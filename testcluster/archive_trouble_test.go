@@ -16,8 +16,8 @@ import (
 )
 
 // TestArchiveServerInTrouble injects errors and delays into S3 requests. Commits must continue and reach
-// the followers, the status must report the problem, and the archive must catch up once the server
-// recovers.
+// the followers. If the faults block archiving, the status must report that. The archive must catch up once
+// the server recovers.
 func TestArchiveServerInTrouble(t *testing.T) {
 	t.Parallel()
 	a := newOnS3(t, time.Duration(pick(5, 9))*time.Minute, testcluster.Options{Args: calm})
@@ -27,7 +27,7 @@ func TestArchiveServerInTrouble(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		faults s3server.Faults
-		says   string // error expected in the status; empty if archiving should not fail
+		says   string // Error text expected in the status; empty if none is expected.
 		long   bool
 	}{
 		{"slow", s3server.Faults{Delay: 2 * time.Second}, "", true},
@@ -62,7 +62,8 @@ func TestArchiveServerInTrouble(t *testing.T) {
 				})
 				a.must(err)
 			}
-			// The commits must all be in the backlog, which shows that none of them waited for the archive.
+			// If archiving fails, all commits must be in the backlog, which shows that none of them waited for the
+			// archive.
 			if s := a.status(primary).Archived(testcluster.DatabaseName); tt.says != "" && (s.Backlog < commits || s.BacklogBytes == 0 || s.BacklogSeconds == 0) {
 				t.Errorf("the backlog does not show: %+v", s)
 			}
@@ -208,8 +209,8 @@ func TestArchiveServerIgnoresConditions(t *testing.T) {
 }
 
 // TestTwoClustersOneArchive points two clusters at one archive, first concurrently and then one after the
-// other. Exactly one must get it. The other must exit and list the operator's options, and must write
-// nothing to an archive that already has an owner.
+// other. Exactly one cluster must become the archive's owner. The other must exit and list the operator's
+// options. When it starts after the owner, it must also write nothing to the archive.
 func TestTwoClustersOneArchive(t *testing.T) {
 	t.Parallel()
 	a := newOnS3(t, 90*time.Second, testcluster.Options{Args: calm})

@@ -86,8 +86,8 @@ func TestRowChangesOfRollback(t *testing.T) {
 	a.startAll()
 	primary := a.primary()
 	reader := mirror.New(testcluster.DatabaseName)
-	// caughtUp runs the reader up to the primary's current position, compares their rows, and checks how often
-	// the reader has had to read all rows.
+	// caughtUp runs the reader up to the primary's current position and compares their rows. begins is the
+	// expected number of times that the reader has received a full copy of all rows.
 	caughtUp := func(begins int) {
 		t.Helper()
 		status, err := a.primary().Status(a.ctx)

@@ -26,13 +26,14 @@ type Options struct {
 	Size      int          // number of nodes; default 3
 	Namespace bool         // give each node a network namespace instead of using loopback
 	Spare     int          // number of extra hosts in the network, without a node
-	Nonvoters bool         // make all nodes except the first nonvoters
+	Nonvoters bool         // Every node except the first joins as a nonvoter.
 	Disks     bool         // run each node on a Host that can lose power
-	// if not 0, the size in bytes of two SmallDisks per node: one for the data directory, one for the databases
+	// Small, if not 0, gives each node two SmallDisks of this many bytes: one for its data directory and one
+	// for its databases.
 	Small     int64
 	Accounts  int64    // number of bank accounts in each database; default 200
 	Databases []string // database names; default DatabaseName only
-	// if not 0, the size in bytes of one tmpfs per node that holds its data directory and databases
+	// Disk, if not 0, gives each node one tmpfs of this many bytes for its data directory and databases.
 	Disk int64
 	Args []string // extra flags for every node
 	Nice int      // added to every node's niceness, if permitted
@@ -227,8 +228,8 @@ func IsFollowing(s Status) bool {
 }
 
 // WaitSettled waits until one running node is primary and all other running nodes stream from it. With
-// three or more members, it also waits until the followers that are meant to vote are voters. With two
-// members, only the first votes.
+// three or more members, it also waits until each of those followers is a voter, unless its Nonvoter field
+// is set.
 func (c *Cluster) WaitSettled(ctx context.Context) error {
 	for {
 		primary, err := c.WaitPrimary(ctx)
@@ -290,8 +291,8 @@ func (c *Cluster) PrimaryNow(ctx context.Context, except ...*Node) (*Node, strin
 	return nil, strings.Join(seen, "; ")
 }
 
-// Heir waits until the writer on a node other than old commits after since, a reading of [app.Clock]. It
-// returns that node and the time of the writer's first commit there. old may be nil.
+// Heir waits until the writer on a node other than old commits after the time since, which comes from
+// [app.Clock]. It returns that node and the First time in that writer's latest report. old may be nil.
 func Heir(ctx context.Context, writers map[*Node]*app.Child, old *Node, since int64) (*Node, int64, error) {
 	for {
 		for n, c := range writers {
@@ -307,8 +308,8 @@ func Heir(ctx context.Context, writers map[*Node]*app.Child, old *Node, since in
 	}
 }
 
-// WaitEqual waits until all running nodes report the same TXID and checksum for the named database. The
-// caller must stop all writers first, or it may never succeed.
+// WaitEqual waits until the named database is primary or streaming on all running nodes, with the same TXID
+// and checksum. The caller must stop all writers first, or the positions may never match.
 func (c *Cluster) WaitEqual(ctx context.Context, name string) (DatabaseStatus, error) {
 	for {
 		var all []DatabaseStatus
@@ -347,8 +348,8 @@ func (c *Cluster) Logs(size int64) string {
 // long for that line to appear in the tail of the log.
 var crashHeader = regexp.MustCompile(`(?m)^(fatal error|panic|SIG[A-Z]+|unexpected fault address|runtime): `)
 
-// logExcerpt returns at most size bytes of log: the start of the first crash report if there is one, and
-// otherwise the end of the log.
+// logExcerpt returns at most size bytes of log. If the log contains a crash report, the excerpt starts
+// shortly before the first one. Otherwise it is the end of the log.
 func logExcerpt(log string, size int) string {
 	if at := crashHeader.FindStringIndex(log); at != nil {
 		from := max(0, at[0]-size/4)

@@ -120,8 +120,9 @@ func (c *Cluster) Verify(ctx context.Context, record *oracle.Record) (Verdict, e
 	return v, nil
 }
 
-// Settle performs the checks that end most runs. Within limit, it waits for the cluster to settle, compares
-// all replicas, and verifies them against the given record files.
+// Settle performs the checks that end most runs. It waits for the cluster to settle, compares the default
+// database across the running nodes, and verifies it against the commit record files. limit is the timeout
+// for all of this.
 func (c *Cluster) Settle(ctx context.Context, limit time.Duration, records ...string) (Verdict, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// damages lists ways to corrupt a database file under a running node. do returns the command line of a
-// process that does the damage.
+// damages lists ways to corrupt a database file under a running node. Each entry's do function returns a
+// command line that damages the file at path.
 var damages = []struct {
 	name string
 	do   func(path string) []string
@@ -137,8 +137,8 @@ func (l *accountReader) waitReads() {
 	}
 }
 
-// TestDamageIsRepaired checks that damage to the primary's or a follower's file is detected and repaired
-// from another node, without disturbing readers.
+// TestDamageIsRepaired checks that damage to the primary's or a follower's file is detected and repaired. A
+// reader of an undamaged table must keep working throughout.
 func TestDamageIsRepaired(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: append([]string{"--audit-interval", "0"}, calm...)})
@@ -154,7 +154,7 @@ func TestDamageIsRepaired(t *testing.T) {
 		reader := w.startAccountReader(n)
 		for i, damage := range damages {
 			if n == w.primary() && i == 3 {
-				continue // the primary's file has no fence mark
+				continue // This damage removes the fence, and the primary's file is not fenced.
 			}
 			w.checkpoint(n)
 			// The node detects outside writes to its file within seconds, and may do so before verify does.

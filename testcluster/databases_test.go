@@ -12,9 +12,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// TestDatabasesThatAppearLater checks that new databases in a watched directory are adopted and replicated,
-// that files that cannot be replicated are refused with a reason, and that neither affects the other
-// databases.
+// TestDatabasesThatAppearLater adds files to a watched directory. A new database must be replicated, and
+// files that cannot be replicated must be refused with a reason. The existing database must be unaffected.
 func TestDatabasesThatAppearLater(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "dbs")

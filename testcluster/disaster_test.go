@@ -26,8 +26,8 @@ type archived struct {
 	*world
 	url, dir string
 	token    string   // path of the saved token
-	base     []string // records of the commits known to be archived before the last disaster
-	before   int      // len(records) at the last disaster
+	base     []string // Paths of the records of commits that were archived before all nodes were last destroyed.
+	before   int      // len(records) when all nodes were last destroyed.
 }
 
 // newArchived creates a cluster that archives to a local directory.
@@ -94,8 +94,8 @@ func (a *archived) destroy(nodes ...*testcluster.Node) {
 	}
 }
 
-// startFromArchive bootstraps first from the archive and the saved token, and then has the other nodes join
-// it.
+// startFromArchive bootstraps a cluster on the given node from the archive and the saved token. The other
+// nodes then join it.
 func (a *archived) startFromArchive(first *testcluster.Node) {
 	a.t.Helper()
 	first.Peers, first.TokenFile = nil, a.token
@@ -139,8 +139,8 @@ func (a *archived) archivedRecords(n *testcluster.Node) (copies []string) {
 	return copies
 }
 
-// checkCommits checks that the database at path contains every commit in the records sure, and no commit
-// that no writer recorded.
+// checkCommits checks the database at path against the commit records. It must contain every commit in the
+// record files listed in sure, and no commit that differs from or is absent from a.records.
 func (a *archived) checkCommits(path string, sure []string) {
 	a.t.Helper()
 	for _, check := range []struct {
@@ -341,9 +341,9 @@ func TestForeignArchive(t *testing.T) {
 	a.checkCommits(other.DB(testcluster.DatabaseName), sure)
 }
 
-// TestRestoreIsCutOff repeatedly kills a node that is restoring from the archive, alternately as soon as
-// the download starts and at a random time. After each kill the database must be either absent or complete,
-// and the restore must eventually finish.
+// TestRestoreIsCutOff repeatedly kills a node that is restoring from the archive. The kills alternate
+// between the start of the download and a random time. After each kill the database must be either absent
+// or complete, and the restore must eventually finish.
 func TestRestoreIsCutOff(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 4*time.Minute, testcluster.Options{Size: 1, Args: calm})

@@ -114,7 +114,7 @@ func (d *Disk) Fail(rng *rand.Rand) error {
 }
 
 // writeSome writes back random ranges of random files. Half of the time it then commits the file system's
-// journal, so that the metadata for those ranges is durable too.
+// journal, so that the metadata for those ranges is durable too. One call in four does nothing at all.
 func (d *Disk) writeSome(rng *rand.Rand) error {
 	if rng.IntN(4) == 0 {
 		return nil // keep only what was fsynced

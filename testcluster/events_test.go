@@ -23,8 +23,8 @@ type eventCollector struct {
 	all []events.Event
 }
 
-// until reads events, starting after the last one collected, and returns the first for which found returns
-// true.
+// until collects n's events, resuming after the last one collected. It returns the first new event that
+// satisfies the predicate found.
 func (f *eventCollector) until(ctx context.Context, n *testcluster.Node, what string, found func(events.Event) bool) events.Event {
 	f.t.Helper()
 	client := &api.Client{Address: n.HTTP}

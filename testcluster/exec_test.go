@@ -62,7 +62,7 @@ func (w *world) exitStatus(n *testcluster.Node) int {
 }
 
 // TestExecStatusAndSignals checks that lsnode forwards signals to the --exec application and exits with the
-// application's status.
+// application's status. If the application dies of the forwarded SIGTERM, lsnode must exit with 0.
 func TestExecStatusAndSignals(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 1})
@@ -155,7 +155,7 @@ func TestExecOnPrimary(t *testing.T) {
 	}
 	w.must(w.WaitSettled(w.ctx))
 	w.must(os.Truncate(appLog.path, 0))
-	w.must(second.Stop()) // its application may keep running for now
+	w.must(second.Stop()) // The suspended node cannot stop its application yet.
 	third := w.primary(second)
 	appLog.await("wrote " + third.Name)
 	checkReadOnly(t, second)
@@ -206,9 +206,9 @@ func TestExecRestart(t *testing.T) {
 	}
 }
 
-// TestExecMakesDatabases covers applications that create their own databases. Followers must not start
-// their application until the primary's has created a database, so that they use a replica instead of
-// creating a separate file.
+// TestExecMakesDatabases covers applications that create their own databases. A follower must not start its
+// application until the application on the primary has created a database. Otherwise it would create a
+// separate file instead of using a replica.
 func TestExecMakesDatabases(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{Size: 3, Databases: []string{}})

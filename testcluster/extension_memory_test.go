@@ -26,8 +26,8 @@ type shell struct {
 	stderr *os.File // receives the shell's stderr
 }
 
-// shell starts a sqlite3 shell on path and loads the extension so. env holds extra environment variables,
-// and under is an optional wrapper command such as valgrind.
+// shell starts a sqlite3 shell on path and loads the extension file named by so. env holds extra
+// environment variables. The remaining arguments are an optional wrapper command, such as valgrind.
 func (w *world) shell(name, path, so string, env []string, under ...string) *shell {
 	w.t.Helper()
 	argv := append(under, installed(w.t, "sqlite3"), "-batch", path)
@@ -111,7 +111,7 @@ func TestExtensionMemory(t *testing.T) {
 		s.run(".load " + map[bool]string{true: sanitized, false: so}[s == shells[0]]) // load the extension a second time
 		s.run("ATTACH ':memory:' AS m; CREATE TABLE m.t(x); INSERT INTO m.t VALUES(lsnode_error()); DETACH m;")
 		w.must(s.in.Close())
-		// the shell exits with 1 after failed statements; 9 means a memory error
+		// The shell exits with 1 after failed statements. Status 9 means a memory error.
 		if err := s.cmd.Wait(); s.cmd.ProcessState.ExitCode() != 1 {
 			t.Errorf("%s: %v: %s", s.name, err, s.errors())
 		}

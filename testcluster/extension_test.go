@@ -134,8 +134,8 @@ func (c *connections) want(number int, want string, statements ...string) {
 }
 
 // TestPoolSurvivesSwitchover checks that connections opened on a follower can write once the node is
-// primary, whatever their first statement is. The original primary's connections must likewise work after a
-// switchover back.
+// primary. Each connection starts with a different kind of statement. The original primary's connections
+// must likewise work after a switchover back.
 func TestPoolSurvivesSwitchover(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{
@@ -197,8 +197,8 @@ func (w *world) makePrimary(n *testcluster.Node) {
 	}, &last)
 }
 
-// asPrimary is like connections.want, but first makes n the primary, and retries if a statement gives the
-// wrong result because n lost that role.
+// asPrimary makes n the primary, runs the statements on one connection of c, and checks that the last
+// result is want. It retries if the result is wrong and n is no longer primary.
 func (w *world) asPrimary(n *testcluster.Node, c *connections, number int, want string, statements ...string) {
 	w.t.Helper()
 	for {
@@ -268,7 +268,7 @@ func TestCommitSurvivesKill(t *testing.T) {
 }
 
 // TestCommitWithoutMajority checks that without a quorum a commit is reported as unconfirmed but still
-// takes effect locally.
+// takes effect locally. A read-only error is accepted too, because the lease may have expired.
 func TestCommitWithoutMajority(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
@@ -327,7 +327,7 @@ func TestExtensionConnections(t *testing.T) {
 	c.want(0, "", "CREATE TABLE t(x)")
 	c.want(0, "primary "+n.Name, "SELECT lsnode_role(), lsnode_primary()")
 
-	var forked []result // results on the child's own connection and on the inherited one
+	var forked []result // Results on the child's own connection and on the connection that it inherited.
 	c.send(0, "fork INSERT INTO t VALUES(1)")
 	c.receive(&forked)
 	if len(forked) != 2 || forked[0].Code != 0 || forked[1].Code != 0 {
@@ -348,12 +348,12 @@ func TestExtensionConnections(t *testing.T) {
 	c.want(1, "<nil>", "ROLLBACK", "SELECT lsnode_error()") // the earlier error has been cleared
 	c.want(1, "", "BEGIN", "SELECT lsnode_transaction_waits('no')", "INSERT INTO t VALUES(3)", "COMMIT")
 	c.want(1, "", "BEGIN", "SELECT lsnode_transaction_waits('no')", "INSERT INTO t VALUES(4)", "ROLLBACK")
-	c.want(1, fails, "INSERT INTO t VALUES(5)") // the override ended with its transaction
+	c.want(1, fails, "INSERT INTO t VALUES(5)") // lsnode_transaction_waits applied to one transaction only.
 	c.want(1, fails, "PRAGMA wal_autocheckpoint = 0", "INSERT INTO t VALUES(6)")
 	c.want(1, fails, "PRAGMA wal_autocheckpoint = 1000", "INSERT INTO t VALUES(7)")
 	c.want(1, "1,1,1,1,2,3,5,6,7", "SELECT group_concat(x) FROM t")
 
-	// attached databases wait too
+	// Commits to attached databases wait for confirmation too.
 	c.want(1, fails, "ATTACH '"+n.DB("second")+"' AS second", "INSERT INTO second.item(n) VALUES(1)")
 	c.want(1, "", "DETACH second")
 
@@ -369,7 +369,7 @@ func TestExtensionConnections(t *testing.T) {
 	w.must(n.Start())
 	c.want(1, "majority", "SELECT lsnode_commit_waits('majority', 60)")
 	c.want(1, "", "INSERT INTO t VALUES(7)") // waits until the node is back
-	// also confirms the earlier commit
+	// lsnode_sync succeeds, and so confirms the commit that was made while the node was down.
 	if r := c.run(1, "SELECT lsnode_sync()"); !strings.HasPrefix(r.String(), "lsb1-") {
 		t.Errorf("sync: %s", r)
 	}

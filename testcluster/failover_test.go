@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// takeover waits for the first commit on a node other than old. It returns that node and the time from
-// since to the commit.
+// takeover waits for the first commit on a node other than old. It returns that node and how long after the
+// clock reading since the commit happened.
 func (w *world) takeover(banks map[*testcluster.Node]*app.Child, old *testcluster.Node, since int64) (*testcluster.Node, time.Duration) {
 	w.t.Helper()
 	n, first, err := testcluster.Heir(w.ctx, banks, old, since)
@@ -39,8 +39,8 @@ func (w *world) startReader(n *testcluster.Node) *app.Child {
 	return w.app(n, "reader", "--forward=false")
 }
 
-// ready waits until the cluster has settled and the primary's bank, and its prober if there is one, are
-// committing. It returns the primary.
+// ready waits until the cluster has settled and the bank writer on the primary is committing. If the
+// primary has a prober, that must be committing too. ready returns the primary.
 func (w *world) ready(banks map[*testcluster.Node]*app.Child) *testcluster.Node {
 	w.t.Helper()
 	for {
@@ -75,10 +75,12 @@ func (w *world) keepsWriting(c *app.Child, n int64) bool {
 // deaths lists the ways in which TestPrimaryLost makes the primary fail.
 var deaths = []string{"its host dies", "lsnode is killed", "lsnode is stopped, and resumed"}
 
-// TestPrimaryLost repeatedly makes the primary fail under load. Another node must take over each time, and
-// probers that keep trying to write on every node must never see two writable nodes at once. If the old
-// primary's application survives, the guard must fence the database first, and notify the voters if the
-// node is dead. The old primary must rejoin as a follower with all its unreplicated commits in quarantine.
+// TestPrimaryLost repeatedly makes the primary fail under load. Another node must take over each time.
+// Probers keep trying to write on every node, and must never see two writable nodes at once.
+//
+// If the old primary's application survives, its writes must be refused. If only lsnode was killed, the
+// guard must also notify the voters. The old primary must rejoin as a follower with all its unreplicated
+// commits in quarantine.
 func TestPrimaryLost(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Duration(pick(3, 30))*time.Minute, testcluster.Options{})
@@ -133,7 +135,7 @@ func TestPrimaryLost(t *testing.T) {
 	t.Logf("%+v; by the nodes' own count %d, exact: %v", v, reported, exact)
 	low, high := int64(v.Quarantined), int64(v.Quarantined+v.Doubtful)
 	if !exact {
-		low = min(low, 1) // the count is only a lower bound if the WAL with those commits is gone
+		low = min(low, 1) // An inexact count is only a lower bound.
 	}
 	if reported < low || reported > high {
 		t.Errorf("the nodes report %d commits in quarantine; there are %d, and %d more that may be there", reported, v.Quarantined, v.Doubtful)

@@ -42,7 +42,7 @@ func TestFollowerIsReadOnly(t *testing.T) {
 	w.checkDemotion(heir, followers[0])
 }
 
-// checkReadOnly checks that n's replica rejects every kind of write.
+// checkReadOnly checks that n's replica rejects several kinds of writes as read-only and can still be read.
 func checkReadOnly(t *testing.T, n *testcluster.Node) {
 	t.Helper()
 	if wrong := tryWrites(t, n); len(wrong) > 0 {
@@ -99,8 +99,8 @@ func tryWrites(t *testing.T, n *testcluster.Node) (wrong []string) {
 	return wrong
 }
 
-// checkDemotion switches over from first to second. Open connections on first must become read-only, and
-// all their earlier writes must be on every node.
+// checkDemotion moves the primary role from the first node to the second. Open connections on the first
+// node must become read-only, and all their earlier writes must be on every node.
 func (w *world) checkDemotion(first, second *testcluster.Node) {
 	w.t.Helper()
 	c, err := app.Open(first.DB(testcluster.DatabaseName), app.Settings{Busy: 5 * time.Second})

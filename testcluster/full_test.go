@@ -108,8 +108,9 @@ func (f *smallDiskCluster) checkRecovery(d *testcluster.SmallDisk) {
 	f.waitReads()
 }
 
-// TestDiskFull fills each disk of a follower and of the primary in turn. The node must report it, readers
-// and other nodes must keep working, and the node must recover automatically once there is space.
+// TestDiskFull fills each disk of a follower and of the primary in turn. Readers must keep working, and the
+// node must recover automatically once there is space. The node must report the full disk, except for the
+// primary's database disk, where the test expects errors in the application.
 func TestDiskFull(t *testing.T) {
 	t.Parallel()
 	f := newSmallDiskCluster(t)

@@ -52,8 +52,8 @@ func (n *Node) SignalGuards(s syscall.Signal) error {
 	return errors.Join(errs...)
 }
 
-// AwaitGuard waits until the node reports a live guard whose PID is not in not, and returns that PID. Pass
-// the PID of a guard that was just killed, because the node may not have noticed yet.
+// AwaitGuard waits until the node reports a live guard and returns its PID. It ignores the PIDs passed as
+// arguments. Pass the PID of a guard that was just killed, because the node may still report it as alive.
 func (n *Node) AwaitGuard(ctx context.Context, not ...int) (int, error) {
 	s, err := n.WaitFor(ctx, "a guard", func(s Status) bool {
 		return s.Guard.State == "alive" && !slices.Contains(not, s.Guard.PID)

@@ -12,15 +12,15 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// waitRefused waits until c's count of refused writes exceeds before, and returns the time elapsed from
-// since.
+// waitRefused waits until c has had more refused writes than the count given as before. It returns the time
+// elapsed since the given [app.Clock] reading.
 func (w *world) waitRefused(c *app.Child, before, since int64) time.Duration {
 	w.t.Helper()
 	w.waitReport(c, "a refusal", func(r app.Report) bool { return r.Refused > before })
 	return time.Duration(app.Clock() - since)
 }
 
-// waitGuard waits until n has a live guard whose PID is not in not, and returns that PID.
+// waitGuard waits until n has a live guard and returns its PID. It ignores the PIDs passed as arguments.
 func (w *world) waitGuard(n *testcluster.Node, not ...int) int {
 	w.t.Helper()
 	pid, err := n.AwaitGuard(w.ctx, not...)
@@ -88,7 +88,7 @@ func TestGuardIsReplaced(t *testing.T) {
 	w := started(t, 2*time.Minute, testcluster.Options{})
 	n := w.primary()
 	first := w.waitGuard(n)
-	w.must(syscall.Kill(first, syscall.SIGTERM)) // as a service manager sends to all of a service's processes
+	w.must(syscall.Kill(first, syscall.SIGTERM)) // A service manager sends SIGTERM to all of a service's processes.
 	w.must(syscall.Kill(first, syscall.SIGKILL))
 	second := w.waitGuard(n, first)
 	if s := w.status(n); s.Guard.Restarts != 1 {

@@ -61,7 +61,7 @@ var build = sync.OnceValues(func() (string, error) {
 // long reports whether the tests run in long mode (LSNODE_LONG=1).
 func long() bool { return os.Getenv("LSNODE_LONG") == "1" }
 
-// pick returns inLong in long mode, and short otherwise.
+// pick returns its first argument normally, and its second in long mode.
 func pick(short, inLong int) int {
 	if long() {
 		return inLong
@@ -226,7 +226,7 @@ func (w *world) verify() testcluster.Verdict {
 	return v
 }
 
-// primary waits until a node that is not in except is primary, and returns it.
+// primary waits until a node is primary and returns it. It ignores the nodes passed as arguments.
 func (w *world) primary(except ...*testcluster.Node) *testcluster.Node {
 	w.t.Helper()
 	n, err := w.WaitPrimary(w.ctx, except...)
@@ -234,7 +234,7 @@ func (w *world) primary(except ...*testcluster.Node) *testcluster.Node {
 	return n
 }
 
-// pause sleeps for a random duration of up to most, so that the next step happens at a random time.
+// pause sleeps for a random time below the given limit, so that the next step happens at a random moment.
 func (w *world) pause(most time.Duration) {
 	time.Sleep(time.Duration(w.rng.Int64N(int64(most))))
 }
@@ -268,8 +268,8 @@ func (w *world) checkSingleWriter(notes map[*testcluster.Node]string) {
 	}
 }
 
-// probers starts a prober on every node. notes holds the file in which each prober records the intervals
-// when it could write.
+// probers starts a prober, an application that keeps trying to write, on every node. notes maps each node
+// to the file in which its prober records the intervals when it could write.
 func (w *world) probers() (notes map[*testcluster.Node]string, probers map[*testcluster.Node]*app.Child) {
 	w.t.Helper()
 	notes, probers = map[*testcluster.Node]string{}, map[*testcluster.Node]*app.Child{}

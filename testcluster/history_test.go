@@ -76,7 +76,7 @@ func TestHistory(t *testing.T) {
 	_, err := first.Run(w.ctx, "switchover", "--to", second.Name)
 	w.must(err)
 	_, took := w.takeover(banks, first, since)
-	f := w.waitFailover(first, "the switchover", wrote) // the old primary must know it too
+	f := w.waitFailover(first, "the switchover", wrote) // The old primary's history must show the switchover too.
 	checkStepOrder(t, f, "stopped", "elected", "candidacy", "answered", "advanced", "promoted", "opened", "wrote")
 	if f.Cause != "switchover" || f.Was != first.Name || f.Primary != second.Name || len(f.Candidates) < 2 {
 		t.Errorf("switchover: %+v", f)

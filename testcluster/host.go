@@ -18,7 +18,7 @@ import (
 type Host struct {
 	*Node
 	disk *Disk
-	boot string // file with the boot ID that the node sees
+	boot string // Path of the file that holds the boot ID that the node sees.
 }
 
 // diskBytes is the size of a host's disk. The image file is sparse.

@@ -14,7 +14,7 @@ import (
 
 // activity describes an operation during which TestKilledAnywhere repeatedly kills a node.
 type activity struct {
-	follow    bool // make all nodes except the first nonvoters
+	follow    bool // Every node except the first is a nonvoter.
 	unstarted bool // do not start the cluster before calling begin
 	rounds    int
 	database  int // minimum size of the database in bytes
@@ -144,7 +144,7 @@ func TestKilledAnywhere(t *testing.T) {
 					w.must(w.ensureRunning(n))
 					w.pause(a.within)
 					if w.rng.IntN(2) == 0 {
-						n.Crash() // kills its guard too
+						n.Crash() // Crash kills the node's guard too.
 					} else {
 						n.Kill()
 					}

@@ -24,7 +24,7 @@ func (w *world) items(path string) (n int64) {
 	return n
 }
 
-// commit inserts an item into the database at path and syncs the database extra on n.
+// commit inserts an item into the database at path, and then runs "lsnode sync extra" on n.
 func (w *world) commit(n *testcluster.Node, path string) {
 	w.t.Helper()
 	w.must(w.insertItem(path))
@@ -169,9 +169,9 @@ func TestPausedFailover(t *testing.T) {
 	w.verify()
 }
 
-// highestEpoch returns the highest epoch reported by the nodes other than except, and checks that they
-// report failover as paused. A node that wins a Raft election raises the epoch even if it then declines to
-// become primary.
+// highestEpoch returns the highest epoch that the nodes report, skipping the given node. It also checks
+// that they report failover as paused. A node that wins a Raft election raises the epoch even if it then
+// declines to become primary.
 func (w *world) highestEpoch(except *testcluster.Node) (highest uint64) {
 	w.t.Helper()
 	for _, n := range w.Nodes {

@@ -72,7 +72,7 @@ func (w *world) rotateOnNATS(url string, bank *app.Child) {
 	w.waitMore(bank, 20)
 	msg, err := heard.NextMsg(10 * time.Second)
 	w.must(err)
-	// bytes 2 to 5 of a sealed message are the key ID
+	// Bytes 2 to 5 of an encrypted message are the key ID.
 	if want := w.tokenOf(w.Nodes[0]).KeyID()[:8]; len(msg.Data) < 6 || fmt.Sprintf("%x", msg.Data[2:6]) != want {
 		w.t.Errorf("a message begins with %x, want one sealed with key %s", msg.Data[:min(6, len(msg.Data))], want)
 	}

@@ -190,13 +190,13 @@ func (n *Network) Space(host int) Namespace {
 // Address returns the IP address of a host.
 func (n *Network) Address(host int) string { return fmt.Sprintf("10.77.0.%d", host) }
 
-// Drop discards all packets from host from to host to until [Network.Heal] is called.
+// Drop discards all packets that the first host sends to the second, until [Network.Heal] is called.
 func (n *Network) Drop(from, to int) error {
 	return runTool("ip", "netns", "exec", n.Space(to).name, "nft", "add rule inet cut in ip saddr "+n.Address(from)+" drop")
 }
 
-// Lose randomly discards the given percentage (1 to 100) of the packets from host from to host to until
-// [Network.Heal] is called.
+// Lose randomly discards the given percentage (1 to 100) of the packets that the first host sends to the
+// second, until [Network.Heal] is called.
 func (n *Network) Lose(from, to, percent int) error {
 	return runTool("ip", "netns", "exec", n.Space(to).name, "nft",
 		fmt.Sprintf("add rule inet cut in ip saddr %s numgen random mod 100 <= %d drop", n.Address(from), percent-1))

@@ -277,7 +277,8 @@ func (n *Node) Cont() error { return n.signal(syscall.SIGCONT) }
 var ErrKilled = errors.New("did not end in time and was killed")
 
 // Terminate sends SIGTERM to the node and waits for it to exit, killing it after timeout. It returns an
-// error if the node had to be killed or exited with a nonzero status.
+// error if the signal could not be sent, or the node had to be killed or did not exit with status 0. It
+// does nothing if the node is not running.
 func (n *Node) Terminate(timeout time.Duration) error {
 	p := n.current()
 	if p == nil || !n.Running() {
@@ -326,8 +327,9 @@ func (n *Node) Dial(ctx context.Context, network, address string) (net.Conn, err
 // change produces an event.
 const statusPoll = 25 * time.Millisecond
 
-// WaitFor polls the node's status until cond returns true, ctx is done, or the process exits. what
-// describes the condition in error messages. On error, WaitFor returns the last status that it received.
+// WaitFor polls the node's status until cond returns true, ctx is done, or the process exits. Error
+// messages use the parameter what to describe the condition. On error, WaitFor returns the last status that
+// it received.
 func (n *Node) WaitFor(ctx context.Context, what string, cond func(Status) bool) (Status, error) {
 	var last Status // most recent successful response
 	for {

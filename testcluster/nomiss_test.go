@@ -49,8 +49,8 @@ func TestNoCommitMissedOverKills(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// TestNoCommitMissedOfManyWriters runs several unthrottled writers concurrently, one of which checkpoints
-// after every commit.
+// TestNoCommitMissedOfManyWriters checks that every commit is replicated when several unthrottled writers
+// run concurrently. One of them checkpoints after every commit.
 func TestNoCommitMissedOfManyWriters(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Nonvoters: true})

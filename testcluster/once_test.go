@@ -93,7 +93,7 @@ func TestOnce(t *testing.T) {
 	ends := make(chan map[*testcluster.Node]onceResult, 1)
 	go func() { ends <- w.once(w.ctx, others, half, "--id", "v2") }()
 	scriptLog.await("half on " + first.Name)
-	// ensures that the next primary has the partial work
+	// Sync, so that the next primary has the interrupted command's first insert.
 	synced, err := first.Run(w.ctx, "sync", testcluster.DatabaseName)
 	w.must(err)
 	t.Logf("the half is at %s", strings.TrimSpace(synced))

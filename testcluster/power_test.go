@@ -21,8 +21,9 @@ import (
 // powerCluster is a cluster whose hosts can lose power. It tracks which commits must survive.
 type powerCluster struct {
 	*world
-	cut    map[int64]bool      // worker IDs of the writers whose host lost power
-	sealed map[oracle.Key]bool // commits that must survive: synced, or seen on a primary that kept serving
+	cut map[int64]bool // worker IDs of the writers whose host lost power
+	// Commits that must survive, because they were synced or were visible on a surviving primary.
+	sealed map[oracle.Key]bool
 }
 
 func newPowerCluster(t *testing.T, limit time.Duration, o testcluster.Options) *powerCluster {
@@ -78,8 +79,9 @@ func (p *powerCluster) sealVisible(n *testcluster.Node) {
 	}
 }
 
-// load starts a writer on primary that, like most applications, does not fsync its commits. It usually also
-// starts a sync loop, and then lets both run for a random time.
+// load starts a writer on primary that, like most applications, does not fsync its commits. Two times in
+// three it also starts a sync loop. It returns after a random delay. The returned function stops the sync
+// loop, if any, and returns the synced commits.
 func (p *powerCluster) load(primary *testcluster.Node) (bank *app.Child, worker int64, sealed func() []oracle.Key) {
 	p.t.Helper()
 	// Vary the checkpoint interval: frequent checkpoints restart the WAL, and rare ones leave all of it at
@@ -114,9 +116,9 @@ func (p *powerCluster) boot(hosts ...*testcluster.Host) (early []*app.Child) {
 	return early
 }
 
-// check compares all replicas with each other, with the records, and with the sealed commits. A sealed
-// commit must be in the database. Any other commit may be missing from both the database and quarantine
-// only if its writer's host lost power and no later commit of that writer survived.
+// check compares all replicas with each other and with the commit records. Every commit in p.sealed must be
+// in the database. Any other commit must be in the database or in quarantine, unless its writer's host lost
+// power and no later commit of that writer survived.
 func (p *powerCluster) check() {
 	p.t.Helper()
 	p.must(p.WaitSettled(p.ctx))
@@ -186,12 +188,16 @@ func (p *powerCluster) quarantineEntries() (all []quarantineEntry) {
 	return all
 }
 
-// checkQuarantineEntry checks that a quarantined file contains all commits that the node had logged, and
-// updates newest from its rows. Each commit adds one row, except the first transaction of each term, which
-// adds none. A transaction recovered by comparing pages may add several.
+// checkQuarantineEntry checks that a quarantined file has at least as many commits as the node had logged.
+// It also updates newest, each writer's last surviving commit, from the file's rows.
 //
-// An entry without a log range is exempt. It is the file as the power failure left it, saved before the log
-// was replayed, so it may lag behind the log without any loss.
+// The minimum is the last logged TXID minus the epoch. Each transaction adds a row, except the first of
+// each epoch. A transaction recovered by comparing pages may add several.
+//
+// The count is not checked in two cases:
+//   - The cluster has nonvoters (Options.Nonvoters).
+//   - The entry has no log range (From equals To). That file was saved as the power failure left it, before
+//     the log was replayed, so it may lag behind the log without any loss.
 func (p *powerCluster) checkQuarantineEntry(e quarantineEntry, newest map[int64]int64) {
 	p.t.Helper()
 	got, err := oracle.Rows(p.ctx, e.path)
@@ -274,8 +280,8 @@ func (p *powerCluster) allFail() {
 }
 
 // TestPowerFails cuts the power under an application that does not fsync its commits. Commits that were
-// synced or that the cluster continued from must survive. A file that lags behind its log must not roll the
-// log back, and logged commits that the cluster lacks must be in quarantine.
+// synced, or were visible on a surviving primary, must survive. A file that lags behind its log must not
+// roll the log back, and logged commits that the cluster lacks must be in quarantine.
 func TestPowerFails(t *testing.T) {
 	t.Parallel()
 	p := newPowerCluster(t, time.Duration(pick(4, 40))*time.Minute, testcluster.Options{Args: calm})
@@ -305,7 +311,8 @@ func TestPowerFailsOnSoleVoter(t *testing.T) {
 		_, err = next.Wait()
 		p.must(err)
 		p.finish(early...)
-		// Sync before sealing, or the next power failure could legitimately lose the new commits.
+		// Sync before marking the new commits as ones that must survive. Otherwise the next power failure could
+		// legitimately lose them.
 		p.mustSync(first, 10*time.Second, http.StatusOK)
 		p.sealVisible(first)
 		p.check()

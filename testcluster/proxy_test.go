@@ -95,7 +95,7 @@ func (e *statusError) Error() string { return fmt.Sprintf("%d %.300s", e.code, e
 // visitor simulates a browser that sends requests to random nodes. It checks that it reads its own writes
 // and that its reads never go back in time. It is not safe for concurrent use.
 type visitor struct {
-	deaths bool // tolerate losing other visitors' commits that no quorum had when a primary died
+	deaths bool // Primaries may die, so tolerate the loss of other visitors' commits.
 	w      *webCluster
 	id     int64
 	rng    *rand.Rand
@@ -175,8 +175,8 @@ func (v *visitor) check(n *testcluster.Node, method string, page app.Page) error
 // nodes.
 func (v *visitor) satisfied() bool { return v.writes > 0 && len(v.local) > 1 }
 
-// startVisitors starts size visitors. The returned function waits until each is satisfied, stops them, and
-// returns them.
+// startVisitors starts the given number of visitors. The returned function stops each visitor once it has
+// written and has had local reads on two nodes, or has failed. It then returns the visitors.
 func (w *webCluster) startVisitors(size int, deaths bool) (end func() []*visitor) {
 	var (
 		wg   sync.WaitGroup

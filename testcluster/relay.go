@@ -38,7 +38,7 @@ type delayedFrame struct {
 	data []byte
 }
 
-// openRelay starts relaying frames between the hub's ports p1 to pN, where N is ports.
+// openRelay starts relaying frames between the given number of hub ports, which are named p1, p2 and so on.
 func openRelay(hub Namespace, ports int, delay time.Duration) (*relay, error) {
 	r := &relay{delay: delay}
 	err := hub.inside(func() error {

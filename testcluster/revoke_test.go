@@ -13,9 +13,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// TestRotationRevokesOpenRequests checks that a token rotation ends a change stream and a transaction
-// opened with the old token, while a client that rereads the token from the data directory can commit its
-// open transaction. All clients connect through a follower.
+// TestRotationRevokesOpenRequests checks that a token rotation ends a change stream and a transaction that
+// were opened with the old token. A client that rereads the token from the data directory must still be
+// able to commit its open transaction. These clients connect through a follower.
 func TestRotationRevokesOpenRequests(t *testing.T) {
 	t.Parallel()
 	const db = testcluster.DatabaseName

@@ -103,7 +103,7 @@ func (a *archived) rollBackUnderLoad(by string) {
 		a.must(err)
 		to = url.Values{"timestamp": {s.Archived(testcluster.DatabaseName).At}}
 	}
-	before := committed() // the rollback target lies between earlier and before
+	before := committed() // The rollback target lies between this copy of the record and the previous one.
 	a.waitMore(bank, 50)
 	a.waitMore(mixed, 20)
 	a.grow(primary, 1)

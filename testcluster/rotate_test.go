@@ -79,8 +79,8 @@ func (w *world) postWithToken(t secure.Token, n *testcluster.Node) int {
 	return res.StatusCode
 }
 
-// checkToken waits for the rotation to finish, and checks that every node stores and accepts now and
-// rejects former.
+// checkToken waits for the rotation to finish. Every node must then store and accept the new token, now,
+// and reject the former token.
 func (w *world) checkToken(now, former secure.Token) {
 	w.t.Helper()
 	for _, n := range w.Nodes {
@@ -177,8 +177,8 @@ func TestRotateTokenWithoutOutage(t *testing.T) {
 	a.onlyNewTokenRestores(primary, first)
 }
 
-// checkLateJoiners checks that a new node is refused with the original token, first, and can join with the
-// current one.
+// checkLateJoiners checks that a new node is refused with the cluster's original token, and can join with
+// the current token.
 func (w *webCluster) checkLateJoiners(a *archived, first secure.Token) {
 	w.t.Helper()
 	late := w.stranger("late", w.tokenFile("first", first))
@@ -293,7 +293,7 @@ func (a *archived) rotateThroughKills(banks map[*testcluster.Node]*app.Child) {
 	a.checkToken(token, old)
 }
 
-// another returns a random node other than not.
+// another returns a random node other than the given one.
 func (w *world) another(not *testcluster.Node) *testcluster.Node {
 	if i := w.rng.IntN(len(w.Nodes)); w.Nodes[i] != not {
 		return w.Nodes[i]
@@ -301,8 +301,9 @@ func (w *world) another(not *testcluster.Node) *testcluster.Node {
 	return w.another(not)
 }
 
-// killInPhase waits until the given rotation phase is blocked only on the node away, or only on the archive
-// if away is nil. It then kills the primary and restarts both nodes.
+// killInPhase waits until the given rotation phase is blocked only on the stopped node, away. If away is
+// nil, it waits until the phase is blocked only on the archive. It then kills and restarts the primary, and
+// starts the stopped node, if any.
 func (a *archived) killInPhase(phase string, primary, away *testcluster.Node) {
 	a.t.Helper()
 	_, err := primary.WaitFor(a.ctx, "phase "+phase, func(s testcluster.Status) bool {

@@ -24,7 +24,7 @@ func NewSmallDisk(dir string, size int64) (*SmallDisk, error) {
 
 func (d *SmallDisk) ballast() string { return filepath.Join(d.dir, "ballast") }
 
-// Fill uses up all free space except for leave bytes.
+// Fill uses up the disk's free space, leaving about the given number of bytes free.
 func (d *SmallDisk) Fill(leave int64) (err error) {
 	f, err := os.OpenFile(d.ballast(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {

@@ -36,7 +36,8 @@ func (w *world) snippet(language string, number int) *snippet {
 	return &snippet{w: w, text: text}
 }
 
-// replace replaces old with by. It fails the test unless old occurs exactly the given number of times.
+// replace replaces every occurrence of old in the snippet. It fails the test unless old occurs exactly the
+// given number of times.
 func (s *snippet) replace(old, by string, times int) {
 	s.w.t.Helper()
 	if found := strings.Count(s.text, old); found != times {

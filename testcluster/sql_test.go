@@ -71,7 +71,7 @@ func (w *world) post(n *testcluster.Node, path, body string) io.ReadCloser {
 }
 
 // cursor runs a statement through n's Hrana cursor endpoint. It returns the numbers of rows and bytes
-// received, and the next baton.
+// received, and the baton, which identifies the stream in the next request.
 func (w *world) cursor(n *testcluster.Node, baton, sql string) (rows, bytes int, next string) {
 	w.t.Helper()
 	text, err := json.Marshal(hrana.Cursor{Baton: baton, Batch: &hrana.Batch{Steps: []hrana.Step{{Stmt: hrana.Stmt{SQL: &sql}}}}})
@@ -210,8 +210,8 @@ func TestCaches(t *testing.T) {
 	}
 }
 
-// TestWritesOverFailovers writes on every node, both with lsnode_exec and with transactions whose
-// statements go to different nodes, while primaries are killed, suspended and switched over. Each
+// TestWritesOverFailovers writes on every node while primaries are killed, suspended and switched over.
+// Some writers use lsnode_exec, and others send the statements of a transaction to different nodes. Each
 // acknowledged write must be present exactly once, and failed writes must be absent.
 func TestWritesOverFailovers(t *testing.T) {
 	t.Parallel()

@@ -31,8 +31,8 @@ type sqlStream struct {
 	baton string
 }
 
-// run executes a statement through n. It returns done, the Hrana error code, or the text of any other
-// error.
+// run executes a statement through n. It returns "done" on success, the Hrana error code if the statement
+// fails, hrana.NoPrimary for HTTP 503, and the text of any other error.
 func (s *sqlStream) run(n *testcluster.Node, sql string) string {
 	token, err := api.ReadToken(filepath.Join(s.w.Nodes[0].DataDir, api.TokenFile))
 	if err != nil {
@@ -79,8 +79,8 @@ func newSQLCluster(t *testing.T) *sqlCluster {
 	return m
 }
 
-// addKey returns a statement that inserts a row with key after counting to count while holding the write
-// lock. If count is -1, the statement never finishes.
+// addKey returns a statement that generates count rows while holding the write lock, and then inserts one
+// row with key. If count is -1, the statement never finishes.
 func addKey(key string, count int) string {
 	return fmt.Sprintf("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT %d) "+
 		"INSERT INTO keys SELECT '%s', count(*) FROM n", count, key)
@@ -97,7 +97,7 @@ func (m *sqlCluster) open(n *testcluster.Node, key string) *sqlStream {
 }
 
 // checkOutcome restarts dead nodes and checks that got is one of want. The row with key must exist exactly
-// once if got is done, and must not exist otherwise.
+// once if got is "done", and must not exist otherwise.
 func (m *sqlCluster) checkOutcome(key, got string, want ...string) {
 	m.t.Helper()
 	for _, n := range m.Nodes {
@@ -130,13 +130,16 @@ func (m *sqlCluster) waitWriteLock(n *testcluster.Node, answer <-chan string) {
 	})
 }
 
-// otherVoters returns all voters except but.
+// otherVoters returns all voters except the given node.
 func (m *sqlCluster) otherVoters(but *testcluster.Node) []*testcluster.Node {
 	return slices.DeleteFunc(slices.Clone(m.Nodes[:3]), func(n *testcluster.Node) bool { return n == but })
 }
 
-// TestSQLWhenPrimaryIsKilled kills the primary before a statement is sent, within a transaction, and while
-// a statement is writing.
+// TestSQLWhenPrimaryIsKilled checks the result that a client gets when the primary is killed:
+//   - before the statement is sent: success;
+//   - within a transaction: TransactionLost;
+//   - while the statement is writing: OutcomeUnknown;
+//   - together with a second voter: NoPrimary.
 func TestSQLWhenPrimaryIsKilled(t *testing.T) {
 	t.Parallel()
 	m := newSQLCluster(t)
@@ -208,9 +211,9 @@ func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 	}
 }
 
-// TestSQLWhenTheWayBreaks covers failures between the client and a healthy primary. The forwarding
-// connection breaks during a statement, inside and outside a transaction. Then the forwarding node dies and
-// the client continues through another node.
+// TestSQLWhenTheWayBreaks checks that writes succeed exactly once despite failures between the client and a
+// healthy primary. First the forwarding connection breaks during a statement, outside and inside a
+// transaction. Then the forwarding node dies and the client continues through another node.
 func TestSQLWhenTheWayBreaks(t *testing.T) {
 	t.Parallel()
 	m := newSQLCluster(t)
@@ -256,8 +259,8 @@ func workerBusy(n *testcluster.Node) bool {
 	return used() > before+1
 }
 
-// breakConnections shuts down the connections that node from has opened to node to, simulating a router
-// that drops their state.
+// breakConnections shuts down the connections that the first node has opened to the second, simulating a
+// router that drops their state.
 func breakConnections(from, to *testcluster.Node) error {
 	process, err := unix.PidfdOpen(from.PID(), 0)
 	if err != nil {

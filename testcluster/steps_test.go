@@ -31,7 +31,7 @@ type item struct {
 	body string
 }
 
-// change sets a row, or deletes it if set is nil.
+// change sets the row with the given id, or deletes it if the set field is nil.
 type change struct {
 	id  int64
 	set *item

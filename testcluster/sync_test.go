@@ -70,8 +70,8 @@ type syncClients struct {
 	ends  []error       // final result of each finished client; guarded by mu
 }
 
-// startSyncClients starts count clients on n. Each stops at its first error, or after most rows if most is
-// not 0. Row numbers come from next.
+// startSyncClients starts count clients on n. Each stops at its first error. If most is not 0, it limits
+// the number of rows per client. next supplies the row numbers.
 func (w *world) startSyncClients(n *testcluster.Node, count, most int, next *atomic.Int64) *syncClients {
 	w.t.Helper()
 	c := &syncClients{grown: make(chan struct{})}

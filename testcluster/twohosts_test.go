@@ -148,23 +148,24 @@ func TestTwoHostsApart(t *testing.T) {
 	t.Logf("%d rows are synced", len(a.rows))
 }
 
-// TestTwoHostsLost covers synced commits that, with one host down, are stored only by the archive voter and
-// not yet in any segment. After both hosts are destroyed, a restore, a promoted standby and a node
-// bootstrapped from the archive must all have them.
+// TestTwoHostsLost syncs commits while one host is down, so that the archive holds them only in its role as
+// a voter and not yet in any segment. It then destroys both hosts. A restore, a promoted standby and a node
+// bootstrapped from the archive must all have those commits.
 func TestTwoHostsLost(t *testing.T) {
 	t.Parallel()
 	o := twoHostOptions()
 	o.Args = append(slices.Clone(o.Args), "--archive-interval", "10m", "--archive-compaction", "1h,2h")
 	a := &twoHosts{onS3: newOnS3(t, 4*time.Minute, o)}
 	a.startAll()
-	// otherwise the archive cannot vote for ten minutes
+	// Archive now. Otherwise the archive cannot vote until the ten-minute archive interval has passed.
 	_, err := a.primary().Run(a.ctx, "sync", testcluster.DatabaseName, "--archived")
 	a.must(err)
 	first, last := a.waitVoting()
 	promoted := filepath.Join(t.TempDir(), "promoted.db")
 	following, stop := context.WithCancel(a.ctx)
 	time.AfterFunc(2*time.Second, stop)
-	_, _ = last.Exec(following, "restore", a.direct(), "-o", promoted, "--follow") // runs until following is canceled
+	// Runs until the timer above cancels it.
+	_, _ = last.Exec(following, "restore", a.direct(), "-o", promoted, "--follow")
 	end := a.syncRows(first, 5)
 	first.Crash()
 	end()
@@ -203,7 +204,7 @@ func TestNewDatabaseWithOneHost(t *testing.T) {
 		n.Args = append(slices.Clone(n.Args), "--db-dir", dirs[n])
 	}
 	a.startAll()
-	// otherwise the archive cannot vote for ten minutes
+	// Archive now. Otherwise the archive cannot vote until the ten-minute archive interval has passed.
 	_, err := a.primary().Run(a.ctx, "sync", testcluster.DatabaseName, "--archived")
 	a.must(err)
 	first, last := a.waitVoting()

@@ -107,14 +107,14 @@ func (u *upgradeCluster) replace(n *testcluster.Node, version string) {
 	}
 }
 
-// others returns all nodes except not.
+// others returns all nodes except the given one.
 func (u *upgradeCluster) others(not *testcluster.Node) []*testcluster.Node {
 	return slices.DeleteFunc(slices.Clone(u.Nodes), func(n *testcluster.Node) bool { return n == not })
 }
 
-// checkVersionWarnings checks the output of "lsnode status" on n. It must mention differing versions
-// exactly when differ is true, and ask for an upgrade, naming the nodes in newer, exactly when there are
-// any.
+// checkVersionWarnings checks the output of "lsnode status" on n. The output must mention differing
+// versions if and only if differ is true. It must ask for an upgrade if and only if newer lists nodes, and
+// must then name them.
 func (u *upgradeCluster) checkVersionWarnings(n *testcluster.Node, differ bool, newer ...string) {
 	u.t.Helper()
 	out, err := n.Run(u.ctx, "status")

@@ -53,9 +53,11 @@ func (w *webCluster) nginx(path string) string {
 }
 
 // caddyfile adapts the documented Caddy configuration with the given number and returns the file's path.
-// Caddy listens on address, and the example upstreams on port are replaced by those in behind. All nodes
-// share one IP address here and Caddy uses a single health check port, so the node health stands in for all
-// of them.
+// Caddy listens on address. The example upstreams that use port are replaced by the addresses in the map
+// behind.
+//
+// All nodes share one IP address here, and Caddy uses a single health check port. All health checks
+// therefore go to one node, the last argument.
 func (w *webCluster) caddyfile(number int, address, port string, behind map[*testcluster.Node]string, health *testcluster.Node) string {
 	w.t.Helper()
 	config := w.snippet("caddy", number)
@@ -68,7 +70,7 @@ func (w *webCluster) caddyfile(number int, address, port string, behind map[*tes
 	return config.write(fmt.Sprintf("Caddyfile-%d", number))
 }
 
-// behind returns a view of the cluster in which visitors send every request to address.
+// behind returns a view of the cluster in which visitors send every request to the server at address.
 func (w *webCluster) behind(address string) *webCluster {
 	b := &webCluster{world: w.world, fronts: map[*testcluster.Node]string{}}
 	for _, n := range w.Nodes {
@@ -106,8 +108,8 @@ func documented(server, failed string) bool {
 }
 
 // TestWebServers runs nginx and Caddy, configured as documented, in front of lsnode's proxies. Visitors
-// must read their own writes, and a crash of the primary and its application may fail only in-flight
-// writes.
+// must read their own writes. When the primary and its application crash, only writes may fail, and only
+// with the documented status codes.
 func TestWebServers(t *testing.T) {
 	t.Parallel()
 	nginx, caddy := installed(t, "nginx"), installed(t, "caddy")
