@@ -96,8 +96,8 @@ func TestTwoDestinations(t *testing.T) {
 	a.wantArchived(strings.Join(committed[:len(committed)-1], " "))
 }
 
-// A token rotation waits for an unavailable destination. Otherwise that destination would keep the old
-// token's ownership proof and reject the cluster.
+// A token rotation waits for an unavailable destination. Otherwise the owner record in that destination
+// would match only the old token, and the cluster could no longer prove that it owns the archive.
 func TestRotationWaitsForAllDestinations(t *testing.T) {
 	t.Parallel()
 	a := newTestArchive(t)
@@ -131,8 +131,9 @@ func TestRotationWaitsForAllDestinations(t *testing.T) {
 	}
 }
 
-// A cluster bootstraps each database from the destination with the newest state, or from any readable one
-// if the others are unavailable. It raises the epoch floor in all destinations to lock out the previous
+// A cluster bootstraps from the archive destination with the newest state, or from a readable one if the
+// other is unavailable. All destinations then get the same minimum epoch, which locks out the previous
+// cluster. The bootstrap fails if the only readable destination is empty, or if one belongs to another
 // cluster.
 func TestBootstrapFromDestinations(t *testing.T) {
 	t.Parallel()

@@ -14,7 +14,8 @@ func TestFollowerReportsArchiveState(t *testing.T) {
 	t.Parallel()
 	k := newTestArchive(t)
 	cfg := k.config()
-	cfg.Listen, cfg.HTTP = freeAddress(t), "127.0.0.1:0" // the follower finds the primary again after its restart
+	// Use a fixed port, so that the follower finds the primary again after the primary restarts.
+	cfg.Listen, cfg.HTTP = freeAddress(t), "127.0.0.1:0"
 	dbtest.CreateTable(t, cfg.Databases[0].Path)
 	n1 := startWith(t, cfg)
 	reports := func(n *testNode, want api.ArchiveState) api.Archive {

@@ -224,8 +224,8 @@ func TestBootstrapFileInTheWay(t *testing.T) {
 	}
 }
 
-// An archive that the token does not prove to be this cluster's is neither restored nor modified, unless
-// Adopt is set.
+// A bootstrap fails if the node's token does not match the archive's owner record: nothing is restored and
+// the owner is unchanged. With Adopt, a new cluster takes over the archive.
 func TestBootstrapForeignArchive(t *testing.T) {
 	t.Parallel()
 	k := newTestArchive(t)

@@ -23,9 +23,9 @@ import (
 // advanceConcurrency is the maximum number of databases that Advance processes concurrently.
 const advanceConcurrency = 4
 
-// Positions implements [cluster.Data]. It first promises the epoch, so that the node accepts nothing from a
-// lower epoch afterwards. It then syncs the log and returns each database's last durable position on the
-// given timeline.
+// Positions implements [cluster.Data]. It first makes the node reject all further data from lower epochs.
+// It then syncs the log and returns each database's last durable position on the given timeline. Databases
+// without such a position are omitted.
 func (n *Node) Positions(ctx context.Context, epoch uint64, line state.Line) (map[string]state.Position, error) {
 	n.shared.Gate.Promise(walstream.Epoch(epoch))
 	if err := n.shared.TXLog.Sync(ctx); err != nil {
@@ -80,8 +80,9 @@ func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Line,
 	if err := group.Wait(); err != nil {
 		return nil, err
 	}
-	// If only some databases are lost, the promotion continues without them. If all are lost and a node is
-	// down, wait for that node: it may have data that no reachable node has.
+	// A database is lost if it cannot be recovered from any reachable node. If only some are lost, the
+	// promotion continues without them. If all are lost and a node is down, fail this attempt: that node may
+	// have the data.
 	if lost > 0 && lost == len(starts) && !n.others.AllAlive() {
 		return nil, database.ErrLost
 	}
@@ -147,7 +148,7 @@ func (n *Node) fetchTarget(ctx context.Context, d *database.Database, epoch wals
 			err = n.vote.Fetch(ctx, d, epoch, line, target, &repair)
 		case from != n.cluster.Self():
 			err = n.fetchFrom(ctx, d, epoch, line, target, from, &repair)
-			// the node is alive but refused the request
+			// A RemoteError means that the source is alive but refused the request.
 			if refused := new(pull.RemoteError); errors.As(err, &refused) && !errors.Is(err, pull.ErrBusy) {
 				err = &cluster.SourceError{Node: from, Err: err}
 			}
@@ -223,6 +224,6 @@ var (
 
 // Follow implements [cluster.Data].
 func (n *Node) Follow(ctx context.Context, t cluster.Term) error {
-	maxprocs.Boost() // all databases start at the same time
+	maxprocs.Boost() // Raise GOMAXPROCS, because all databases start at the same time.
 	return n.follower.Follow(ctx, t, n.verifier.ExamineWritten)
 }

@@ -119,7 +119,7 @@ func pageChanged(t *testing.T, w *trio) {
 		{"below the WAL", func(path, update string, one, two *dbtest.Application) {
 			one.Run(read) // this reader prevents any checkpoint
 			dbtest.SQLite(t, path, update)
-			two.Run(read) // this reader limits checkpoints to the update
+			two.Run(read) // this reader stops checkpoints from going past the update
 			one.Run("COMMIT;")
 			one.Insert(0)
 			dbtest.SQLite(t, path, "PRAGMA wal_checkpoint")

@@ -123,8 +123,9 @@ func Start(ctx context.Context, cfg Config) (*Running, error) {
 	return nil, fmt.Errorf("start node %s: %w", cfg.Name, err)
 }
 
-// Stop stops the node and returns its exit error. A primary first hands over so that no commit is lost. On
-// return every database is fenced, unless the node is the only voter.
+// Stop stops the node and returns its exit error. A primary first tries to hand over so that no commit is
+// lost. Stop fences the databases, unless the node is the only voter; the error names any database that
+// could not be fenced.
 func (r *Running) Stop() error {
 	r.stop()
 	<-r.done

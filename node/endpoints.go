@@ -20,7 +20,8 @@ type httpEndpoints struct {
 	Logger *slog.Logger   // set before use
 	Access api.Access
 
-	anyPort net.Listener     // opened early for port 0 and held until serving starts; otherwise nil
+	// Listener opened early to learn the port if the configured port is 0; nil once serving starts.
+	anyPort net.Listener
 	cert    *api.Certificate // nil for plain HTTP
 
 	mu         sync.Mutex
@@ -201,8 +202,8 @@ func listenOn(address string) (net.Listener, error) {
 	return l, nil
 }
 
-// browserAddress returns an address at which a browser can reach the HTTP API. It uses the actual port and,
-// if the API listens on all interfaces, the host of advertised.
+// browserAddress returns an address at which a browser can reach the HTTP API, with the port actually in
+// use. If the API listens on all interfaces, the host is taken from the advertised address.
 func (h *httpEndpoints) browserAddress(advertised string) string {
 	host, port, _ := net.SplitHostPort(h.Config.HTTP)
 	h.mu.Lock()

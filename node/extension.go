@@ -11,9 +11,10 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Confirm implements [extension.Node]. It fails if the database was fenced after begun: a commit from an
-// earlier term of this node may have been lost since, so syncing the current content proves nothing about
-// it. The exception is a handover that left every commit durable on a quorum.
+// Confirm implements [extension.Node]. It syncs the database and returns a bookmark. It fails if the
+// database was fenced after the time begun, because the caller's commit may have been lost in a failover
+// since. It still succeeds if this node handed over with every commit durable on a quorum and has not
+// become primary again.
 func (n *Node) Confirm(ctx context.Context, name string, begun int64) (string, error) {
 	tick := time.NewTicker(databasePollInterval)
 	defer tick.Stop()

@@ -93,7 +93,7 @@ func (n *Node) queuePromoteHook(epoch uint64) {
 	n.hooks.Enqueue(n.hookEvent(hook.Promote, n.cluster.Self(), epoch))
 }
 
-// queueDemoteHook queues the demote hook if a promotion preceded it.
+// queueDemoteHook queues the demote hook. The runner ignores it unless a promotion preceded it.
 func (n *Node) queueDemoteHook(epoch uint64) { n.hooks.Enqueue(n.hookEvent(hook.Demote, "", epoch)) }
 
 // queuePrimaryChangeHook queues the primary-change hook.

@@ -24,8 +24,8 @@ type founders struct {
 	nodes   []*Running
 }
 
-// startFounders starts one host per element of rows. Each host has a copy of the same file, to which its
-// row is added unless the row is 1.
+// startFounders starts one host per element of rows. Each host gets a copy of a database that contains the
+// row 1. If the host's element is not 1, it is inserted as a second row.
 func startFounders(t *testing.T, rows ...int) *founders {
 	if testing.Short() {
 		t.Skip("starts real nodes")
@@ -111,7 +111,8 @@ func (f *founders) awaitConflict() {
 	}
 }
 
-// choose switches over to a host, and checks that all hosts then have its rows and how many files were renamed.
+// choose switches over to host i. It checks that every host then has the given rows, and that the given
+// number of files were renamed to *.replaced-*.
 func (f *founders) choose(i int, rows string, renamed int) {
 	f.t.Helper()
 	client, err := api.LocalClient(f.configs[0].DataDir)
@@ -141,7 +142,8 @@ func TestBootstrapWithEqualFiles(t *testing.T) {
 	startFounders(t, 1, 1, 1).wantEverywhere("1", 0)
 }
 
-// The two old files do not win while the host with the current file is down, not even after a restart.
+// If two hosts have equal files and the third has a different one, the cluster waits for the operator to
+// choose. It keeps waiting while the third host is down, even if another host restarts.
 func TestBootstrapWithDifferentFiles(t *testing.T) {
 	t.Parallel()
 	f := startFounders(t, 1, 1, 2)

@@ -79,8 +79,9 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 }
 
 // reregister registers a previously unregistered database. The database continues from its log, and adopts
-// the current file if applications could have written to it. It is deliberately not recorded as starting in
-// this term: the next primary would then consider every existing replica to be off the timeline.
+// the current file if applications could have written to it. reregister passes epoch 0 to AddDatabase on
+// purpose: if the database were recorded as starting in this epoch, the next primary would treat every
+// existing replica as diverged.
 func (n *Node) reregister(ctx context.Context, name string) error {
 	if d := n.databases.Peek(name); d != nil {
 		if err := d.AcceptCurrentFile(ctx); err != nil {

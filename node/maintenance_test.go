@@ -17,7 +17,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
-// While failover is paused, no node takes over from a stopped primary, and every node reports the pause.
+// While failover is paused, no node takes over from a stopped primary, and the remaining nodes report the
+// pause.
 func pauseIsReported(t *testing.T, w *trio) {
 	old := w.primary()
 	others := w.others(old)
@@ -60,7 +61,8 @@ func (w *trio) awaitOnAll(what, name string, is func(api.Database) bool) {
 	}
 }
 
-// A database is registered, unregistered and registered again while all nodes are running.
+// A database can be registered, unregistered and registered again while all nodes are running. It is
+// writable on the primary only while it is registered or after it has been released.
 func registerWhileRunning(t *testing.T, w *trio) {
 	primary := w.primary()
 	file := filepath.Join(w.dir, "more.db")

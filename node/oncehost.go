@@ -51,7 +51,8 @@ func (h onceHost) Names() (self, primary string) {
 	return h.cfg.Name, h.cluster.State().Nodes[h.roles.Primary()].Name
 }
 
-// Term returns the current term if this node is primary and its databases are writable.
+// Term returns this node's epoch as primary and a channel that is closed when the term ends. ok is false
+// unless this node is primary and has opened its databases for writes.
 func (h onceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 	r := h.roles.Session()
 	if r == nil || h.roles.Current() != cluster.RolePrimary || !h.roles.Opened() {
@@ -148,12 +149,12 @@ func (h onceHost) Archive(ctx context.Context, db string) (archived bool, err er
 	return true, h.Archived(ctx, db)
 }
 
-// BeginTask records the start of an attempt in the cluster state.
+// BeginTask records in the cluster state that an attempt to run a run-once command has started.
 func (h onceHost) BeginTask(ctx context.Context, t state.Task) error {
 	return toAPIError(h.cluster.BeginTask(ctx, t))
 }
 
-// EndTask records the end of an attempt in the cluster state.
+// EndTask records in the cluster state that an attempt to run a run-once command has ended.
 func (h onceHost) EndTask(ctx context.Context, e state.EndTask) error {
 	return h.cluster.EndTask(ctx, e)
 }

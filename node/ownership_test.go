@@ -11,7 +11,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// After a run as root, a run as another user fails with the chown command for the data directory.
+// After a run as root, a run as another user fails with an error that suggests a chown command for the data
+// directory.
 func TestRunSuggestsChown(t *testing.T) {
 	const env = "TEST_DATA_DIR_OF_ROOT"
 	if dir := os.Getenv(env); dir != "" { // the child process

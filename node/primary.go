@@ -35,7 +35,7 @@ func (n *Node) Reign(ctx context.Context, r cluster.Reign) error { return n.RunP
 // RunPrimary implements [cluster.Data].
 func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error) {
 	defer n.queueDemoteHook(r.Epoch) // runs after the databases are fenced
-	maxprocs.Boost()                 // all databases start at the same time
+	maxprocs.Boost()                 // Raise GOMAXPROCS, because all databases start at the same time.
 	publisher, done, err := n.stream.Publisher()
 	if err != nil {
 		return errors.Join(err, n.endTerm())
@@ -168,9 +168,9 @@ func (n *Node) runPrimaryWorkers(ctx context.Context, group *errgroup.Group, cur
 	}
 }
 
-// registerRecreated registers unregistered databases again if their file was deleted and an application has
-// since created a new one in the watched directory. vacant holds the names whose file was seen to be
-// missing during this term.
+// registerRecreated registers an unregistered database again if its file was deleted and an application has
+// since created a new one in the watched directory. If another node may still have the old replica, it only
+// logs a warning. vacant holds the names whose file was seen to be missing during this term.
 func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
 	for _, name := range n.cluster.State().Unregistered {
 		if n.registry.Vacant(name) {
@@ -267,6 +267,7 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 }
 
 // checkFenced returns an error that names each database that could not be fenced before this node stopped.
+// It returns nil on a sole voter, whose databases stay writable.
 func (n *Node) checkFenced() error {
 	if n.cluster.SoleVoter() {
 		return nil

@@ -59,8 +59,8 @@ func (n *Node) reload(next Config) {
 	n.log.Info("read the configuration again", "databases_added", added, "archive_policy_changed", archive)
 }
 
-// copyReloaded copies the current values of the reloadable settings into cfg, so that they survive a
-// rejoin.
+// copyReloaded copies the current values of the reloadable settings into cfg, so that they still apply if
+// the node is dropped from the cluster and joins again.
 func (n *Node) copyReloaded(cfg *Config) {
 	cfg.ChangesTo = n.feeds.Receivers()
 	cfg.ArchivePolicy, cfg.Databases = n.archives.Policy(), n.registry.Configured()

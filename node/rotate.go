@@ -69,7 +69,8 @@ func (n *Node) tokenStatus() api.Token {
 	return t
 }
 
-// tokensChanged rekeys the live stream and ends the HTTP requests whose token is no longer accepted.
+// tokensChanged passes the new cluster tokens to the NATS replication stream, and ends the HTTP requests
+// whose token is no longer accepted.
 func (n *Node) tokensChanged(tokens []secure.Token) {
 	n.stream.SetTokens(tokens)
 	n.http.Access.Recheck()

@@ -256,11 +256,13 @@ func (n *Node) enterCluster(ctx context.Context) (err error) {
 	if err := n.databases.CountQuarantined(); err != nil {
 		return err
 	}
-	n.shared.Gate.Promise(walstream.Epoch(n.cluster.Promised())) // a promise made before a restart still holds
+	// Keep rejecting the epochs that this node promised to reject before it restarted.
+	n.shared.Gate.Promise(walstream.Epoch(n.cluster.Promised()))
 	return n.registerHandlers()
 }
 
-// registerHandlers registers the handlers for data-path requests from other nodes.
+// registerHandlers registers the handlers for replication, verification and archive requests from other
+// nodes.
 func (n *Node) registerHandlers() error {
 	pulls, err := pull.NewServer(pull.ServerConfig{Log: n.shared.TXLog, Snapshot: n.pullSnapshot, Logger: n.log})
 	if err != nil {
@@ -288,8 +290,8 @@ func (n *Node) registerHandlers() error {
 	return nil
 }
 
-// serve runs the node's roles, HTTP API and background tasks until ctx is done, and then shuts them down in
-// order. It calls onServing once the listeners are open.
+// serve runs the node's roles, HTTP API and background tasks until ctx is done or one of them fails, and
+// then shuts them down in order. It calls the began callback once the listeners are open.
 func (n *Node) serve(ctx context.Context, began func()) error {
 	listener, secure, err := n.http.startListening()
 	if err != nil {
@@ -363,7 +365,8 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	return errors.Join(err, n.checkFenced(), stopApp())
 }
 
-// startDatabaseTasks starts the background tasks that every node except a witness runs, in any role.
+// startDatabaseTasks starts the background tasks that run on primaries and followers alike. A witness does
+// not run them.
 func (n *Node) startDatabaseTasks(ctx context.Context, group *errgroup.Group) {
 	if sockets := extension.NewSockets(n, n.databases, n.log); n.cfg.Extension {
 		sockets.Reconcile(ctx) // open the sockets before the application starts

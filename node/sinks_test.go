@@ -95,8 +95,8 @@ func TestChangesAreSent(t *testing.T) {
 	n1.waitFor("a new beginning", func() bool { return in.count(`"after":{"a":4713}`) == 2 && receiver(n1).Error == "" })
 }
 
-// A new sink skips the existing rows. It gets them on request, and with a reset after the database was
-// registered again.
+// A new sink does not receive the existing rows until a backfill is requested. After the database is
+// unregistered and registered again, the sink receives a "begin" event and all rows again.
 func TestSinkGetsExistingRows(t *testing.T) {
 	t.Parallel()
 	in := &testWebhook{status: 200}

@@ -55,9 +55,9 @@ func (n *Node) fenceTimeout() time.Duration {
 	return min(max(shutdownBudget-4*time.Second-time.Since(*began), time.Second), catalog.FenceWait)
 }
 
-// handOverBeforeStop tries to make another node primary before this one stops. If that fails, it logs and
-// archives the remaining commits and fences the databases; a sole voter only archives them. It returns an
-// error if some commits did not reach a quorum or the archive.
+// handOverBeforeStop tries to make another node primary before this one stops. If that fails or failover is
+// paused, it replicates and archives the remaining commits and fences the databases. A sole voter only
+// archives them. It returns an error if some commits may not have reached a quorum or the archive.
 func (n *Node) handOverBeforeStop() error {
 	if n.cluster.Role() != cluster.RolePrimary {
 		return nil
@@ -85,8 +85,9 @@ func (n *Node) handOverBeforeStop() error {
 	return nil
 }
 
-// handOverToAny retries the step-down until another node is primary or the time is up. The first node
-// chosen may be stopping as well.
+// handOverToAny tries to make any other node primary. It retries, because the node chosen first may be
+// stopping as well. It gives up after stepDownBudget, after unreachableTimeout if no other voter responds,
+// or when this node is no longer primary.
 func (n *Node) handOverToAny() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stepDownBudget)
 	defer cancel()

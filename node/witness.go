@@ -27,8 +27,8 @@ func (n *Node) clusterData() cluster.Data {
 	return n
 }
 
-// Positions implements [cluster.Data]. A witness has no positions, but its promise counts toward the
-// quorum.
+// Positions implements [cluster.Data]. A witness has no positions to return, but it still promises to
+// reject lower epochs, and its response counts toward the quorum.
 func (w witness) Positions(_ context.Context, epoch uint64, _ state.Line) (map[string]state.Position, error) {
 	w.shared.Gate.Promise(walstream.Epoch(epoch))
 	return nil, nil

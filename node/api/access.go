@@ -24,7 +24,7 @@ const (
 	// were not issued for access to database contents.
 	needCluster authLevel = iota
 	needAdmin             // the cluster token or an admin token
-	needRead              // like needAdmin, or a read token; no token if no read tokens are set
+	needRead              // the cluster, an admin or a read token; none if no read tokens are set
 	needNothing           // for load balancers and supervisors, which have no token
 )
 
@@ -84,7 +84,8 @@ func (d digest) in(all []digest) bool {
 	return same == 1
 }
 
-// authorized reports whether a token meets an endpoint's requirement now.
+// authorized reports whether the token with digest sum currently meets the needed level. given is false if
+// the request has no token.
 func (s *Server) authorized(needed authLevel, sum digest, given bool) bool {
 	g := s.cfg.Access.current()
 	cluster := sum.in(digests(s.cfg.Tokens())) && given

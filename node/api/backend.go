@@ -43,9 +43,10 @@ type Backend interface {
 	// block nor do I/O. Role is primary only while applications can write on this node.
 	Status(ctx context.Context) Status
 
-	// Ready returns nil if every database is served (primary or streaming), and otherwise an error that says
-	// what is missing. If only databases that an application has yet to create are missing, the error is an
-	// [*Error] with Unmade set. Ready neither blocks nor does I/O.
+	// Ready returns nil if every database is served (primary or streaming), a primary is known, and the node's
+	// disks are writable. Otherwise it returns an error that says what is missing. If only databases that an
+	// application has yet to create are missing, the error is an [*Error] with Unmade set. Ready neither blocks
+	// nor does I/O.
 	Ready() error
 
 	// Wait blocks until the commit at pos is visible to readers of the local database. Errors:
@@ -78,8 +79,8 @@ type Backend interface {
 	// ErrNotServed, ErrRefused (no archive is configured), an archive error, ctx.Err().
 	Snapshot(ctx context.Context, db string) (Snapshotted, error)
 
-	// Switchover transfers the primary role to the named node, or to the best candidate if to is empty. It
-	// returns once the new primary accepts writes. It may be called on any node. Errors: ErrNoPrimary,
+	// Switchover transfers the primary role to the named node, or to the best candidate if the name is empty.
+	// It returns once the new primary accepts writes. It may be called on any node. Errors: ErrNoPrimary,
 	// ErrUnknownNode, ErrRefused, ctx.Err(). After an error the primary is unchanged, unless the error says
 	// otherwise.
 	Switchover(ctx context.Context, to string) error

@@ -8,11 +8,12 @@ import (
 	"time"
 )
 
-// Backfiller is implemented by a [Changes] that also delivers to sinks.
+// Backfiller is a source of row changes ([Changes]) that can resend existing rows to a sink, such as a
+// webhook.
 type Backfiller interface {
-	// Backfill makes the named sink get all rows of the given tables of db again. It returns once the request
-	// is stored in the cluster state, and requires the primary. Errors: [ErrNotPrimary], [ErrUnknownDatabase],
-	// [ErrRefused], [ErrNotServed], ctx.Err().
+	// Backfill requests that all rows of the given tables be sent to the named sink again. It returns once the
+	// request is stored in the cluster state, and requires the primary. Errors: [ErrNotPrimary],
+	// [ErrUnknownDatabase], [ErrRefused], [ErrNotServed], ctx.Err().
 	Backfill(ctx context.Context, db, sink string, tables []string) error
 }
 
@@ -28,8 +29,8 @@ func (s *Server) backfill(ctx context.Context, r *http.Request) error {
 	return b.Backfill(ctx, r.PathValue("name"), query.Get("sink"), query["table"])
 }
 
-// Backfill makes the named sink get all rows of the given tables of db again. The node must be the primary.
-// Backfill returns before the rows are delivered.
+// Backfill requests that all rows of the given tables be sent to the named sink again. The node must be the
+// primary. Backfill does not wait for the rows to be delivered.
 func (c *Client) Backfill(ctx context.Context, db, sink string, tables []string, timeout time.Duration) error {
 	return c.do(ctx, http.MethodPost, databasePath(db, "backfill"),
 		url.Values{"sink": {sink}, "table": tables, "timeout": {timeout.String()}})

@@ -78,7 +78,7 @@ func (s *Server) changes(w http.ResponseWriter, r *http.Request) {
 	var out *eventStream // nil until the first change arrives, so that errors can still set the status code
 	var sendErr error
 	err := s.cfg.Changes.Changes(r.Context(), query.Get("changes"), since, tablesParam(r), func(c Change) error {
-		if revoked(r.Context()) { // a reader that is catching up may never wait, and so never notice
+		if revoked(r.Context()) { // Check on every change: a stream that is catching up may never block on the context.
 			sendErr = ErrRevoked
 			return sendErr
 		}
@@ -129,11 +129,15 @@ func (o *eventStream) change(c Change) error {
 // maxChange is the size limit for one line of a change stream that a client reads.
 const maxChange = 128 << 20
 
-// Changes calls each for every change to the given tables of db, or to all tables if none are given. It
-// starts after since, which is an event ID or a bookmark. If since is "start", all existing rows come
-// first; if it is empty, the stream starts with the next change. Changes requires the cluster token. It
-// returns under the same conditions as [Client.Events], and returns an [*Error] if the node reports that the
-// stream cannot continue. A table that the database does not have causes an event of type "warning".
+// Changes streams the row changes of the given tables of db to the callback, or those of all tables if none
+// are given. It requires the cluster token. A table that the database does not have causes an event of type
+// "warning".
+//
+// The since argument is the event ID or bookmark after which the stream starts. If it is "start", all
+// existing rows come first. If it is empty, the stream starts with the next change.
+//
+// Changes returns under the same conditions as [Client.Events]. It returns an [*Error] if the node reports
+// that the stream cannot continue.
 func (c *Client) Changes(ctx context.Context, db, since string, tables []string, each func(Change) error) error {
 	return c.acrossRotations(func() (lost bool, err error) {
 		var stopped error
@@ -163,7 +167,8 @@ func (c *Client) streamChanges(ctx context.Context, db, since string, tables []s
 	return readChanges(stream, each)
 }
 
-// readChanges parses the server-sent events written by a node and calls each for every change.
+// readChanges parses a node's server-sent events and passes every change to the callback. It returns an
+// [*Error] for an "error" event.
 func readChanges(r io.Reader, each func(Change) error) error {
 	in := bufio.NewReaderSize(r, eventBuffer)
 	var change Change
@@ -183,7 +188,7 @@ func readChanges(r io.Reader, each func(Change) error) error {
 		case "":
 			if change.Type == "error" {
 				failure := streamFailure{Message: string(change.Data)}
-				_ = json.Unmarshal(change.Data, &failure) // otherwise the raw data is the message
+				_ = json.Unmarshal(change.Data, &failure) // if this fails, the raw data is the message
 				return &Error{Code: http.StatusInternalServerError, Message: failure.Message}
 			}
 			if change.ID != "" {

@@ -26,8 +26,9 @@ type Client struct {
 	// Reserve, if set, returns a fallback token, or "" if there is none. If a request without a token is
 	// rejected, the client retries it with this token.
 	Reserve func() string
-	// TokenFile is read for every request, and its token replaces Token. The client therefore follows a
-	// rotation: it repeats rejected requests and resumes streams. Token is used if the file cannot be read.
+	// TokenFile, if set, is read for every request, and its token is used instead of Token. After a token
+	// rotation, the client can therefore retry rejected requests and resume streams. Token is used if the file
+	// cannot be read.
 	TokenFile string
 }
 
@@ -62,8 +63,8 @@ func (c *Client) Status(ctx context.Context) (Status, error) {
 	return getAs[Status](ctx, c, "/v1/status", nil)
 }
 
-// Ready returns nil when the node serves every database, and an [*Error]
-// otherwise.
+// Ready returns nil if the node is ready, and an [*Error] if the node responds that it is not. Other errors
+// mean that the request failed.
 func (c *Client) Ready(ctx context.Context) error {
 	return c.do(ctx, http.MethodGet, "/readyz", nil)
 }
@@ -104,9 +105,9 @@ func (c *Client) Verify(ctx context.Context, db string, deep bool, timeout time.
 	return postAs[Verified](ctx, c, databasePath(db, "verify"), query)
 }
 
-// SQL runs a JSON-encoded pipeline of libSQL's Hrana protocol and returns the response. waits selects what
-// commits wait for: "majority", "archive" or "no". transaction is the time limit for a transaction; 0
-// selects the node's default.
+// SQL runs a JSON-encoded pipeline of libSQL's Hrana protocol and returns the response. The waits argument
+// selects what a commit waits for: "majority", "archive" or "no". The transaction argument is a
+// transaction's time limit; 0 selects the node's default.
 func (c *Client) SQL(ctx context.Context, db string, pipeline []byte, waits string,
 	transaction time.Duration) ([]byte, error) {
 	h := http.Header{headerCommit: {waits}}
@@ -117,8 +118,8 @@ func (c *Client) SQL(ctx context.Context, db string, pipeline []byte, waits stri
 		request{method: http.MethodPost, path: "/db/" + url.PathEscape(db) + "/v3/pipeline", body: pipeline, header: h})
 }
 
-// Switchover transfers the primary role to the named node, or to the best candidate if to is empty. It
-// returns once the new primary accepts writes.
+// Switchover transfers the primary role to the named node, or to the best candidate if the name is empty.
+// It returns once the new primary accepts writes.
 func (c *Client) Switchover(ctx context.Context, to string, timeout time.Duration) (Switched, error) {
 	query := timeoutQuery(timeout)
 	if to != "" {

@@ -5,8 +5,8 @@ import (
 	"net/http"
 )
 
-// maxTokenRetries bounds how often a request is repeated with another token: once with [Client.Reserve]'s token,
-// and once if that token was rotated at the same moment.
+// maxTokenRetries limits how many times a request is retried with another token: once with the token from
+// [Client.Reserve], and once more in case that token has just been rotated.
 const maxTokenRetries = 2
 
 // token returns the token to send with the first attempt at a request.
@@ -19,7 +19,8 @@ func (c *Client) token() string {
 	return c.Token
 }
 
-// newestToken returns the token to send to a node that requires one.
+// newestToken returns the token from TokenFile or Token or, if there is none, the fallback token from
+// Reserve.
 func (c *Client) newestToken() string {
 	if token := c.token(); token != "" || c.Reserve == nil {
 		return token
@@ -46,8 +47,8 @@ func (c *Client) sendRequest(ctx context.Context, q request) (*http.Response, er
 	}
 }
 
-// acrossRotations calls attempt, and calls it again if it lost its connection while the client's token changed.
-// A node closes long-lived connections when it retires their token.
+// acrossRotations calls attempt, and repeats the call whenever attempt reports a lost connection and the
+// client's token has changed. A node closes long-lived connections whose token it no longer accepts.
 func (c *Client) acrossRotations(attempt func() (lost bool, err error)) error {
 	for {
 		token := c.newestToken()

@@ -98,7 +98,7 @@ func (o *eventWriter) wants(t events.Type) bool {
 	return o.types == nil || t == events.Gap || slices.Contains(o.types, string(t))
 }
 
-// follow writes the events after since until ctx is done or a write fails.
+// follow writes the events with IDs above since, until ctx is done or a write fails.
 func (o *eventWriter) follow(ctx context.Context, log *events.Log, since uint64) {
 	tick := time.NewTicker(heartbeat)
 	defer tick.Stop()
@@ -187,10 +187,12 @@ func (o flushWriter) send(part []byte) error {
 	return errors.Join(err, o.control.Flush())
 }
 
-// Events calls each for every event after the one with ID since. If since is negative, it starts with the
-// next event. It returns when ctx is done, each returns an error, or the node closes the stream; in the
-// last case the error is io.EOF or the connection's error. If the stream ends because the token was rotated
-// and the client has the new one, it resumes automatically.
+// Events passes the node's events to the callback, starting after the event whose ID is since. If since is
+// negative, it starts with the next event.
+//
+// Events returns when the request fails, ctx is done, the callback returns an error, or the node closes the
+// stream. In the last case the error is io.EOF or the connection's error. If the stream ends because the
+// token was rotated and the client has the new token, Events resumes automatically.
 func (c *Client) Events(ctx context.Context, since int64, each func(events.Event) error) error {
 	return c.acrossRotations(func() (lost bool, err error) {
 		var stopped error

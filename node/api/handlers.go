@@ -70,8 +70,9 @@ func (s *Server) replica(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, map[string]any{"node": st.Node, "lag_ms": worstLag(st)})
 }
 
-// replicaProblem returns "" if the node is a follower that streams all of its databases with a lag of at
-// most maxLag, and otherwise the reason why not. A negative maxLag means no limit.
+// replicaProblem returns why the node is unfit for reads, or "" if it is fit. A fit node is a follower that
+// has at least one database and streams all of them with a lag of at most maxLag. A negative maxLag means
+// no limit.
 func replicaProblem(st Status, maxLag time.Duration) string {
 	if st.Role != RoleFollower {
 		return fmt.Sprintf("%s is %s, no follower", st.Node, st.Role)

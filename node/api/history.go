@@ -10,7 +10,8 @@ import (
 // History lists the cluster's recorded changes of primary, oldest first.
 type History struct {
 	Failovers []Failover `json:"failovers"`
-	// Timing is the newest changes of the timing level, oldest first. It is left out if there were none.
+	// Timing lists the most recent changes of the cluster's timing level, oldest first. It is omitted if there
+	// were none.
 	Timing []TimingChange `json:"timing,omitempty"`
 }
 

@@ -38,9 +38,9 @@ func LocalClient(dataDir string) (*Client, error) {
 	return c, nil
 }
 
-// tokenForReads returns the cluster token if the data directory says that reading requires a token, and
-// otherwise "". This avoids sending the token needlessly to a process that has taken over a dead node's
-// port.
+// tokenForReads returns the cluster token if the data directory says that reading requires a token.
+// Otherwise, or on an error, it returns "". The token is withheld when not needed because another process
+// may have taken over a dead node's port.
 func tokenForReads(dataDir string) string {
 	e, err := ReadEndpoint(dataDir)
 	if err != nil || !e.Closed {

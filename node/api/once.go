@@ -16,7 +16,7 @@ import (
 
 // Once describes a command, such as a migration, that must run only once in the cluster.
 type Once struct {
-	ID        string   // identifies the release
+	ID        string   // identifies this run across hosts, for example by release
 	Command   string   // the command, for display
 	Digest    string   // digest of the full command; an ID is tied to one command
 	Databases []string // databases that the command changes; empty means all
@@ -56,8 +56,9 @@ type OnceEnd struct {
 // OnceRunner is a [Backend] that coordinates run-once commands. Both methods may be called at any time, on
 // any node.
 type OnceRunner interface {
-	// Once calls send with each step, up to the final one. It blocks while the command runs on this host, and
-	// treats the end of ctx as the loss of the client that runs the command. Errors: ErrRefused, ctx.Err().
+	// Once passes every step to the callback, including the final one. It blocks while the command runs on this
+	// host. If ctx is done, Once assumes that the client running the command is gone. Errors: ErrRefused,
+	// ctx.Err().
 	Once(ctx context.Context, ask Once, tell func(OnceStep) error) error
 
 	// EndOnce records the result of a command that Once told this host to run, and returns the bookmarks of its
