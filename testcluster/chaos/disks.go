@@ -38,7 +38,8 @@ func (a *injector) fullFollower() error {
 	return a.fillDisk(n)
 }
 
-// fillDisk fills a node's disk for a while, and fails if the node does not report the condition.
+// fillDisk fills a node's disk for a while. It returns an error if neither the node's status nor its log
+// reports the full disk within 20 seconds.
 func (a *injector) fillDisk(n *testcluster.Node) error {
 	a.recordFault("its disk is full", n, false)
 	before := int64(len(n.LogTail(1 << 30)))
@@ -71,8 +72,9 @@ func (a *injector) fillDisk(n *testcluster.Node) error {
 	return a.FreeDisk(n)
 }
 
-// strayWrite removes the fence mark from a follower's replica and writes to it, either while lsnode is
-// running and holds its lock or while lsnode is down. Every write that succeeds must end up in quarantine.
+// strayWrite clears the read-only marker in the header of a follower's replicas and writes to them. During
+// the writes, lsnode is either running or down, at random. Every write that succeeds must end up in
+// quarantine.
 func (a *injector) strayWrite() error {
 	n, err := a.follower()
 	if err != nil {
@@ -107,8 +109,8 @@ func (a *injector) strayWrite() error {
 	return err
 }
 
-// removeFenceMark checkpoints a replica and resets byte 18 of its header, the write version, as a user with
-// a hex editor could.
+// removeFenceMark makes a replica writable, as a user with a hex editor could. It checkpoints the replica
+// and resets header byte 18 (the write version), which lsnode uses as its read-only marker.
 func removeFenceMark(path string) error {
 	out, err := exec.Command("sqlite3", "-cmd", ".timeout 2000", path, "PRAGMA wal_checkpoint(PASSIVE)").CombinedOutput()
 	if err != nil {

@@ -17,19 +17,20 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// displacement is a way of removing or replacing a database's files without going through SQLite. The
-// replacement's content must never enter the cluster.
+// displacement is a fault that removes or replaces a database's files without going through SQLite. The
+// content of a replacement file must never be replicated.
 type displacement struct {
 	description  string
 	idle         bool // stop the host's applications first
 	down         bool // stop the applications and lsnode first
 	busy         bool // applications keep their connections open
-	followerOnly bool // not on the primary, whose application would commit to the replacement
-	// mixed means that the replacement is combined with the old file's WAL, or that an application has one file
-	// open and writes to the other's WAL. SQLite then reads a mixture of both, so the replacement's own commits
-	// need not be recoverable.
-	mixed   bool
-	inPlace bool                                       // overwrites the existing file, whose WAL a follower continues to use
+	followerOnly bool // Never applied on the primary, where the application would commit to the replacement file.
+	// mixed is true if SQLite may read a mixture of the old file and its replacement. That happens when the
+	// replacement is combined with the old WAL, or when an application has one file open and writes to the WAL
+	// of the other. Commits made to the replacement then need not be recoverable.
+	mixed bool
+	// The fault overwrites the existing file. A follower then continues to use the old WAL with it.
+	inPlace bool
 	prepare func(*injector, *displacementTarget) error // creates the replacement; nil if there is none
 	do      func(*injector, displacementTarget) error
 }
@@ -60,7 +61,7 @@ var (
 		prepare: (*injector).makeDivergedBackup, do: func(_ *injector, d displacementTarget) error {
 			return command("cp", d.replacement, d.path)
 		}}
-	// The -shm stays in use in these two, so its index lists frames that the WAL at the path lacks.
+	// In the next two cases the -shm file stays in use, so the WAL index lists frames that the -wal file lacks.
 	walRemoved = displacement{description: "left with an index whose WAL was removed", busy: true, mixed: true,
 		do: func(_ *injector, d displacementTarget) error { return removeSuffixed(d.path, "-wal") }}
 	fileCopiedSlowly = displacement{description: "overwritten slowly, as by scp", busy: true, mixed: true, prepare: (*injector).makeDivergedBackup,
@@ -82,7 +83,8 @@ var (
 			return errors.Join(removeSuffixed(d.path, "-wal", "-shm"), command("cp", d.replacement, d.path))
 		}}
 	fileRestoredWAL = displacement{description: "restored from a backup with its WAL", idle: true, prepare: (*injector).makeHotBackup,
-		// a single cp, because opening the file without its WAL would create a mixture
+		// Copy both files with one cp. If the database were opened before its WAL arrived, their contents would be
+		// mixed.
 		do: func(_ *injector, d displacementTarget) error {
 			return errors.Join(removeSuffixed(d.path, "-wal", "-shm"),
 				command("cp", d.replacement, d.replacement+"-wal", filepath.Dir(d.path)))
@@ -95,7 +97,7 @@ var (
 		do: func(_ *injector, d displacementTarget) error { return removeDatabase(d.path) }}
 	dataGone = displacement{description: "there at a start, the data dir is gone", down: true,
 		do: func(a *injector, d displacementTarget) error {
-			if !slices.Contains(d.node.Args, "--replace") { // the flag that an operator is told to add
+			if !slices.Contains(d.node.Args, "--replace") { // lsnode's error message tells an operator to add this flag.
 				d.node.Args = append(d.node.Args, "--replace")
 			}
 			// Rename the directory: lsnode no longer sees it, but the checker can still count its quarantined commits.
@@ -110,9 +112,9 @@ const goneInfix = ".gone-"
 // database.
 func (u *setup) withSupervisor(Options) { u.writerFlags = append(u.writerFlags, "--supervised") }
 
-// displace returns a fault that applies one of the displacements, chosen at random, on the primary, on a
-// follower, or on either during a switchover. Applications either keep running or are stopped before and
-// restarted afterwards.
+// displace returns a fault that applies one of the given displacements, chosen at random. The target is the
+// primary, a follower, or one of them during a switchover. Applications either keep running, or are stopped
+// first and restarted afterwards.
 func displace(hows ...displacement) func(*injector) error {
 	once := displaceOnce(hows)
 	return func(a *injector) error {
@@ -164,7 +166,7 @@ func displaceOnce(hows []displacement) func(*injector) error {
 			return err
 		}
 		switched := make(chan struct{})
-		go func() { // closes switched, which is awaited below
+		go func() {
 			defer close(switched)
 			if role == "a node during a switchover" {
 				primary.Run(a.ctx, "switchover", "--to", follower.Name) //nolint:errcheck // it may well be refused
@@ -174,15 +176,16 @@ func displaceOnce(hows []displacement) func(*injector) error {
 		if err == nil && role == "the primary" {
 			old := d.node
 			if how.down {
-				old = nil // the old primary may return, seeded by the others, before they elect a new one
+				old = nil // Accept any node as the new primary: the old one may be reseeded and elected again.
 			}
 			err = a.awaitTakeover(old, at)
 		}
-		if err == nil && how.mixed { // the WAL makes the file look like the replica until the node next checks the path
+		// Until the node next checks the file, the old WAL can make it look like a valid replica.
+		if err == nil && how.mixed {
 			err = a.pause(3*time.Second, 3*time.Second)
 		}
 		if err == nil && (how.down || how.mixed) {
-			err = a.awaitStarted(d.node) // the file may contain the marker row and still have to be replaced
+			err = a.awaitStarted(d.node) // Finding the row is not enough: the node may still have to replace this file.
 		}
 		if err == nil {
 			err = a.awaitCommit(row, d.path)
@@ -219,7 +222,8 @@ func (a *injector) displaceNow(how *displacement, d displacementTarget, role str
 		}
 	}
 	if how.down {
-		if err := a.awaitShipped(d); err != nil { // otherwise the last commits would exist only in this file
+		// Wait for replication, or the last commits would exist only in the file that is about to be lost.
+		if err := a.awaitShipped(d); err != nil {
 			return at, err
 		}
 		d.node.Crash()
@@ -244,7 +248,7 @@ func (a *injector) makeBackup(d *displacementTarget) error {
 		command("sqlite3", d.replacement, "PRAGMA wal_checkpoint(TRUNCATE)"))
 }
 
-// makeDivergedBackup creates a backup and adds foreign commits to it.
+// makeDivergedBackup creates a backup and adds commits to it that the cluster does not have.
 func (a *injector) makeDivergedBackup(d *displacementTarget) error {
 	return errors.Join(a.makeBackup(d), a.writeForeignCommits(*d, d.replacement))
 }
@@ -266,8 +270,8 @@ func (a *injector) makeHotBackup(d *displacementTarget) error {
 	return err
 }
 
-// foreignWorker is the writer index used for files that do not belong to the cluster. It is the highest
-// index available for one database on one node.
+// foreignWorker is the index of the test writer that commits to replacement files, which do not belong to
+// the cluster. It is the highest index that [scenario.worker] can encode.
 const foreignWorker = 98
 
 func isForeignWorker(worker int64) bool { return worker%100 == foreignWorker+1 }
@@ -284,8 +288,9 @@ func (a *injector) writeForeignCommits(d displacementTarget, path string) error 
 	return err
 }
 
-// awaitMarkerCommit waits for a commit that is on every node and newer than any existing backup, and
-// returns its key. If a failover discards the candidate, it tries a later commit.
+// awaitMarkerCommit waits for a new commit to reach every node, and returns the key of its row. No existing
+// backup has that row, so the row distinguishes a replica from a backup. If a commit does not reach all
+// nodes, as after a failover, awaitMarkerCommit tries a later one.
 func (a *injector) awaitMarkerCommit(d displacementTarget) (row oracle.Key, err error) {
 	path := a.Nodes[0].DB(d.name)
 	before, err := newestCommit(path)
@@ -336,7 +341,7 @@ func (a *injector) awaitStarted(n *testcluster.Node) error {
 	}
 }
 
-// awaitShipped waits until another node has the target's latest commit.
+// awaitShipped waits until the next node in the cluster has the latest commit of the database at d.path.
 func (a *injector) awaitShipped(d displacementTarget) error {
 	row, err := newestCommit(d.path)
 	if err != nil {

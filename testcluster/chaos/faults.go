@@ -14,7 +14,7 @@ import (
 
 // fault describes one kind of failure that can be injected into a cluster.
 type fault struct {
-	section     string // heading for this fault and the following ones, up to the next heading
+	section     string // If set, starts a section in the documentation with this heading.
 	name        string
 	description string                // human-readable description
 	prepare     func(*setup, Options) // adjusts the cluster's setup; nil for the default
@@ -151,10 +151,10 @@ type injector struct {
 	*scenario
 	ctx            context.Context
 	rng            *rand.Rand
-	openExceptions []history.Exception // exceptions that last until the cluster has recovered
+	openExceptions []history.Exception // Exemptions from the read checks. They end when the cluster has recovered.
 }
 
-// pause sleeps for a random duration between least and most, or until the context is done.
+// pause sleeps for a random duration within the given bounds, or until the context is done.
 func (a *injector) pause(least, most time.Duration) error {
 	select {
 	case <-a.ctx.Done():
@@ -164,8 +164,8 @@ func (a *injector) pause(least, most time.Duration) error {
 	}
 }
 
-// recordFault adds a fault on node n to the history and returns its time. takeover is true if n is the
-// primary and another node must take over.
+// recordFault adds a fault to the history and returns its time. n is the affected node, or nil if there is
+// no specific one. takeover is true if n is the primary and another node must take over.
 func (a *injector) recordFault(what string, n *testcluster.Node, takeover bool) int64 {
 	f := history.Fault{What: what, At: app.Clock()}
 	if n != nil {
@@ -178,7 +178,8 @@ func (a *injector) recordFault(what string, n *testcluster.Node, takeover bool) 
 	return f.At
 }
 
-// recordException exempts a node from the write checks, the read checks or both, between from and now.
+// recordException exempts node n from the write checks, the read checks or both. The exemption covers the
+// period from the given time until now.
 func (a *injector) recordException(n *testcluster.Node, from int64, writes, reads bool, why string) {
 	a.file.Exception(history.Exception{Node: n.Name, From: from, Until: app.Clock(), Writes: writes, Reads: reads,
 		Why: why})
@@ -189,7 +190,7 @@ func (a *injector) exceptReads(n *testcluster.Node, from int64, why string) {
 	a.openExceptions = append(a.openExceptions, history.Exception{Node: n.Name, From: from, Reads: true, Why: why})
 }
 
-// closeExceptions ends the open exceptions and adds them to the history.
+// closeExceptions ends the exemptions that exceptReads started, and adds them to the history.
 func (a *injector) closeExceptions() {
 	for _, x := range a.openExceptions {
 		x.Until = app.Clock()
@@ -262,7 +263,7 @@ func (a *injector) several() error {
 	one, other := networks[a.rng.IntN(len(networks))], processes[a.rng.IntN(len(processes))]
 	beside := &injector{scenario: a.scenario, ctx: a.ctx, rng: rand.New(rand.NewPCG(a.rng.Uint64(), 3))}
 	ended := make(chan error, 1)
-	go func() { ended <- one(beside) }() // the result is received below
+	go func() { ended <- one(beside) }()
 	err := other(a)
 	if err != nil {
 		err = fmt.Errorf("while the network was bad: %w", err)

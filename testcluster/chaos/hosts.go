@@ -40,7 +40,7 @@ func (a *injector) terminateSeveral() error {
 			if errors.Is(err, testcluster.ErrKilled) {
 				return err
 			}
-			return nil // a nonzero exit status is expected if the handover fails
+			return nil // A nonzero exit status is expected if no other node could take over as primary.
 		})
 	}
 	err := errors.Join(ends.Wait(), a.pause(0, 2*time.Second))
@@ -102,7 +102,7 @@ func (a *injector) clone() (err error) {
 	}()
 	watching, stop := context.WithCancel(a.ctx)
 	wasPrimary := make(chan bool, 1)
-	go func() { // the result is received below
+	go func() {
 		_, err := cloned.WaitFor(watching, "what must not be", testcluster.IsPrimary)
 		wasPrimary <- err == nil
 	}()

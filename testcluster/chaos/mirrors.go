@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// mirrors holds two consumers of the first database's change stream. They start at different nodes, and
-// each switches to another node when its own fails.
+// mirrors holds two consumers of the change stream of the first database. Each connects to a different
+// node, and switches to another node if that one fails.
 type mirrors struct {
 	byDatabase map[string][2]*mirror.Mirror
 	stop       context.CancelFunc

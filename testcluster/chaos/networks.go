@@ -134,7 +134,7 @@ func (u *setup) withNATS(o Options) {
 		Argv: append(append([]string{}, o.NATS...), natsAddress)})
 }
 
-// natsDown kills the NATS server and checks that writes continue. Followers pull commits in the meantime.
+// natsDown kills the NATS server, checks that writes continue without it, and restarts it.
 func (a *injector) natsDown() error {
 	nats := a.services[0]
 	a.recordFault("SIGKILL of the NATS server", nil, false)

@@ -15,7 +15,7 @@ type Options struct {
 	Binary      string        // path of the lsnode binary
 	Apps        app.Launcher  // starts the test applications
 	NATS        []string      // command that serves NATS; the address is appended
-	S3          string        // path of the S3 server binary; see NeedsS3
+	S3          string        // path of the S3 server binary; required if [NeedsS3] returns true
 	Dir         string        // existing directory for run files and histories
 	Span        time.Duration // how long a run keeps injecting faults; default 6 s
 	RateDivisor int           // divisor for the applications' read and write rates; default 1
@@ -58,7 +58,8 @@ func Workloads() (all []Description) {
 // Plans returns the given number of plans in random order. Every selected combination of workload and fault
 // occurs once before any is repeated. If runs is 0, each occurs exactly once.
 //
-// only selects the combinations as "WORKLOAD/FAULT". Each side is a comma-separated list, or empty for all.
+// The last argument selects the combinations and has the form "WORKLOAD/FAULT". Each side is a
+// comma-separated list of names, or empty for all.
 func Plans(seed uint64, runs int, only string) ([]Plan, error) {
 	wantWorkloads, wantFaults, _ := strings.Cut(only, "/")
 	var all []Plan

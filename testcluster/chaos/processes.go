@@ -36,8 +36,8 @@ func (a *injector) killPrimaryHost() error {
 	if a.rng.IntN(2) == 0 {
 		return a.startHost(a.ctx, old)
 	}
-	// Without a start order, the application may commit before lsnode is running. Those commits, and no others,
-	// must end up in quarantine.
+	// Start the application without waiting for lsnode. It may then commit before lsnode makes the database
+	// read-only, and such commits must end up in quarantine.
 	if err := errors.Join(a.startWriters(old), a.startProbers(old), a.start(old)); err != nil {
 		return err
 	}
@@ -46,8 +46,9 @@ func (a *injector) killPrimaryHost() error {
 	return err
 }
 
-// killUnguarded kills both lsnode and its guard, so that nothing can fence the database. The application's
-// commits until lsnode restarts only have to end up in quarantine.
+// killUnguarded kills both lsnode and its guard on the primary, so that nothing can make the database
+// read-only. The application keeps committing until lsnode restarts. Those commits may be lost from the
+// cluster, but must end up in quarantine.
 func (a *injector) killUnguarded() error {
 	old, err := a.primary()
 	if err != nil {
@@ -66,8 +67,8 @@ func (a *injector) killUnguarded() error {
 	return err
 }
 
-// killGuard kills every node's guard, waits until the primary has replaced its guard, and then kills the
-// primary.
+// killGuard kills the guard of every node, waits until the primary has started a new guard, and then kills
+// the primary.
 func (a *injector) killGuard() error {
 	var killed []int
 	for _, n := range a.Nodes {
@@ -187,9 +188,9 @@ func (a *injector) stopApplication() error {
 	return a.resume(old)
 }
 
-// stopHost suspends everything on the primary's host except its readers, like a suspended machine. On
-// resuming, the application may commit before lsnode or the guard is scheduled. Those commits, and no
-// others, must end up in quarantine.
+// stopHost suspends all processes on the primary's host except the readers, as if the machine were
+// suspended. After a failover it resumes them in random order. The application may then commit before
+// lsnode or the guard runs, and such commits must end up in quarantine.
 func (a *injector) stopHost() error {
 	old, err := a.primary()
 	if err != nil {

@@ -133,7 +133,7 @@ func newScenario(o Options, p Plan, dir string) (*scenario, fault, error) {
 	if s.Cluster, err = testcluster.New(up.Options); err != nil {
 		return nil, f, err
 	}
-	s.Databases = work.databases // only these are checked, not the idle ones
+	s.Databases = work.databases // Leave out the idle databases, which are not checked.
 	for _, n := range s.Nodes {
 		run.Nodes = append(run.Nodes, n.Name)
 		if work.sendsSQL() {

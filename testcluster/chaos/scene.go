@@ -20,20 +20,22 @@ import (
 // goroutine operates on each node.
 type scenario struct {
 	*testcluster.Cluster
-	opts            Options
-	plan            Plan
-	dir             string // directory for this run's files
-	work            workload
-	file            *history.File
-	hosts           map[*testcluster.Node]*host
-	services        []*testcluster.Service
-	store           *store   // nil if there is no archive
-	standby         *standby // nil if no replica follows the archive
-	watched         *watch
-	mirrors         *mirrors
-	baselineReaders map[string]*app.Child // baseline readers of a database without lsnode, by client
-	baselineWriter  *app.Child            // writer of the baseline database
-	writerFlags     []string              // extra flags for the writers
+	opts     Options
+	plan     Plan
+	dir      string // directory for this run's files
+	work     workload
+	file     *history.File
+	hosts    map[*testcluster.Node]*host
+	services []*testcluster.Service
+	store    *store   // nil if there is no archive
+	standby  *standby // nil if no replica follows the archive
+	watched  *watch
+	mirrors  *mirrors
+	// Readers of a database that lsnode does not manage, by SQLite client. They provide a baseline for read
+	// delays.
+	baselineReaders map[string]*app.Child
+	baselineWriter  *app.Child // writer of the database that baselineReaders read
+	writerFlags     []string   // extra flags for the writers
 }
 
 // host holds the applications that run alongside one node.
@@ -62,7 +64,7 @@ func (s *scenario) worker(n *testcluster.Node, database, k int) int64 {
 	return int64(s.index(n)+1)*1000 + int64(database)*100 + int64(k) + 1
 }
 
-// nodeOf returns the node on which a worker writes.
+// nodeOf returns the node that runs the writer with the given ID.
 func (s *scenario) nodeOf(worker int64) *testcluster.Node { return s.Nodes[worker/1000-1] }
 
 // hostNumber returns the number of a node's host in the network.
@@ -77,7 +79,8 @@ func (s *scenario) index(n *testcluster.Node) int {
 	return -1
 }
 
-// sendsSQL reports whether a worker sends its SQL to the cluster instead of writing to the local file.
+// sendsSQL reports whether the writer with the given ID sends its SQL to the cluster instead of writing to
+// the local file.
 func (s *scenario) sendsSQL(worker int64) bool {
 	k := int(worker%100) - 1
 	return k < len(s.work.writers) && s.work.writers[k].sendsSQL
@@ -135,8 +138,8 @@ func (s *scenario) startLoad(ctx context.Context) error {
 	return s.awaitWrites(ctx)
 }
 
-// rate returns most, in operations per second, divided by the run's RateDivisor and formatted as a flag
-// value.
+// rate divides a rate in operations per second by Options.RateDivisor, and formats the result, at least 1,
+// as a flag value.
 func (s *scenario) rate(most int) string { return fmt.Sprint(max(1, most/max(1, s.opts.RateDivisor))) }
 
 // startWriters starts or restarts a node's writers.
@@ -228,7 +231,8 @@ func (s *scenario) startBaseline() (err error) {
 	return nil
 }
 
-// firstWriters returns each node's first writer, whose commits show that the node has become primary.
+// firstWriters returns the first writer on each node. A commit by that writer shows that its node has
+// become primary.
 func (s *scenario) firstWriters() map[*testcluster.Node]*app.Child {
 	all := map[*testcluster.Node]*app.Child{}
 	for n, h := range s.hosts {
@@ -302,8 +306,8 @@ func (s *scenario) resumeWriters(n *testcluster.Node) {
 	}
 }
 
-// awaitFenced waits until each of a node's probers has another write rejected, and returns the time after
-// that.
+// awaitFenced waits until a node rejects writes to every database, as seen by a new rejection in each
+// prober's report. It then returns the current [app.Clock] time.
 func (s *scenario) awaitFenced(ctx context.Context, n *testcluster.Node) (int64, error) {
 	for name, p := range s.hosts[n].probers {
 		before := p.Last().Refused
@@ -354,8 +358,8 @@ func (s *scenario) stopWriters() {
 	}
 }
 
-// stopObservers stops the probers and readers. It returns the readers' errors by node and database; those
-// of the baseline readers are under the nil node, by client.
+// stopObservers stops the probers and readers. It returns the errors of the readers, by node and then by
+// database. The errors of the baseline readers are stored under a nil node, by SQLite client.
 func (s *scenario) stopObservers() map[*testcluster.Node]map[string]string {
 	readErrors := map[*testcluster.Node]map[string]string{nil: {}}
 	for client, c := range s.baselineReaders {

@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// standby is a replica of the first database that follows only the archive, with a reader that checks that
-// it never goes back.
+// standby is a replica of the first database that is fed only from the archive. Its reader checks that the
+// data never reverts to an older state.
 type standby struct {
 	path     string
 	restorer *testcluster.Service
@@ -55,7 +55,7 @@ func (s *scenario) startStandby(ctx context.Context) (err error) {
 	return err
 }
 
-// await polls until holds returns true or ctx is done, and reports whether the condition was met.
+// await polls the condition until it is true or ctx is done, and reports whether it became true.
 func await(ctx context.Context, holds func() bool) bool {
 	for !holds() {
 		select {

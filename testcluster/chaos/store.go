@@ -24,7 +24,7 @@ const storeAddress = testcluster.HubAddress + ":9000"
 type store struct {
 	service    int               // index in scenario.services
 	address    string            // listen address
-	onLoopback bool              // runs on the test host's loopback instead of in the network hub
+	onLoopback bool              // The server listens on the test machine's loopback, not in the nodes' virtual network.
 	proxies    []*s3server.Proxy // one per node, in node order; only if onLoopback
 }
 
@@ -137,8 +137,8 @@ func (s *scenario) awaitArchived(ctx context.Context, database string) error {
 }
 
 // compareAndRestore waits until all replicas of a database are equal and returns their digests. If there is
-// an archive, it also restores the database. It starts over if the checksum changes in the meantime,
-// because a failover, as on a busy machine, increments a counter in the first page.
+// an archive, it also restores the database, and starts over if the checksum has changed in the meantime.
+// That can happen without writes: a failover on a busy machine increments a counter in the first page.
 func (s *scenario) compareAndRestore(ctx context.Context, database string) (map[*testcluster.Node]app.Digest, error) {
 	for {
 		found, err := s.CompareDatabase(ctx, database)

@@ -11,14 +11,15 @@ import (
 
 // Row aggregates the runs of one fault, or all runs.
 type Row struct {
-	Fault       string          `json:"fault"`
-	Runs        int             `json:"runs"`
-	Failed      int             `json:"failed"`
-	Faults      int             `json:"faults"`
-	Commits     int             `json:"commits"`
-	Synced      int             `json:"synced"`
-	Lost        int             `json:"lost"`     // commits missing from the cluster; see history.Figures
-	Excepted    int             `json:"excepted"` // lost commits made during an exception
+	Fault   string `json:"fault"`
+	Runs    int    `json:"runs"`
+	Failed  int    `json:"failed"`
+	Faults  int    `json:"faults"`
+	Commits int    `json:"commits"`
+	Synced  int    `json:"synced"`
+	Lost    int    `json:"lost"` // successful commits that are missing from the final replicas
+	// Lost commits that were made while a fault exempted their node from rejecting writes.
+	Excepted    int             `json:"excepted"`
 	AtLeast     int             `json:"at_least"` // quarantine entries whose commit count is a lower bound
 	Restarts    int             `json:"restarts"`
 	Unwritten   time.Duration   `json:"unwritten"`

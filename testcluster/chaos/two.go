@@ -71,8 +71,9 @@ func (a *injector) setStoreFaults(f s3server.Faults, nodes ...*testcluster.Node)
 	}
 }
 
-// two wraps a fault so that it is injected only when both hosts are up and the archive votes. Half of the
-// time it also waits for the vote to reach state ready, which takes a few seconds after a host returns.
+// two wraps a fault for the two-host cluster. The wrapper injects the fault only once both hosts are up and
+// the archive votes. Half of the time it also waits until the archive's vote is no longer needed (state
+// "ready"), which takes a few seconds after a host returns.
 func two(inject func(*injector) error) func(*injector) error {
 	return func(a *injector) error {
 		rest := a.rng.IntN(2) == 0
@@ -138,7 +139,8 @@ func (a *injector) partitionHosts() error {
 	return a.Network.Heal()
 }
 
-// awaitWritesDegraded is like awaitWrites, but does not require the cluster to settle.
+// awaitWritesDegraded waits until a writer on any node commits. Unlike awaitWrites, it does not restart
+// nodes or wait for the cluster to settle.
 func (a *injector) awaitWritesDegraded() error {
 	if _, _, err := testcluster.Heir(a.ctx, a.firstWriters(), nil, app.Clock()); err != nil {
 		return fmt.Errorf("nobody can write: %w", err)

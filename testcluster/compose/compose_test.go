@@ -21,7 +21,8 @@ import (
 // waitTimeout is the timeout for each wait. It is generous, to allow for a busy machine.
 const waitTimeout = 5 * time.Minute
 
-// The Compose file behaves as the README describes.
+// The cluster in docker-compose.yml replicates writes, fails over when the primary is killed or
+// disconnected, and can be restored from its archive.
 func TestCompose(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real containers take their time")
@@ -61,8 +62,8 @@ func TestCompose(t *testing.T) {
 	logStep("restored from the S3 container")
 }
 
-// partition disconnects the primary from the network, checks that it fences its database and that another
-// node takes over, and then reconnects it.
+// partition disconnects the primary from the network. It checks that another node takes over and that the
+// old one steps down, and then reconnects the old one.
 func (p *project) partition(logStep func(string)) {
 	p.t.Helper()
 	cut := p.primary("n1", "n2", "n3")
@@ -159,7 +160,7 @@ func without(all []string, one string) []string {
 	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return s == one })
 }
 
-// wait retries try with backoff until it succeeds, and fails the test after waitTimeout.
+// wait calls the callback, with backoff, until it returns nil. It fails the test after waitTimeout.
 func (p *project) wait(what string, try func() error) {
 	p.t.Helper()
 	end := time.Now().Add(waitTimeout)

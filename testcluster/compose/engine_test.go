@@ -95,7 +95,7 @@ func (p *project) composeIn(ctx context.Context, args ...string) (string, error)
 		return "", err
 	}
 	file := filepath.Join(root, "docker-compose.yml")
-	if _, err := os.Stat(file); err != nil { // the Stat makes the file an input of the go test cache
+	if _, err := os.Stat(file); err != nil { // The Stat makes "go test" rerun the test when the file changes.
 		return "", err
 	}
 	argv := append(append([]string{}, p.tool...), "--project-name", p.name, "--project-directory", root, "--file", file)

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// MaxReadGap is how much longer a reader may wait between two results than the baseline readers, which use
-	// SQLite without lsnode, waited at about the same time.
+	// MaxReadGap limits the time between two results of a reader. It is added to the longest gap that the
+	// baseline readers, which use SQLite without lsnode, saw at about the same time.
 	MaxReadGap = time.Second
 	// maxCrowdedGap replaces MaxReadGap on a busy machine, where the scheduler may delay one reader but not
 	// another.
@@ -21,7 +21,8 @@ const (
 	// slack is the tolerated difference between the times at which a status poll and a reader observe the same
 	// change.
 	slack = time.Second
-	// maxDiscardDelay is how long after being quarantined commits may disappear from the replica.
+	// maxDiscardDelay is the longest expected time between quarantining commits and removing them from the
+	// replica.
 	maxDiscardDelay = 30 * time.Second
 )
 
@@ -153,8 +154,9 @@ func (c *checker) checkContent(f Copy, recorded map[oracle.Key]Commit) {
 	}
 }
 
-// checkLosses reports commits missing from a replica that were synced, or that are neither quarantined nor
-// excused by a displacement.
+// checkLosses reports successful commits that are missing from a replica. A missing commit is tolerated
+// only if it was never synced, and is either in quarantine or was made while the database file was removed
+// or replaced.
 func (c *checker) checkLosses(f Copy, recorded map[oracle.Key]Commit, quarantined map[oracle.Key]bool) {
 	held := f.keys()
 	var synced, silent []oracle.Key
@@ -206,8 +208,9 @@ func (c *checker) checkForeignCommits(f Copy, recorded map[oracle.Key]Commit) {
 	}
 }
 
-// checkQuarantineCounts compares each quarantine entry's commit count with the number of its rows that the
-// cluster lacks.
+// checkQuarantineCounts checks the commit count that each quarantine entry reports. The count must equal
+// the number of rows in the entry that the cluster lacks, or be a lower bound if the entry is marked as
+// inexact.
 func (c *checker) checkQuarantineCounts(kept []Copy, held map[oracle.Key]bool) {
 	for _, f := range kept {
 		var only int64
@@ -227,8 +230,8 @@ func (c *checker) checkQuarantineCounts(kept []Copy, held map[oracle.Key]bool) {
 	}
 }
 
-// checkDeposedWrites reports commits that were replicated although they began on one node while another
-// accepted writes.
+// checkDeposedWrites reports local commits that were replicated although they began on one node while
+// another node accepted writes.
 func (c *checker) checkDeposedWrites(f Copy, recorded map[oracle.Key]Commit) {
 	held := f.keys()
 	windows := c.windows(f.Database)
@@ -246,8 +249,8 @@ func (c *checker) checkDeposedWrites(f Copy, recorded map[oracle.Key]Commit) {
 	}
 }
 
-// checkReads checks one reader's observations for errors, long gaps, a missing file and data that went
-// back.
+// checkReads reports a reader that failed, read nothing, waited too long, found its file missing, or saw
+// the data revert without an epoch change or a quarantine.
 func (c *checker) checkReads(r Reads) {
 	who := fmt.Sprintf("%s: the %s reader on %s", r.Database, r.Client, r.Node)
 	if r.Error != "" {
@@ -278,19 +281,21 @@ func (c *checker) checkReads(r Reads) {
 	}
 }
 
-// epochs holds a replica's epoch changes that have not yet been used to explain a reader seeing data go
-// back.
+// epochs lists a replica's epoch changes and quarantines. Each entry excuses one case in which a reader saw
+// the data revert to an older state, and is removed once used.
 type epochs []Epoch
 
-// consumeChange reports whether the replica may have changed epoch or discarded quarantined commits between
-// from and until. If so, it removes that change, so that it explains only one regression.
+// consumeChange reports whether the replica may have changed epoch or discarded quarantined commits in the
+// given period. If so, it removes that entry, so that the entry excuses only one revert.
 func (e *epochs) consumeChange(from, until int64) bool {
 	return e.consume(from, until, false) || e.consume(from, until, true)
 }
 
-// consume removes one matching change and reports whether there was one. If kept is true it matches a
-// quarantine, whose commits are discarded only later, once there is a primary to repair from. Otherwise it
-// matches an epoch change and also removes the accompanying quarantine.
+// consume removes one entry that matches the given period, and reports whether there was one.
+//
+// If kept is true, it looks for a quarantine. That may be up to maxDiscardDelay older, because the replica
+// discards the commits only once there is a primary to repair from. If kept is false, it looks for an epoch
+// change, and also removes a matching quarantine.
 func (e *epochs) consume(from, until int64, kept bool) bool {
 	late := slack
 	if kept {
@@ -322,8 +327,8 @@ func (c *checker) baselineGap(from, until int64) (longest time.Duration) {
 	return longest
 }
 
-// epochsOf returns a replica's epoch changes. On a busy machine polling can miss epochs, so a jump of n
-// epochs counts as n changes.
+// epochsOf returns a replica's epoch changes and quarantines. On a busy machine polling can miss epochs, so
+// a jump of n epochs counts as n changes, up to maxMissedEpochs.
 func (c *checker) epochsOf(node, database string) (all epochs) {
 	last := uint64(0)
 	for _, e := range c.Epochs {
@@ -344,7 +349,7 @@ func (c *checker) epochsOf(node, database string) (all epochs) {
 	return all
 }
 
-// maxMissedEpochs limits how many changes one observed jump counts as.
+// maxMissedEpochs is the maximum number of epoch changes to assume between two status polls.
 const maxMissedEpochs = 10
 
 // describeOrigin returns a phrase for messages that identifies a copy as quarantined or restored. It

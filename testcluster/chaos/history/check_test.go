@@ -25,7 +25,8 @@ func synced(c Commit) Commit {
 	return c
 }
 
-// observations returns reader observations of the given values, 10 ms apart, starting at from.
+// observations returns one read result for each value in seen. The reads are 10 ms apart and start at the
+// given time.
 func observations(from int64, seen ...int64) (all [][2]int64) {
 	for i, seq := range seen {
 		all = append(all, [2]int64{from + int64(i)*10*ms, seq})

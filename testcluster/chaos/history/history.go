@@ -42,19 +42,21 @@ type Exception struct {
 	From   int64  `json:"from"`
 	Until  int64  `json:"until"`
 	Writes bool   `json:"writes,omitempty"` // the node need not reject writes
-	Reads  bool   `json:"reads,omitempty"`  // the replica may be missing, stall or go back
+	Reads  bool   `json:"reads,omitempty"`  // The replica may be missing, stall, or revert to an older state.
 	Why    string `json:"why"`
 }
 
 // Displacement is a period in which a node's database file was missing or replaced by another file. Commits
-// made there during that period may be lost with the unlinked file, unless their sync was acknowledged.
+// made on that node in this period may be lost without being quarantined, unless their sync was
+// acknowledged.
 type Displacement struct {
 	Node     string `json:"node"`
 	Database string `json:"database"`
 	From     int64  `json:"from"`
 	Until    int64  `json:"until"`
-	// Mixed is nonzero if the replacement was combined with another file's WAL. Commits made to the replacement
-	// since that time, before it was moved into place, may then be lost too.
+	// Mixed is nonzero if the replacement file may have been combined with another file's WAL. It is then the
+	// time at which creation of the replacement began. Commits made to the replacement since that time may be
+	// lost too.
 	Mixed int64 `json:"mixed,omitempty"`
 }
 
@@ -110,17 +112,19 @@ type Reads struct {
 	Node     string `json:"node,omitempty"` // empty for a baseline reader, which runs without lsnode
 	Database string `json:"database"`
 	Client   string `json:"client"`
-	// time, and sum of the writers' latest sequence numbers or -1 if the file is missing
+	// Looks has one pair per read: the time, and the sum of the writers' latest sequence numbers. The sum is -1
+	// if the file was missing.
 	Looks [][2]int64 `json:"looks"`
 	Error string     `json:"error,omitempty"` // the failure that the reader reported, if any
 }
 
 // Copy is the final content of a replica, a quarantined or replaced file, or a restored database.
 type Copy struct {
-	Node     string     `json:"node"`
-	Database string     `json:"database"`
-	Rows     [][3]int64 `json:"rows"`            // ranges in the register table: worker, first and last sequence number
-	Wrong    [][2]int64 `json:"wrong,omitempty"` // worker and sequence number of rows with the wrong content
+	Node     string `json:"node"`
+	Database string `json:"database"`
+	// Rows of the register table, as ranges: writer ID, first and last sequence number.
+	Rows     [][3]int64 `json:"rows"`
+	Wrong    [][2]int64 `json:"wrong,omitempty"` // writer ID and sequence number of each row with the wrong content
 	Checksum string     `json:"checksum,omitempty"`
 	Content  string     `json:"content,omitempty"`
 
@@ -206,7 +210,7 @@ func (f *File) add(l line) {
 // Fault records a fault.
 func (f *File) Fault(x Fault) { f.add(line{Fault: &x}) }
 
-// Exception records an exception.
+// Exception records a period in which a node is exempt from some checks.
 func (f *File) Exception(x Exception) { f.add(line{Exception: &x}) }
 
 // Displacement records that a database file was missing or replaced.
@@ -306,8 +310,8 @@ func appendIfSet[T any](list []T, one *T) []T {
 	return append(list, *one)
 }
 
-// SetRows stores the keys of rows in c.Rows as ranges, including keys that no writer recorded. It lists in
-// c.Wrong the rows whose CRC differs from the recorded one.
+// SetRows stores the keys of all rows in c.Rows, as ranges. Both arguments map a row's key to its CRC. A
+// row is also added to c.Wrong if a writer recorded a different CRC for it.
 func (c *Copy) SetRows(rows map[oracle.Key]uint32, recorded map[oracle.Key]uint32) {
 	keys := make([]oracle.Key, 0, len(rows))
 	for k := range rows {

@@ -9,21 +9,24 @@ import (
 
 // Figures holds the statistics of a run.
 type Figures struct {
-	Faults      int             `json:"faults"`
-	Promotions  int             `json:"promotions"`
-	Commits     int             `json:"commits"`     // commits that applications saw succeed
-	Synced      int             `json:"synced"`      // commits with an acknowledged sync
-	Doubtful    int             `json:"doubtful"`    // commits whose outcome the application never learned
-	Lost        int             `json:"lost"`        // successful commits missing from the cluster, normally quarantined
-	Excepted    int             `json:"excepted"`    // lost commits made during an exception for their node
-	AtLeast     int             `json:"at_least"`    // quarantine entries whose commit count is a lower bound
-	Restarts    int             `json:"restarts"`    // restarts of nodes that exited on their own
-	Failovers   []time.Duration `json:"failovers"`   // time from each fault to the first commit on another node
+	Faults     int `json:"faults"`
+	Promotions int `json:"promotions"`
+	Commits    int `json:"commits"`  // commits that applications saw succeed
+	Synced     int `json:"synced"`   // commits with an acknowledged sync
+	Doubtful   int `json:"doubtful"` // commits whose outcome the application never learned
+	Lost       int `json:"lost"`     // successful commits missing from the cluster, normally quarantined
+	// Lost commits that were made while a fault exempted their node from rejecting writes.
+	Excepted int `json:"excepted"`
+	AtLeast  int `json:"at_least"` // quarantine entries whose commit count is a lower bound
+	Restarts int `json:"restarts"` // restarts of nodes that exited on their own
+	// For each fault that required a failover, the time until the first commit on another node.
+	Failovers   []time.Duration `json:"failovers"`
 	Unwritten   time.Duration   `json:"unwritten"`   // longest period without a commit
-	Reads       int             `json:"reads"`       // total over all readers except the baseline
+	Reads       int             `json:"reads"`       // number of reads by all readers except the baseline readers
 	LongestRead time.Duration   `json:"longest_gap"` // longest gap between two results of a reader
-	LongestBare time.Duration   `json:"bare_gap"`    // the same for the baseline readers
-	Healed      time.Duration   `json:"healed"`      // longest time from the end of a fault to recovery
+	// Longest gap between two results of a baseline reader, which runs without lsnode.
+	LongestBare time.Duration `json:"bare_gap"`
+	Healed      time.Duration `json:"healed"` // longest time from the end of a fault to recovery
 }
 
 // Measure computes a run's figures.
@@ -94,8 +97,8 @@ func (h *History) longestWriteGap() (longest time.Duration) {
 	return longest
 }
 
-// longestGap returns the longest time between two results of a reader, ignoring gaps that overlap an
-// exception.
+// longestGap returns the longest time between two results of a reader. It ignores gaps that overlap a
+// period in which the reader's node is exempt from the read checks.
 func (h *History) longestGap(r Reads) (longest time.Duration) {
 	for i := 1; i < len(r.Looks); i++ {
 		if from, until := r.Looks[i-1][0], r.Looks[i][0]; !h.readsExcepted(r, from, until) {
@@ -105,14 +108,16 @@ func (h *History) longestGap(r Reads) (longest time.Duration) {
 	return longest
 }
 
-// readsExcepted reports whether a read exception for the reader's node overlaps the given period.
+// readsExcepted reports whether the reader's node is exempt from the read checks at any time in the given
+// period.
 func (h *History) readsExcepted(r Reads, from, until int64) bool {
 	return slices.ContainsFunc(h.Exceptions, func(x Exception) bool {
 		return x.Node == r.Node && x.Reads && x.From <= until && from <= x.Until
 	})
 }
 
-// excepted returns 1 if a commit was made during a write exception for its node, and 0 otherwise.
+// excepted returns 1 if a commit was made while a fault exempted its node from rejecting writes, and 0
+// otherwise.
 func (h *History) excepted(c Commit) int {
 	for _, x := range h.Exceptions {
 		if x.Writes && x.Node == c.Node && x.From <= c.Note.Done && c.Note.Done <= x.Until {

@@ -15,8 +15,8 @@ type action struct {
 	description string // human-readable description
 	do          func(*life, context.Context) error
 	can         func(*life) bool // precondition; nil if the action is always possible
-	// skipIn is the setting, if any, in which the action is not chosen because lsnode does not support it there
-	// yet. The -only flag can still select it.
+	// skipIn names the cluster configuration, if any, in which lsnode does not support this action yet. There
+	// the action is chosen only if the -only flag names it.
 	skipIn string
 }
 
@@ -138,7 +138,8 @@ func (l *life) pickOther(n *testcluster.Node) *testcluster.Node {
 	return l.Nodes[i%len(l.Nodes)]
 }
 
-// runOnPrimary runs an lsnode command on the primary's host and returns its output.
+// runOnPrimary runs an lsnode command on the primary's host and returns its output. It retries if the
+// command fails during a failover.
 func (l *life) runOnPrimary(ctx context.Context, command string, args ...string) (out string, err error) {
 	err = l.retryOnFailover(ctx, func(primary *testcluster.Node) error {
 		out, err = runOnNode(ctx, primary, command, args...)
@@ -147,8 +148,8 @@ func (l *life) runOnPrimary(ctx context.Context, command string, args ...string)
 	return out, err
 }
 
-// retryOnFailover calls do with the current primary. It retries if do fails and the epoch has changed in
-// the meantime, as can happen on a busy machine.
+// retryOnFailover calls the callback with the current primary. It retries if the callback fails and the
+// epoch has changed in the meantime, as can happen on a busy machine.
 func (l *life) retryOnFailover(ctx context.Context, do func(primary *testcluster.Node) error) error {
 	for {
 		primary, err := l.WaitPrimary(ctx)
@@ -170,7 +171,7 @@ func (l *life) retryOnFailover(ctx context.Context, do func(primary *testcluster
 	}
 }
 
-// runOnNode runs an lsnode command of one or two words against a node's data directory.
+// runOnNode runs an lsnode command, such as "verify" or "quarantine list", with the node's data directory.
 func runOnNode(ctx context.Context, n *testcluster.Node, command string, args ...string) (string, error) {
 	return n.Exec(ctx, slices.Concat(strings.Fields(command), []string{"--data-dir", n.DataDir}, args)...)
 }

@@ -32,7 +32,8 @@ func (l *life) rollback(ctx context.Context) error {
 	return nil
 }
 
-// rollBackTo runs "lsnode rollback" to moment m and updates the ledger.
+// rollBackTo runs "lsnode rollback" to return the database to the earlier state m, and updates the expected
+// commits in b.
 func (l *life) rollBackTo(ctx context.Context, b *ledger, m moment) error {
 	from := app.Clock()
 	if _, err := l.runOnPrimary(ctx, "rollback", b.name, "--yes", "--timestamp", m.at.UTC().Format(time.RFC3339Nano)); err != nil {

@@ -177,8 +177,8 @@ func sameElements(a, b []string) bool {
 // covers a period of commits.
 const maxRestoreLag = 3 * time.Second
 
-// checkRestores restores a database's latest state and then a random earlier moment to the same file, and
-// checks both.
+// checkRestores restores the latest state of a database and checks its rows. If a suitable earlier state
+// was recorded, it then restores that by timestamp to the same file and checks it too.
 func (l *life) checkRestores(ctx context.Context, b *ledger) error {
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {

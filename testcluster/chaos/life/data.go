@@ -249,7 +249,8 @@ func (l *life) backup(ctx context.Context) error {
 	return b.checkReplica(notes, l.backupRows, b.moments[len(b.moments)-1].from)
 }
 
-// restoreBackup restores the backup on the primary with the shell's .restore, as the manual describes.
+// restoreBackup restores the backup on the primary with the sqlite3 shell's .restore command, as the manual
+// describes.
 func (l *life) restoreBackup(ctx context.Context) error {
 	b, primary := l.ledgers[0], (*testcluster.Node)(nil)
 	primary, err := l.WaitPrimary(ctx)
@@ -269,7 +270,8 @@ func (l *life) restoreBackup(ctx context.Context) error {
 	return l.recordRollback(b, moment{from: math.MaxInt64, until: math.MaxInt64 / 2, rows: rows}, from, 0)
 }
 
-// recordRollback updates the ledger for a rollback to m that started at since and has just finished.
+// recordRollback updates the expected commits in b after a rollback to the earlier state m. The rollback
+// ran from the time in since until now.
 func (l *life) recordRollback(b *ledger, m moment, since int64, maxLag time.Duration) error {
 	until := app.Clock()
 	_, notes, err := l.recordedCommits(b)
@@ -319,7 +321,8 @@ func (l *life) reapplyEntry(ctx context.Context, n *testcluster.Node, b *ledger,
 	if err != nil {
 		return err
 	}
-	for k, f := range b.fates { // the entry may contain commits that were rolled back
+	// The entry may bring back commits that were rolled back, so stop requiring their absence.
+	for k, f := range b.fates {
 		if f == fateRolledBack {
 			b.fates[k] = fateOptional
 		}

@@ -42,8 +42,8 @@ func (l *life) newName() string { return fmt.Sprintf("n%d", l.hostsCreated+1) }
 
 func (l *life) join(context.Context) error { return l.newHost(l.newName()) }
 
-// loseHost kills a host permanently. Its files are moved to lostHosts, where they are only searched for
-// missing commits.
+// loseHost kills a host permanently and moves its files to the lostHosts directory. Later checks search
+// them for missing commits.
 func (l *life) loseHost(n *testcluster.Node) error {
 	n.Crash()
 	l.writers[n].Kill()
@@ -59,8 +59,8 @@ func (l *life) loseHost(n *testcluster.Node) error {
 	return os.Rename(dir, filepath.Join(l.lostHosts(), filepath.Base(dir)))
 }
 
-// leave makes a node leave the cluster, and checks that its released replica is an ordinary writable
-// database.
+// leave makes a random node leave the cluster. It then runs "lsnode release" on that node's replica and
+// checks that the file has become an ordinary writable database.
 func (l *life) leave(ctx context.Context) error {
 	n, err := l.pickNode(ctx)
 	if err != nil {
@@ -162,7 +162,7 @@ func (l *life) recover(ctx context.Context) error {
 		}
 	}
 	if err := n.Terminate(stopTimeout); errors.Is(err, testcluster.ErrKilled) {
-		return err // any other error only means that the handover failed
+		return err // Other errors only mean that no node was left to take over as primary.
 	}
 	if _, err := n.Run(ctx, "recover", "--yes"); err != nil {
 		return err

@@ -12,15 +12,15 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// fate is the expectation for a commit in later checks. The zero value means that the commit was accepted
-// and must be in the cluster or in quarantine.
+// fate specifies where later checks expect to find a commit. The zero value means that the commit is not
+// classified yet: if it succeeded, it must be in the cluster or in quarantine.
 type fate int
 
 const (
 	fateRequired   fate = iota + 1 // synced and seen in the cluster: must be present
 	fateOptional                   // may be present or not, e.g. quarantined or concurrent with a rollback
 	fateRolledBack                 // removed by a rollback: must be absent
-	fateOffline                    // exists only on the member that is down
+	fateOffline                    // Missing from the cluster; may be only on the member that is down.
 )
 
 // ledger tracks the expected state of one database's commits.
@@ -34,20 +34,23 @@ type ledger struct {
 
 func newLedger(name string) *ledger { return &ledger{name: name, fates: map[oracle.Key]fate{}} }
 
-// moment is an observed state of a database. It includes the commits completed before from and none begun
-// after until. at is the corresponding wall-clock time.
+// moment is a state of a database that a check observed, and that a restore or rollback can target. It
+// includes the commits completed before m.from, and none begun after m.until. The field "at" is the
+// wall-clock time of m.until.
 type moment struct {
 	from, until int64 // times from [app.Clock]
 	at          time.Time
 	rows        map[oracle.Key]bool // rows present when the database was read shortly afterwards
-	ambiguous   bool                // a restore to this time may return a state that had just been rolled back
+	// A rollback happened just before, so a restore to this time may return the state from before that
+	// rollback.
+	ambiguous bool
 }
 
 // clockStep is the precision of the archive's timestamps.
 const clockStep = 2 * time.Millisecond
 
-// checkRows returns an error if rows do not match the moment. Commits completed up to maxLag before the
-// moment may be missing.
+// checkRows returns an error if rows differs from the observed state m. Commits that completed less than
+// maxLag before m may be missing.
 func (m moment) checkRows(rows map[oracle.Key]uint32, notes map[oracle.Key]oracle.Note, maxLag time.Duration) error {
 	var missing, later []oracle.Key
 	for k := range m.rows {
@@ -84,8 +87,8 @@ func (l *life) recordedCommits(b *ledger) (*oracle.Record, map[oracle.Key]oracle
 	return record, notes, nil
 }
 
-// checkLedger syncs a database, checks every replica against the ledger, and records the observed state as
-// a new moment.
+// checkLedger syncs a database and checks every replica against the expected commits in b. It then appends
+// the observed state to b.moments.
 func (l *life) checkLedger(ctx context.Context, b *ledger) error {
 	if b != l.ledgers[0] {
 		if err := l.commit(ctx, b); err != nil {
@@ -116,7 +119,8 @@ func (l *life) checkLedger(ctx context.Context, b *ledger) error {
 			return fmt.Errorf("on %s: %w", n, err)
 		}
 	}
-	record, notes, err := l.recordedCommits(b) // read after the replicas, so that every row in them is already recorded
+	// Read the writers' logs after the replicas, so that the logs cover every row found.
+	record, notes, err := l.recordedCommits(b)
 	if err != nil {
 		return err
 	}
@@ -140,8 +144,9 @@ func (l *life) checkLedger(ctx context.Context, b *ledger) error {
 	return nil
 }
 
-// accountForMissing checks that each accepted commit missing from rows is in quarantine, on a lost host or
-// on the member that is down, and updates its fate.
+// accountForMissing checks the successful commits that are not classified yet and are missing from rows.
+// Each must be in quarantine, on a lost host, or on the member that is down. It records the new expectation
+// in b.fates.
 func (l *life) accountForMissing(ctx context.Context, b *ledger, record *oracle.Record, notes map[oracle.Key]oracle.Note,
 	rows map[oracle.Key]uint32, before int64) error {
 	var missing []oracle.Key
@@ -182,8 +187,8 @@ func (l *life) accountForMissing(ctx context.Context, b *ledger, record *oracle.
 }
 
 // checkReplica returns an error if rows lacks a required commit, or contains a row that was rolled back or
-// never committed with that content. Commits without a fate are required if they completed earlier than
-// before.
+// never committed with that content. A successful commit that has no entry in b.fates is required if it
+// completed before the given time.
 func (b *ledger) checkReplica(notes map[oracle.Key]oracle.Note, rows map[oracle.Key]uint32, before int64) error {
 	var missing, strange, back []oracle.Key
 	for k, n := range notes {
@@ -206,8 +211,9 @@ func (b *ledger) checkReplica(notes map[oracle.Key]oracle.Note, rows map[oracle.
 	return nil
 }
 
-// applyRollback updates the fates after a rollback to m that ran between from and until. Commits completed
-// up to maxLag before m may or may not survive.
+// applyRollback updates b.fates after a rollback to the earlier state m. The arguments from and until are
+// the start and end times of the rollback. Commits that completed less than maxLag before m may or may not
+// survive.
 func (b *ledger) applyRollback(m moment, notes map[oracle.Key]oracle.Note, from, until int64, maxLag time.Duration) {
 	b.lastRollback = until
 	for k, n := range notes {
@@ -229,8 +235,8 @@ func firstFew(keys []oracle.Key) []oracle.Key {
 	return keys[:min(5, len(keys))]
 }
 
-// pickMoment returns a random moment, other than the newest, that a timestamp identifies unambiguously. It
-// returns false if there is none.
+// pickMoment returns a random observed state of the database to restore by timestamp. It skips the newest
+// state and those observed just after a rollback. It returns false if none is left.
 func (l *life) pickMoment(b *ledger) (moment, bool) {
 	sharp := slices.DeleteFunc(slices.Clone(b.moments[:len(b.moments)-1]), func(m moment) bool { return m.ambiguous })
 	if len(sharp) == 0 {

@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// The settings, or cluster configurations, that a life can use.
+// These are the cluster configurations, called settings, in which a scenario can run.
 const (
 	bare     = "bare"
 	archived = "archive" // with an archive in a directory
@@ -25,13 +25,13 @@ const (
 
 var settings = []string{bare, archived}
 
-// Options configures how lives are run.
+// Options configures how scenarios are run.
 type Options struct {
 	Binary     string       // path of the lsnode binary
 	Apps       app.Launcher // starts the test applications
-	Dir        string       // existing directory for the lives' files
+	Dir        string       // existing directory for the scenarios' files
 	Timing     string       // value of the nodes' --timing flag; empty means auto
-	Keep       bool         // keep the files of passing lives; failed lives always keep theirs
+	Keep       bool         // Keep the files of scenarios that pass. Those of failed scenarios are always kept.
 	OnProgress func(string) // if not nil, receives a progress line after each action has been checked
 }
 
@@ -50,13 +50,15 @@ type life struct {
 	plan    Plan
 	dir     string
 	setting string
-	rng     *rand.Rand // chooses the next action; during an action, that action's own generator
+	rng     *rand.Rand // Chooses the next action. During an action, it is replaced by a generator with that step's seed.
 	token   string     // path of the cluster token file
 
 	writers      map[*testcluster.Node]*app.Child
-	workers      int64     // number of writers started so far
-	hostsCreated int       // number of hosts created so far
-	ledgers      []*ledger // one per database; the first is never unregistered and has a writer on every node
+	workers      int64 // number of writers started so far
+	hostsCreated int   // number of hosts created so far
+	// Expected commits of each database. The first database is never unregistered and has a writer on every
+	// node.
+	ledgers      []*ledger
 	unregistered []*ledger
 	backupRows   map[oracle.Key]uint32 // rows in the backup; nil if there is no backup
 	migrations   int                   // number of migrations run so far
@@ -67,20 +69,20 @@ type life struct {
 	notes        []string             // unexpected events that are not failures
 }
 
-// Result is the outcome of a life.
+// Result is the outcome of one scenario run.
 type Result struct {
-	Life    string // in the syntax of [ParseLife]
+	Life    string // The setting and the steps attempted, in the syntax of [ParseLife].
 	Seed    uint64
-	Dir     string // directory of the life's files, if they were kept
+	Dir     string // directory of the run's files, if they were kept
 	Acts    int
 	Commits int
 	Took    time.Duration
 	Notes   []string // unexpected events that are not failures
-	Fault   error    // nil if the life passed
-	Logs    string   // tails of the nodes' logs, if the life failed
+	Fault   error    // the reason for the failure; nil if the run passed
+	Logs    string   // ends of the nodes' logs, if the run failed
 }
 
-// Run executes one life. On failure, Result.Fault names the failed check and Result.Life lists the actions
+// Run executes one scenario. On failure, Result.Fault describes the error and Result.Life lists the actions
 // up to it.
 func Run(ctx context.Context, o Options, p Plan) Result {
 	began := time.Now()
@@ -109,7 +111,7 @@ func Run(ctx context.Context, o Options, p Plan) Result {
 	return r
 }
 
-// run executes the life until it ends or first fails, and returns the steps attempted.
+// run executes the scenario until it ends or first fails, and returns the steps attempted.
 func (l *life) run(ctx context.Context) (done []Step, err error) {
 	if err := l.setUp(ctx); err != nil {
 		return nil, fmt.Errorf("begin: %w", err)
@@ -282,14 +284,15 @@ func (l *life) close() error {
 	return l.Cluster.Close()
 }
 
-// RunAll executes plans, at most parallel at a time, and yields each result as its life ends.
+// RunAll executes the plans and yields each result as soon as it is available. The last argument limits how
+// many plans run concurrently.
 func RunAll(ctx context.Context, o Options, plans []Plan, parallel int) iter.Seq[Result] {
 	return func(yield func(Result) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		results := make(chan Result)
 		var group errgroup.Group
 		group.SetLimit(parallel)
-		go func() { // exits after the last life; the loop below drains results until then
+		go func() { // This goroutine exits after the last plan has run. The loop below drains results until then.
 			for _, p := range plans {
 				if ctx.Err() == nil {
 					group.Go(func() error { results <- Run(ctx, o, p); return nil })

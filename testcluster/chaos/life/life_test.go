@@ -17,7 +17,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestLife runs one short life, or many long ones if LSNODE_LONG=1.
+// The cluster passes all checks during a random sequence of operator actions. By default the test runs one
+// short sequence; with LSNODE_LONG=1 it runs many long ones.
 func TestLife(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real processes take their time")

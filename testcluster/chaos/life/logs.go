@@ -12,14 +12,14 @@ import (
 	"strings"
 )
 
-// maxRepeats is the number of consecutive checks of a healthy cluster after which a repeated warning is a
-// failure.
+// maxRepeats is the number of consecutive checks that must see the same warning or error in a log for the
+// test to fail.
 const maxRepeats = 3
 
 // logWatch tracks the warnings in one node's log.
 type logWatch struct {
 	offset  int64          // offset at which the next scan starts
-	repeats map[string]int // number of consecutive checks, up to the latest, that saw each warning
+	repeats map[string]int // For each warning, the number of consecutive checks that have seen it, including the latest.
 }
 
 // markLogs records the current end of each log, so that checkLogs sees only lines written after the cluster
@@ -68,8 +68,8 @@ func (l *life) checkLogs() error {
 // variablePart matches the numbers and IDs that differ between repetitions of a message.
 var variablePart = regexp.MustCompile(`[0-9a-f]*[0-9][0-9a-f]*`)
 
-// warnings returns the warning and error lines of a log from offset from, keyed by their text with numbers
-// masked.
+// warnings returns the warning and error lines of a log, starting at the given offset. The map key is the
+// message with its numbers masked.
 func warnings(path string, from int64) (map[string]string, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -49,7 +49,7 @@ func (l *life) kill(n *testcluster.Node) {
 func (l *life) stopAll(context.Context) error {
 	for _, i := range l.rng.Perm(len(l.Nodes)) {
 		if err := l.Nodes[i].Terminate(stopTimeout); errors.Is(err, testcluster.ErrKilled) {
-			return err // any other error only means that the handover failed
+			return err // Other errors only mean that no node could take over as primary.
 		}
 	}
 	return l.startAll()

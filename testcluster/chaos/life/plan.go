@@ -17,10 +17,10 @@ type Step struct {
 // String returns the step in the syntax of [ParseLife].
 func (s Step) String() string { return fmt.Sprintf("%s.%d", s.Act, s.Seed) }
 
-// Plan specifies one life.
+// Plan specifies one scenario run: a cluster configuration and a sequence of operator actions.
 type Plan struct {
 	Seed    uint64
-	Setting string   // if empty, the seed determines the setting
+	Setting string   // The cluster configuration, "bare" or "archive". If empty, it is chosen at random.
 	Acts    int      // number of random actions, if Steps is empty
 	Only    []string // actions to choose from; empty means all that the setting supports
 	Steps   []Step   // if not empty, the exact steps to run
@@ -30,7 +30,7 @@ type Plan struct {
 type Act struct {
 	Name string
 	Does string
-	Not  string // the setting in which the action is skipped, if any
+	Not  string // the cluster configuration in which the action is skipped, if any
 }
 
 // Acts describes all actions, in the order of the table.
@@ -41,8 +41,9 @@ func Acts() (all []Act) {
 	return all
 }
 
-// Plans returns plans for the given number of lives, each with acts actions. If only is not empty, it
-// restricts the choice of actions. The first plan uses seed itself.
+// Plans returns one plan for each scenario run. The arguments lives and acts are the number of runs and the
+// number of actions per run. Any further arguments name the actions to choose from. The first plan uses
+// seed itself.
 func Plans(seed uint64, lives, acts int, only ...string) (plans []Plan) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range lives {
@@ -52,7 +53,8 @@ func Plans(seed uint64, lives, acts int, only ...string) (plans []Plan) {
 	return plans
 }
 
-// ParseLife parses the text form of a life, as printed after a failure.
+// ParseLife parses a scenario in the form that is printed after a failure, such as
+// "archive:switchover.3,kill.9".
 func ParseLife(text string) (p Plan, err error) {
 	setting, list, found := strings.Cut(text, ":")
 	if !found || !slices.Contains(settings, setting) {
@@ -73,7 +75,7 @@ func ParseLife(text string) (p Plan, err error) {
 	return p, nil
 }
 
-// formatLife is the inverse of [ParseLife].
+// formatLife formats a scenario as text that [ParseLife] accepts.
 func formatLife(setting string, steps []Step) string {
 	words := make([]string, len(steps))
 	for i, s := range steps {
@@ -93,7 +95,7 @@ func find(name string) (action, error) {
 	return action{}, fmt.Errorf("find act %q: there are %s", name, strings.Join(names, ", "))
 }
 
-// next returns the action and step at index i, or false if the life has ended.
+// next returns the action and step at index i, or false if the scenario has ended.
 func (l *life) next(i int) (action, Step, bool) {
 	p := l.plan
 	if len(p.Steps) > 0 {

@@ -25,8 +25,9 @@ func (r Result) Report() string {
 // reportHead matches the first line of a report.
 var reportHead = regexp.MustCompile(`^seed \d+: \d+ acts, \d+ commits, `)
 
-// ReadReports parses printed reports. It recovers each life's seed, action and commit counts, and, for a
-// failed life, its error and text form. It ignores other lines.
+// ReadReports parses the output of [Result.Report] and ignores other lines. It recovers the seed and the
+// numbers of actions and commits of each run. For a failed run, it also recovers the first line of the
+// error and the steps.
 func ReadReports(printed io.Reader) (all []Result, err error) {
 	lines := bufio.NewScanner(printed)
 	lines.Buffer(nil, 16<<20)

@@ -15,9 +15,10 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// returnTogether stops all hosts but one, recovers that one, and then starts the others together. They are a
-// quorum of the old configuration, but must join the recovered host without electing a primary. With an
-// archive, the recovered host may be down when they start, so that only the archive reports the recovery.
+// returnTogether kills all nodes but one, runs "lsnode recover" on the survivor, and then restarts the
+// others together. They form a quorum of the old cluster, but none of them may become primary: they must
+// rejoin the survivor. With an archive, the survivor may be down when they start, so that they can learn of
+// the recovery only from the archive.
 func (l *life) returnTogether(ctx context.Context) error {
 	survivor, err := l.pickNode(ctx)
 	if err != nil {
@@ -62,10 +63,11 @@ func (l *life) returnTogether(ctx context.Context) error {
 	return nil
 }
 
-// recoverAlone recovers a node, and waits until it is primary and the archive records the recovery.
+// recoverAlone runs "lsnode recover" on a node and waits until it is primary. If there is an archive, it
+// also waits for the archive to catch up.
 func (l *life) recoverAlone(ctx context.Context, n *testcluster.Node) error {
 	if err := n.Terminate(stopTimeout); errors.Is(err, testcluster.ErrKilled) {
-		return err // any other error only says that nothing could be handed over
+		return err // Other errors only mean that no node was left to take over as primary.
 	}
 	if _, err := n.Run(ctx, "recover", "--yes"); err != nil {
 		return err
@@ -80,7 +82,8 @@ func (l *life) recoverAlone(ctx context.Context, n *testcluster.Node) error {
 	return err
 }
 
-// startAfterElection starts the recovered node up to some seconds after Raft has elected one of the old nodes.
+// startAfterElection waits until one of the old nodes reports the role "candidate" or "primary". Up to six
+// seconds later, it starts the recovered node.
 func (l *life) startAfterElection(ctx context.Context, recovered *testcluster.Node, old []*testcluster.Node) error {
 	elected := func(n *testcluster.Node) bool {
 		s, err := n.Status(ctx)
@@ -97,8 +100,9 @@ func (l *life) startAfterElection(ctx context.Context, recovered *testcluster.No
 	return l.start(recovered)
 }
 
-// checkNeverPrimary fails if a dropped node became primary after the events in before, and before it stopped
-// to join again.
+// checkNeverPrimary returns an error if n became primary although the cluster was recovered without it. It
+// checks only the events that are newer than the given ones, up to the node's next stop, after which it
+// rejoins.
 func checkNeverPrimary(n *testcluster.Node, before []events.Event) error {
 	all, err := recordedEvents(n)
 	for _, e := range all {

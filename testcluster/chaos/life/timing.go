@@ -12,11 +12,12 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// maxStalls is how many stalls of the primary's host may be needed to raise the timing level.
+// maxStalls is how often raiseTiming stalls the primary's host before it gives up.
 const maxStalls = 4
 
-// canRaiseTiming reports whether the nodes adapt their timing, and whether any primary can be replaced. All members
-// must be running, because the level changes only after each has confirmed that it supports levels.
+// canRaiseTiming reports whether the nodes adapt their timeouts automatically, and whether another node can
+// take over from the primary. All members must be running, because the timing level changes only after each
+// has confirmed that it supports levels.
 func canRaiseTiming(l *life) bool {
 	return l.opts.Timing == "" && canLoseNode(l)
 }
@@ -52,8 +53,9 @@ func (l *life) raiseTiming(ctx context.Context) error {
 	return fmt.Errorf("the timing level is still %s after %d stalls of the primary", before.Level, maxStalls)
 }
 
-// resetTiming returns the cluster to the lowest level without waiting for the quiet period: a voter restarts with
-// --timing lan, which fixes that level, and then without the setting. It returns the timing after that.
+// resetTiming returns the cluster to the lowest timing level immediately, and returns the new timing. It
+// restarts a follower with "--timing lan", which forces that level, and then restarts it again without the
+// flag.
 func (l *life) resetTiming(ctx context.Context) (now api.Timing, err error) {
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {
@@ -77,7 +79,7 @@ func (l *life) resetTiming(ctx context.Context) (now api.Timing, err error) {
 	return now, nil
 }
 
-// timing returns the timing in force on the primary.
+// timing returns the timing level and lease duration that the primary reports.
 func (l *life) timing(ctx context.Context) (api.Timing, error) {
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {
@@ -102,7 +104,8 @@ func awaitTiming(ctx context.Context, n *testcluster.Node, ok func(api.Timing) b
 	}
 }
 
-// stallPrimary suspends the primary, its guard and its application for one to two leases, as a hypervisor would.
+// stallPrimary suspends the primary, its guard and its application, as a hypervisor would. The stall lasts
+// between one and two lease durations.
 func (l *life) stallPrimary(ctx context.Context, lease time.Duration) error {
 	n, err := l.WaitPrimary(ctx)
 	if err != nil {
@@ -117,7 +120,8 @@ func (l *life) stallPrimary(ctx context.Context, lease time.Duration) error {
 	return errors.Join(n.SignalGuards(syscall.SIGCONT), n.Cont())
 }
 
-// checkTiming waits until every node uses at least a timing's lease, and checks that its history explains the level.
+// checkTiming waits until the lease duration on every node is at least want.LeaseMS. It also checks that
+// each node's history has a change to want.Level, with a reason.
 func (l *life) checkTiming(ctx context.Context, want api.Timing) error {
 	for _, n := range l.Nodes {
 		if _, err := awaitTiming(ctx, n, func(t api.Timing) bool { return t.LeaseMS >= want.LeaseMS }); err != nil {

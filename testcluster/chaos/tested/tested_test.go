@@ -41,8 +41,8 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// The results of chaos runs and lives are added up, and the page lists each violation with a command to
-// reproduce it.
+// collect adds up the results of chaos runs and of operator scenarios (package life). The page lists each
+// failure with a command to reproduce it.
 func TestCollect(t *testing.T) {
 	dir := t.TempDir()
 	plan := chaos.Plan{Workload: "bank", Fault: "kill-host"}

@@ -2,7 +2,7 @@
 //
 //	go run ./testcluster/chaos/life/run [-seed N] [-lives N] [-acts N] [-parallel N] [-life TEXT] [-only NAMES]
 //
-// If any life fails, it prints how to run that life again and exits with status 1.
+// If a sequence fails, the command prints how to repeat it, and finally exits with status 1.
 package main
 
 import (
@@ -60,7 +60,7 @@ func run(ctx context.Context) error {
 	faults := 0
 	for r := range life.RunAll(ctx, o, plans, *parallel) {
 		if ctx.Err() != nil {
-			continue // discard the result of an interrupted life
+			continue // discard the result of an interrupted run
 		}
 		fmt.Print(r.Report())
 		if r.Fault != nil {
