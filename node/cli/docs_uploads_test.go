@@ -40,7 +40,7 @@ func (u uploads) upload(host, name, text string, minutes int) {
 	}
 }
 
-// fetch runs the script on each of hosts in turn.
+// fetch runs the manual's sync script on the given hosts, one after the other.
 func (u uploads) fetch(hosts ...string) {
 	u.t.Helper()
 	for _, host := range hosts {

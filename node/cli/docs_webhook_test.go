@@ -35,7 +35,7 @@ print(url, flush=True)
 sys.stdin.read()
 `
 
-// The manual's webhook receiver accepts lsnode's deliveries and rejects forged ones.
+// The manual's webhook receiver accepts lsnode's deliveries and rejects a forged signature.
 func TestPageOfWebhooks(t *testing.T) {
 	t.Parallel()
 	python, err := exec.LookPath("python3")
@@ -77,7 +77,8 @@ func TestPageOfWebhooks(t *testing.T) {
 	if out, err := sqlite(t, db, "CREATE TABLE orders(id INTEGER PRIMARY KEY, status); INSERT INTO orders VALUES(7,'open')"); err != nil {
 		t.Fatal(out, err)
 	}
-	other := "whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA" // a second secret, as during a rotation
+	// A second secret that the receiver does not know, as during a secret rotation.
+	other := "whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"
 	if err := os.WriteFile(file, []byte(other+"\n"+secret+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -78,7 +78,7 @@ func TestDrill(t *testing.T) {
 		name, answers string
 		args          []string
 		code          int
-		out, err      string // out must match exactly; err is a substring
+		out, err      string // out is the exact expected stdout; err is an expected substring of stderr.
 		done          string
 	}{
 		{"asked and not confirmed", "no\n", []string{"--kill"}, 1, "", "Kill lsnode on n1? ", ""},

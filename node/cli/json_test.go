@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Every visible command has --json, except those that run a node, print a script or a progress report, or
-// pass through another program's output.
+// Every visible command has --json, except run, join, once, demo, completion and setup. These run a node,
+// print a script or a progress report, or pass through another program's output.
 func TestEveryResultHasJSON(t *testing.T) {
 	none := map[string]bool{"run": true, "join": true, "once": true, "demo": true, "completion": true, "setup": true}
 	for _, leaf := range model(t).Leaves(true) {
@@ -41,7 +41,7 @@ func model(t *testing.T) *kong.Application {
 	return parser.Model
 }
 
-// With --json, a command prints exactly one JSON value and nothing else.
+// With --json, each of these commands prints exactly one JSON value, with the expected fields.
 func TestResultsAsJSON(t *testing.T) {
 	n := startNode(t, "lsn1-a", tableStatus())
 	n.wait = func(context.Context, string) error { return nil }

@@ -16,14 +16,14 @@ func TestLogThrottlesRepeats(t *testing.T) {
 		var out bytes.Buffer
 		a := &app{err: &out}
 		log := a.logger().With("part", "archive")
-		for range 600 { // twenty minutes
+		for range 600 { // Twenty minutes of simulated time.
 			log.Warn("store refuses", "error", errors.New("denied"), "retry_in", 2*time.Second)
 			time.Sleep(2 * time.Second)
 		}
 		log.Warn("store refuses", "error", errors.New("another"))
 		lines := strings.Split(strings.TrimSpace(out.String()), "\n")
-		// Expect three records at first, four more at intervals of 1, 2, 4 and 8 minutes, and the record with the
-		// different error.
+		// Expect eight lines: the first three warnings, four more at intervals of 1, 2, 4 and 8 minutes, and the
+		// warning with the different error.
 		if len(lines) != 8 || !strings.Contains(lines[3], `"repeated":29`) || !strings.Contains(lines[7], "another") {
 			t.Errorf("%d lines:\n%s", len(lines), out.String())
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// Each command has a man page that lists all its flags, and help text that starts with a period is not
-// interpreted as a troff request.
+// Each visible command has a man page that lists all its flags. A help line that starts with a period is
+// escaped, so that troff does not read it as a request.
 func TestManPages(t *testing.T) {
 	dir := t.TempDir()
 	if got := call(t, nil, nil, "man", dir); got.code != 0 {

@@ -24,7 +24,8 @@ import (
 const asProgram = "LSNODE_TEST_AS_PROGRAM"
 
 func TestMain(m *testing.M) {
-	// A node starts its guard and SQL worker without the environment, so recognize them by their command.
+	// A node starts its guard and SQL worker without passing on asProgram, so recognize them by their first
+	// argument.
 	if os.Getenv(asProgram) == "1" || len(os.Args) > 1 && (os.Args[1] == "guard" || os.Args[1] == "sql-worker") {
 		os.Exit(Main(Program{}))
 	}
@@ -75,7 +76,7 @@ func startProgram(t *testing.T, args ...string) (cmd *exec.Cmd, log *output) {
 	return cmd, log
 }
 
-// await calls try until it returns nil, and fails the test after a minute.
+// await polls the callback until it returns nil, and fails the test after a minute.
 func await(t *testing.T, what string, try func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -135,7 +136,8 @@ func TestRelease(t *testing.T) {
 	}
 }
 
-// TestOneNode runs a single node as an operator would, from its first start to its shutdown.
+// A single node becomes primary, answers commands, proxies requests, locks its data directory, and exits
+// cleanly on SIGTERM.
 func TestOneNode(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -204,8 +206,8 @@ func TestOneNode(t *testing.T) {
 	}
 }
 
-// A node survives losing the reader of its log, and a SIGHUP when it has no configuration file, and still
-// exits cleanly.
+// A node keeps serving after the pipe for its log is closed, and after a SIGHUP when it has no
+// configuration file. It still exits cleanly on SIGTERM.
 func TestNodeSurvivesClosedLog(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -67,8 +67,8 @@ func TestQuarantineCommands(t *testing.T) {
 	}
 }
 
-// If the entry records the database's state before its commits, the generated SQL reapplies those commits
-// and preserves later changes.
+// If a quarantine entry records the database's state before the quarantined commits, the generated SQL
+// reapplies those commits and preserves later changes.
 func TestQuarantineShowsWhatWasLost(t *testing.T) {
 	data, entry := newQuarantineEntry(t)
 	branch := filepath.Join(data, "branch.db")
@@ -107,7 +107,8 @@ func TestQuarantineShowsWhatWasLost(t *testing.T) {
 	if out, err := sqlite(t, entry.Path, "\n"+differ.SQL+"SELECT group_concat(id||v,' ') FROM t"); err != nil || out != "1both 2kept 3now" {
 		t.Errorf("%s, %v after\n%s", out, err, differ.SQL)
 	}
-	// A damaged branch file is treated like a missing one.
+	// If the file "branch", which records that earlier state, is damaged, "show" still succeeds, but its SQL
+	// only adds rows.
 	writeFile(t, filepath.Join(data, "quarantine", entry.ID, "branch"), "{}\n")
 	if got := call(t, nil, nil, "quarantine", "show", entry.ID, "--data-dir", data); got.code != 0 || !strings.Contains(got.out, "rows are only added") {
 		t.Errorf("%+v", got)
@@ -188,7 +189,8 @@ func TestQuarantineDrop(t *testing.T) {
 	}
 }
 
-// An entry ID only selects among the listed entries. It is never used as a path.
+// The quarantine commands reject entry IDs such as "../outside". An ID only selects among the listed
+// entries and is never used as a path.
 func TestQuarantineRejectsPathTraversal(t *testing.T) {
 	data, entry := newQuarantineEntry(t)
 	outside := filepath.Join(data, "outside")

@@ -40,7 +40,7 @@ func TestRestoreCommand(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		args []string
-		txid walstream.TXID // 0 if the restore must fail
+		txid walstream.TXID // Expected last transaction; 0 if the restore must fail.
 		says string
 	}{
 		{"latest", []string{url + "/app", "-o", path}, 9, "is the database after transaction 9 of 2026-01-02T03:04:14Z"},
@@ -94,7 +94,7 @@ func TestCommandsReadLitestream(t *testing.T) {
 	url, path := "file://"+top, filepath.Join(t.TempDir(), "out.db")
 	for _, tt := range []struct {
 		args []string
-		txid walstream.TXID // 0 if the command creates no database
+		txid walstream.TXID // Expected last transaction; 0 if the command creates no database.
 		says string
 	}{
 		{[]string{"restore", url, "-o", path}, 7, "is the database after transaction 7 of 2026-01-02T03:04:12Z"},
@@ -311,7 +311,8 @@ func TestRestoreBesideARunningNode(t *testing.T) {
 	if err := cmd.Wait(); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "restore over a stopped node's database", func(context.Context) error { // succeeds once the guard has exited
+	// The restore succeeds once the node's guard process has exited.
+	await(t, "restore over a stopped node's database", func(context.Context) error {
 		if o := call(t, nil, nil, "restore", url+"/app", "-o", db, "--force"); o.code != 0 {
 			return errors.New(o.err)
 		}

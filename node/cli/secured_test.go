@@ -60,8 +60,8 @@ const (
 	nextReadToken = "lsh1-the-next-token-of-the-readers"
 )
 
-// TestTokensAndTLS runs local and remote commands against a real node that requires TLS and tokens, before
-// and after its certificate and tokens are replaced.
+// A real node that requires TLS and tokens accepts local commands, and checks the token of remote ones. On
+// SIGHUP it picks up a replaced certificate and replaced tokens.
 func TestTokensAndTLS(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -155,8 +155,8 @@ func TestTokensAndTLS(t *testing.T) {
 	check(0, "this node n1", "status", "--data-dir", data)
 }
 
-// Commands present a client certificate to a node that requires one, and give advice if theirs is missing
-// or rejected.
+// A command presents its client certificate to a node that requires one. If the certificate is missing or
+// rejected, the error names the flags to use.
 func TestClientCertificate(t *testing.T) {
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
@@ -254,7 +254,9 @@ func TestSecretsStaySecret(t *testing.T) {
 			assertNoSecrets("the log", log.String())
 		}
 	}
-	run()() // bootstrap the cluster before configuring the unreachable store and NATS server
+	// Start and stop the node once, to bootstrap the cluster before the unreachable store and NATS server are
+	// configured.
+	run()()
 
 	t.Setenv("AWS_ACCESS_KEY_ID", "somebody")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", s3Secret)
@@ -314,7 +316,7 @@ func TestSecretsStaySecret(t *testing.T) {
 	}
 }
 
-// Each secret on the command line causes a warning, which does not repeat the secret.
+// A cluster token or NATS password on the command line causes a warning that does not repeat the secret.
 func TestSecretsOnTheCommandLine(t *testing.T) {
 	var log bytes.Buffer
 	a := &app{ctx: t.Context(), out: &log, err: &log, settings: &settings{}}

@@ -101,8 +101,8 @@ func commandNamed(t *testing.T, model *kong.Application, name string) *kong.Node
 	return nil
 }
 
-// settingsRow returns the table row for a flag. If only is not empty, it names the only command that has
-// the flag.
+// settingsRow returns the table row for a flag. The argument only is the name of the one command that has
+// the flag, or "" if both run and join have it.
 func settingsRow(f *kong.Flag, only string) string {
 	form := "--" + f.Name
 	standard, help := "", f.Help

@@ -151,7 +151,7 @@ func TestConfigFileErrors(t *testing.T) {
 			}
 		})
 	}
-	// LSNODE_CONFIG and --config=FILE load the file in the same way.
+	// LSNODE_CONFIG and --config=FILE also load the file, so both report its unknown key.
 	path := writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), "nmae: n1\n")
 	for _, got := range []outcome{call(t, []string{"LSNODE_CONFIG=" + path}, nil, "run"), call(t, nil, nil, "run", "--config="+path)} {
 		if !strings.Contains(got.err, path+`:1: unknown key "nmae"; did you mean "name"?`) {

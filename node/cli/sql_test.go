@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// The shell detects the end of a statement as SQLite does, allowing for quotes, comments and triggers.
+// The shell detects the end of a statement, ignoring semicolons inside quotes, comments and trigger bodies.
 func TestStatementIsComplete(t *testing.T) {
 	for text, want := range map[string]bool{
 		"SELECT 1;":                  true,
@@ -46,8 +46,8 @@ func TestDotCommands(t *testing.T) {
 	}
 }
 
-// Rows print correctly as a table, CSV and JSON. Only the table replaces control characters with question
-// marks.
+// Rows print correctly as a table and as CSV, and JSON keeps all digits of a large integer. The table
+// replaces control characters with question marks; CSV keeps them.
 func TestRows(t *testing.T) {
 	r := &hrana.StmtResult{Cols: []hrana.Col{{Name: "id"}, {Name: "STATE"}, {Name: "x"}}, Rows: [][]hrana.Value{
 		{hrana.ValueOf(int64(9007199254740993)), hrana.ValueOf("ok\x1b[2J"), hrana.ValueOf(nil)},

@@ -13,7 +13,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// While the shell waits for input, it continues its open transaction with the rotated token of the data dir.
+// If the token in the data directory is rotated while the shell waits for input, the shell uses the new
+// token to keep its transaction open.
 func TestShellFollowsRotation(t *testing.T) {
 	tokens := make(chan string, 8)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

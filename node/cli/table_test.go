@@ -14,7 +14,8 @@ import (
 
 var escapes = regexp.MustCompile(`\x1b\[[0-9;]*m`)
 
-// Colors do not affect column alignment, and only cells in state columns are colored.
+// Colors do not affect column alignment. Cells in ROLE and ALIVE are colored, but the same words in other
+// columns are not.
 func TestTable(t *testing.T) {
 	var lines [2]string
 	for i, p := range []palette{false, true} {
@@ -46,7 +47,8 @@ func TestTable(t *testing.T) {
 	}
 }
 
-// openPTY opens a pseudoterminal. Output written to end can be read from screen.
+// openPTY opens a pseudoterminal and returns its master (screen) and slave (end). Output written to the
+// slave can be read from the master.
 func openPTY(t *testing.T) (screen, end *os.File) {
 	t.Helper()
 	screen, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)

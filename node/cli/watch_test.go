@@ -75,8 +75,8 @@ func TestWatchWritesChanges(t *testing.T) {
 	}
 }
 
-// A change in lag or backlog age alone does not print a new status, but a commit does. The comparison does
-// not modify the status.
+// A change in lag or backlog age alone does not print a new status, but a commit does. The caller's status
+// value is not modified.
 func TestWatchIgnoresClocks(t *testing.T) {
 	for _, asJSON := range []bool{false, true} {
 		var b bytes.Buffer
@@ -142,8 +142,8 @@ func TestWatchRedrawsTerminal(t *testing.T) {
 	}
 }
 
-// Lines that do not fit on the terminal are counted. If the node becomes unreachable, the error is shown
-// above the last status.
+// Lines that do not fit on the terminal are replaced by "… N more lines". If the node becomes unreachable,
+// both the error and the last status are shown.
 func TestWatchScreen(t *testing.T) {
 	var b bytes.Buffer
 	v := &screenView{w: &b, every: time.Second, height: func() int { return 6 }}

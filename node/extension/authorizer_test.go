@@ -31,8 +31,8 @@ func denyActions(t *testing.T, db *sql.Conn, actions ...int) {
 	}
 }
 
-// setWriteVersion sets the write version in a database header, as a node does to fence or unfence it. The
-// caller keeps f open, because closing it would release SQLite's POSIX locks.
+// setWriteVersion sets the write version in a database header, as a node does to block (fence) or allow
+// writes. The caller keeps f open, because closing it would release SQLite's POSIX locks.
 func setWriteVersion(t *testing.T, f *os.File, version byte) {
 	t.Helper()
 	if _, err := f.WriteAt([]byte{version}, 18); err != nil {
@@ -40,8 +40,8 @@ func setWriteVersion(t *testing.T, f *os.File, version byte) {
 	}
 }
 
-// TestPragmasForbidden checks that a connection that read a fenced replica can write after unfencing even
-// if an authorizer denies pragmas, and that its writes send no role requests to the node.
+// A connection that has read a fenced (read-only) replica can write once the file is unfenced, even if an
+// authorizer denies pragmas. Its writes do not ask the node for its role.
 func TestPragmasForbidden(t *testing.T) {
 	node := &scriptedNode{role: api.RolePrimary}
 	path := filepath.Join(t.TempDir(), "app")
@@ -57,7 +57,7 @@ func TestPragmasForbidden(t *testing.T) {
 	denyActions(t, db, sqlite3.SQLITE_PRAGMA)
 	mustFail(t, db, "the copy is closed", "INSERT INTO t VALUES(1)")
 	setWriteVersion(t, f, 2)
-	run(t, connect(t, path), "INSERT INTO t VALUES(2)") // makes the first connection reread the header
+	run(t, connect(t, path), "INSERT INTO t VALUES(2)") // A commit on another connection makes db reread the file header.
 	roles := node.roles.Load()
 	run(t, db, "INSERT INTO t VALUES(3)", "INSERT INTO t VALUES(4)")
 	if asked := node.roles.Load() - roles; asked > 0 {
@@ -65,9 +65,9 @@ func TestPragmasForbidden(t *testing.T) {
 	}
 }
 
-// TestUnconfirmedText checks the error message of an unconfirmed commit. A driver that reads the error
-// before resetting the statement, as this one does, gets code 1 instead of 28, so the message must give the
-// reason and must never be an authorizer's error.
+// The error message of an unconfirmed commit gives the reason, and is never an authorizer's "not
+// authorized". The message matters because this driver reads the error before resetting the statement, and
+// so gets SQLITE_ERROR instead of SQLITE_WARNING.
 func TestUnconfirmedText(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)

@@ -24,10 +24,13 @@ const maxExec = 16 << 20
 // errGarbled means that the request framing was lost, so the connection must be closed.
 var errGarbled = errors.New("the statement did not come whole")
 
-// exec runs a statement on the primary in its own transaction, and waits for its effects to become visible
-// locally. It returns the first value of the first row or, if the statement has no result columns, the
-// number of rows changed. In both directions a value is encoded as a type letter, a length, a colon and the
-// bytes.
+// exec handles an "exec" request: it reads a statement and its arguments from the connection and runs it on
+// the primary, in its own transaction. It then waits, up to the request's timeout, for the effects to
+// become visible locally.
+//
+// It returns the first value of the first row (NULL if there are no rows) or, if the statement has no
+// result columns, the number of rows changed. In both directions a value is encoded as a type letter, a
+// length, a colon and the bytes.
 func (s *Server) exec(ctx context.Context, conn net.Conn, in *bufio.Reader, request string) (string, error) {
 	words, timeout, err := parseRequest(request)
 	if err != nil || len(words) != 2 {
@@ -69,7 +72,8 @@ func (s *Server) exec(ctx context.Context, conn net.Conn, in *bufio.Reader, requ
 	return resultOf(answer.Body)
 }
 
-// resultOf extracts and encodes the result of the first statement in a pipeline response.
+// resultOf returns the first statement's result from a Hrana pipeline response, encoded for the extension.
+// If the statement failed, it returns that error.
 func resultOf(body []byte) (string, error) {
 	var answer struct {
 		Results []struct {
@@ -96,7 +100,7 @@ func resultOf(body []byte) (string, error) {
 	}
 }
 
-// encode encodes an SQLite value for the exec response.
+// encode encodes an SQLite value as a type letter, a length, a colon and the bytes, such as "t2:hi".
 func encode(value any) string {
 	kind, text := "n", ""
 	switch value := value.(type) {

@@ -28,7 +28,7 @@ type sqlNode struct {
 	server *engine.Server
 	path   string
 	calls  atomic.Int64 // number of SQL calls
-	lost   atomic.Bool  // report every outcome as unknown
+	lost   atomic.Bool  // If set, every statement is reported as OUTCOME_UNKNOWN.
 }
 
 func (e *sqlNode) SQL(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error) {
@@ -114,7 +114,8 @@ func TestExec(t *testing.T) {
 	}
 }
 
-// TestExecWithinWrite checks that lsnode_exec is rejected in a write transaction, where it would deadlock.
+// lsnode_exec is rejected in a transaction that has written, where it would wait for that transaction's own
+// lock. It works in a transaction that has only read.
 func TestExecWithinWrite(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "app.db")
 	startServer(t, &sqlNode{server: engine.NewServer(), path: path}, path)
@@ -129,7 +130,7 @@ func TestExecWithinWrite(t *testing.T) {
 	}
 }
 
-// TestMayWrite checks that writing through the socket requires write permission on the database file.
+// mayWrite accepts the owner of a writable file, and rejects a missing or read-only file.
 func TestMayWrite(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	near, far, err := pair(t)

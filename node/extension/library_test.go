@@ -23,7 +23,7 @@ import (
 type scriptedNode struct {
 	stubNode
 	mu         sync.Mutex
-	regainedAt int64 // when the node last regained the role; guarded by mu
+	regainedAt int64 // dbfile.Clock time at which the node last became primary again; guarded by mu.
 	next       func() error
 	role       api.Role
 	roles      atomic.Int64 // number of Status calls
@@ -57,7 +57,7 @@ func (a *scriptedNode) lapse() {
 	a.regainedAt = dbfile.Clock()
 }
 
-// onNextConfirm arranges for next to run during the next Confirm and supply its error.
+// onNextConfirm sets a callback that the next Confirm runs. Confirm returns the callback's error.
 func (a *scriptedNode) onNextConfirm(next func() error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -151,8 +151,8 @@ func mustFail(t *testing.T, db *sql.Conn, why, statement string) {
 
 const both = "BEGIN; INSERT INTO a VALUES(1); INSERT INTO second.b VALUES(1); COMMIT"
 
-// TestCommitBeforeLapse checks that a commit made before the node lost the primary role is never confirmed,
-// however late the extension asks.
+// A commit made before the node lost and regained the primary role is not confirmed, even if the extension
+// asks only afterwards.
 func TestCommitBeforeLapse(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)
@@ -171,8 +171,8 @@ func TestCommitBeforeLapse(t *testing.T) {
 	run(t, db, "SELECT 1 WHERE 0", both)
 }
 
-// TestBackupIntoDatabase checks a commit made by the backup API, which has no statement. The next statement
-// must wait for it, and must fail if the node has lost the primary role in between.
+// The backup API commits without a statement, so the next statement must wait for that commit. That
+// statement fails if the node has lost the primary role in between.
 func TestBackupIntoDatabase(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)
@@ -257,8 +257,8 @@ func TestUntracedCommit(t *testing.T) {
 	commit("warning message\n")
 }
 
-// TestSyncOfAttached checks that lsnode_sync covers all of a connection's databases, and keeps failing for
-// an unconfirmable commit until the next commit.
+// lsnode_sync also covers attached databases. If a commit can never be confirmed, lsnode_sync keeps failing
+// until the connection commits again.
 func TestSyncOfAttached(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)
@@ -282,9 +282,9 @@ func TestSyncOfAttached(t *testing.T) {
 	}
 }
 
-// TestNewDatabase checks that a new database on the primary is switched to WAL mode before its first
-// commit, because SQLite calls the WAL hook only in that mode. Other databases are left alone, and the
-// application's other settings are preserved.
+// A new database on the primary is switched to WAL mode before its first commit, because SQLite calls the
+// WAL hook only in that mode. It is left alone on a follower, without a node, or if commits do not wait.
+// The page size, auto_vacuum and encoding settings are preserved.
 func TestNewDatabase(t *testing.T) {
 	for _, tt := range []struct {
 		name  string

@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mayWrite reports whether the mode bits of the file at path let the socket's peer write to it.
+// mayWrite reports whether the process at the other end of conn may write the file at path, judging by the
+// file's owner and mode bits. Root may write any existing file.
 func mayWrite(conn net.Conn, path string) bool {
 	socket, ok := conn.(*net.UnixConn)
 	if !ok {

@@ -23,18 +23,19 @@ import (
 
 // Node is the part of the node that a [Server] uses. It must be safe for concurrent use.
 type Node interface {
-	// Status, Archived and Wait are as in [api.Backend] and [api.ArchiveSyncer].
+	// Status returns the node's status. Archived blocks until the archive has the database's commits, and Wait
+	// blocks until local readers see pos.
 	Status(ctx context.Context) api.Status
 	Archived(ctx context.Context, db string) error
 	Wait(ctx context.Context, db string, pos walstream.Position) error
-	// Confirm blocks until everything committed locally since begun, a [dbfile.Clock] time, is durable on a
-	// quorum, and returns its bookmark. It retries transient failures until ctx is canceled. After an error the
-	// commits may or may not survive.
+	// Confirm blocks until all local commits made since the time begun are durable on a quorum, and returns a
+	// bookmark that covers them. begun is a [dbfile.Clock] value. Confirm retries transient failures until ctx
+	// is canceled. After an error the commits may or may not survive.
 	Confirm(ctx context.Context, db string, begun int64) (bookmark string, err error)
 	// Committed returns a local position that includes every commit made before the call. It may fail with
 	// ErrUnknownDatabase, ErrNotServed or ctx's error.
 	Committed(ctx context.Context, db string) (walstream.Position, error)
-	// SQL runs a request, like Do of [api.SQL].
+	// SQL runs a client's SQL request on the local replica or on the primary.
 	SQL(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error)
 }
 
@@ -63,7 +64,7 @@ type Server struct {
 	node     Node
 	database string
 	limiter  *ConnLimiter
-	path     string // database file
+	path     string // Path of the database file.
 	listener *net.UnixListener
 }
 
@@ -82,9 +83,9 @@ func Listen(node Node, database, path string, limiter *ConnLimiter) (*Server, er
 	return s, nil
 }
 
-// listen binds a temporary socket and renames it into place. The replacement must be atomic, because
-// commits do not wait while the socket is missing. It binds through /proc/self/fd, because socket addresses
-// are limited in length.
+// listen binds a temporary socket and renames it into place. The replacement must be atomic: if the socket
+// is missing, the extension takes the database for unreplicated and does not wait for commits. The socket
+// is bound through /proc/self/fd, because socket addresses are limited in length.
 func (s *Server) listen() error {
 	at := SocketPath(s.path)
 	if is, err := os.Lstat(at); err == nil && is.Mode().Type() != fs.ModeSocket {
@@ -94,7 +95,7 @@ func (s *Server) listen() error {
 	if err != nil {
 		return err
 	}
-	defer dir.Close() // only used as a path, so the error is irrelevant
+	defer dir.Close() // The directory was opened with O_PATH, so a Close error is irrelevant.
 	fresh := fmt.Sprintf("/proc/self/fd/%d/.lsnode-%d-%s", dir.Fd(), os.Getpid(), s.database)
 	if err := os.Remove(fresh); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -112,8 +113,8 @@ func (s *Server) listen() error {
 	return nil
 }
 
-// SyncPermissions gives access to the socket to the users who can currently read the database file, and
-// reports whether that file exists. If it does not, the socket's permissions are left unchanged.
+// SyncPermissions opens the socket to the users who can currently read the database file, and reports
+// whether that file exists. If the file is missing, the socket's permissions are left unchanged.
 func (s *Server) SyncPermissions() (exists bool, err error) {
 	return s.syncPermissions(SocketPath(s.path))
 }
@@ -132,7 +133,8 @@ func (s *Server) syncPermissions(socket string) (exists bool, err error) {
 		}
 	}
 	readers := file.Mode & 0o444
-	if mode := readers | readers>>1; mode != own.Mode&0o777 { // connecting requires write permission
+	// Connecting to a socket requires write permission, so add it for every reader of the file.
+	if mode := readers | readers>>1; mode != own.Mode&0o777 {
 		return true, os.Chmod(socket, fs.FileMode(mode))
 	}
 	return true, nil

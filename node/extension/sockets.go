@@ -13,8 +13,8 @@ import (
 const (
 	// reconcileInterval is how often the sockets are reconciled with the set of databases.
 	reconcileInterval = time.Second
-	// permissionRounds is the number of reconcile rounds between permission checks of an existing database
-	// file.
+	// permissionRounds is the number of Reconcile calls between two updates of a socket's permissions, once its
+	// database file exists.
 	permissionRounds = 30
 )
 
@@ -34,7 +34,7 @@ type Sockets struct {
 type socket struct {
 	*Server
 	cancel     context.CancelFunc
-	fileExists bool // the database file exists
+	fileExists bool // The database file existed at the last permission check.
 }
 
 // NewSockets returns a Sockets that is not yet listening.
@@ -43,8 +43,8 @@ func NewSockets(node Node, set *catalog.Set, log *slog.Logger) *Sockets {
 		failed: map[string]string{}}
 }
 
-// Run serves the sockets until ctx is canceled. It leaves the socket files in place, so that later commits
-// fail as unconfirmed instead of treating the database as unreplicated.
+// Run serves the sockets until ctx is canceled. It leaves the socket files in place, so that the extension
+// reports later commits as unconfirmed instead of treating the database as unreplicated.
 func (a *Sockets) Run(ctx context.Context) error {
 	defer a.all.Wait()
 	tick := time.NewTicker(reconcileInterval)
@@ -63,7 +63,8 @@ func (a *Sockets) Run(ctx context.Context) error {
 	}
 }
 
-// RemoveAll deletes the sockets left by an earlier run, on which commits would otherwise wait in vain.
+// RemoveAll deletes the sockets of the node's databases that an earlier run left behind. Otherwise an
+// application's commits would wait for a response that never comes.
 func (a *Sockets) RemoveAll() {
 	for _, name := range a.set.Names() {
 		if path, ok := a.set.Registry.Lookup(name); ok {

@@ -17,7 +17,11 @@ func outcomeUnknown(why error) *hrana.Error {
 }
 
 // awaitDurable returns nil once the request's commit is as durable as q requires. If the primary cannot
-// confirm that, awaitDurable asks the next primary whether the commit survived.
+// confirm that, awaitDurable asks the current primary whether the commit survived, and returns
+// TRANSACTION_LOST if not.
+//
+// It returns OUTCOME_UNKNOWN if asking fails or would not help: the commit's position is unknown, or q sets
+// Archived or NoWait.
 func (s *Service) awaitDurable(ctx context.Context, q api.SQLRequest, out *outcome) *hrana.Error {
 	waiting, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
@@ -44,8 +48,8 @@ func (s *Service) awaitDurable(ctx context.Context, q api.SQLRequest, out *outco
 	return nil
 }
 
-// survived reports whether an earlier primary's commit is part of this primary's history. Before returning
-// true, it waits until the commit is durable on a quorum.
+// survived reports whether the commit at the given position, made by an earlier primary, is part of this
+// primary's history. Before returning true, it waits until the commit is durable on a quorum.
 func (s *Service) survived(ctx context.Context, name string, at walstream.Position) (bool, error) {
 	if s.writable(false) == nil {
 		return false, errRefused

@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// writable returns the current primary session if requests may write in it, and nil otherwise. During a
-// handover only requests in an open transaction, as indicated by open, may write.
+// writable returns this node's session as primary, or nil if a request may not write now. During a
+// handover, only a request that continues an open transaction (open is true) may write.
 func (s *Service) writable(open bool) *role.Session {
 	t := s.Session()
 	if t == nil || s.Current() != cluster.RolePrimary || !s.termActive(t) || t.Leaving.Load() && !open {
@@ -26,13 +26,14 @@ func (s *Service) writable(open bool) *role.Session {
 	return t
 }
 
-// termActive reports whether t is still the node's current, valid term as primary.
+// termActive reports whether t is still this node's current, valid session as primary.
 func (s *Service) termActive(t *role.Session) bool {
 	return t.Ctx.Err() == nil && t.Valid() && s.Session() == t
 }
 
-// runLocal runs a request in this node's worker. The primary runs any request; other nodes return
-// errRefused for one that writes. open means that the request continues a transaction.
+// runLocal runs a request in this node's SQL worker. open is true if the request continues a transaction.
+// runLocal returns errRefused if the request needs the primary and this node cannot write, or if the worker
+// is unavailable.
 func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*outcome, error) {
 	term, d := s.writable(open), s.Databases.Known(q.Database)
 	if d == nil && term != nil {
@@ -79,8 +80,8 @@ func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*o
 	}}, nil
 }
 
-// capturedPosition returns a position that includes the commit just made, or the zero position if the term
-// ended or capture failed.
+// capturedPosition flushes the database and returns a position that includes the commit just made. It
+// returns the zero position if the flush fails or this node's session as primary has ended.
 func (s *Service) capturedPosition(ctx context.Context, d *database.Database, term *role.Session) (none walstream.Position) {
 	pos, err := d.Flush(ctx)
 	if err != nil || pos.Epoch != term.Epoch || !s.termActive(term) {
@@ -89,13 +90,13 @@ func (s *Service) capturedPosition(ctx context.Context, d *database.Database, te
 	return pos
 }
 
-// Drain prepares for a handover. It gives open transactions up to drainTimeout to finish, or until ctx is
-// canceled, and then kills the worker.
+// Drain prepares for handing the primary role over. It waits until open transactions finish, drainTimeout
+// passes or ctx is canceled, and then kills the worker.
 func (s *Service) Drain(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
 	s.worker.Drain(ctx)
 }
 
-// Kill kills the worker immediately. It is called before the databases are fenced.
+// Kill kills the SQL worker immediately. It is called before the databases are fenced (closed to writes).
 func (s *Service) Kill() { s.worker.Kill() }

@@ -38,14 +38,15 @@ const Protocol = "lsnode-sql/1"
 const (
 	headerAt          = "Lsnode-At"          // bookmark of the state that the response reflects
 	headerLength      = "Lsnode-Length"      // length of the body
-	headerCommitted   = "Lsnode-Committed"   // the pipeline committed, so wait for the trailer
-	headerUnconfirmed = "Lsnode-Unconfirmed" // trailer: why durability could not be confirmed
-	headerRows        = "Lsnode-Rows"        // the body is a streamed cursor
+	headerCommitted   = "Lsnode-Committed"   // The pipeline committed; the receiver must wait for the trailer.
+	headerUnconfirmed = "Lsnode-Unconfirmed" // Trailer with the reason that durability could not be confirmed.
+	headerRows        = "Lsnode-Rows"        // The body is a cursor's rows, streamed as they are produced.
 	headerCode        = "Lsnode-Code"        // error code of a request that had no effect
 )
 
 const (
-	// outcomeRetention is how long the outcome of a forwarded request is retained if it committed or failed.
+	// outcomeRetention is how long the outcome of a forwarded request is retained if it committed or failed, so
+	// that the sender can ask again after a broken connection.
 	outcomeRetention = time.Minute
 	// drainTimeout is how long a handover waits for open transactions.
 	drainTimeout = 2 * time.Second
@@ -124,11 +125,11 @@ func (s *Service) cancel(number string) {
 	}
 }
 
-// runOnce runs the request with the given number, or returns the earlier outcome if the number is known. If
-// run is nil, it records an unknown number as refused, so that a delayed copy of the request is not
-// executed.
+// runOnce calls the run callback at most once per request number. For a known number, it waits for that
+// request and returns its outcome. If the callback is nil, an unknown number is recorded as refused, so
+// that a delayed copy of the request is not executed.
 func (s *Service) runOnce(number string, run func(context.Context) (*outcome, error)) (*outcome, error) {
-	ctx := context.Background() // not the connection's: the sender may reconnect and ask for the result
+	ctx := context.Background() // Do not use the connection's context: the sender may reconnect and ask for the result.
 	s.mu.Lock()
 	h, known := s.peerRequests[number]
 	if !known {
@@ -150,7 +151,7 @@ func (s *Service) runOnce(number string, run func(context.Context) (*outcome, er
 	close(h.done)
 	retention := outcomeRetention
 	if run != nil && h.err == nil && h.out.confirm == nil {
-		retention = 0 // a request that committed nothing is safe to repeat
+		retention = 0 // A request that committed nothing is safe to repeat, so forget it immediately.
 	}
 	time.AfterFunc(retention, func() {
 		s.mu.Lock()
@@ -195,7 +196,7 @@ func writeOutcome(w http.ResponseWriter, r *http.Request, out *outcome, err erro
 	if _, err := w.Write(out.body); err != nil || out.confirm == nil {
 		return
 	}
-	_ = http.NewResponseController(w).Flush() // the peer notices a failure
+	_ = http.NewResponseController(w).Flush() // If the flush fails, the peer sees a broken connection.
 	ctx, cancel := context.WithTimeout(r.Context(), primaryTimeout)
 	defer cancel()
 	if err := out.confirm(ctx); err != nil {
@@ -235,7 +236,8 @@ func (s *Service) forward(ctx context.Context, node string, q api.SQLRequest, op
 		}
 		time.Sleep(pollInterval)
 	}
-	// A rotation that closes the connection, or revokes the client's token, must not leave the request running.
+	// A token rotation may close the connection or revoke the client's token. The request must not keep running
+	// on the other node then.
 	abandoned := errors.Is(err, errBroken) && !errors.Is(err, errUnsent)
 	if abandoned && (ctx.Err() == nil || errors.Is(context.Cause(ctx), api.ErrRevoked)) {
 		go s.interrupt(ctx, node, v) // returns within interruptWait
@@ -243,11 +245,12 @@ func (s *Service) forward(ctx context.Context, node string, q api.SQLRequest, op
 	return out, err
 }
 
-// interrupt stops a request that another node is running. If that fails, the request ends at its time limit.
+// interrupt asks another node to cancel a forwarded request. If that fails, the request ends at its time
+// limit.
 func (s *Service) interrupt(ctx context.Context, node string, v url.Values) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), interruptWait)
 	defer cancel()
-	_, _ = s.send(ctx, node, "/cancel", v, nil) // the deferred cancel releases the connection
+	_, _ = s.send(ctx, node, "/cancel", v, nil) // Best effort. The deferred cancel releases the connection.
 }
 
 // errUnsent means that no connection was established, so the request was not sent.
@@ -292,11 +295,11 @@ func (c cancelingBody) Close() error {
 	return c.ReadCloser.Close()
 }
 
-// whileAlive returns a context that is canceled when node appears to be dead. If its host has vanished, the
-// connection itself would take a long time to fail.
+// whileAlive returns a context that is canceled when the given node appears to be dead. Without it, a
+// connection to a vanished host would take a long time to fail.
 func (s *Service) whileAlive(ctx context.Context, node string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
-	go func() { // exits when the caller cancels ctx
+	go func() { // This goroutine exits when ctx is canceled or the node appears dead.
 		tick := time.NewTicker(livenessInterval)
 		defer tick.Stop()
 		for s.Cluster.Alive(node) {
@@ -364,7 +367,7 @@ func readOutcome(resp *http.Response) (out *outcome, err error) {
 	if resp.Header.Get(headerCommitted) == "" {
 		return out, nil
 	}
-	out.confirm = func(context.Context) error { // the request's own context limits the wait
+	out.confirm = func(context.Context) error { // The HTTP request's context already limits the wait.
 		defer resp.Body.Close() // read-only, so the error is irrelevant
 		if _, err := io.Copy(io.Discard, resp.Body); err != nil {
 			return fmt.Errorf("%w: %w", errBroken, err)

@@ -16,7 +16,7 @@ func requestCancel(s *Service, number string) int {
 	return w.Code
 }
 
-// A forwarding node sends /cancel when its client's token is revoked. That interrupts this request and no other.
+// /cancel interrupts the forwarded request with the given number, and no other.
 func TestCancelInterruptsForwardedRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Service{peerRequests: map[string]*peerRequest{}}

@@ -31,17 +31,21 @@ const (
 	primaryTimeout = 10 * time.Second
 	// visibleTimeout is how long, by default, a response waits for the local replica to apply the write.
 	visibleTimeout = time.Second
-	// startupGrace is how long a newly started node may still reject the SQL protocol.
+	// startupGrace is how long to retry a primary that rejects the SQL protocol, as one that has just started
+	// may do. After that, it is assumed to run an older version.
 	startupGrace = time.Second
 	// pollInterval is how often to check for a primary.
 	pollInterval = 20 * time.Millisecond
 	// maxIdleConns is the number of idle connections retained per peer.
 	maxIdleConns = 16
-	// maxReadIdle is an upper bound on how long the worker keeps an idle read transaction by default.
+	// maxReadIdle is an upper bound on how long, with default settings, the worker keeps an idle read
+	// transaction open.
 	maxReadIdle = time.Minute
 )
 
-// Host makes commits durable on behalf of the service. Confirm and Archived are as in [extension.Node].
+// Host is the part of the node that waits for commits to become durable. Sync and Confirm wait for a
+// quorum, and Archived waits for the archive. Confirm covers the commits made since begun, a [dbfile.Clock]
+// time.
 type Host interface {
 	Sync(ctx context.Context, database string) (api.Synced, error)
 	Confirm(ctx context.Context, database string, begun int64) (bookmark string, err error)
@@ -111,7 +115,8 @@ var results = []string{resultRead, resultWritten, resultRefused, resultLost, res
 
 func (s *Service) count(result string) { s.Metrics.SQLRequests.WithLabelValues(result).Inc() }
 
-// Do implements [api.SQL].
+// Do runs a client's SQL request on the local replica or on the primary, and waits until any commit is as
+// durable as requested. It implements [api.SQL].
 func (s *Service) Do(ctx context.Context, q api.SQLRequest) (none api.SQLAnswer, err error) {
 	p, err := q.Form.Read(q.Pipeline)
 	if err == nil && q.Form != hrana.FormPipeline {
@@ -147,8 +152,8 @@ func (s *Service) Do(ctx context.Context, q api.SQLRequest) (none api.SQLAnswer,
 	}, nil
 }
 
-// openBaton returns the baton of a response if it belongs to an open transaction, and "" otherwise. The baton is the
-// first field of the response, so the rows are not parsed.
+// openBaton returns the baton (stream handle) of a response if the stream has an open transaction, and ""
+// otherwise. The baton is the first field of the response, so the rows are not parsed.
 func openBaton(body []byte) string {
 	rest, found := bytes.CutPrefix(body, []byte(`{"baton":"`))
 	if !found {
@@ -169,9 +174,11 @@ func (s *Service) fail(q api.SQLRequest, p *hrana.Pipeline, e *hrana.Error) (api
 	return api.SQLAnswer{Body: body}, err
 }
 
-// route runs a request on the right node. It first tries the live node named in the baton, or else the
-// local replica if that has caught up with the client, and falls back to the primary. After an error other
-// than [api.SQLError], the outcome is unknown.
+// route picks a node and runs the request there. If the client's baton names a live node, route tries that
+// node first. Otherwise it tries the local replica, provided that it has every commit the client has seen.
+// It then falls back to the primary.
+//
+// After an error other than [api.SQLError], the outcome is unknown.
 func (s *Service) route(ctx context.Context, q api.SQLRequest, p *hrana.Pipeline) (*outcome, error) {
 	self, baton := s.Cluster.Self(), hrana.ParseBaton(p.Baton)
 	run := func(node string) (*outcome, error) {
@@ -192,8 +199,8 @@ func (s *Service) route(ctx context.Context, q api.SQLRequest, p *hrana.Pipeline
 	return atPrimary(ctx, s, run)
 }
 
-// atPrimary calls do with the current primary, and retries while there is none or do returns errRefused,
-// for up to primaryTimeout.
+// atPrimary calls the callback with the current primary's node ID. While there is no primary or the
+// callback returns errRefused, it retries for up to primaryTimeout, and then returns a NO_PRIMARY error.
 func atPrimary[T any](ctx context.Context, s *Service, do func(primary string) (T, error)) (got T, err error) {
 	held, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
@@ -222,8 +229,8 @@ func atPrimary[T any](ctx context.Context, s *Service, do func(primary string) (
 	}
 }
 
-// caughtUp reports whether the local replica has everything that the client has seen, waiting up to
-// catchUpTimeout.
+// caughtUp reports whether the local replica has every commit that the client has seen, as given by q.Seen
+// and txid. It waits up to catchUpTimeout for them.
 func (s *Service) caughtUp(ctx context.Context, q api.SQLRequest, txid uint64) bool {
 	d := s.Databases.Known(q.Database)
 	if d == nil {

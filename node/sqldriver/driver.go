@@ -20,10 +20,12 @@ func (e *Unconfirmed) Error() string {
 // Unwrap returns the reason that the commit was not confirmed.
 func (e *Unconfirmed) Unwrap() error { return e.Err }
 
-// Wrap returns a driver that calls wait after each commit, and returns wait's error as an [*Unconfirmed].
-// It also calls wait after any statement outside a transaction that may have written. wait receives the
-// statement's context or, for a [database/sql.Tx], the context that started the transaction. If wait is
-// nil, commits do not wait.
+// Wrap returns a driver that calls the wait function after each commit, and returns its error as an
+// [*Unconfirmed]. Outside a transaction, every successful Exec counts as a commit. So does every query that
+// does not start with SELECT, VALUES, EXPLAIN or PRAGMA.
+//
+// The wait function receives the statement's context or, for a [database/sql.Tx], the context that started
+// the transaction. If wait is nil, commits do not wait.
 func Wrap(d driver.Driver, wait func(context.Context) error) driver.Driver {
 	if wait == nil {
 		wait = func(context.Context) error { return nil }
@@ -35,7 +37,7 @@ type wrapped struct {
 	driver.Driver
 	wait      func(context.Context) error
 	opened    atomic.Int64 // number of connections opened so far
-	staleUpTo atomic.Int64 // connections numbered up to this may be stuck read-only
+	staleUpTo atomic.Int64 // Connections with a number up to this one may be stuck in read-only mode.
 }
 
 // Open implements [driver.Driver].
@@ -61,10 +63,13 @@ type conn struct {
 // Unwrap returns the driver's own connection.
 func (c *conn) Unwrap() driver.Conn { return c.Conn }
 
-// checkReadOnly inspects a statement's error. A connection that read the database while it was fenced stays
-// read-only, even after the node becomes primary. So after a read-only error on a used connection, all
-// existing connections are discarded and, outside a transaction, database/sql is told to retry on another.
-// On a new connection the error reflects the current state and is returned as is.
+// checkReadOnly handles SQLite's read-only error, and returns other errors unchanged.
+//
+// A connection that has read the database while it was fenced (closed to writes) stays read-only, even
+// after the node becomes primary. So a read-only error on a previously used connection marks all existing
+// connections as stale. Outside a transaction, checkReadOnly then returns [driver.ErrBadConn], so that
+// database/sql retries on another connection. On a new connection the error reflects the current state and
+// is returned as is.
 func (c *conn) checkReadOnly(err error) error {
 	used := c.used
 	c.used = true
@@ -84,8 +89,8 @@ func (c *conn) checkReadOnly(err error) error {
 // stale reports whether the connection may be stuck read-only and should be discarded.
 func (c *conn) stale() bool { return c.readOnly || c.number <= c.d.staleUpTo.Load() }
 
-// afterCommit finishes a statement that may have committed. If it succeeded outside a transaction,
-// afterCommit waits for durability.
+// afterCommit takes the result of a statement that may have committed. If the statement succeeded outside a
+// transaction, afterCommit waits until the commit is durable.
 func (c *conn) afterCommit(ctx context.Context, err error) error {
 	if err := c.checkReadOnly(err); err != nil || c.inTx {
 		return err

@@ -22,7 +22,8 @@ type connector struct {
 func (c connector) Connect(context.Context) (driver.Conn, error) { return c.d.Open(c.name) }
 func (c connector) Driver() driver.Driver                        { return c.d }
 
-// TestWaits checks that every way of committing calls wait, and that reads and rollbacks do not.
+// Exec, a prepared statement, Commit and INSERT … RETURNING each call the wait function once and report its
+// error as Unconfirmed. Reads and rollbacks do not call it.
 func TestWaits(t *testing.T) {
 	var (
 		waits atomic.Int64
@@ -103,7 +104,7 @@ func TestOldConnections(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// causes the same error as a fenced replica
+		// query_only causes the same read-only error as a write on a replica.
 		if _, err := c.ExecContext(t.Context(), "PRAGMA query_only = 1"); err != nil {
 			t.Fatal(err)
 		}

@@ -16,7 +16,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// A program that embeds a node calls node.Guard first. In a test binary, TestMain does.
+// A program that embeds a node must call node.Guard first. In a test binary, TestMain is the place for
+// that.
 func TestMain(m *testing.M) {
 	node.Guard()
 	os.Exit(m.Run())

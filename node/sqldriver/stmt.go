@@ -43,8 +43,8 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driv
 	return s.c.rows(ctx, s.query, r, err)
 }
 
-// rows finishes a query. If the query may write outside a transaction, it wraps r to wait for the commit
-// that occurs when the rows are closed.
+// rows post-processes the result of a query. A query that may write outside a transaction commits when its
+// rows are exhausted or closed, so r is then wrapped to wait for that commit.
 func (c *conn) rows(ctx context.Context, query string, r driver.Rows, err error) (driver.Rows, error) {
 	if err := c.checkReadOnly(err); err != nil {
 		return nil, err
@@ -55,7 +55,8 @@ func (c *conn) rows(ctx context.Context, query string, r driver.Rows, err error)
 	return &rows{Rows: r, c: c, ctx: ctx}, nil
 }
 
-// isReadOnly reports whether query is read-only, judging by its first keyword.
+// isReadOnly reports whether query starts with SELECT, VALUES, EXPLAIN or PRAGMA, and is therefore assumed
+// not to write.
 func isReadOnly(query string) bool {
 	word, _, _ := strings.Cut(strings.TrimSpace(query), " ")
 	switch strings.ToUpper(strings.TrimSpace(word)) {

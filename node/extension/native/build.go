@@ -21,8 +21,8 @@ import (
 //go:embed source all:built
 var files embed.FS
 
-// flags build a library that does not link against a specific libc. The loading process provides one, so
-// the same file works with glibc and musl.
+// flags are the compiler flags. They build a library that links against no libc: the loading process
+// provides one, so the same file works with glibc and musl.
 var flags = []string{
 	"-O2", "-Wall", "-Wextra", "-shared", "-fPIC", "-fvisibility=hidden", "-fno-stack-protector", "-U_FORTIFY_SOURCE",
 	"-nostdlib",
@@ -38,7 +38,7 @@ func BuiltName(arch string) string {
 	return fmt.Sprintf("lsnode-%s-%s.so", arch, hex.EncodeToString(h.Sum(nil))[:16])
 }
 
-// sources returns the sorted names of the C source files.
+// sources returns the sorted names of the C source and header files.
 func sources() (names []string) {
 	entries, _ := files.ReadDir("source") // cannot fail: the directory is embedded
 	for _, e := range entries {
@@ -64,7 +64,8 @@ func Load(ctx context.Context) ([]byte, error) {
 	return Compile(ctx)
 }
 
-// Compile builds lsnode.so with the compiler in CC, or with cc, passing any additional flags in more.
+// Compile builds lsnode.so with the compiler in $CC, or with cc, and returns its content. The optional
+// arguments are extra compiler flags.
 func Compile(ctx context.Context, more ...string) (_ []byte, err error) {
 	compiler := strings.Fields(os.Getenv("CC"))
 	if len(compiler) == 0 {

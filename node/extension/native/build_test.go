@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// TestSQLiteHeader checks the offsets and constants in sqlite.h against SQLite's own headers.
+// The function table indexes and numeric constants in sqlite.h match SQLite's own headers.
 func TestSQLiteHeader(t *testing.T) {
 	if _, err := exec.LookPath("cc"); err != nil {
 		t.Skip("there is no C compiler")
@@ -41,7 +41,7 @@ func TestSQLiteHeader(t *testing.T) {
 	}
 }
 
-// TestNeedsNoLibrary checks that the library links against no libc and uses no glibc-only symbols.
+// The compiled library links against no libc, and uses none of glibc's "_chk" or "__isoc" symbols.
 func TestNeedsNoLibrary(t *testing.T) {
 	if _, err := exec.LookPath("readelf"); err != nil {
 		t.Skip("readelf is not installed")

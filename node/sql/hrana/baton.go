@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// Baton identifies a stream and its node, and carries the state that another node needs if that node is
-// lost. It is not signed: batons cannot be guessed, and a client that alters its own affects only itself.
+// Baton is the handle with which a client continues its stream of requests. It identifies the stream and
+// its node, and carries the state that another node needs if that node is lost. It is not signed: batons
+// cannot be guessed, and a client that alters its own affects only itself.
 type Baton struct {
 	Node        string // ID of the node that holds the stream, or empty
 	Stream      string // random stream ID

@@ -28,7 +28,8 @@ func (f Form) Read(body []byte) (*Pipeline, error) {
 	return p, json.Unmarshal(body, p)
 }
 
-// Write encodes a as a response body. For a cursor, entries holds the lines that are already encoded.
+// Write encodes the answer as a response body in format f. For FormCursor, entries holds the already
+// encoded lines that follow the first line.
 func (f Form) Write(a *Answer, entries []byte) ([]byte, error) {
 	switch f {
 	case FormCursor:
@@ -54,8 +55,8 @@ type Cursor struct {
 
 // CursorHead is the first line of a cursor response.
 type CursorHead struct {
-	Baton   *string `json:"baton"`    // as in [Answer]
-	BaseURL *string `json:"base_url"` // as in [Answer]
+	Baton   *string `json:"baton"`    // Baton for the next request; nil if there is no stream to continue.
+	BaseURL *string `json:"base_url"` // Always nil, because every node forwards requests.
 }
 
 // Entry is a line of a cursor response after the first. Type determines the other fields: step_begin (Step,

@@ -83,7 +83,8 @@ func TestIndexInText(t *testing.T) {
 	}
 }
 
-// TestFailed checks that after a lost response, a client that may be in a transaction must roll back.
+// Pipeline.Failed returns a baton that marks an open transaction if the client was in one or tried to begin
+// one.
 func TestFailed(t *testing.T) {
 	text := func(s string) *string { return &s }
 	open := NewBaton("n1", true, true).String()

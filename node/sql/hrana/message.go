@@ -32,7 +32,7 @@ type Stmt struct {
 	SQLID     *int32     `json:"sql_id,omitempty"`
 	Args      []Value    `json:"args,omitempty"`
 	NamedArgs []NamedArg `json:"named_args,omitempty"`
-	WantRows  *bool      `json:"want_rows,omitempty"` // default true
+	WantRows  *bool      `json:"want_rows,omitempty"` // Whether to return the rows; nil means true.
 	Index     Index      `json:"replication_index,omitempty"`
 }
 
@@ -72,7 +72,7 @@ type Answer struct {
 
 // Result is the outcome of one request in a pipeline. Either Response or Error is set.
 type Result struct {
-	Type     string    `json:"type"` // ok or error
+	Type     string    `json:"type"` // "ok" or "error"
 	Response *Response `json:"response,omitempty"`
 	Error    *Error    `json:"error,omitempty"`
 }
@@ -140,8 +140,8 @@ const unset = `"replication_index":"@"`
 // Unset is the Index that the worker puts in results for the node to replace; see [IndexText].
 const Unset Index = "@"
 
-// IndexText returns the encoded form of [Unset] and its replacement for txid, for substitution in an
-// encoded response.
+// IndexText returns the JSON text of the [Unset] placeholder (was), and the text that replaces it to report
+// txid (is). The node substitutes one for the other in an encoded response.
 func IndexText(txid uint64) (was, is []byte) {
 	return []byte(unset), fmt.Appendf(nil, `"replication_index":"%d"`, txid)
 }
@@ -178,7 +178,8 @@ func (p *Pipeline) Seen() (newest uint64) {
 // begins matches SQL that may open a transaction.
 var begins = regexp.MustCompile(`(?i)\b(BEGIN|SAVEPOINT)\b`)
 
-// inTransaction reports whether the client may assume that a transaction is open after the pipeline.
+// inTransaction reports whether the client may believe that a transaction is open after the pipeline: one
+// was open before, or some SQL contains BEGIN or SAVEPOINT.
 func (p *Pipeline) inTransaction() bool {
 	open := ParseBaton(p.Baton).Transaction
 	text := func(sql *string) { open = open || sql != nil && begins.MatchString(*sql) }

@@ -59,7 +59,8 @@ func (s *Stmt) readParams(text []byte) error {
 	return nil
 }
 
-// plainValue converts a decoded JSON value to a Value.
+// plainValue converts a decoded JSON value to a Value. Booleans become 0 or 1, and arrays and objects
+// become NULL.
 func plainValue(v any) Value {
 	switch v := v.(type) {
 	case json.Number:

@@ -52,8 +52,8 @@ type conn struct {
 	mu sync.Mutex // serializes close and interrupt
 }
 
-// open opens an existing database file. keys enables foreign key enforcement, and maxValue limits the size
-// of a string or blob.
+// open opens an existing database file, read-only unless write is set. If keys is set, foreign keys are
+// enforced. maxValue limits the size of a string or blob, in bytes.
 func open(path string, write, keys bool, maxValue int) (*conn, error) {
 	name := C.CString(path)
 	defer C.free(unsafe.Pointer(name))
@@ -109,7 +109,7 @@ func (c *conn) rowID() int64         { return int64(C.sqlite3_last_insert_rowid(
 func (c *conn) setRowID(rowID int64) { C.sqlite3_set_last_insert_rowid(c.c.db, C.int64_t(rowID)) }
 
 // total returns the number of rows changed since the connection was opened. changes returns the number
-// changed by the last statement.
+// changed by the last INSERT, UPDATE or DELETE.
 func (c *conn) total() int64   { return int64(C.sqlite3_total_changes64(c.c.db)) }
 func (c *conn) changes() int64 { return int64(C.sqlite3_changes64(c.c.db)) }
 
@@ -286,9 +286,9 @@ func (s stmt) value(column int) any {
 // errTooLarge aborts a statement whose rows exceed the response size limit.
 var errTooLarge = errors.New("the rows are more than an answer holds")
 
-// run steps the statement to completion and calls each with every row and its approximate encoded size. If
-// each is nil, the rows are discarded. If ctx is canceled or each fails, run interrupts the statement, so
-// that SQLite rolls back its writes.
+// run steps the statement to completion. It passes every row and its approximate encoded size to the
+// callback, or discards the rows if the callback is nil. If ctx is canceled or the callback fails, run
+// interrupts the statement, so that SQLite rolls back its writes.
 func (s stmt) run(ctx context.Context, each func(row []hrana.Value, size int) error) (err error) {
 	defer context.AfterFunc(ctx, s.c.interrupt)()
 	columns := int(C.sqlite3_column_count(s.s))

@@ -57,9 +57,12 @@ func (r *request) rowHandler(result *hrana.StmtResult) func(row []hrana.Value, s
 // usesLastRowid matches SQL that depends on the stream's last inserted rowid.
 var usesLastRowid = regexp.MustCompile(`(?i)last_insert_rowid`)
 
-// streamCursor streams the rows of a cursor request as the node reads them, with no size limit. This
-// requires a batch of read-only queries that do not depend on earlier requests in the stream. Otherwise
-// streamCursor executes nothing and returns false, and the caller buffers the response.
+// streamCursor writes the rows of a cursor request to w as they are produced, with no size limit, and
+// returns true. It does so only outside a transaction, for a batch of read-only queries that do not depend
+// on earlier requests. Otherwise it executes nothing and returns false, and the caller buffers the
+// response.
+//
+// It returns errBusy if maxCursors cursors are already streaming.
 func (s *Server) streamCursor(ctx context.Context, w http.ResponseWriter, t worker.Task, p *hrana.Pipeline) (bool, error) {
 	t.Primary, t.Write, t.Time = false, false, cmp.Or(t.Time, timeoutsFor(t, true, false).total)
 	r := &request{stream: &stream{path: t.Path}, ctx: ctx, task: t, bytesLeft: math.MaxInt, cursor: newCursor(w)}
@@ -88,8 +91,8 @@ func (s *Server) streamCursor(ctx context.Context, w http.ResponseWriter, t work
 	return true, nil
 }
 
-// canStream reports whether every step of b is a read-only query that has result columns and needs no
-// stream state.
+// canStream reports whether every step of b is a read-only query with result columns that uses neither
+// stored SQL nor last_insert_rowid.
 func (r *request) canStream(b *hrana.Batch) bool {
 	if r.connect(false) != nil {
 		return false
@@ -111,7 +114,8 @@ func (r *request) canStream(b *hrana.Batch) bool {
 	return true
 }
 
-// runBuffered runs a pipeline and returns the complete response body, encoded in the task's form.
+// runBuffered runs a pipeline and returns the complete response body, in the wire format t.Form, and the
+// number of commits made.
 func (s *Server) runBuffered(ctx context.Context, t worker.Task, p *hrana.Pipeline) (body []byte, commits int, err error) {
 	var (
 		entries bytes.Buffer

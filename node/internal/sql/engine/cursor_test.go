@@ -44,7 +44,8 @@ func (c *client) post(form hrana.Form, pipeline string) *httptest.ResponseRecord
 	return w
 }
 
-// TestStatements checks requests as DBeaver's driver sends them, including its schema queries.
+// Requests in libSQL's older "statements" format, which DBeaver's driver sends, get the expected responses.
+// Malformed requests are rejected.
 func TestStatements(t *testing.T) {
 	c := newClient(t)
 	for request, want := range map[string]string{
@@ -76,8 +77,8 @@ func TestStatements(t *testing.T) {
 	}
 }
 
-// TestCursor checks that a cursor has the same format whether it is streamed or buffered. Batches that
-// write or depend on earlier requests are buffered.
+// A cursor response has the same format whether it is streamed or buffered. A batch is buffered if it
+// writes, depends on earlier requests, or cannot be prepared.
 func TestCursor(t *testing.T) {
 	c := newClient(t)
 	const id = `{"type":"step_begin","step":0,"cols":[{"name":"id","decltype":"INTEGER"}]}` + "\n"

@@ -88,7 +88,8 @@ func (c *client) run(sql string, args ...any) string {
 	return strings.Join(rows, "\n")
 }
 
-// want runs statements and fails the test unless all succeed and the last one returns want.
+// want runs the statements and fails the test if one returns an SQLite error or the last one's rows differ
+// from the first argument.
 func (c *client) want(want string, statements ...string) {
 	c.t.Helper()
 	for i, sql := range statements {
@@ -131,8 +132,8 @@ func TestValuesAsTheyAre(t *testing.T) {
 	}
 }
 
-// TestFollowerReads checks that a follower serves reads and refers everything else to the primary without
-// side effects.
+// A follower serves reads. For writes, open transactions that may write, and statements that it cannot
+// prepare, it returns errNeedsPrimary and commits nothing.
 func TestFollowerReads(t *testing.T) {
 	c := newClient(t)
 	c.task.Primary = false
@@ -154,15 +155,15 @@ func TestFollowerReads(t *testing.T) {
 	c.want("2", "BEGIN READONLY", "SELECT count(*) FROM t")
 	c.fails("SQLITE_READONLY", "readonly database", "DELETE FROM t")
 	c.want("", "COMMIT")
-	c.task.Write = false // a read-only client gets its error locally
+	c.task.Write = false // A client without write permission gets its error here, without forwarding.
 	c.fails("SQLITE_READONLY", "readonly database", "DELETE FROM t")
 	c.task.Primary = true
 	c.fails("SQLITE_READONLY", "readonly database", "DELETE FROM t")
 	c.want("2", "SELECT count(*) FROM t")
 }
 
-// TestCommitsAreCounted checks that all commits are counted, including schema changes, because the node
-// waits for durability only after a commit.
+// Every commit is counted, including schema changes. The count matters because the node waits for
+// durability only after a commit.
 func TestCommitsAreCounted(t *testing.T) {
 	c := newClient(t)
 	for _, tt := range []struct {
@@ -191,7 +192,8 @@ func TestStreamGoesOn(t *testing.T) {
 	c.want("1", "PRAGMA foreign_keys")
 }
 
-// TestTransactionLost checks that a transaction whose node was lost does not continue in autocommit mode.
+// If the node that held a transaction is lost, later statements fail until the client sends ROLLBACK. They
+// do not run in autocommit mode.
 func TestTransactionLost(t *testing.T) {
 	c := newClient(t)
 	c.want("", "BEGIN", "INSERT INTO t(name) VALUES('x')")
@@ -203,7 +205,8 @@ func TestTransactionLost(t *testing.T) {
 	c.want("0", "SELECT count(*) FROM t WHERE name IN ('x', 'y')")
 }
 
-// TestRolledBackBySQLite checks that a transaction that SQLite rolled back is treated as lost.
+// After SQLite itself rolls a transaction back, statements fail with TRANSACTION_LOST until the client
+// sends ROLLBACK.
 func TestRolledBackBySQLite(t *testing.T) {
 	c := newClient(t)
 	c.want("", "BEGIN", "INSERT INTO t(name) VALUES('x')")
@@ -219,7 +222,8 @@ func TestSilentClient(t *testing.T) {
 	c.want("", "BEGIN IMMEDIATE", "DELETE FROM t")
 	other := &client{t: t, server: c.server, task: c.task}
 	other.task.Time = 0
-	other.want("3", "INSERT INTO t(name) VALUES('next')", "SELECT count(*) FROM t") // blocks until the lock is released
+	// This blocks until the idle transaction times out and releases the write lock.
+	other.want("3", "INSERT INTO t(name) VALUES('next')", "SELECT count(*) FROM t")
 	c.fails(hrana.TransactionTimeout, "nothing came for", "COMMIT")
 	c.want("3", "ROLLBACK", "SELECT count(*) FROM t")
 }
@@ -244,7 +248,8 @@ func TestEndlessStatement(t *testing.T) {
 	}
 }
 
-// TestBatch checks conditional steps, in the pattern that libSQL clients use for transactions.
+// A batch in the pattern of libSQL's clients skips COMMIT and runs ROLLBACK after a failed step. A
+// condition that refers to a later step is an error.
 func TestBatch(t *testing.T) {
 	c := newClient(t)
 	const text = `{"steps":[{"stmt":{"sql":"BEGIN"}},
@@ -277,8 +282,8 @@ func TestBatch(t *testing.T) {
 	}
 }
 
-// TestStoredSQL checks that stored SQL persists within a stream, and that a follower forwards a pipeline
-// that leaves any stored, because a later request might write with it.
+// Stored SQL persists within a stream until it is closed. On a follower, a pipeline that leaves SQL stored
+// gets errNeedsPrimary, because a later request might write with that SQL.
 func TestStoredSQL(t *testing.T) {
 	c := newClient(t)
 	id, sql := int32(1), "SELECT count(*) FROM t"

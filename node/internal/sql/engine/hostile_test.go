@@ -65,7 +65,7 @@ func TestFunctions(t *testing.T) {
 	}
 }
 
-// TestOtherFiles checks that client SQL cannot read or write any other file.
+// Statements that would access other files or change storage settings fail, and create no file.
 func TestOtherFiles(t *testing.T) {
 	c := newClient(t)
 	dir := t.TempDir()

@@ -21,13 +21,13 @@ const (
 	streamTTL   = 10 * time.Minute // how long an idle stream without a transaction is retained
 )
 
-// timeouts holds the maximum idle time between two requests of a transaction, and its maximum total
-// duration.
+// timeouts limits a transaction: idle is the longest pause between two of its requests, and total is its
+// longest duration.
 type timeouts struct{ idle, total time.Duration }
 
-// timeoutsFor returns the timeouts of a statement or, if open is set, of its transaction. Writers get the
-// configured limits, because they block the application's own writes. Readers get at least as long.
-// Task.Time overrides both.
+// timeoutsFor returns the timeouts for an open transaction or, if open is false, for a single statement.
+// Writes get the configured limits, because they block the application's own writes. Reads get limits that
+// are at least as long. A nonzero t.Time overrides all of them.
 func timeoutsFor(t worker.Task, open, writes bool) timeouts {
 	l := timeouts{idle: max(30*time.Second, t.Limits.Idle), total: max(5*time.Minute, t.Limits.Time)}
 	if !open {

@@ -32,13 +32,13 @@ func Main() error {
 		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxRunning + maxWaiting + maxOpen + maxCursors},
 		ConnState: func(_ net.Conn, state http.ConnState) {
 			if state == http.StateClosed {
-				os.Exit(0) // safe even mid-statement: SQLite treats it as a crash
+				os.Exit(0) // Exiting is safe even during a statement: SQLite recovers as after a crash.
 			}
 		},
 	}
 	server.Protocols.SetUnencryptedHTTP2(true)
 	node := listener.NewInbox()
-	go node.Offer(socket) // blocks until Serve accepts it
+	go node.Offer(socket) // Offer blocks until Serve accepts the connection.
 	return server.Serve(node)
 }
 
@@ -46,8 +46,9 @@ func Main() error {
 // renew its lease in time.
 func lowerPriority() {
 	const nice, score = 5, "500"
-	_ = os.WriteFile("/proc/self/oom_score_adj", []byte(score), 0) // best effort
-	threads, _ := filepath.Glob("/proc/self/task/*")               // threads created later inherit the priority
+	// Best effort: makes the OOM killer prefer this process.
+	_ = os.WriteFile("/proc/self/oom_score_adj", []byte(score), 0)
+	threads, _ := filepath.Glob("/proc/self/task/*") // threads created later inherit the priority
 	for _, path := range threads {
 		if id, err := strconv.Atoi(filepath.Base(path)); err == nil {
 			_ = unix.Setpriority(unix.PRIO_PROCESS, id, nice)

@@ -24,9 +24,9 @@ type Server struct {
 	cursors chan struct{} // semaphore for streaming cursors
 
 	mu       sync.Mutex
-	streams  map[string]*stream // streams not in use, by Baton.Stream; guarded by mu
+	streams  map[string]*stream // Streams that no request is using, keyed by Baton.Stream; guarded by mu.
 	active   int                // number of admitted requests; guarded by mu
-	draining bool               // new requests for the primary are refused; guarded by mu
+	draining bool               // Requests that would start work as the primary are refused; guarded by mu.
 }
 
 // NewServer returns a Server with no streams.
@@ -36,7 +36,7 @@ func NewServer() *Server {
 }
 
 // ServeHTTP implements [http.Handler]. POST /run executes a pipeline. POST /end stops new transactions on
-// the primary and responds once none is open.
+// the primary, and responds once no request is active and no transaction is open.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/end" {
 		s.drain(r.Context())
@@ -81,12 +81,15 @@ func (s *Server) Run(ctx context.Context, t worker.Task, p *hrana.Pipeline) (_ *
 	return s.run(ctx, t, p, nil)
 }
 
-// run implements Run. If c is not nil, rows are written to it instead of to the response.
+// run executes a pipeline and returns its response and the number of commits it made. If c is not nil, rows
+// are written to c instead of to the response.
 func (s *Server) run(ctx context.Context, t worker.Task, p *hrana.Pipeline,
 	c *cursor) (_ *hrana.Answer, commits int, err error) {
 	st := s.checkOut(p.Baton, t)
 	held := st.conn != nil
-	if !held { // an open transaction skips the queue, which may be waiting for its lock
+	// A request in an open transaction skips the queue, because the running requests may be waiting for that
+	// transaction's lock.
+	if !held {
 		if err := s.acquireSlot(ctx); err != nil {
 			return nil, 0, err
 		}
@@ -105,8 +108,8 @@ func (s *Server) run(ctx context.Context, t worker.Task, p *hrana.Pipeline,
 	return &hrana.Answer{Baton: next, Results: results}, st.committed() - r.commitsBefore, err
 }
 
-// admit counts a request as active and returns true. While the server is draining, it admits only exempt
-// requests: those in an open transaction and those not run as primary.
+// admit reports whether a request may run and, if so, counts it as active. While the server is draining, it
+// admits only exempt requests: those in an open transaction and those that do not run as the primary.
 func (s *Server) admit(exempt bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -123,8 +126,8 @@ func (s *Server) done() {
 	s.active--
 }
 
-// drain refuses new requests for the primary, and blocks until no request or transaction is active or ctx
-// is canceled.
+// drain makes the server refuse new work as the primary. It blocks until no request is active and no
+// transaction is open, or until ctx is canceled.
 func (s *Server) drain(ctx context.Context) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -174,9 +177,9 @@ func (s *Server) acquireSlot(ctx context.Context) error {
 	}
 }
 
-// checkOut returns the stream for a baton. The caller has exclusive use of it until [Server.checkIn]. An
-// unknown baton gets a new stream initialized from the baton's flags; if they indicate an open transaction,
-// it is marked as lost.
+// checkOut returns the stream for the baton in text. The caller has exclusive use of the stream until
+// [Server.checkIn]. An unknown baton gets a new stream, initialized from the baton's flags. If the flags
+// indicate an open transaction, that transaction is marked as lost.
 func (s *Server) checkOut(text string, t worker.Task) *stream {
 	fresh := &stream{path: t.Path, write: t.Write}
 	if text == "" {
@@ -199,8 +202,11 @@ func (s *Server) checkOut(text string, t worker.Task) *stream {
 }
 
 // checkIn ends a request's use of st and returns the baton for the next request, or nil if the stream is
-// closed. It closes the connection unless a transaction is open. The stream is retained, with an expiry
-// timer, only if it has state that the baton cannot carry.
+// closed. It closes the SQLite connection unless a transaction is open. If maxOpen other transactions are
+// already open, it rolls this one back.
+//
+// A stream with an open transaction is retained, with an expiry timer. So is one with other state that the
+// baton cannot carry, unless maxStreams streams are retained already.
 func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -224,7 +230,8 @@ func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	}
 	noKeys := open && !st.conn.keys() || !open && st.baton.NoKeys
 	if !open && (st.lost == nil && st.rowID == 0 && len(st.texts) == 0 || len(s.streams) >= maxStreams) {
-		text := hrana.NewBaton("", st.lost != nil, noKeys).String() // stateless baton, usable on any node
+		// The baton names no node, so any node can continue the stream.
+		text := hrana.NewBaton("", st.lost != nil, noKeys).String()
 		return &text
 	}
 	st.baton = hrana.NewBaton(t.Node, open || st.lost != nil, noKeys)
@@ -240,7 +247,7 @@ func (s *Server) expire(st *stream, after time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.streams[st.baton.Stream] != st {
-		return // a request has checked it out
+		return // A request has checked the stream out since the timer was set.
 	}
 	if st.conn == nil {
 		delete(s.streams, st.baton.Stream)

@@ -16,8 +16,8 @@ import (
 // stream is the session state of one client. Only the request that checked it out of the [Server] may use
 // it.
 type stream struct {
-	baton hrana.Baton // current baton; its flags carry the state that other nodes can restore
-	path  string      // database file
+	baton hrana.Baton // Current baton. Its flags let another node continue the stream.
+	path  string      // Path of the database file.
 	write bool        // the client has write permission
 	texts map[int32]string
 	rowID int64
@@ -26,9 +26,9 @@ type stream struct {
 	readonly    bool         // conn was opened read-only
 	readOnlyTxn bool         // the transaction was started with BEGIN READONLY
 	begun       time.Time    // when the transaction started or acquired the write lock
-	commits     int          // commits made on earlier connections
+	commits     int          // Number of commits on this stream's closed connections.
 	expiry      *time.Timer  // fires when the stream has been idle too long
-	lost        *hrana.Error // set if the transaction was aborted; cleared by the client's ROLLBACK
+	lost        *hrana.Error // Why the transaction was aborted, or nil. The client's ROLLBACK clears it.
 	closed      bool
 }
 
@@ -45,7 +45,7 @@ type request struct {
 	*stream
 	ctx           context.Context
 	task          worker.Task
-	txnWasOpen    bool // a transaction was already open, so the pipeline cannot be forwarded
+	txnWasOpen    bool // A transaction was open before this pipeline, so it cannot be forwarded to the primary.
 	bytesLeft     int  // bytes left before the response size limit
 	commitsBefore int  // the stream's commit count when the request started
 	cursor        *cursor
@@ -69,7 +69,8 @@ func (r *request) do(p *hrana.Pipeline) ([]hrana.Result, error) {
 	}
 	open := r.conn != nil && !r.conn.autocommit()
 	if !r.task.Primary && r.task.Write && (open && !r.readOnlyTxn || len(r.texts) > 0 && !r.closed) {
-		return nil, errNeedsPrimary // later requests may write, so the stream's state belongs on the primary
+		// Later requests may write, so the open transaction or stored SQL belongs on the primary.
+		return nil, errNeedsPrimary
 	}
 	return results, nil
 }
@@ -119,8 +120,8 @@ func (r *request) dispatch(q *hrana.Request) (*hrana.Response, error) {
 
 func (r *request) isAutocommit() bool { return r.lost == nil && (r.conn == nil || r.conn.autocommit()) }
 
-// connect opens the stream's connection if necessary. It is writable only if write is set, this node is
-// primary and the client has write permission.
+// connect opens the stream's SQLite connection if necessary. A new connection is writable only if the write
+// argument is true, this node is primary, and the client has write permission.
 func (r *request) connect(write bool) (err error) {
 	write = write && r.task.Primary && r.task.Write
 	// replace the connection left by a read-only transaction
@@ -203,7 +204,7 @@ func (r *request) execute(q *hrana.Stmt) (*hrana.StmtResult, error) {
 	}
 	write := true
 	if beginReadonly.MatchString(sql) && r.isAutocommit() {
-		r.disconnect() // so that connect opens a read-only connection
+		r.disconnect() // Disconnect, so that connect opens a new, read-only connection.
 		sql, write, r.readOnlyTxn = "BEGIN", false, true
 	}
 	if err := r.connect(write); err != nil {
@@ -223,11 +224,12 @@ func (r *request) execute(q *hrana.Stmt) (*hrana.StmtResult, error) {
 	return r.run(s, q.WantRows == nil || *q.WantRows)
 }
 
-// mustRunLocally reports whether the request cannot be forwarded to the primary.
+// mustRunLocally reports whether the request cannot be forwarded: this node is the primary, or it holds the
+// request's open transaction.
 func (r *request) mustRunLocally() bool { return r.task.Primary || r.txnWasOpen }
 
-// prepareError maps a failure to prepare a statement to errNeedsPrimary if the request can be forwarded,
-// because the primary may have a newer schema.
+// prepareError returns the error for a statement that could not be prepared. If the request can be
+// forwarded, that is errNeedsPrimary, because the primary may have a newer schema. Otherwise it is err.
 func (r *request) prepareError(err error) error {
 	if r.mustRunLocally() {
 		return err
@@ -235,14 +237,14 @@ func (r *request) prepareError(err error) error {
 	return errNeedsPrimary
 }
 
-// needsPrimary reports whether s writes and must be forwarded. A client without write permission is not
-// forwarded and gets SQLite's read-only error here.
+// needsPrimary reports whether s writes and must be forwarded to the primary. The writes of a client
+// without write permission are not forwarded; they get SQLite's read-only error here.
 func (r *request) needsPrimary(s stmt) bool {
 	return !s.readonly() && !r.mustRunLocally() && r.task.Write
 }
 
-// run executes a prepared statement within the remaining time of its transaction. want selects whether rows
-// are returned.
+// run executes a prepared statement within its time limit or that of its transaction. The result includes
+// the rows only if want is true.
 func (r *request) run(s stmt, want bool) (*hrana.StmtResult, error) {
 	c, open, write := r.conn, !r.conn.autocommit(), !s.readonly()
 	if !open || write && !c.writing() {
@@ -272,12 +274,12 @@ func (r *request) run(s stmt, want bool) (*hrana.StmtResult, error) {
 // errTimeout is the context cause when a statement or transaction exceeds its time limit.
 var errTimeout = errors.New("its time is up")
 
-// handleFailure returns the error to report for a failed statement, and marks the transaction as lost if it
-// timed out or SQLite rolled it back. open means that a transaction was open before the statement.
+// handleFailure returns the error to report for a failed statement. open is true if a transaction was open
+// before the statement. That transaction is marked as lost if it timed out or SQLite rolled it back.
 func (r *request) handleFailure(err error, open, timedOut bool, limit timeouts) error {
 	switch {
 	case isCode(err, codeReadonly) && !r.readonly && !r.txnWasOpen && r.committed() == r.commitsBefore:
-		return errNeedsPrimary // the file is fenced: this node is not, or not yet, the primary
+		return errNeedsPrimary // The file is fenced (closed to writes): this node is no longer, or not yet, the primary.
 	case open && timedOut:
 		r.disconnect()
 		r.markLost(hrana.TransactionTimeout,
@@ -296,8 +298,9 @@ func (r *request) handleFailure(err error, open, timedOut bool, limit timeouts) 
 // markLost makes the stream reject statements until the client sends ROLLBACK.
 func (s *stream) markLost(code, why string) { s.lost = &hrana.Error{Code: code, Message: why} }
 
-// checkLost handles sql if the stream's transaction is lost. A ROLLBACK clears that state and returns done;
-// any other statement is rejected.
+// checkLost intercepts statements while the stream's transaction is lost. A ROLLBACK clears that state and
+// sets done, and any other statement gets an error. If the transaction is not lost, checkLost returns false
+// and nil.
 func (r *request) checkLost(sql string) (done bool, err error) {
 	if r.lost == nil {
 		return false, nil
@@ -342,8 +345,8 @@ func (r *request) batch(b *hrana.Batch) (*hrana.BatchResult, error) {
 // maxDepth limits the nesting of batch conditions.
 const maxDepth = 100
 
-// evalCondition evaluates c against the results so far. c may refer only to steps with an index less than
-// before.
+// evalCondition evaluates the condition c of a batch step against the results so far. The parameter before
+// is that step's index; c may refer only to earlier steps.
 func (r *request) evalCondition(c *hrana.Condition, results *hrana.BatchResult, before, depth int) (bool, error) {
 	wrong := &hrana.Error{Code: hrana.BadRequest,
 		Message: fmt.Sprintf("condition of step %d: it is not known, too deep, or about a later step", before)}
@@ -423,7 +426,7 @@ func (r *request) runNext(text []byte, want bool) (_ *hrana.StmtResult, length i
 		return nil, 0, r.prepareError(err)
 	}
 	defer s.finalize()
-	if s.s == nil { // white space, or a comment
+	if s.s == nil { // The text holds only white space or a comment.
 		return nil, cmp.Or(length, len(text)-1), nil
 	}
 	if r.needsPrimary(s) {

@@ -12,8 +12,8 @@ import (
 // Task holds the parameters that the node sets for running a pipeline.
 type Task struct {
 	Node    string        // this node's ID, for use in batons
-	Path    string        // database file
-	Primary bool          // this node is primary; otherwise writes get [StatusNeedsPrimary]
+	Path    string        // Path of the database file.
+	Primary bool          // This node is primary. If false, permitted writes get [StatusNeedsPrimary].
 	Write   bool          // the client has write permission
 	Form    hrana.Form    // response format
 	Time    time.Duration // overrides the idle and total timeouts in Limits if not zero
@@ -32,7 +32,7 @@ const (
 	StatusNeedsPrimary = http.StatusMisdirectedRequest
 	// HeaderCommits is the response header with the number of commits that a pipeline made.
 	HeaderCommits = "Lsnode-Commits"
-	// HeaderRows is the response header that marks a streamed cursor.
+	// HeaderRows is the response header that marks a streamed cursor, whose rows are sent as they are produced.
 	HeaderRows = "Lsnode-Rows"
 )
 

@@ -33,16 +33,18 @@ const (
 	Socket = 3
 	// maxBuffered limits how much of an unread response the node buffers.
 	maxBuffered = 256 << 10
-	// idleTimeout is how long the process is kept without a pipeline.
+	// idleTimeout is how long the process may go without a request before it is killed.
 	idleTimeout = 5 * time.Minute
 )
 
 // Worker manages a node's SQL process. Set its exported fields before use. It is safe for concurrent use.
 type Worker struct {
-	Command []string       // command line of a program that calls engine.Main
-	Group   func(pgid int) // called with the process group ID, and with 0 before that ID can be reused
-	Output  io.Writer      // receives the process's standard error
-	Started func()         // called each time a process starts
+	Command []string // command line of a program that calls engine.Main
+	// Group is called with the process group ID when a process starts. It is called with 0 when the process has
+	// exited, before that ID can be reused.
+	Group   func(pgid int)
+	Output  io.Writer // receives the process's standard error
+	Started func()    // called each time a process starts
 
 	mu    sync.Mutex
 	child *child // nil if no process is running; guarded by mu
@@ -56,12 +58,13 @@ type child struct {
 	idleTimer *time.Timer
 }
 
-// ErrUnavailable means that no process could be started, so the pipeline was not run.
+// ErrUnavailable means that the pipeline was not run, because no process could be started or the caller no
+// longer allowed it.
 var ErrUnavailable = errors.New("this node can't run SQL")
 
 // Response is the worker's response to a pipeline.
 type Response struct {
-	Status  int // 200 on success; after [StatusNeedsPrimary] or 503 the pipeline had no effect
+	Status  int // HTTP status. After [StatusNeedsPrimary] or 503, the pipeline had no effect.
 	Body    []byte
 	Rows    io.ReadCloser // replaces Body for a streamed cursor; otherwise nil
 	Commits bool
@@ -70,8 +73,9 @@ type Response struct {
 // Run sends a pipeline to the process, starting one if necessary. After any error other than
 // [ErrUnavailable], the outcome is unknown.
 //
-// allowed is called under the lock that Kill takes. Once it returns false, the pipeline cannot reach a
-// process started after a Kill.
+// Run first calls the allowed callback, under the same lock as Kill, and returns ErrUnavailable if it
+// reports false. A caller that makes the callback false and then calls Kill thus knows that the pipeline
+// reaches no later process.
 func (w *Worker) Run(ctx context.Context, t Task, pipeline []byte, allowed func() bool) (Response, error) {
 	l, err := w.ensureRunning(ctx, allowed)
 	if err != nil {
@@ -141,7 +145,7 @@ func (w *Worker) start(ctx context.Context) (*child, error) {
 	cmd.Args[0] = filepath.Base(os.Args[0]) // the name shown by ps
 	cmd.Env = []string{}
 	cmd.Stderr = w.Output
-	cmd.ExtraFiles = []*os.File{far} // becomes descriptor Socket
+	cmd.ExtraFiles = []*os.File{far} // The child gets this file as descriptor 3 (Socket).
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := errors.Join(cmd.Start(), far.Close()); err != nil {
 		return nil, errors.Join(err, socket.Close())
@@ -152,7 +156,7 @@ func (w *Worker) start(ctx context.Context) (*child, error) {
 	go func() { // killLocked waits for this goroutine
 		defer close(l.exited)
 		_ = unix.Waitid(unix.P_PID, cmd.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
-		w.Group(0) // before Wait reaps the process and frees its ID
+		w.Group(0) // Report the exit before Wait reaps the process and frees its ID.
 		_ = cmd.Wait()
 	}()
 	transport := &http.Transport{
@@ -168,8 +172,8 @@ func (w *Worker) start(ctx context.Context) (*child, error) {
 	return l, nil
 }
 
-// Drain refuses new transactions and waits for open ones to finish, until ctx is canceled. It then kills
-// the process and waits for it to exit.
+// Drain makes the process refuse new transactions as the primary, and waits until the open ones finish or
+// ctx is canceled. It then kills the process and waits for it to exit.
 func (w *Worker) Drain(ctx context.Context) {
 	w.mu.Lock()
 	l := w.child

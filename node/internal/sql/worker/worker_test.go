@@ -121,8 +121,8 @@ func TestMemory(t *testing.T) {
 	}
 }
 
-// TestEnd checks that Drain waits for an open transaction and then kills it, and that no process starts
-// once the term is over.
+// Drain waits for an open transaction until its context expires, and then releases the write lock. Run
+// returns ErrUnavailable if its allowed callback reports false.
 func TestEnd(t *testing.T) {
 	b := newFixture(t)
 	if got, err := b.run("BEGIN IMMEDIATE"); err != nil || strings.Contains(got, `"error"`) {
