@@ -10,7 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { HEAD = 24 }; /* maximum size of a value's prefix */
+enum { HEAD = 24 }; /* maximum size of a value's prefix: type letter, length and colon */
 
 static void put(char **at, char type, const void *bytes, int length) {
 	*at += snprintf(*at, HEAD, "%c%d:", type, length);
@@ -82,7 +82,7 @@ static void give(sqlite3_context *ctx, const char *value, size_t size) {
 	}
 }
 
-/* alone runs the statement on a second connection, for a database that is not replicated. */
+/* alone implements lsnode_exec for an unreplicated database: it runs the statement on a second connection. */
 static void alone(sqlite3_context *ctx, sqlite3 *db, int timeout, int count, sqlite3_value **args) {
 	sqlite3 *other = NULL;
 	sqlite3_stmt *s = NULL;

@@ -5,6 +5,6 @@
 #include "node.h"
 #include "sqlite.h"
 
-/* exec implements lsnode_exec. n is the entry for the main database, or NULL if that is in memory. */
+/* exec implements lsnode_exec. n is the main database's state, or NULL if that database is in memory. */
 void exec(sqlite3_context *ctx, sqlite3 *db, struct node *n, int timeout, int count, sqlite3_value **args);
 #endif

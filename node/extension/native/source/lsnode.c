@@ -33,7 +33,7 @@ enum {
 	DEFAULT_TIMEOUT = 5000, /* milliseconds */
 	MAX_SECONDS = 3600,
 	ROLE_TIMEOUT = 500,     /* milliseconds to wait for the node's role before a database is created */
-	REOPEN_PAUSE = 100000000, /* nanoseconds between reopen attempts triggered by read-only statements */
+	REOPEN_PAUSE = 100000000, /* minimum nanoseconds between calls of reopen for read-only statements */
 };
 
 struct connection {
@@ -45,18 +45,18 @@ struct connection {
 	int checkpoint;          /* WAL size in frames at which a commit checkpoints; 0 disables this */
 	int busy;                /* the extension is running its own statements */
 	int inside;              /* the last statement started inside an explicit transaction */
-	long long begun;         /* start time of the last statement; 0 if unknown or already used */
+	long long begun;         /* start time of the last statement; 0 if unknown or a commit has taken it */
 	long long ended;         /* time at which the last statement finished or was reset */
 	long long left;          /* time at which an unfinished write statement was reset, or 0 */
 	long long moment;        /* start time of the last commit, shared by all its databases */
-	int hopeless;            /* lsnode_sync has reported that the outcome can never be known */
+	int hopeless;            /* lsnode_sync has reported that a commit can never be confirmed */
 	int place;               /* index of the database in the last WAL hook call */
-	long long reopened;      /* time of the last reopen attempt by a read-only statement */
+	long long reopened;      /* when a read-only statement last tried to make the connection writable */
 	char error[LINE_MAX_BYTES * 2]; /* why the last commit is unconfirmed; cleared by the next write or transaction */
 };
 
-/* node_of returns the entry for one of the connection's databases, creating it if necessary. It returns
-** NULL for a database without a file, or with *rc set to SQLITE_NOMEM if allocation fails. */
+/* node_of returns the struct node for one of the connection's databases, creating it if necessary. It
+** returns NULL if the database has no file. If allocation fails, it also sets *rc to SQLITE_NOMEM. */
 static struct node *node_of(struct connection *c, const char *schema, int *rc) {
 	static const char suffix[] = "-lsnode";
 	const char *path = sqlite3_db_filename(c->db, schema);
@@ -107,7 +107,7 @@ static long long moment_of(struct connection *c, struct node *n, const char *sch
 	int new = another(c, schema);
 	if (c->begun || new) {
 		c->moment = c->begun ? c->begun : now();
-		for (struct node *other = c->hopeless ? c->nodes : NULL; other; other = other->next) other->doubted = 0; /* already reported */
+		for (struct node *other = c->hopeless ? c->nodes : NULL; other; other = other->next) other->doubted = 0; /* lsnode_sync has already reported these commits */
 		c->hopeless = 0;
 	}
 	c->begun = c->left = 0;
@@ -120,8 +120,8 @@ static void doubt(struct node *n, long long begun) {
 	if (!n->doubted) n->doubted = begun;
 }
 
-/* doubt_others marks the remaining databases as unconfirmed, because SQLite skips their WAL hook calls once
-** one has failed. */
+/* doubt_others marks as unconfirmed every database that has had no WAL hook call for the current commit.
+** SQLite skips the remaining calls once one has failed. */
 static void doubt_others(struct connection *c) {
 	const char *schema;
 	int rc;
@@ -131,8 +131,9 @@ static void doubt_others(struct connection *c) {
 	}
 }
 
-/* confirm waits until the node confirms the commit to a database. If it does not, confirm sets c->error and
-** returns SQLITE_WARNING. */
+/* confirm waits until the node confirms the commit to a database. If the node does not, confirm sets
+** c->error and returns SQLITE_WARNING. It does not wait if the durability level is NO. It also skips an
+** unreplicated database, unless that is the main database and a level was set explicitly. */
 static int confirm(struct connection *c, const char *schema) {
 	enum waits waits = c->transaction ? c->transaction : c->waits;
 	int rc, must = waits != UNSET && strcmp(schema, "main") == 0;
@@ -173,8 +174,8 @@ static int committed(void *arg, sqlite3 *db, const char *schema, int frames) {
 	return rc;
 }
 
-/* hook installs committed as the WAL hook. PRAGMA wal_autocheckpoint replaces the hook with SQLite's own,
-** whose argument is the frame threshold, so hook takes that threshold over. */
+/* hook installs the function committed() as the WAL hook. PRAGMA wal_autocheckpoint replaces it with SQLite's
+** own hook, whose argument is the checkpoint threshold in frames. That threshold is saved in c->checkpoint. */
 static void hook(struct connection *c) {
 	void *was = sqlite3_wal_hook(c->db, committed, c);
 	if (was == c) return;
@@ -191,9 +192,9 @@ static void ends(struct connection *c, sqlite3_stmt *statement) {
 	c->left = c->ended;
 }
 
-/* want_wal switches databases that the application is creating to WAL mode, so that their commits invoke
-** the WAL hook. It skips databases on a follower. It also skips unreplicated ones, except for a main
-** database whose commits are explicitly configured to wait. */
+/* want_wal switches the connection's databases to WAL mode where necessary (usually new ones), so that their
+** commits invoke the WAL hook. It skips databases on a follower. It also skips unreplicated ones, except for
+** a main database whose commits are explicitly configured to wait. */
 static void want_wal(struct connection *c) {
 	const char *schema;
 	char role[LINE_MAX_BYTES];
@@ -206,8 +207,9 @@ static void want_wal(struct connection *c) {
 	}
 }
 
-/* begins is called when a statement starts. If the statement writes, or runs in a transaction that may
-** write later, begins tries to clear a stale read-only state. */
+/* begins is called when a statement starts. It reinstalls the WAL hook and records the start time. If the
+** statement writes, or runs in a transaction that may write later, begins also switches new databases to WAL
+** mode and tries to clear a stale read-only state. */
 static void begins(struct connection *c, sqlite3_stmt *statement, const char *sql) {
 	hook(c);
 	int alone = sqlite3_get_autocommit(c->db), reads = sqlite3_stmt_readonly(statement);
@@ -276,7 +278,7 @@ static enum answer answer_of(sqlite3_context *ctx, struct node *n, const char *q
 	return got;
 }
 
-/* answer calls answer_of for the main database. */
+/* answer sends a request about the main database to the node and sets the SQL function's result. */
 static void answer(sqlite3_context *ctx, struct connection *c, const char *question, int timeout, int must) {
 	int rc;
 	struct node *n = node_of(c, "main", &rc);
@@ -378,7 +380,7 @@ static void transaction_waits_function(sqlite3_context *ctx, int count, sqlite3_
 static void error_function(sqlite3_context *ctx, int count, sqlite3_value **args) {
 	struct connection *c = sqlite3_user_data(ctx);
 	(void)count, (void)args;
-	if (c->busy) { /* called from explain */
+	if (c->busy) { /* explain() is calling, so raise c->error as an SQL error */
 		sqlite3_result_error(ctx, c->error, -1);
 		sqlite3_result_error_code(ctx, SQLITE_WARNING);
 	} else if (c->error[0]) {
@@ -441,12 +443,12 @@ static int define(struct connection *c) {
 	for (i = 0; i < FUNCTIONS && rc == SQLITE_OK; i++) {
 		rc = sqlite3_create_function_v2(c->db, functions[i].name, functions[i].count, flags, c, functions[i].call, NULL, NULL, i ? NULL : forget);
 	}
-	if (rc == SQLITE_OK || i == 1) return rc; /* if the first one failed, SQLite has already called forget */
+	if (rc == SQLITE_OK || i == 1) return rc; /* if the first registration failed, SQLite has already freed c through forget() */
 	while (--i >= 0) sqlite3_create_function_v2(c->db, functions[i].name, functions[i].count, flags, NULL, NULL, NULL, NULL, NULL);
 	return rc;
 }
 
-/* loading carries arguments and the result through sqlite3_exec to define_once. */
+/* struct loading passes the connection to the callback define_once, and receives its result. */
 struct loading {
 	struct connection *c;
 	int rc; /* result of define, or -1 if it was not called */

@@ -24,7 +24,8 @@ static int keep(void *to, int count, char **columns, char **names) {
 	return 0;
 }
 
-/* ask returns the value of a pragma, or "" on failure. The pragma must not read the file. */
+/* ask stores the value of a pragma in the 16-byte buffer said, or "" on failure, and returns that buffer. The
+** pragma must not read the file. */
 static const char *ask(sqlite3 *db, const char *schema, const char *pragma, char *said) {
 	said[0] = 0;
 	char *sql = sqlite3_mprintf("PRAGMA \"%w\".%s", schema, pragma);
@@ -64,7 +65,7 @@ void mode_set_wal(sqlite3 *db, const char *schema) {
 	char size[16], vacuum[16], sql[160];
 	sqlite3 *other = NULL;
 	if (!ordinary(db, schema)) return;
-	if (!ask(db, schema, "page_size", size)[0] || !ask(db, schema, "auto_vacuum", vacuum)[0]) return; /* an authorizer may forbid it */
+	if (!ask(db, schema, "page_size", size)[0] || !ask(db, schema, "auto_vacuum", vacuum)[0]) return; /* an authorizer may deny pragmas */
 	snprintf(sql, sizeof sql, "PRAGMA busy_timeout = 1000; PRAGMA page_size = %s; PRAGMA auto_vacuum = %s; PRAGMA journal_mode = WAL", size, vacuum);
 	if (sqlite3_open_v2(sqlite3_db_filename(db, schema), &other, SQLITE_OPEN_READWRITE | SQLITE_OPEN_PRIVATECACHE, "unix") == SQLITE_OK) {
 		sqlite3_exec(other, sql, NULL, NULL, NULL);

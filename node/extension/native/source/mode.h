@@ -2,7 +2,7 @@
 #define LSNODE_MODE_H
 #include "sqlite.h"
 
-/* mode_is_wal reports whether the header of one of the connection's database files indicates WAL mode. */
+/* mode_is_wal reports whether the file header of the named database indicates WAL mode. */
 int mode_is_wal(sqlite3 *db, const char *schema);
 
 /*

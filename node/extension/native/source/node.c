@@ -130,8 +130,8 @@ static int talk(int fd, const char *line, size_t length, char *reply, long long 
 	return strchr("+-!", reply[0]) ? 0 : EPROTO;
 }
 
-/* again sleeps and returns 1 if a failed attempt should be retried. If the deadline has passed or the error
-** is permanent, it writes the reason to reply and returns 0. */
+/* again decides whether to retry after the error err. If so, it sleeps briefly and returns 1. If the deadline
+** has passed or the error is permanent, it writes the reason to reply and returns 0. */
 static int again(struct node *n, int err, long long end, char *reply) {
 	if (err != EACCES && err != ENAMETOOLONG && left(end) > 0) {
 		poll(0, 0, left(end) < RETRY ? left(end) : RETRY);
@@ -155,7 +155,7 @@ enum answer node_ask(struct node *n, const char *question, int timeout, int must
 				memmove(reply, reply + 1, strlen(reply));
 				return answer;
 			}
-			node_hang_up(n); /* so that a late response is not matched to the next request */
+			node_hang_up(n); /* disconnect, so that a late response is not matched to the next request */
 		}
 		if (!again(n, err, err == EMSGSIZE ? 0 : end, reply)) return ANSWER_NO;
 	}

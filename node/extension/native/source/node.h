@@ -17,15 +17,15 @@ struct node {
 	struct node *next;
 	int fd;            /* socket connected to the node, or -1 */
 	int pid;           /* process that opened fd, to detect a fork */
-	int seen;          /* a connection succeeded once, so the database is replicated */
+	int seen;          /* connecting to the socket has succeeded before, so the database is replicated */
 	int wal;           /* the database is in WAL mode */
 	long long told;    /* start time of the commit in the last WAL hook call for this database */
 	long long doubted; /* start time of the earliest unconfirmed commit, or 0 */
 	char path[1];      /* socket path; allocated beyond the end of the struct */
 };
 
-/* The outcome of a request: success, failure, unknowable, or no node because the database is not
-** replicated. */
+/* The outcome of a request. YES is success and NO is failure. NEVER means that the outcome can never be
+** known. NOBODY means that there is no socket, so the database is not replicated. */
 enum answer { ANSWER_YES, ANSWER_NO, ANSWER_NEVER, ANSWER_NOBODY };
 
 /*

@@ -59,8 +59,8 @@ static int shared(sqlite3 *db, const char *schema) {
 	return all != own;
 }
 
-/* look_anew clears SQLite's cached read-only flag for one database. nowhere is a scratch backup
-** destination. */
+/* look_anew clears SQLite's cached read-only flag for one database, by running a backup of zero pages. The
+** parameter nowhere is a scratch connection that serves as the backup's destination. */
 static void look_anew(sqlite3 *db, const char *schema, sqlite3 *nowhere) {
 	sqlite3_backup *nothing = sqlite3_backup_init(nowhere, "main", db, schema);
 	if (!nothing) return;

@@ -17,6 +17,7 @@ int idle(sqlite3 *db, sqlite3_stmt *running);
 ** 3.39 it finds only the main database. */
 const char *schema_name(sqlite3 *db, int i);
 
-/* reopen_wanted reports whether SQLite treats any of the connection's database files as read-only. */
+/* reopen_wanted reports whether SQLite treats any of the connection's database files as read-only. It always
+** returns 0 before SQLite 3.34. */
 int reopen_wanted(sqlite3 *db);
 #endif

@@ -43,7 +43,8 @@ static int among(const char *const *list, const char *name) {
 	return 0;
 }
 
-/* authorize is the SQLite authorizer. It denies every action that is not listed. */
+/* authorize is the SQLite authorizer. It allows only the listed actions, pragmas and virtual table modules,
+** and every function except those in effects. */
 static int authorize(void *arg, int action, const char *first, const char *second, const char *schema, const char *by) {
 	int may = 0;
 	(void)arg, (void)schema, (void)by;
@@ -88,7 +89,7 @@ int connection_open(struct connection *c, const char *path, int write, int keys,
 	sqlite3_limit(c->db, LIMIT_LENGTH, max_value);
 	sqlite3_limit(c->db, LIMIT_ATTACHED, 0);
 	sqlite3_limit(c->db, LIMIT_THREADS, 0);
-	rc = sqlite3_exec(c->db, "PRAGMA temp_store = MEMORY", 0, 0, 0); /* so that a large sort cannot fill the disk */
+	rc = sqlite3_exec(c->db, "PRAGMA temp_store = MEMORY", 0, 0, 0); /* keep temporary data in memory, so that a large sort cannot fill the disk */
 	sqlite3_wal_hook(c->db, committed, c);
 	sqlite3_set_authorizer(c->db, authorize, 0);
 	return rc;
