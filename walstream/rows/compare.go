@@ -17,10 +17,10 @@ type comparison struct {
 	*Tracker
 	before, after      *dbState
 	oldTable, newTable *Table
-	from               []int // column mapping from columnsFrom; nil if the definition is unchanged
-	sameRecords        bool  // identical record bytes imply identical rows
-	canPrune           bool  // identical pages imply identical rows, so subtrees can be pruned
-	pruned             bool  // at least one subtree common to both trees was pruned
+	from               []int // For each new column, its index in the old table or -1; nil if the definition is unchanged.
+	sameRecords        bool  // Identical record bytes in both versions mean identical rows.
+	canPrune           bool  // Identical pages in both versions mean identical rows, so common subtrees can be skipped.
+	pruned             bool  // At least one subtree common to both trees was skipped.
 }
 
 // diffTrees compares the b-trees with the given roots and emits the row changes. A root of 0 means that the
@@ -46,7 +46,7 @@ func (c *comparison) diffTrees(before, after uint32) error {
 			return err
 		}
 	}
-	// pages each tree may still visit; guards against cycles
+	// left counts the pages that each tree may still visit, which stops cycles in a corrupt database.
 	left := [2]int64{int64(c.before.count), int64(c.after.count)}
 	for h := max(ho, hn); ; h-- {
 		level := c.canPrune && h <= min(ho, hn)
@@ -76,8 +76,8 @@ func (c *comparison) diffTrees(before, after uint32) error {
 	return c.join(olds, news)
 }
 
-// align removes the unmarked subtrees that occur in both lists. It returns the remaining items and, for
-// each, whether it also occurs in the other list.
+// align removes the subtrees that occur in both lists and contain no written page. It returns the remaining
+// items and, for each, whether it also occurs in the other list.
 //
 // Common items have the same order in both lists, so align matches the common prefix and suffix directly
 // and needs a map only for the middle.
@@ -136,9 +136,9 @@ func (c *comparison) align(olds, news []item) (a, b []item, inOld, inNew []bool)
 	return a, b, inOld, inNew
 }
 
-// expand replaces each interior page in all with its children and, in an index b-tree, its cells. If a page
-// is in both trees and was not itself written, both trees have the same children there, so only the marked
-// ones are returned.
+// expand descends one level. It replaces each interior page in the list with its children and, in an index
+// b-tree, its cells. If a page is in both trees and was not itself written, both trees have the same
+// children there. expand then keeps only the children and cells that lead to a written page.
 //
 // expand also queues updates to the owner map. isNew is true when s is the new state.
 func (c *comparison) expand(s *dbState, all []item, both []bool, isNew bool, left *int64) ([]item, error) {

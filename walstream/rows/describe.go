@@ -18,7 +18,7 @@ import (
 // describeTable asks SQLite for the table that a CREATE TABLE statement defines, in a database with the
 // given text encoding.
 func describeTable(name, sql string, root uint32, text encoding) (*Table, error) {
-	// A virtual table's module would run as soon as its columns are requested.
+	// Accept only CREATE TABLE. A virtual table's module would run as soon as its columns are requested.
 	if all, err := tokens(sql); err != nil || len(all) < 2 || !all[0].is("create") || !all[1].is("table") {
 		return nil, fmt.Errorf("%w: table %q is defined by %.80q", ErrCorrupt, name, sql)
 	}
@@ -137,13 +137,13 @@ func (db scratch) describe(t *Table) error {
 // readColumns sets t.Columns and t.Primary. stored maps SQLite's column IDs to indices of t.Columns, and
 // defaults has the text of each column's default expression.
 func (db scratch) readColumns(t *Table) (stored map[int64]int, defaults []string, err error) {
-	const virtualColumn = 2                       // value of "hidden"
+	const virtualColumn = 2                       // Value of the "hidden" field in table_xinfo.
 	info, err := db.pragma("table_xinfo", t.Name) // cid, name, type, notnull, dflt_value, pk, hidden
 	if err != nil {
 		return nil, nil, err
 	}
 	stored = map[int64]int{}
-	primary := map[int64]int{} // by position in the key
+	primary := map[int64]int{} // Column index, keyed by position in the primary key.
 	for _, row := range info {
 		if row[6].Int == virtualColumn {
 			continue
@@ -193,7 +193,7 @@ func (db scratch) readIndexLayout(t *Table, stored map[int64]int) error {
 	return err
 }
 
-// typeOfAffinity has a declared type for each affinity.
+// typeOfAffinity maps each affinity to a declared type that has that affinity.
 var typeOfAffinity = map[byte]string{affBlob: "BLOB", affText: "TEXT", affNumeric: "NUMERIC",
 	affInteger: "INTEGER", affReal: "REAL"}
 
@@ -207,8 +207,9 @@ func (db scratch) readDefaults(t *Table, defaults []string) error {
 		if expression == "" {
 			continue
 		}
-		// SQLite reports an expression without its parentheses, and it may end in a comment. A bare or
-		// double-quoted word is a valid default only without parentheses.
+		// SQLite reports the default expression without its parentheses, so restore them. The newline ends any
+		// trailing SQL comment. A single word or string stays as it is, because a bare or double-quoted word is a
+		// valid default only without parentheses.
 		if all, _ := tokens(expression); len(all) != 1 || !all[0].name() {
 			expression = "(" + expression + "\n)"
 		}
@@ -226,8 +227,8 @@ func (db scratch) readDefaults(t *Table, defaults []string) error {
 	return nil
 }
 
-// respellTypes restores the declared spelling of type names, which is part of the published schema events.
-// SQLite reports the standard names in upper case.
+// respellTypes restores the spelling that each column's type has in the CREATE TABLE statement. SQLite
+// reports the standard type names in upper case, but published schema events use the declared spelling.
 func (t *Table) respellTypes() {
 	parsed, err := parseTable(t.Name, t.SQL, t.Root)
 	if err != nil || len(parsed.Columns) != len(t.Columns) {

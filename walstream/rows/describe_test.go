@@ -13,8 +13,8 @@ import (
 	"testing"
 )
 
-// TestDefaults compares the value of an added column in an older row with what SQLite reads. The parser of
-// builds without SQLite must give the same value or none.
+// TestDefaults checks that a row written before a column was added gets the same default that SQLite reads.
+// The fallback parser, parseTable, must give the same value or mark the default as unknown.
 func TestDefaults(t *testing.T) {
 	defaults := []string{
 		"NULL", "0", "5", "-5", "+5", "007", "1_000", "2147483648", "-2147483648", "9223372036854775807",
@@ -32,7 +32,8 @@ func TestDefaults(t *testing.T) {
 			for i, d := range defaults {
 				w.must(fmt.Sprintf("ALTER TABLE t ADD COLUMN c%d %s DEFAULT %s", i, typ, d))
 			}
-			w.ops("ALTER TABLE t ADD COLUMN team REFERENCES t ON DELETE SET DEFAULT ON UPDATE CASCADE") // compares the rows
+			// ops also compares the tracked rows with SQLite's.
+			w.ops("ALTER TABLE t ADD COLUMN team REFERENCES t ON DELETE SET DEFAULT ON UPDATE CASCADE")
 			table := w.tracker.Tables()[0]
 			parsed, err := parseTable(table.Name, table.SQL, table.Root)
 			if err != nil {
@@ -47,7 +48,8 @@ func TestDefaults(t *testing.T) {
 	}
 }
 
-// TestTableDefinitions checks unusual definitions against real rows, and the parser against SQLite.
+// TestTableDefinitions checks that rows of tables with unusual definitions are decoded correctly, and that
+// parseTable describes those tables as SQLite does.
 func TestTableDefinitions(t *testing.T) {
 	w := newFixture(t, 4096)
 	for _, definition := range []string{
@@ -79,7 +81,8 @@ func TestTableDefinitions(t *testing.T) {
 	}
 }
 
-// TestApplicationDefinitions checks a table that needs collations and functions of the application.
+// TestApplicationDefinitions checks that a table can be described even if it uses collations and functions
+// that only the application defines.
 func TestApplicationDefinitions(t *testing.T) {
 	table, err := describeTable("t", "CREATE TABLE t(a CHECK (valid(a)), b COLLATE icu PRIMARY KEY DEFAULT (uuid()), "+
 		"c AS (slug(a)), d AS (slug(a)) STORED) WITHOUT ROWID", 2, utf8Text)

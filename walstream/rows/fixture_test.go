@@ -24,7 +24,8 @@ type image [][]byte
 func (m image) PageCount() uint32              { return uint32(len(m)) }
 func (m image) Page(no uint32) ([]byte, error) { return m[no-1], nil }
 
-// readImage reads a database file and returns it along with the pages that differ from last.
+// readImage reads a database file. It also returns the numbers of the pages that differ from the previous
+// image, last.
 func readImage(t testing.TB, path string, size int, last image) (image, []uint32) {
 	t.Helper()
 	b, err := os.ReadFile(path)

@@ -66,8 +66,8 @@ func newCursor(s *dbState, t *Table, items []item) *cursor {
 // joinByKey handles WITHOUT ROWID tables.
 //
 // VACUUM may renumber the rows of a table without a primary key, which a merge join would report as changes
-// to all of them. If all leaves were written and only the rowids differ, join emits a single Renumbered
-// event instead.
+// to all of them. If all leaves of such a table were written and the rows only got the rowids 1, 2, 3 and
+// so on, join emits a single Renumbered event instead.
 func (c *comparison) join(olds, news []item) error {
 	was := c.oldTable
 	if was == nil {
@@ -133,8 +133,9 @@ func (c *comparison) join(olds, news []item) error {
 	return nil
 }
 
-// allWritten reports whether every one of the leaves was written, as in a VACUUM. It ignores marks, which
-// depend on the local owner map, so that all nodes that see the same commits emit the same events.
+// allWritten reports whether leaves is not empty and every page in it was written, as in a VACUUM. It uses
+// c.written rather than c.marks, which depends on this node's owner map, so that all nodes emit the same
+// events for the same commits.
 func (c *comparison) allWritten(leaves []item) bool {
 	return len(leaves) > 0 && !slices.ContainsFunc(leaves, func(i item) bool { return !c.written.has(i.page) })
 }
@@ -230,7 +231,7 @@ func (c *comparison) joinByKey(a, b *cursor, was *Table) error {
 	})
 }
 
-// addKeys adds the key of each remaining row of a cursor over table to m.
+// addKeys reads the remaining rows from the cursor and adds their keys to m.
 func (c *comparison) addKeys(m *matcher, rows *cursor, table *Table, isNew bool) error {
 	for {
 		if err := rows.step(); err != nil || !rows.ok {
@@ -258,7 +259,8 @@ func (c *comparison) addKeys(m *matcher, rows *cursor, table *Table, isNew bool)
 // ref returns a nonzero reference to the current row: its page number and cell index.
 func (c *cursor) ref() uint64 { return uint64(c.node.no)<<32 | uint64(c.next-1) }
 
-// cellAt returns the cell for a reference from ref, or nil for the reference 0. It ends the iteration.
+// cellAt returns the cell for a reference that [cursor.ref] returned, or nil for the reference 0. The
+// cursor cannot continue iterating afterwards.
 func (c *cursor) cellAt(ref uint64) (_ *cell, err error) {
 	if ref == 0 {
 		return nil, nil

@@ -35,7 +35,7 @@ type keyHash [12]byte
 
 // keyOrder is the sort order of one key field of a WITHOUT ROWID table.
 type keyOrder struct {
-	collation  string // folded name
+	collation  string // Collation name in lower case.
 	descending bool
 }
 
@@ -78,7 +78,7 @@ func appendHashCursor(b []byte, row, earlier keyHash, path []int) []byte {
 	return b
 }
 
-// parseHashCursor decodes the part of a hash cursor after its form byte.
+// parseHashCursor decodes the part of a hash cursor that follows the hashCursor byte.
 func parseHashCursor(b []byte) (hashes [2]keyHash, path []int, ok bool) {
 	const size = len(keyHash{})
 	if len(b) < 2*size+2 || len(b) > 2*size+2*(maxHeight+1) {

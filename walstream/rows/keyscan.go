@@ -7,9 +7,9 @@ import (
 	"sort"
 )
 
-// ReadByKey calls each for the rows of a WITHOUT ROWID table that follow the cursor after, in key order,
-// until each returns false or an error. It passes each row's cursor, from which a later call can resume,
-// even on a later state of the database.
+// ReadByKey reads the rows of a WITHOUT ROWID table in key order, starting after the given cursor. It calls
+// the callback for every row until the callback returns false or an error. The callback also receives the
+// row's cursor, from which a later call can resume, even on a later state of the database.
 //
 // ReadByKey never skips a row that follows the cursor. It repeats earlier rows if it cannot find the exact
 // position: when the cursor is malformed, the table's sort order has changed, or the cursor's row was
@@ -48,14 +48,15 @@ func (t *Tracker) ReadByKey(p Pages, table *Table, after Cursor,
 type keyScan struct {
 	*dbState
 	table    *Table
-	checksum []byte    // of the table's sort order
+	checksum []byte    // Checksum of the table's sort order; the prefix of every cursor.
 	path     []int     // path of the current row
 	parents  []node    // the page at each level of path
-	earlier  []keyHash // cached hash of the cell before path[i] at each level, or zero
+	earlier  []keyHash // For each level, the cached key hash of the cell before the one on path; zero if not computed.
 	pages    int64     // pages that the traversal may still visit; guards against cycles
 }
 
-// resume returns the path at which a read continues after a cursor. A nil path is the first row.
+// resume returns the path at which a read continues after a cursor. It returns nil, which means the first
+// row, if the cursor is empty or invalid or cannot be located.
 func (r *keyScan) resume(after Cursor) ([]int, error) {
 	b, ok := bytes.CutPrefix([]byte(after), r.checksum)
 	if !ok || len(b) == 0 {

@@ -10,7 +10,8 @@ import (
 	"github.com/mattn/go-sqlite3"
 )
 
-// readByKey returns the last column and the cursor of up to limit rows of the only table.
+// readByKey reads up to limit rows of the fixture's only table. It returns each row's last column and
+// cursor.
 func (w *fixture) readByKey(after Cursor, limit int) (ids []int64, cursors []Cursor) {
 	w.t.Helper()
 	w.image, _ = readImage(w.t, w.path, w.size, w.image)
@@ -27,14 +28,14 @@ func (w *fixture) readByKey(after Cursor, limit int) (ids []int64, cursors []Cur
 	return ids, cursors
 }
 
-// TestReadByKey reads tables in chunks while rows come and go. Every row that exists throughout must arrive,
-// and no row may arrive twice unless a row with a hash cursor was deleted.
+// TestReadByKey reads tables in chunks while rows are inserted and deleted. Every row that exists
+// throughout must be read. Rows may repeat only if the read resumes from the hash cursor of a deleted row.
 func TestReadByKey(t *testing.T) {
 	const mixed = "CASE i%5 WHEN 0 THEN i*7919%3001-1500 WHEN 1 THEN i*7919%3001-1500.5 WHEN 2 THEN char(i*7919%3001+65) " +
 		"WHEN 3 THEN CAST(i*7919 AS BLOB) ELSE 9007199254740992+i END"
 	for _, tt := range []struct {
 		columns, key, encoding string
-		seeks                  bool // all rows have key cursors
+		seeks                  bool // Every row's cursor holds its key, so no row may repeat.
 	}{
 		{"k, id, PRIMARY KEY(k)", mixed, "UTF-8", true},
 		{"k, id, PRIMARY KEY(k DESC)", mixed, "UTF-16le", true},
@@ -102,7 +103,8 @@ func checkChunkedRead(w *fixture, key string, deleteCursor, exact bool) {
 	}
 }
 
-// TestReadByKeyRestarts checks that a cursor that does not fit the table repeats rows and skips none.
+// TestReadByKeyRestarts checks that a read restarts from the first row if the cursor is malformed or the
+// table's sort order has changed.
 func TestReadByKeyRestarts(t *testing.T) {
 	w := newFixture(t, 512)
 	w.must("CREATE TABLE t(k PRIMARY KEY) WITHOUT ROWID; INSERT INTO t VALUES(1),(2),(3)")

@@ -13,14 +13,15 @@ import (
 // added. That order determines the event IDs, so it must not depend on whether the sort spilled, and must
 // not change between releases.
 type matcher struct {
-	byKey sorter // tuples of three hash words, the sequence number and the reference
+	byKey sorter // Each tuple holds three words of the key's hash, a sequence number and the reference.
 	added uint64
 }
 
-// newVersion is set in the sequence number of a new version, which therefore sorts after the old one.
+// newVersion is a bit that is set in the sequence number of a row's new version, so that it sorts after the
+// old version.
 const newVersion = 1 << 63
 
-// pairOrder is the order of the pairs that follow the deleted rows.
+// pairOrder specifies the order of updated and inserted rows. Deleted rows always come first.
 type pairOrder int
 
 const (
@@ -40,11 +41,12 @@ func (m *matcher) add(key string, isNew bool, ref uint64) error {
 	return m.byKey.add(tuple{word(sum[:]), word(sum[8:]), word(sum[16:]), sequence, ref})
 }
 
-// pairs calls each with the references of every row's old and new version, of which a missing one is 0.
-// Deleted rows come first, in the order of their old versions.
+// pairs calls the callback once per row, with the references of its old and new versions. The reference of
+// a missing version is 0. Deleted rows come first, in the order of their old versions.
 func (m *matcher) pairs(order pairOrder, each func(old, now uint64) error) error {
 	const sequence, ref = 3, 4
-	ordered := sorter{runs: spill{dir: m.byKey.runs.dir}} // tuples of group, sequence number and two references
+	// Each tuple holds 0 for a delete or else 1, a sequence number, and the old and new references.
+	ordered := sorter{runs: spill{dir: m.byKey.runs.dir}}
 	defer ordered.reset()
 	var old tuple // an old version whose new version may come next; zero if there is none
 	deleted := func() error {
@@ -58,7 +60,8 @@ func (m *matcher) pairs(order pairOrder, each func(old, now uint64) error) error
 		if isNew && old[ref] != 0 && [3]uint64(old[:]) == [3]uint64(t[:]) {
 			pair := tuple{1, t[sequence], old[ref], t[ref]}
 			if order == updatesFirst {
-				pair[1] = old[sequence] // lacks newVersion, so it precedes all inserted rows
+				// An old version's sequence number lacks the newVersion bit, so it sorts before all inserted rows.
+				pair[1] = old[sequence]
 			}
 			old = tuple{}
 			return ordered.add(pair)

@@ -10,20 +10,22 @@ import (
 )
 
 // Names reports which tables a series of commits touched. It is a lightweight alternative to [Tracker] that
-// needs no old pages and decodes no table rows. It never omits a changed table, but may include one whose
-// rows only moved or whose index changed. It is not safe for concurrent use.
+// needs no old pages and decodes no table rows. Apart from SQLite's internal tables, it never omits a
+// changed table without returning an error. It may include a table whose rows only moved or whose index
+// changed. It is not safe for concurrent use.
 //
 // Names follows an owner map from each written page up to a b-tree root, and looks that root up in the
 // schema.
 type Names struct {
 	pageSize int
-	owners   []uint32          // owner of each page; may be stale, so each link is verified before use
-	objects  map[object]bool   // the rows of sqlite_schema
-	roots    map[uint32]string // table name by b-tree root page
+	// For each page, the page that points to it. Entries may be stale, so each is verified before use.
+	owners  []uint32
+	objects map[object]bool   // the rows of sqlite_schema
+	roots   map[uint32]string // table name by b-tree root page
 }
 
-// maxNamed is the limit, in pages, on databases that Names supports. Above it, the next-page pointer at the
-// start of an overflow page can be mistaken for a b-tree page header.
+// maxNamed is the page count from which a database is too large for Names. At that size, the next-page
+// pointer at the start of an overflow page can be mistaken for a b-tree page header.
 const maxNamed = 1 << 25
 
 var (
@@ -97,9 +99,10 @@ func (n *Names) readSchema(s *dbState) error {
 	return nil
 }
 
-// Next returns the sorted names of the tables touched by commits that wrote the changed pages and produced
-// the state after. It omits SQLite's internal tables (sqlite_*). If a shadow table was touched, its virtual
-// table is included too. If the error is [ErrUnread], the result may be incomplete.
+// Next returns the sorted names of the tables that a series of commits touched. after is the database state
+// that the commits produced, and changed lists the pages that they wrote. Next omits SQLite's internal
+// tables (sqlite_*). If a shadow table was touched, its virtual table is included too. If the error is
+// [ErrUnread], the result may be incomplete.
 func (n *Names) Next(after Pages, changed []uint32) ([]string, error) {
 	s, err := n.open(after)
 	if err != nil || s.count == 0 {
@@ -141,7 +144,7 @@ func (n *Names) Next(after Pages, changed []uint32) ([]string, error) {
 	}
 	maps.DeleteFunc(touched, func(name string, _ bool) bool { return strings.HasPrefix(Fold(name), "sqlite_") })
 	if len(unknown) > 0 {
-		n.objects = was // so that a retry after Read reports the schema changes again
+		n.objects = was // Restore the old schema rows, so that a retry after Read reports the schema changes again.
 		err = fmt.Errorf("%w: page %d", ErrUnread, unknown[0])
 	}
 	return slices.Sorted(maps.Keys(touched)), err
@@ -176,8 +179,8 @@ func addSchemaChanges(a, b map[object]bool, touched map[string]bool) {
 	}
 }
 
-// addVirtualTable adds o to touched if o is a virtual table and a touched table's name has the prefix of
-// its shadow tables.
+// addVirtualTable adds o to touched if o is a virtual table and one of its shadow tables may have been
+// touched. Any table whose name starts with o's name and "_" counts.
 func (o object) addVirtualTable(touched map[string]bool) {
 	if !o.virtual() || touched[o.table] {
 		return
@@ -190,7 +193,7 @@ func (o object) addVirtualTable(touched map[string]bool) {
 	}
 }
 
-// recordChildren makes the written page no the owner of every page that it points to.
+// recordChildren records the given written page as the owner of every page that it points to.
 func (n *Names) recordChildren(s *dbState, no uint32) error {
 	set := func(no, owner uint32) {
 		if no != 0 && no <= s.count {
@@ -206,7 +209,7 @@ func (n *Names) recordChildren(s *dbState, no uint32) error {
 		set(binary.BigEndian.Uint32(b), no)
 		return nil
 	}
-	_ = s.eachChild(&page, set) // root verifies each link, so corruption can be ignored here
+	_ = s.eachChild(&page, set) // Errors can be ignored, because Names.root verifies each link before using it.
 	return nil
 }
 
@@ -245,7 +248,7 @@ func (n *Names) root(s *dbState, no uint32, known map[uint32]uint32) (uint32, er
 	return root, nil
 }
 
-// refers reports whether page from points to page to.
+// refers reports whether the first page points to the second.
 func (s *dbState) refers(from, to uint32) (refers bool, err error) {
 	b, err := s.page(from)
 	if err != nil {

@@ -164,7 +164,7 @@ func (r *sqlGenerator) statement(inTxn bool) {
 		r.size = size
 	case n < 52:
 		_ = r.w.try(fmt.Sprintf("UPDATE %s %s SET %s=%s%s", r.pick("OR IGNORE", "OR REPLACE", ""), t, free[r.IntN(2)], r.value(), r.where(name, key)))
-	case n < 56: // same length: often only an overflow page is written
+	case n < 56: // Keep the value's length, so that often only an overflow page is written.
 		_ = r.w.try(fmt.Sprintf("UPDATE %s SET w=CASE typeof(w) WHEN 'blob' THEN CAST(substr(w,1,length(w)-1)||x'%02x' AS BLOB) WHEN 'integer' THEN w+1 ELSE w END%s", t, r.IntN(256), r.where(name, key)))
 	case n < 60:
 		if key != "rowid" || r.IntN(2) == 0 {
@@ -380,7 +380,7 @@ func runRandomHistory(t *testing.T, seed uint64) *fixture {
 	return w
 }
 
-// checkOwners compares the tracker's owner map with freshly built ones, for all table pages.
+// checkOwners checks that the tracker's owner map matches freshly built maps for all table pages.
 func (w *fixture) checkOwners() error {
 	s, err := openState(w.image, w.size)
 	if err != nil || s.count == 0 {

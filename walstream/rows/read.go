@@ -15,9 +15,9 @@ func (t *Tracker) Tables() []*Table {
 	return all
 }
 
-// Read calls each for every row of table, until each returns false or an error. Rowid tables are read in
-// rowid order, starting after *after if after is not nil. [Tracker.ReadByKey] can resume a WITHOUT ROWID
-// table.
+// Read passes the rows of table to the callback, until the callback returns false or an error. Rowid tables
+// are read in rowid order. If after is not nil, the read starts after that rowid. Use [Tracker.ReadByKey]
+// to resume reading a WITHOUT ROWID table.
 func (t *Tracker) Read(p Pages, table *Table, after *int64,
 	each func(rowid int64, row []Value) (more bool, err error)) error {
 	s, err := openState(p, t.pageSize)

@@ -30,7 +30,8 @@ func TestShadowTableNames(t *testing.T) {
 	}
 }
 
-// TestShadowTableReplacesTable checks that consumers learn of the drop, although a table of that name remains.
+// TestShadowTableReplacesTable checks that an ordinary table is reported as dropped when a virtual table's
+// shadow table takes over its name.
 func TestShadowTableReplacesTable(t *testing.T) {
 	w := newFixture(t, 4096)
 	w.ops("CREATE TABLE s_content(docid INTEGER PRIMARY KEY, a); CREATE VIRTUAL TABLE s USING fts4(a, content=s_content)")
@@ -50,7 +51,8 @@ func TestShadowTableReplacesTable(t *testing.T) {
 	}
 }
 
-// TestKeyMoves checks that a table is reported as recreated exactly if other columns identify its rows.
+// TestKeyMoves checks that a rebuilt table is reported as dropped and created if its rows are now
+// identified differently. If its columns were only reordered, it must be reported as altered.
 func TestKeyMoves(t *testing.T) {
 	const recreated, altered = "table dropped t, table created t, c t []>", "table altered t"
 	for _, tt := range []struct{ before, after, want string }{

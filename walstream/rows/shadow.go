@@ -15,7 +15,7 @@ var shadowSuffixes = map[string]*regexp.Regexp{
 	"rtree_i32": rtreeSuffixes,
 	"geopoly":   rtreeSuffixes,
 	"spellfix1": regexp.MustCompile(`^vocab$`),
-	// sqlite-vec
+	// vec0 is the module of the sqlite-vec extension.
 	"vec0": regexp.MustCompile(`^(info|chunks|rowids|auxiliary|(vector_chunks|metadatachunks|metadatatext)\d\d)$`),
 
 	"fts3tokenize": nil, "fts4aux": nil, "fts5vocab": nil, "dbstat": nil, "csv": nil, "zipfile": nil,
@@ -48,7 +48,8 @@ func (s *schema) isShadowTable(table string) bool {
 	return false
 }
 
-// shadowTable is like IsShadowTable, and also reports whether the result is more than a guess.
+// shadowTable reports whether table may be a shadow table of the given virtual table. certain is false if
+// that is a guess from the name, because the module is unknown.
 func shadowTable(virtual, sql, table string) (shadow, certain bool) {
 	suffix, ok := strings.CutPrefix(Fold(table), Fold(virtual)+"_")
 	if !ok {
@@ -80,7 +81,7 @@ func optionOmits(module string, options map[string]string, suffix string) bool {
 }
 
 // parseVirtualTable returns the module of a CREATE VIRTUAL TABLE statement and its arguments of the form
-// name=value, all folded. The module is empty if the statement cannot be parsed.
+// name=value, all in lower case. The module is empty if the statement cannot be parsed.
 func parseVirtualTable(sql string) (module string, options map[string]string) {
 	all, _ := tokens(sql)
 	for len(all) > 0 && !all[0].is("using") {

@@ -18,8 +18,8 @@ func compareTuples(a, b tuple) int { return slices.Compare(a[:], b[:]) }
 // runLength is how many tuples a sorter holds in memory. It is a variable so that tests can lower it.
 var runLength = 1 << 17
 
-// sorter is an external merge sort. It writes sorted runs of runLength tuples to a spill, and merges all
-// runs in one pass, with a small read buffer for each.
+// sorter is an external merge sort. It writes sorted runs of runLength tuples to a buffer that overflows to
+// disk. It then merges all runs in one pass, with a small read buffer for each.
 type sorter struct {
 	tuples []tuple // the current run, unsorted
 	runs   spill
@@ -47,7 +47,7 @@ func (s *sorter) writeRun() error {
 	return nil
 }
 
-// drain calls each for every tuple in ascending order, and leaves the sorter empty.
+// drain passes every tuple to the callback in ascending order, and leaves the sorter empty.
 func (s *sorter) drain(each func(tuple) error) error {
 	defer s.reset()
 	if len(s.ends) > 0 {

@@ -14,7 +14,7 @@ var spillMemory = 2 << 20
 type spill struct {
 	dir     string   // directory of the file; "" means the system's temporary directory
 	file    *os.File // nil until the buffer overflows
-	linked  bool     // the file still has a name
+	linked  bool     // The file could not be unlinked yet, so reset must remove it.
 	flushed int64    // bytes in the file
 	tail    []byte   // bytes that follow those in the file
 }
@@ -91,7 +91,7 @@ func (s *spill) addRow(rowid int64, row []Value) (ref uint64, err error) {
 // requested in the order in which they were added.
 type rowReader struct {
 	spill  *spill
-	window []byte // the bytes at offset start
+	window []byte // Read-ahead buffer, which begins at the offset in start.
 	start  int64
 }
 
@@ -118,7 +118,7 @@ func (r *rowReader) row(ref uint64) (rowid int64, row []Value, err error) {
 	return int64(binary.BigEndian.Uint64(head[8:])), row, nil
 }
 
-// bytes returns the n bytes at offset at. Later calls do not overwrite them.
+// bytes returns n bytes from the given offset. Later calls do not overwrite them.
 func (r *rowReader) bytes(at, n int64) ([]byte, error) {
 	s := r.spill
 	switch {

@@ -25,7 +25,8 @@ func TestRandomSpilled(t *testing.T) {
 	runRandomHistory(t, *first)
 }
 
-// TestEventOrder fixes the order of events, on which their IDs depend, with and without temporary files.
+// TestEventOrder checks that events have the same fixed order with and without temporary files. Event IDs
+// depend on that order.
 func TestEventOrder(t *testing.T) {
 	check := func(t *testing.T) {
 		w := newFixture(t, 4096)
@@ -91,7 +92,8 @@ func liveHeap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// TestMemoryIsBounded measures the live heap at the first event of a change to 20 MB of keys.
+// TestMemoryIsBounded checks that a change to rows with 20 MB of keys has grown the live heap by at most 8
+// MiB when the first event is emitted.
 func TestMemoryIsBounded(t *testing.T) {
 	for _, options := range []string{"", "WITHOUT ROWID"} {
 		w := newFixture(t, 4096)

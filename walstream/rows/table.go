@@ -15,7 +15,7 @@ type Table struct {
 	Columns      []Column // excludes virtual generated columns, which are not stored
 	Alias        int      // index of the column that aliases the rowid, or -1
 	Primary      []int    // declared primary key, as indices of Columns
-	Internal     bool     // shadow table of a virtual table
+	Internal     bool     // Internal is true for a shadow table, in which a virtual table stores its content.
 	record       []int    // column index for each field of a stored record
 	keys         int      // number of leading key fields in a WITHOUT ROWID record
 
@@ -29,8 +29,8 @@ type Column struct {
 	Default        Value // value for rows written before the column was added
 	defaultUnknown bool  // parseTable could not evaluate the default expression
 	affinity       byte
-	virtual        bool   // used only within parseTable
-	collation      string // used only within parseTable
+	virtual        bool   // A virtual generated column; used only within parseTable.
+	collation      string // Declared collation; used only within parseTable.
 }
 
 const (

@@ -118,8 +118,8 @@ func split(all []token) (parts [][]token) {
 	return append(parts, all[from:])
 }
 
-// inner returns the tokens inside the parenthesized group at the start of all, and the tokens after it. ok
-// is false if all does not start with a balanced group.
+// inner splits a token list that starts with a parenthesized group. It returns the tokens inside the
+// parentheses and the tokens after them. ok is false if the list does not start with a balanced group.
 func inner(all []token) (in, rest []token, ok bool) {
 	if len(all) == 0 || all[0].kind != '(' {
 		return nil, all, false
