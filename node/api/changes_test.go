@@ -69,7 +69,8 @@ func TestChangesFailure(t *testing.T) {
 	}
 }
 
-// Row changes require the cluster token, even if reading status needs no token.
+// Admin and read tokens do not grant access to row changes, but the cluster token does. This holds even if
+// reading status needs no token.
 func TestChangesTakeTheClustersToken(t *testing.T) {
 	for _, tokens := range []Tokens{{}, {Admin: []string{adminToken}, Read: []string{readToken}}} {
 		s := guardedServer(t, &fakeBackend{}, tokens)

@@ -120,7 +120,7 @@ func TestSlowRequestsAreCutOff(t *testing.T) {
 		go func() {
 			_, err := io.Copy(io.Discard, conn)
 			if e := net.Error(nil); !errors.As(err, &e) || !e.Timeout() {
-				err = nil // the server closed or reset the connection
+				err = nil // not a timeout, so the server closed or reset the connection
 			}
 			end()
 			_ = conn.Close()

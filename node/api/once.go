@@ -94,8 +94,9 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	steps, ended := make(chan OnceStep), make(chan error, 1)
 	go func() { // the loop below waits for this goroutine
 		ended <- runner.Once(ctx, req, func(step OnceStep) error {
-			// From here on the stream only shows that the command is running. Ending it would abort a migration
-			// halfway, so it outlives its token. Reporting the result needs a valid token again.
+			// After OnceRun, exempt the stream from token revocation, because ending it would abort a migration
+			// halfway. The stream only signals that the command is still running, and reporting the result requires a
+			// valid token again.
 			if step.Step == OnceRun && !exempt(ctx) {
 				return ErrRevoked
 			}
@@ -163,9 +164,12 @@ func (s *Server) endOnce(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// Once asks the node to coordinate running a command once in the cluster. It calls each for every step,
-// until the final step arrives, ctx is done, or each returns an error. If the node disconnects first, Once
-// returns io.EOF or the connection's error.
+// Once asks the node to coordinate a command that must run only once in the cluster, and passes every step
+// of the response to the callback. It returns nil after the final step, even if that step is OnceFailed.
+//
+// Once returns an error if the request or the callback fails, ctx is done, a step cannot be decoded, or the
+// node disconnects (io.EOF or the connection's error). It also cancels the request and returns an error if
+// the node sends nothing for 30 seconds (onceIdleTimeout).
 func (c *Client) Once(ctx context.Context, req Once, each func(OnceStep) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -16,8 +16,9 @@ type authorization struct {
 	revoke func()      // must not block
 }
 
-// watch calls revoke once, as soon as valid returns false, possibly before watch returns. release ends the watch
-// and reports whether it did so in time: after true, revoke is never called.
+// watch registers a request for rechecks when the tokens change. If the valid function returns false, the
+// revoke function is called once, possibly before watch returns. The returned function unregisters the
+// request. If it returns true, revoke has not been called and never will be.
 func (a *Access) watch(valid func() bool, revoke func()) (release func() bool) {
 	auth := &authorization{valid: valid, revoke: revoke}
 	a.active.Store(auth, struct{}{})
@@ -44,11 +45,11 @@ func (a *Access) remove(auth *authorization) bool {
 	return found
 }
 
-// releaseKey is the context key of the function that ends the watch of a request.
+// releaseKey is the context key for the function that stops a request's token from being rechecked.
 type releaseKey struct{}
 
-// whileValid returns a context that is cancelled with [ErrRevoked] as soon as valid returns false. The caller
-// calls done when the request has ended.
+// whileValid returns a context that is cancelled with [ErrRevoked] if the tokens change and the valid
+// function then returns false. The caller must call the returned function when the request ends.
 func (a *Access) whileValid(ctx context.Context, valid func() bool) (_ context.Context, done func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	release := a.watch(valid, func() { cancel(ErrRevoked) })
@@ -58,8 +59,8 @@ func (a *Access) whileValid(ctx context.Context, valid func() bool) (_ context.C
 	}
 }
 
-// exempt lets a request admitted by requireAuth outlive its token. It returns false if the token is already
-// revoked.
+// exempt lets a request that requireAuth has admitted continue even if its token is revoked later. It
+// returns false if the token is already revoked.
 func exempt(ctx context.Context) bool {
 	release, watched := ctx.Value(releaseKey{}).(func() bool)
 	return !watched || release()

@@ -84,7 +84,7 @@ func (n *rotatingNode) next(from chan string) string {
 	}
 }
 
-// Changes sends changes without a pause and ignores ctx, like a feed whose reader is far behind.
+// Changes sends changes continuously and ignores ctx, like a real source whose client is far behind.
 func (n *rotatingNode) Changes(_ context.Context, _, since string, _ []string, send func(Change) error) (err error) {
 	var id int
 	_, _ = fmt.Sscan(since, &id)
@@ -100,7 +100,9 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
-// Do treats a baton as the instruction: "slow" blocks, and any other is continued as baton+"+".
+// Do is a fake SQL backend. A cursor request gets endless rows. The baton "slow" blocks, and the baton
+// "rotate" rotates the token. Otherwise a non-empty pipeline is recorded in n.closed, and an empty one
+// leaves a transaction open with "+" appended to its baton.
 func (n *rotatingNode) Do(ctx context.Context, q SQLRequest) (SQLAnswer, error) {
 	p, err := q.Form.Read(q.Pipeline)
 	switch {
@@ -210,7 +212,8 @@ func TestRevocationSparesOtherTokens(t *testing.T) {
 	}
 }
 
-// Only the newest baton of a transaction is rolled back, and only if its own token is revoked.
+// After two requests in one transaction, the server tracks only the newest baton. Rotating the token closes
+// that baton's stream, which rolls back the transaction.
 func TestRevokedTokenRollsBackTransaction(t *testing.T) {
 	n := newRotatingNode(t, 0)
 	c := &Client{Address: n.address, Token: testToken}

@@ -19,7 +19,8 @@ type Rotate struct {
 	Cancel bool // cancel the rotation in progress instead; possible until a node uses the new token
 }
 
-// Rotated is the response to a rotation. Every node now accepts only the token with this key ID.
+// Rotated is the response to a token rotation. Every node, except those in Left, now accepts only the token
+// identified by KeyID.
 type Rotated struct {
 	KeyID string `json:"key_id"`
 	// Left names the members that the rotation skipped.
@@ -41,11 +42,11 @@ type Rotation struct {
 	To    string `json:"to"`    // key ID of the new token
 	Since string `json:"since"` // RFC 3339
 	By    string `json:"by"`    // name of the node that received the request
-	// Waiting names the members that have not completed the phase. Archive is true while the archive's proof of
-	// ownership has not been renewed for the new token.
+	// Waiting names the members that have not completed the phase. Archive is true while the rotation waits for
+	// the archive's owner record to be updated for the new token.
 	Waiting      []string `json:"waiting"`
 	Archive      bool     `json:"archive,omitempty"`
-	ArchiveError string   `json:"archive_error,omitempty"` // why that renewal fails; set on the primary only
+	ArchiveError string   `json:"archive_error,omitempty"` // why that update fails; set on the primary only
 }
 
 // rotateBody is the optional body of a rotation request. It keeps the new token out of the URL.

@@ -68,10 +68,13 @@ const (
 type Server struct {
 	cfg         Config
 	readTimeout time.Duration // time limit for reading a request
-	waiting     atomic.Int64  // number of wait slots in use
+	waiting     atomic.Int64  // number of long-running requests, at most MaxWaits
 
-	statementGrace, transactionGrace time.Duration // the constants of the same names; tests override them
-	transactions                     sync.Map      // by baton, the func() that ends the watch of an open transaction
+	// Copies of the constants with the same names, so that tests can override them.
+	statementGrace, transactionGrace time.Duration
+	// transactions maps the baton (Hrana's stream handle) of each open SQL transaction to a func() that stops
+	// checking its token.
+	transactions sync.Map
 }
 
 // New returns a server. It acquires no resources until [Server.Run] is called.
@@ -145,7 +148,7 @@ func (s *Server) routes() []route {
 		{path: "/v1/history", methods: read, auth: needRead, handler: s.history},
 		{path: "/v1/overview", methods: read, auth: needRead, handler: s.overview},
 		{path: "/v1/databases/{name}/wait", methods: read, auth: needRead, handler: s.wait},
-		// a POST, but a read token is enough
+		// Sync is a POST but does not change the cluster, so a read token is enough.
 		{path: "/v1/databases/{name}/sync", methods: change, auth: needRead, handler: s.sync},
 		{path: "/v1/databases/{name}/verify", methods: change, auth: needAdmin, handler: s.verify},
 		{path: "/v1/databases/{name}/rollback", methods: change, auth: needAdmin, handler: s.rollback},

@@ -351,8 +351,8 @@ func startServer(t *testing.T, s *Server) (*Client, func() error) {
 	return &Client{Address: ln.Addr().String(), Token: testToken}, stop
 }
 
-// A stopping server cancels requests that wait for a commit, but completes the leave request that made it
-// stop.
+// A stopping server cancels a request that waits for a commit, but lets a leave request in progress
+// complete.
 func TestStopping(t *testing.T) {
 	waiting, stopping := make(chan struct{}), make(chan struct{})
 	b := &fakeBackend{

@@ -41,9 +41,11 @@ type SQLAnswer struct {
 	Rows io.ReadCloser      // replaces Body for a cursor whose rows are streamed; the caller must close it
 	At   walstream.Position // position that the client has seen after this response
 
-	Continued string        // the baton that the request has used up, if any
-	Open      string        // the baton of the transaction that the request has left open, if any
-	OpenFor   time.Duration // how long that transaction can stay open at most without another request
+	// Continued is the baton (Hrana's single-use stream handle) that the request consumed, if any.
+	Continued string
+	// Open is the baton with which the client can continue a transaction that is still open, if any.
+	Open    string
+	OpenFor time.Duration // maximum idle time of the open transaction
 }
 
 // SQLError means that a pipeline was rejected before it started. Code is a machine-readable reason.
@@ -125,7 +127,7 @@ func (s *Server) serveSQL(w http.ResponseWriter, r *http.Request, form hrana.For
 }
 
 // streamRows copies rows to the client as they arrive, at the rate at which the client reads. It aborts the
-// response if the client stalls for sqlTimeout.
+// response if reading or writing fails, or if the client stalls for sqlTimeout.
 func streamRows(w http.ResponseWriter, rows io.ReadCloser) {
 	defer rows.Close()
 	out, part := http.NewResponseController(w), make([]byte, 32<<10)
@@ -142,7 +144,8 @@ func streamRows(w http.ResponseWriter, rows io.ReadCloser) {
 	}
 }
 
-// readSQL authorizes and reads a request. valid reports whether its token still authorizes it.
+// readSQL authorizes and reads an SQL request. The returned function reports whether the request's token
+// still authorizes it.
 func (s *Server) readSQL(w http.ResponseWriter, r *http.Request,
 	form hrana.Form) (q SQLRequest, valid func() bool, err error) {
 	q.Form = form

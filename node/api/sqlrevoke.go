@@ -9,8 +9,9 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// SQL outlives its token by a grace period, so that a rotation fails no commit of a client that has the new token.
-// The periods equal the default limits of a write transaction.
+// When a token is revoked, SQL that is in progress gets a grace period, so that a rotation does not fail
+// the commit of a client that already has the new token. The periods equal the default time limits of a
+// write transaction.
 const (
 	// statementGrace is how long a running pipeline may continue before it is interrupted.
 	statementGrace = 10 * time.Second
@@ -44,10 +45,12 @@ func (s *Server) doSQL(ctx context.Context, q SQLRequest, valid func() bool) (_ 
 	}, err
 }
 
-// watchTransaction rolls back the transaction that a pipeline has left open if the pipeline's token is revoked.
+// watchTransaction arranges for the transaction that a pipeline left open to be rolled back if the
+// pipeline's token is revoked.
 //
-// Every request replaces the baton of its transaction. If the client has continued with a valid token, through
-// this node or another, the baton recorded here is therefore stale and the rollback has no effect.
+// A transaction is identified by a baton, which every request replaces. If the client has continued with a
+// valid token, through this node or another, the baton recorded here is stale and the rollback has no
+// effect.
 func (s *Server) watchTransaction(q SQLRequest, resp SQLAnswer, valid func() bool) {
 	baton := resp.Open
 	q = SQLRequest{Database: q.Database, Write: q.Write} // the worker accepts a baton only with the same values
@@ -64,14 +67,14 @@ func (s *Server) watchTransaction(q SQLRequest, resp SQLAnswer, valid func() boo
 	})
 }
 
-// forgetTransaction ends the watch of a baton that a later request has replaced.
+// forgetTransaction cancels the rollback that watchTransaction arranged for a baton, if there is one.
 func (s *Server) forgetTransaction(baton string) {
 	if stop, found := s.transactions.LoadAndDelete(baton); found {
 		stop.(func())()
 	}
 }
 
-// rollBack closes the stream of a baton, which rolls back its transaction.
+// rollBack closes the Hrana stream that baton identifies, which rolls back the stream's transaction.
 func (s *Server) rollBack(q SQLRequest, baton string) {
 	s.forgetTransaction(baton)
 	ctx, cancel := context.WithTimeout(context.Background(), rollbackTimeout)

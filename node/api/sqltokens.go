@@ -136,8 +136,8 @@ func (s *Server) routeChanges(next http.Handler) http.Handler {
 }
 
 // authorizeSQL checks the request's token and sets q.Database and q.Write. The cluster token has full
-// access. If the URL names no database, the token must grant access to exactly one, which is then used.
-// valid repeats the check against the tokens that are current when it is called.
+// access. If the URL names no database, the token must grant access to exactly one, which is then used. The
+// returned function repeats the check against the tokens that are current when it is called.
 func (s *Server) authorizeSQL(r *http.Request, q *SQLRequest) (valid func() bool, err error) {
 	refuse := func(status int, code, text string) (func() bool, error) { return nil, &SQLError{status, code, text} }
 	sum, given := bearer(r)

@@ -52,7 +52,7 @@ type Status struct {
 	Archive   Archive    `json:"archive"`
 	Guard     Guard      `json:"guard"`
 	Disks     []Disk     `json:"disks"` // file systems that the node writes to, without duplicates
-	// Timing is the timing level and the reason for it; left out by older versions.
+	// Timing is the cluster's lease timing level and the reason for it. Older versions omit it.
 	Timing *Timing `json:"timing,omitempty"`
 	// NATS is the status of the external NATS server. It is omitted if the embedded server is used.
 	NATS *NATS `json:"nats,omitempty"`
@@ -61,8 +61,8 @@ type Status struct {
 	// Awaits names the previous primary if this node could become primary but is waiting for that node, which
 	// may hold the only copy of the newest commits. It is omitted otherwise.
 	Awaits string `json:"awaits,omitempty"`
-	// MissedRecovery means that the cluster was recovered without this node, which waits for the recovered host.
-	// Voters.Note then has the operator's next step.
+	// MissedRecovery means that "lsnode recover" rebuilt the cluster without this node, and that this node is
+	// waiting to reach the recovered host. Voters.Note then tells the operator what to do.
 	MissedRecovery bool `json:"missed_recovery,omitempty"`
 	// Token is the status of the cluster token. It does not reveal the token.
 	Token Token `json:"token"`
@@ -96,8 +96,8 @@ type Database struct {
 	Bookmark string `json:"bookmark"` // its position as opaque text
 	State    State  `json:"state"`
 	Error    string `json:"error"` // why it is not served; empty: no error
-	// Warning reports that a single voter's file went back or was replaced, so that commits may have been dropped. It
-	// stays until a rollback or a restart.
+	// Warning reports that a sole voter's database file was replaced or reverted to an older state, so commits
+	// may have been lost. It remains set until a rollback or a restart.
 	Warning string `json:"warning,omitempty"`
 	// LagMS is the replication lag: the milliseconds since this node last knew that it was at the primary's
 	// position. It does not depend on synchronized clocks, and is 0 on the primary.
@@ -215,8 +215,8 @@ type Archive struct {
 	State     ArchiveState      `json:"state"`
 	Encrypted bool              `json:"encrypted,omitempty"`
 	Databases []ArchiveDatabase `json:"databases"`
-	// Reason says why State is unknown, or why the destination fails as a whole. With several destinations, each
-	// of Places has its own.
+	// Reason explains why State is unknown, or why the whole destination is failing. If there are several
+	// destinations, each entry of Places has its own Reason.
 	Reason string `json:"reason,omitempty"`
 	// Places lists the destinations if the archive has more than one. In that case URL is the first
 	// destination's, State is the worst state among them, and each database's progress is that of the
@@ -235,8 +235,8 @@ const (
 	VotePossible    VoteState = "possible"    // could vote, but is not configured to
 	VoteWaiting     VoteState = "waiting"     // configured, but not voting yet; Error says why
 	VoteUnneeded    VoteState = "unneeded"    // configured, but enough hosts vote without it
-	VoteReady       VoteState = "ready"       // a voter, but gets no requests while both hosts are up
-	VoteNeeded      VoteState = "needed"      // the lease and syncs depend on the archive and one host
+	VoteReady       VoteState = "ready"       // a voter; unused while both hosts are up
+	VoteNeeded      VoteState = "needed"      // the quorum consists of the archive and one host
 	VoteUnreachable VoteState = "unreachable" // a voter, but unreachable
 )
 
@@ -253,7 +253,7 @@ type ArchivePlace struct {
 	URL       string            `json:"url"`
 	State     ArchiveState      `json:"state"`
 	Databases []ArchiveDatabase `json:"databases"`
-	Reason    string            `json:"reason,omitempty"` // see [Archive]
+	Reason    string            `json:"reason,omitempty"` // why State is unknown, or why the whole destination is failing
 }
 
 // ArchiveDatabase is the archiving progress of one database.
@@ -267,10 +267,10 @@ type ArchiveDatabase struct {
 	Backlog        uint64  `json:"backlog"`
 	BacklogBytes   int64   `json:"backlog_bytes"`
 	BacklogSeconds float64 `json:"backlog_seconds"`
-	// ProvenTXID is the TXID up to which the archive was restorable at the last check of the objects in its
-	// store, and ProvenAt the time of that check (RFC 3339). TestedTXID and TestedAt are the same for the last
-	// test restore, which reads and verifies all data. They are empty if there was no such check or this node
-	// does not know of one.
+	// ProvenAt is when the archive's objects were last checked (RFC 3339), and ProvenTXID is the TXID up to
+	// which that check found the database restorable. TestedAt and TestedTXID are the same for the last test
+	// restore, which reads and verifies all data. The fields are empty if this node knows of no such check or
+	// test.
 	ProvenTXID string `json:"proven_txid,omitempty"`
 	ProvenAt   string `json:"proven_at,omitempty"`
 	TestedTXID string `json:"tested_txid,omitempty"`

@@ -64,8 +64,8 @@ func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
 		Message: "the database was closed to writers since, and what was committed before may be lost"}
 }
 
-// maxSyncAttempts limits how often Sync repeats its request when it cannot tell whether the node became
-// writable before or after the call began. A delayed response leaves that order ambiguous.
+// maxSyncAttempts limits the requests that one call to Sync makes. Sync repeats its request if a delayed
+// response leaves it unclear whether the node became writable before or after the call began.
 const maxSyncAttempts = 10
 
 // sync performs one sync for all callers in a batch. If the existing connection turns out to be broken, it
@@ -93,7 +93,8 @@ func (s *Syncer) connect() (Synced, error) {
 		return Synced{}, err
 	}
 	conn, ok := resp.Body.(io.ReadWriteCloser)
-	// an error, or an older node that ignored the upgrade and synced directly
+	// No upgrade: the response is an error, or the sync result from an older node that ignored the Upgrade
+	// header.
 	if resp.StatusCode != http.StatusSwitchingProtocols || !ok {
 		var synced Synced
 		err := s.client.readResponse(resp, &synced)

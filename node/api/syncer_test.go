@@ -105,7 +105,8 @@ func TestSyncerConnectsAnew(t *testing.T) {
 // Sync does not confirm earlier commits if the node lost and regained the primary role during the call.
 func TestSyncerAfterLapse(t *testing.T) {
 	b := &fakeBackend{change: func(context.Context, string) error {
-		time.Sleep(2 * time.Millisecond) // make the sync take longer than the reported OpenMS
+		// The sync must take longer than OpenMS, so that the node appears to have become writable during the call.
+		time.Sleep(2 * time.Millisecond)
 		return nil
 	}}
 	c, _, _ := startCountingServer(t, New(Config{Backend: b}).Handler())

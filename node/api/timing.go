@@ -2,15 +2,17 @@ package api
 
 import "time"
 
-// Timing is the timing level in force on the responding node.
+// Timing describes the timing level that the responding node uses. The level determines the lease duration
+// and election timeouts.
 type Timing struct {
 	Level   string  `json:"level"`    // "lan", "medium" or "wan"
 	LeaseMS float64 `json:"lease_ms"` // the length of the lease at that level
 	// Fixed is true if a --timing setting determines the level, and false if the level adapts.
 	Fixed bool `json:"fixed"`
-	// Since is when the cluster changed to the level. It is left out if no recorded change led to it.
+	// Since is when the cluster changed to this level. It is omitted if no such change is recorded.
 	Since time.Time `json:"since,omitzero"`
-	// Reason explains the level to people. It is left out for the default level of a cluster that never changed it.
+	// Reason is a human-readable explanation of the level. It is omitted if the cluster has always used the
+	// default level.
 	Reason string `json:"reason,omitempty"`
 }
 

@@ -64,8 +64,8 @@ func (s *Status) SetMissedRecovery() {
 		"either start from the archive or run lsnode recover on one, which discards the commits since the recovery"
 }
 
-// deadNote returns the text of Voters.Note. spare is how many more voters can fail; it is negative if the
-// quorum is lost.
+// deadNote returns the advice about dead voters for Voters.Note. spare is how many more voters can fail; it
+// is negative if the quorum is lost.
 func deadNote(dead []string, spare int) string {
 	who, they, removes := dead[0]+" votes and is not alive", "it", "lsnode remove "+dead[0]+" takes it out"
 	if len(dead) > 1 {

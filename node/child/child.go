@@ -44,7 +44,7 @@ func (e *Ended) Error() string {
 // zero value means that the application does not run.
 type Life struct {
 	Runs  bool
-	Epoch uint64 // the term in which this run can write from its start; 0 if none
+	Epoch uint64 // epoch in which the node was a writable primary when this run started; 0 if it was not
 }
 
 // Child supervises an application. Want and Halt may be called concurrently with Run, which must be called
@@ -53,8 +53,8 @@ type Child struct {
 	config Config
 
 	mu      sync.Mutex
-	wanted  Life            // guarded by mu
-	current Life            // the life that is running; guarded by mu
+	wanted  Life            // the run requested by Want; guarded by mu
+	current Life            // the run in progress; guarded by mu
 	up      bool            // some process of the application is running; guarded by mu
 	change  notify.Notifier // notified when wanted, current or up changes
 }
@@ -69,10 +69,10 @@ func New(config Config) *Child {
 	return &Child{config: config}
 }
 
-// Want sets the life that the application should have. It does not block.
+// Want requests that the application be started, restarted or stopped to match life. It does not block.
 func (c *Child) Want(life Life) { c.set(func() { c.wanted = life }) }
 
-// Lives returns the application's current life, or the zero Life if the application is not running or is
+// Lives returns the application's current run, or the zero Life if the application is not running or is
 // about to be stopped.
 func (c *Child) Lives() Life {
 	c.mu.Lock()
@@ -113,8 +113,9 @@ func (c *Child) get() (wanted Life, up bool, change <-chan struct{}) {
 	return c.wanted, c.up, c.change.Next()
 }
 
-// Run starts and stops the application as requested by Want. It intercepts SIGHUP, SIGUSR1 and SIGUSR2 and
-// forwards them to the application. If the application exits on its own, Run returns an [*Ended].
+// Run starts and stops the application as requested by Want. It forwards SIGHUP, SIGUSR1 and SIGUSR2 to the
+// application. It returns an error if the application cannot be started, and an [*Ended] if the application
+// exits on its own.
 //
 // When ctx is done, Run stops the application with SIGTERM, or with SIGINT if this process received SIGINT.
 // It then returns nil, or an [*Ended] if the application exited with a failure status.
@@ -150,8 +151,8 @@ func (c *Child) Run(ctx context.Context) error {
 	}
 }
 
-// runLife runs the application once. asked reports whether it was asked to stop, as opposed to exiting on
-// its own.
+// runLife runs the application once and returns its exit status. The boolean result is true if the
+// application was told to stop, and false if it exited on its own.
 func (c *Child) runLife(ctx context.Context, life Life, signals <-chan os.Signal) (end *Ended, asked bool, err error) {
 	p, err := start(c.config.Command, c.config.Logger)
 	if err != nil {
@@ -180,7 +181,8 @@ func (c *Child) runLife(ctx context.Context, life Life, signals <-chan os.Signal
 			c.config.Logger.Warn("application has ended by itself: this node ends as well", "status", p.status)
 			return &Ended{Status: p.status}, false, nil
 		case s := <-signals:
-			if s == syscall.SIGINT { // SIGINT also stops this process; use it to stop the application then
+			// SIGINT shuts down the node. When that happens, stop the application with SIGINT instead of SIGTERM.
+			if s == syscall.SIGINT {
 				stop = syscall.SIGINT
 				continue
 			}
@@ -220,9 +222,10 @@ type process struct {
 // ID.
 const gateScript = `read -r _ <&3 && exec 3<&- && exec /bin/sh -c "$1"`
 
-// start starts the first process, which blocks until release is called. A goroutine locked to its thread
-// starts the process and waits for it: Pdeathsig fires when the starting thread exits, and the lock keeps
-// that thread alive as long as this process.
+// start starts the first process of the group, which blocks until release is called.
+//
+// Pdeathsig kills the child when the OS thread that started it exits. A goroutine locked to its thread
+// therefore starts the child and waits for it, which keeps the thread alive until the child exits.
 func start(command string, log *slog.Logger) (*process, error) {
 	hold, gate, err := os.Pipe()
 	if err != nil {
@@ -316,8 +319,9 @@ func groupHasLiveProcess(group int) bool {
 // killTimeout limits the wait for the group to disappear after SIGKILL.
 const killTimeout = time.Second
 
-// awaitExit waits for the whole group to exit. It sends SIGTERM to the remaining processes once the first
-// has exited, and SIGKILL after grace.
+// awaitExit waits for the whole process group to exit. It sends SIGTERM to the remaining processes once the
+// first has exited, and SIGKILL after the grace period. From killTimeout after SIGKILL, it waits only for
+// the first process.
 func (p *process) awaitExit(grace time.Duration) {
 	kill := time.NewTimer(grace)
 	defer kill.Stop()

@@ -100,8 +100,8 @@ func TestRunsWhileWanted(t *testing.T) {
 	}
 }
 
-// Requesting another life restarts the application, even right after a request to stop. Lives returns the
-// zero value in between.
+// Requesting a different Life restarts the application, even right after a request to stop. The first run
+// ends before the second starts, and Lives returns the zero value in between.
 func TestRestartsForAnotherLife(t *testing.T) {
 	b := newFixture(t, 0, "trap 'sleep 0.2; echo down >> $notes; exit 0' TERM; "+loop)
 	first, second := Life{Runs: true}, Life{Runs: true, Epoch: 7}

@@ -90,7 +90,7 @@ func (c Config) Check() error {
 }
 
 // CheckBootstrap returns an error if bootstrapping would create a cluster with no databases and no watched
-// directory. restored indicates that the archive provides databases.
+// directory. Set restored if the archive provides databases.
 func (c Config) CheckBootstrap(restored bool) error {
 	if len(c.Databases) > 0 || c.DBDir != "" || restored {
 		return nil

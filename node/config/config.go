@@ -62,8 +62,8 @@ type Config struct {
 	HTTPClientCA string   // CA file for client certificates; by default clients need none
 	Archive      string   // URL of the archive; default none
 	ArchiveAlso  []string // URLs of additional archive destinations, each written independently; default none
-	// ArchiveVotes enables or disables Archive as the third voter beside two hosts. Setting it on one node is
-	// enough. If it is nil, the cluster keeps its current setting.
+	// ArchiveVotes sets whether the archive acts as the third voter of a two-host cluster. Setting it on one
+	// node is enough. If it is nil, the cluster keeps its current setting.
 	ArchiveVotes  *bool
 	ArchivePolicy policy.Policy // zero fields take their defaults
 	// Adopt lets a new cluster take over another cluster's archive, including its databases. Default false.
@@ -129,8 +129,9 @@ type Config struct {
 	// encrypted.
 	ArchiveRecipients, ArchiveIdentities []string
 	// HTTPAdminTokenFile and HTTPReadTokenFile contain tokens, one per line, that the HTTP API accepts in
-	// addition to the cluster token. They grant full and read-only access, respectively. If HTTPReadTokenFile
-	// is set, reading requires a token; by default it does not.
+	// addition to the cluster token. Admin tokens may read status and change the cluster; read tokens may only
+	// read status. Neither grants access to database contents. Reading status requires a token only if
+	// HTTPReadTokenFile is set.
 	HTTPAdminTokenFile, HTTPReadTokenFile string
 	// HTTPSQLTokenFile contains tokens that grant SQL access to databases. Each line is "TOKEN DATABASE:read"
 	// or "TOKEN DATABASE:write", where * in DATABASE matches any text. "TOKEN DATABASE:changes" grants the
@@ -273,7 +274,7 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// oneOf returns an error if value is not among words, which must have at least two elements.
+// oneOf returns an error if value is not in the words list, which must have at least two elements.
 func oneOf(what, value string, words ...string) error {
 	if last := len(words) - 1; !slices.Contains(words, value) {
 		return fmt.Errorf("%s %q: want %s or %s", what, value, strings.Join(words[:last], ", "), words[last])
@@ -353,9 +354,9 @@ func (c Config) validateDatabases() (errs []error) {
 // CopyPath returns the default path of the replica of a database, used if none is configured.
 func (c Config) CopyPath(name string) string { return c.CopyPlace(name, "") }
 
-// CopyPlace is like [Config.CopyPath] but keeps the extension of file, the file name under which the
-// database was registered. If file is empty or is not a name that [FileName] could return for the database,
-// the extension is ".db".
+// CopyPlace returns the default path of a database's replica. The path keeps the extension of file, the
+// file name under which the database was registered. The extension is ".db" if file is empty or is not a
+// name that [FileName] could return for the database.
 func (c Config) CopyPlace(name, file string) string {
 	extension, fits := strings.CutPrefix(file, name)
 	if !fits || FileName(name, file) != file {

@@ -111,8 +111,8 @@ func checkArchiveFiles(url string) error {
 	return nil
 }
 
-// checkDirCreatable returns an error if no user could create or write to dir. It creates nothing. It
-// ignores permission errors, because the node may run as a different user.
+// checkDirCreatable returns an error if dir cannot be created or written to. It creates nothing. It ignores
+// permission errors, because the node may run as a different user.
 func checkDirCreatable(dir string) error {
 	for at := dir; ; at = filepath.Dir(at) {
 		st, err := os.Stat(at)
@@ -170,7 +170,7 @@ func realPath(path string, left int) string {
 
 // checkDistinct rejects two databases that are the same file, either through links or because the watched
 // directory also contains the file under another name. [Config.Validate] handles identical paths. If the
-// data directory already has state for both databases, they are tolerated and described in doubled.
+// data directory already has state for both databases, checkDistinct returns a warning instead of an error.
 func (c Config) checkDistinct() (doubled []string, err error) {
 	var errs []error
 	refuse := func(one, other, why string) {
@@ -198,9 +198,10 @@ func (c Config) checkDistinct() (doubled []string, err error) {
 }
 
 // CheckFolders returns an error for each new database whose parent directory does not exist, since its path
-// is probably wrong and no application could create it. It skips joining nodes and known databases, because
-// the directories of replicas are created automatically. [Config.Check] does not call it, so that a
-// configuration can be checked before the directories exist.
+// is probably wrong. It skips nodes that have peers and databases that already have state, because the
+// directories of replicas are created automatically. It also skips directories that it lacks permission to
+// inspect. [Config.Check] does not call it, so that a configuration can be checked before the directories
+// exist.
 func (c Config) CheckFolders() error {
 	var errs []error
 	for _, db := range c.Databases {

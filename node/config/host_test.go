@@ -43,7 +43,8 @@ func TestOneFileTwice(t *testing.T) {
 	}
 }
 
-// A file that an earlier version already replicated as two databases is still accepted.
+// A file that is configured as two databases is accepted, with a warning, only if the data directory
+// already has state for both.
 func TestOneFileTwiceAsBefore(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{DataDir: dir, DBDir: dir, Databases: []Database{{"main", filepath.Join(dir, "app.db")}}}

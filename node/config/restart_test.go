@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// Each Config field is either listed in changeable or reported by NeedRestart under its flag name.
+// NeedRestart reports a changed string, boolean, number or slice field under its flag name, unless the
+// field is listed in changeable.
 func TestFixed(t *testing.T) {
 	var have Config
 	for i := range reflect.TypeFor[Config]().NumField() {

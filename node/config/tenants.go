@@ -16,12 +16,13 @@ const (
 	// FolderMark separates directories in a database name. A name cannot contain "/" because it appears in
 	// URLs, archive paths and file names.
 	FolderMark = "--"
-	// MaxNesting limits how deep subdirectories are scanned. A database name has no room for more levels.
+	// MaxNesting limits how deep subdirectories are scanned for databases.
 	MaxNesting = 8
 )
 
-// UnfitPart returns why a directory or file name cannot be part of a nested database name, or "" if it can.
-// A part is unfit if the path could not be reconstructed from the database name.
+// UnfitPart returns why a directory or file name cannot be part of a nested database's name, or "" if it
+// can. A part must not contain FolderMark or start or end with "-", because the path could then not be
+// reconstructed from the database name.
 func UnfitPart(name string) string {
 	if strings.Contains(name, FolderMark) || strings.HasPrefix(name, "-") || strings.HasSuffix(name, "-") {
 		return fmt.Sprintf("%q has %q in it, or - at an end, which separates folders in databases' names: rename it", name,

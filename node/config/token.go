@@ -18,9 +18,9 @@ import (
 // NewToken returns the text of a new cluster token.
 func NewToken() string { return secure.NewToken().Reveal() }
 
-// EnsureToken writes a new cluster token to a file that only its owner can read, durably. made
-// reports whether it created the file. An existing file is never modified; it is an error if that file does
-// not contain a valid token.
+// EnsureToken writes a new cluster token to a file that only its owner can read, syncs the file, and
+// returns true. If the file already exists, EnsureToken leaves it unchanged and returns false, with an
+// error if it does not contain a valid token.
 func EnsureToken(path string) (made bool, err error) {
 	return ensureTokenFile(path, NewToken(), func() error {
 		_, err := secure.LoadToken(path)
@@ -44,8 +44,9 @@ func EnsureHTTPToken(path string) (made bool, err error) {
 	})
 }
 
-// AddSQLToken generates a token, appends it with the access rules in opens to an --http-sql-token-file, and
-// returns it. If the file does not exist, it is created readable only by its owner.
+// AddSQLToken generates a token, appends it with the given access rules (such as "app:read") to an
+// --http-sql-token-file, and returns it. If the file does not exist, it is created readable only by its
+// owner.
 func AddSQLToken(path string, opens []string) (token string, err error) {
 	if err := api.CheckSQLRules(opens); err != nil {
 		return "", err

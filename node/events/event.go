@@ -29,8 +29,9 @@ const (
 	Commit Type = "commit"
 	// Fence means that a local database was fenced or unfenced. Change says which.
 	Fence Type = "fence"
-	// Guard means that the guard fenced on this node's behalf, died, was restarted, or fenced late. Late
-	// fencing is usually discovered only when the node restarts; Time is when it happened.
+	// Guard means that the guard process fenced this node's databases, died, was restarted, or fenced them
+	// late. Late fencing is usually discovered only when the node restarts; Time is then when the fencing
+	// happened.
 	Guard Type = "guard"
 	// Archive means that the archive's state changed, a snapshot was written, or a test restore succeeded or
 	// found damage.

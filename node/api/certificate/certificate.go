@@ -54,9 +54,9 @@ func (s stamp) same(t stamp) bool {
 		(s.file == nil || os.SameFile(s.file, t.file))
 }
 
-// Open loads the files. It calls changed with the digest of the public key on every load, including the
-// first, before the certificate is served. If local is not nil, clients may present it instead of a
-// certificate signed by a client CA.
+// Open loads the files. On every successful load, including the first, the changed callback receives the
+// digest of the public key before the certificate is served. If local is not nil, clients may present that
+// certificate instead of one signed by a client CA.
 func Open(files Files, local *x509.Certificate, changed func(pin string) error,
 	log *slog.Logger) (*Certificate, error) {
 	c := &Certificate{files: files, local: local, changed: changed, log: log}
