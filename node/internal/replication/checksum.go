@@ -27,7 +27,8 @@ func (r *Follower) HandleLookupChecksum(_ context.Context, _ string, body []byte
 	if err := rpc.Decode(body, &request); err != nil {
 		return nil, err
 	}
-	if r.Shared.TXLog.Last(request.Database).IsZero() { // "not found" would make the caller discard an identical file
+	// Return an error, because "not found" would make the caller discard a file that may be identical.
+	if r.Shared.TXLog.Last(request.Database).IsZero() {
 		return nil, fmt.Errorf("look up a checksum of %s: this node has not received the database yet", request.Database)
 	}
 	at, err := r.Shared.TXLog.FindChecksum(request.Database, request.Checksum)

@@ -90,8 +90,8 @@ func (c *Syncer) streamCommitted(ctx context.Context, t *role.Session, d *databa
 }
 
 // WatchCommitted keeps the database's progress up to date with the TXID that is durable on a quorum, until
-// ctx is done. A follower subscribes to the primary. A primary with live followers runs the extra quorum
-// rounds only while hasReaders returns true.
+// ctx is done. A follower subscribes to the primary. The primary syncs each new commit to a quorum; if it
+// has live followers, it does so only while hasReaders returns true.
 func (c *Syncer) WatchCommitted(ctx context.Context, name string, hasReaders func() bool) {
 	wait := backoff.MinDelay
 	for ctx.Err() == nil {

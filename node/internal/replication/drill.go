@@ -25,7 +25,8 @@ const (
 	drillReadyTimeout = 2 * time.Second
 )
 
-// drillRequest names the epoch to end, so that a later term is not affected.
+// drillRequest names the epoch whose primary is to be killed, so that a delayed request cannot kill a later
+// primary.
 type drillRequest struct {
 	Epoch uint64 `json:"epoch"`
 }
@@ -53,8 +54,8 @@ func (d *Driller) Run(ctx context.Context) (api.Killed, error) {
 	return killed, nil
 }
 
-// HandleDrill serves [MethodDrill]. It rejects the request if the other voters could not elect a new
-// primary.
+// HandleDrill serves [MethodDrill]. It rejects the request if the sender is not a member, this node is not
+// primary in the requested epoch, or the other voters could not elect a new primary.
 func (d *Driller) HandleDrill(ctx context.Context, from string, body []byte) (any, error) {
 	var r drillRequest
 	if err := json.Unmarshal(body, &r); err != nil {

@@ -30,7 +30,8 @@ func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluste
 	}
 	var holders []string
 	for id, s := range all {
-		// A node that has it in its log crashed or lost its lease before it could register the database.
+		// A node that has a log of this unregistered database crashed or lost its lease before it could register
+		// it.
 		if _, logged := s.Databases[d.Name]; logged || slices.Contains(s.Files, d.Name) {
 			holders = append(holders, id)
 		}
@@ -51,8 +52,9 @@ func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluste
 }
 
 // HandOverToHolder switches over to the node that has the file of a new database, since only a primary
-// adopts a file. It always returns an error, because this node cannot proceed with the database. A sole
-// voter that already serves databases keeps its role, unless the operator has chosen the holder.
+// adopts a file. It always returns an error, because this node cannot proceed with the database. It does
+// not switch over while this node is about to adopt another database. A sole voter that already serves
+// databases keeps its role, unless chosen is true, meaning that the operator selected the holder.
 func (o *Peers) HandOverToHolder(ctx context.Context, d *database.Database, holder string, chosen bool) error {
 	name := o.Cluster.State().Nodes[holder].Name
 	if own := o.pendingAdoption(ctx); own != "" {

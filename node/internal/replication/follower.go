@@ -114,9 +114,9 @@ func (r *Follower) HandleReseed(ctx context.Context, _ string, _ []byte) (any, e
 	return nil, nil
 }
 
-// RepairPages asks a database's worker to repair the damaged pages in found. done is closed when the repair
-// is finished, and is nil if the database has no worker. follows is false if this node is not following a
-// primary.
+// RepairPages asks a database's worker to repair the damaged pages in a report. It returns a channel that
+// is closed when the repair is finished, or nil if the database has no worker. The bool result is false if
+// this node is not following a primary.
 func (r *Follower) RepairPages(d *database.Database, found *dbfile.Report) (done <-chan struct{}, follows bool) {
 	l := r.current.Load()
 	if l == nil {

@@ -19,18 +19,19 @@ type followerTracker struct {
 	mu    sync.Mutex
 	nodes map[string]*followerState // by node ID; guarded by mu
 
-	published   atomic.Pointer[quorum.Majority] // last copied to the databases' progress
-	publishedAt atomic.Pointer[time.Time]       // time of the last publishing attempt; nil if none in this term
+	// The quorum TXIDs that PublishSynced last copied to the databases' progress.
+	published   atomic.Pointer[quorum.Majority]
+	publishedAt atomic.Pointer[time.Time] // time of the last publishing attempt; nil if none in this term
 }
 
 // followerState is the state of one follower as of its last heartbeat response.
 type followerState struct {
 	at        time.Time
-	caughtUp  bool // it had all positions of the heartbeat before the last
-	behind    bool // its digest differed, so the next heartbeat includes the positions
+	caughtUp  bool // The follower has reached all positions that the previous heartbeat announced.
+	behind    bool // The follower's positions differed from the primary's, so the next heartbeat lists them.
 	sent      map[string]walstream.Position
 	positions map[string]walstream.Position
-	synced    map[string]walstream.TXID // the quorum TXIDs that it has been sent
+	synced    map[string]walstream.TXID // TXIDs by database that the follower has been told are durable on a quorum.
 }
 
 func newFollowerTracker() *followerTracker {
@@ -45,7 +46,7 @@ func (t *followerTracker) caughtUp(id string) bool {
 	return f != nil && f.caughtUp && time.Since(f.at) < 5*heartbeatInterval
 }
 
-// changedSynced returns the entries of synced that the follower has not received yet.
+// changedSynced returns the quorum TXIDs that differ from those that the follower was last sent.
 func (t *followerTracker) changedSynced(id string, synced map[string]walstream.TXID) map[string]walstream.TXID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -71,8 +72,8 @@ func (t *followerTracker) wantsPositions(id string) bool {
 	return f == nil || f.behind
 }
 
-// recordResponse records a follower's response to a heartbeat that carried sent and synced. It returns the
-// follower's durable position of each database.
+// recordResponse records a follower's response to a heartbeat, together with the primary's positions and
+// quorum TXIDs at the time of sending. It returns the follower's durable position of each database.
 func (t *followerTracker) recordResponse(id string, sent map[string]walstream.Position, synced map[string]walstream.TXID,
 	a quorum.Response, now time.Time) map[string]walstream.Position {
 	t.mu.Lock()

@@ -84,8 +84,8 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 	}
 }
 
-// heartbeatTargets returns the nodes that get a heartbeat in the given round: all other members that are or
-// may become voters, except witnesses, and a share of the read replicas.
+// heartbeatTargets returns the nodes that get a heartbeat in the given round. Those are all other members
+// except witnesses and read replicas, plus a rotating share of the read replicas.
 func heartbeatTargets(nodes map[string]state.Node, self string, round int) []string {
 	var targets, replicas []string
 	for id, node := range nodes {

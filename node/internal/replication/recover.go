@@ -64,8 +64,9 @@ func (s Survey) hasQuorum() bool {
 }
 
 // Recover makes the node in dataDir, which must not be running, the only member of a cluster that has
-// permanently lost its quorum. Commits that only other nodes have are lost from the cluster, so Recover
-// first passes a survey of the members to confirm, and proceeds only if that returns nil.
+// permanently lost its quorum. Commits that only other nodes have are lost from the cluster. Recover
+// therefore first calls the confirm callback with a survey of the members, and proceeds only if it returns
+// nil.
 //
 // When Recover returns nil, the change is durable and the node can be started. Members that come back
 // rejoin automatically and quarantine their extra commits. An error that wraps [ErrMajority] means that the

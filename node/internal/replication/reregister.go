@@ -34,8 +34,8 @@ func (o *Peers) CheckCanReregister(ctx context.Context, name string, epoch walst
 	return nil
 }
 
-// CheckNoneAhead returns an error if a responding node has commits of the database that this node lacks, or
-// an ordinary file of it that applications may have changed.
+// CheckNoneAhead returns an error if a responding node has a usable replica with commits that this node
+// lacks, or has an unfenced file of the database that applications may have changed.
 func (o *Peers) CheckNoneAhead(ctx context.Context, name string) error {
 	return checkNoNewerData(o.Cluster.State().Nodes, name, lastTxns(o.Shared.TXLog)[name], o.inventories(ctx))
 }
@@ -46,7 +46,8 @@ func (o *Peers) NoneHasFile(ctx context.Context, name string) bool {
 	return noneHasFile(o.Cluster.State().Nodes, o.Cluster.Self(), name, o.inventories(ctx))
 }
 
-// noneHasFile is [Peers.NoneHasFile] for the given responses.
+// noneHasFile reports whether all other nodes that store databases are among the responses, and none has a
+// replica or an unfenced file of the database.
 func noneHasFile(nodes map[string]state.Node, self, name string, all map[string]quorum.Inventory) bool {
 	for id, n := range nodes {
 		if _, answered := all[id]; !answered && id != self && !n.Witness {
@@ -61,8 +62,8 @@ func noneHasFile(nodes map[string]state.Node, self, name string, all map[string]
 	return true
 }
 
-// checkNoNewerData returns an error if a node in all may have newer data of the database than this node,
-// whose log ends at own. The error names that node and the operator's next step.
+// checkNoNewerData returns an error if a responding node may have newer data of the database than this
+// node, whose last transaction is given. The error names that node and the operator's next step.
 func checkNoNewerData(nodes map[string]state.Node, name string, own quorum.LastTxn, all map[string]quorum.Inventory) error {
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		inventory, node := all[id], nodes[id].Name

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// SyncWith blocks until the current end of this node's log is durable both here and on the node other.
+// SyncWith blocks until the current end of this node's log is durable both here and on the given node.
 func (o *Peers) SyncWith(ctx context.Context, other string) error {
 	ends := map[string]walstream.Position{}
 	for _, name := range o.Cluster.State().Databases {

@@ -114,9 +114,9 @@ func (c *Syncer) awaitQuorum(ctx context.Context, r *role.Session, d *database.D
 	return nodes, nil
 }
 
-// syncLocal flushes this node's log and reports pos to the barrier. With at most two voting hosts it also
-// flushes the database's files: a sole voter's file wins over its log at the next start, and one of two may
-// soon be the sole voter.
+// syncLocal fsyncs this node's log and records pos as durable here. With at most two voting hosts, it also
+// fsyncs the database's files. The reason is that a sole voter trusts its file over its log at the next
+// start, and one of two voters may soon be the sole voter.
 func (c *Syncer) syncLocal(ctx context.Context, r *role.Session, d *database.Database, pos walstream.Position) error {
 	if err := c.Shared.TXLog.Sync(ctx); err != nil {
 		return err

@@ -13,9 +13,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// branchPoint collects the data needed to reconstruct the database at position from, given the quarantined
-// snapshot: the numbers of the pages that changed since then, and their earlier images where the log still
-// has them. last is the end of the log.
+// branchPoint collects the data needed to reconstruct the database at an earlier position from the
+// quarantined snapshot. That data is the numbers of the pages that changed since then, and their earlier
+// images where the log still has them. The two positions are that earlier position and the end of the log.
 func (d *Database) branchPoint(ctx context.Context, from, last walstream.Position,
 	snapshot *sqlitedb.Snapshot) (quarantine.Branch, error) {
 	changed := map[uint32]bool{}
@@ -60,7 +60,8 @@ func (d *Database) branchPoint(ctx context.Context, from, last walstream.Positio
 	return b, nil
 }
 
-// omitUnchanged drops the pages that are identical in snapshot and not listed in changed.
+// omitUnchanged filters out the pages that are identical in the snapshot, unless the changed set lists
+// them.
 func omitUnchanged(pages walstream.Pages, changed map[uint32]bool, snapshot *sqlitedb.Snapshot) walstream.Pages {
 	return func(yield func(walstream.Page, error) bool) {
 		buf := make([]byte, snapshot.PageSize())

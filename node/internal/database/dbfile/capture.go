@@ -84,8 +84,8 @@ func (d *Database) Adopt(ctx context.Context, epoch walstream.Epoch,
 }
 
 // AcceptCurrentFile prepares a re-registered database to continue from the file at its path. If the file is
-// unfenced, it is recorded as writable, so that differences from the log count as application commits. The
-// database must be closed and not in use by a role.
+// unfenced and the database has a log, it records the file as writable, so that differences from the log
+// count as application commits. The database must be closed and not in use by a follower or primary.
 func (d *Database) AcceptCurrentFile(ctx context.Context) error {
 	if ordinary, _ := apply.Ordinary(ctx, d.Path, d.Embedded); !ordinary || d.TXLog.Last(d.Name).IsZero() {
 		return nil
@@ -109,10 +109,10 @@ type CaptureOptions struct {
 	Sole  bool // no other node can become primary, so the file is authoritative
 }
 
-// Resume starts capture at the end of the log, whose final header is last. If the WAL cannot prove that no
-// commit was missed, the differing pages are shipped as one transaction; the election has ensured that the
-// file contains everything that was logged. If pages were changed outside SQLite and another node can
-// become primary, Resume returns [ErrDisplaced].
+// Resume starts capture at the end of the log; the last argument is the log's final header. If the WAL
+// cannot prove that no commit was missed, Resume ships the differing pages as one transaction. That is safe
+// because the election has ensured that the file contains everything that was logged. If pages were changed
+// outside SQLite and another node can become primary, Resume returns [ErrDisplaced].
 func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.Header) (*capture.Capture, error) {
 	if w.Sole {
 		w.Sink = soleSink{Sink: w.Sink, d: d, last: last}

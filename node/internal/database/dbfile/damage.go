@@ -21,7 +21,8 @@ type Report struct {
 // Count returns the number of damaged pages.
 func (e *Report) Count() int { return len(e.Damaged) + e.Unlisted }
 
-// AllListed reports whether every damaged page is listed individually and none has a number above pages.
+// AllListed reports whether every damaged page is listed individually and lies within a database of the
+// given page count.
 func (e *Report) AllListed(pages uint32) bool {
 	for no := range e.Damaged {
 		if no > pages {
@@ -46,8 +47,8 @@ func (e *Report) Add(no uint32, what string) {
 // MarkGone describes the fault of a replica whose page 1 has lost the fence mark.
 const MarkGone = "the mark of a read-only copy is gone"
 
-// CheckPage reads page no of a database of count pages and compares it with checksum want. It returns a
-// description of the fault, or "" if the page is intact.
+// CheckPage reads one page, given by its number, and compares it with the expected checksum. count is the
+// database's size in pages. CheckPage returns a description of the fault, or "" if the page is intact.
 func CheckPage(no, count uint32, want walstream.Checksum, buf []byte, read func(uint32, []byte) error) string {
 	if no > count {
 		return "the file ends before it"

@@ -57,7 +57,7 @@ type Shared struct {
 	FileMode     os.FileMode
 	FileGroup    int
 	Embedded     bool // the application runs in this process
-	Replace      bool // rename foreign files at a replica's path instead of refusing them
+	Replace      bool // Rename a file that is not this cluster's replica, instead of refusing it (--replace).
 	OpenLimiter  Limiter
 	FetchLimiter Limiter // limits concurrent seeds and repairs
 
@@ -81,13 +81,14 @@ type Database struct {
 
 	// content is held while a follower changes the file's content, while the file is opened or closed, and
 	// while a snapshot starts.
-	content       sync.Mutex
-	opened        *opened          // guarded by content; nil while the database is closed
-	frozen        *frozenFile      // guarded by content; set while a file that is not open is being compared
+	content sync.Mutex
+	opened  *opened // guarded by content; nil while the database is closed
+	// The locked file while the hosts compare their files of a new database, or nil. Guarded by content.
+	frozen        *frozenFile
 	capture       *capture.Capture // guarded by content; set while primary
 	reportedStats reportedStats    // guarded by content
-	captureEnd    chan struct{}    // guarded by content; closed when that capture ends
-	// counts borrowers of the open file, such as snapshots and rollbacks; Close waits for them
+	captureEnd    chan struct{}    // Closed when the running capture ends. Guarded by content.
+	// borrowers counts the users of the open file, such as snapshots and rollbacks. Close waits for them.
 	borrowers sync.WaitGroup
 	fsyncs    batch.Group[struct{}] // batches concurrent SyncFiles calls
 
@@ -98,11 +99,17 @@ type Database struct {
 	ClosedAt atomic.Int64
 	handover atomic.Pointer[handoverRecord] // set by a switchover, cleared by Unfence
 
-	unusable *unusable // set while all clients are locked out of the open files; used by the role
-	// wasPrimary is set from the moment the open file becomes writable until it is settled or closed.
-	wasPrimary  atomic.Bool
-	replacement *replacement // set while writers are kept out of another file at the path; used by the role
-	lostWAL     bool         // a sole voter's WAL was lost and not restored, and capture has not resumed; used by the role
+	// Set while all clients are locked out because the WAL or wal-index is unusable. Only the current role uses
+	// it.
+	unusable *unusable
+	// wasPrimary is set when the open file becomes writable. It is cleared when [Database.Settle] has turned
+	// the file into a replica again, or the database is closed.
+	wasPrimary atomic.Bool
+	// Set while writers are locked out of a file that has replaced the open one. Only the current role uses it.
+	replacement *replacement
+	// Set if a sole voter lost its WAL and could not restore it, until capture resumes. Only the current role
+	// uses it.
+	lostWAL bool
 
 	Parts
 }
@@ -218,7 +225,7 @@ func (d *Database) closeFiles(ctx context.Context) error {
 	d.updateMetricsLocked()
 	d.reportedStats.replica = apply.Stats{}
 	var err error
-	if d.Replica.Overwritten() { // too recently for a periodic check to have noticed
+	if d.Replica.Overwritten() { // Check now, because the periodic check may not have noticed a recent overwrite.
 		err = d.noteOverwritten(ctx)
 	}
 	d.wasPrimary.Store(false)
@@ -239,13 +246,13 @@ func (d *Database) IsOpen() bool {
 func (d *Database) AppliedPath() string { return filepath.Join(d.Dir, "applied") }
 
 // Fence makes the database read-only for applications, if its file exists. It waits for a write transaction
-// in progress until ctx is done. It succeeds whatever state the file, its -wal and its -shm are in.
+// in progress until ctx is done. It also works if the file, its -wal or its -shm is damaged.
 //
 // A file that has replaced the database does not belong to the cluster. It is fenced if applications could
 // write here until now, and is otherwise left alone until the node becomes a follower.
 func (d *Database) Fence(ctx context.Context) (err error) {
 	for range maxSteps {
-		// A revoked wal-index makes the next attempt treat the files as replaced.
+		// Retry if the wal-index had to be revoked. The next attempt treats the files as replaced.
 		if err = d.fenceOnce(ctx); !errors.Is(err, sqlitefile.ErrRevoked) {
 			break
 		}
@@ -255,8 +262,8 @@ func (d *Database) Fence(ctx context.Context) (err error) {
 
 func (d *Database) fenceOnce(ctx context.Context) error {
 	if d.writable.Load() && d.needsLockout() {
-		// The next primary waits for this call, so the slow steps are left to the next Fence, Settle or Close.
-		// The guard stays responsible until then.
+		// Only lock writers out, because the next primary waits for this call. The next Fence, Settle or Close does
+		// the slow recovery. The database stays registered with the guard until then.
 		if err := d.lockOut(ctx); err != nil {
 			return err
 		}
@@ -279,7 +286,8 @@ func (d *Database) fenceOnce(ctx context.Context) error {
 	return d.openAndFence(ctx)
 }
 
-// openAndFence fences the file at the path. It first records an unfenced file as possibly written to.
+// openAndFence fences the file at the path. If the database has a log and the file is unfenced, it first
+// records that applications may have written to the file.
 func (d *Database) openAndFence(ctx context.Context) error {
 	logged := !d.TXLog.Last(d.Name).IsZero()
 	err := d.openReplica(ctx)
@@ -305,9 +313,9 @@ func (d *Database) openAndFence(ctx context.Context) error {
 	return d.fenceOpenFile(ctx)
 }
 
-// CloseDisplaced closes a primary's database whose content was replaced, but only once the mark is committed: the open
-// files may be the only way to reach the applications' connections. Otherwise the database stays open for
-// [Database.Fence].
+// CloseDisplaced closes a primary's database whose content was replaced, but only if it can commit the
+// fence mark first. Otherwise the database stays open for [Database.Fence], because the open files may be
+// the only way to lock out existing connections.
 func (d *Database) CloseDisplaced(ctx context.Context) error {
 	if !d.IsOpen() || d.checkPath() != nil || d.fenceWithin(ctx, replacedFenceTimeout) != nil {
 		return nil //nolint:nilerr // Fence retries and reports
@@ -335,7 +343,8 @@ func (d *Database) fenceWithin(ctx context.Context, limit time.Duration) error {
 func (d *Database) fenceOpenFile(ctx context.Context) error {
 	open := !d.Replica.Fenced()
 	if err := d.Replica.Fence(ctx); err != nil && !(d.Replica.Fenced() && errors.Is(err, unix.EROFS)) {
-		if d.Replica.Fenced() && d.writable.Load() { // the disk is full: the lock keeps writers out until a retry succeeds
+		// The disk is full. Tell the guard that the write lock blocks writers until a retry succeeds.
+		if d.Replica.Fenced() && d.writable.Load() {
 			err = errors.Join(err, d.Guard.Locked(guard.Database{Name: d.Name, Path: d.Path}))
 		}
 		return err
@@ -355,7 +364,7 @@ func (d *Database) openReplica(ctx context.Context) error {
 	err := d.Open(ctx, false)
 	if sqlitedb.Refused(err) == sqlitedb.NotWAL &&
 		(!d.TXLog.Last(d.Name).IsZero() || !d.Embedded && sqlitedb.Rowless(d.Path)) {
-		err = d.Open(ctx, true) // converting is harmless, since the content is going to be replaced
+		err = d.Open(ctx, true) // Converting to WAL mode is harmless, since the content is going to be replaced.
 	}
 	switch {
 	case err == nil && (!d.TXLog.Last(d.Name).IsZero() || d.Replica.Start() != apply.StartUnknown):
@@ -368,7 +377,7 @@ func (d *Database) openReplica(ctx context.Context) error {
 		}
 		err = errors.Join(rerr, d.Close(ctx))
 	case d.isForeign(err):
-		err = nil // treat it as a foreign file, whatever its defect
+		err = nil // Ignore the open error and handle the file below as one that is not this cluster's.
 	case unreadable(err) && d.TXLog.Last(d.Name).IsZero():
 		// The file is a corrupt replica or was put there by another program. No reader can use it.
 		d.Logger.Warn("what is in the copy's place is no database: it is put aside and the copy made anew",
@@ -387,8 +396,9 @@ func (d *Database) openReplica(ctx context.Context) error {
 	return fmt.Errorf("open %s: %w", d.Path, ErrAbsent)
 }
 
-// isForeign reports whether a file that was refused as unreadable or not in WAL mode must be foreign,
-// because this node has neither a log nor a state record for the database.
+// isForeign reports whether an open error concerns a file that cannot be this cluster's replica. That is
+// the case if the file is unreadable or not in WAL mode, and this node has neither a log nor a state record
+// for the database.
 func (d *Database) isForeign(refused error) bool {
 	if sqlitedb.Refused(refused) != sqlitedb.NotWAL && !unreadable(refused) {
 		return false
@@ -410,9 +420,10 @@ func (d *Database) newAsidePath() string {
 	return d.Path + ".replaced-" + time.Now().UTC().Format("20060102T150405.000000000")
 }
 
-// AsidePath returns the name under which to preserve an orphaned WAL at the database's path, without the
-// "-wal" suffix. That is the most recently renamed file if it has no WAL yet, and otherwise a new name. A
-// process that still has a renamed file open creates its WAL under the old name.
+// AsidePath returns the path, without the "-wal" suffix, to which an orphaned WAL should be renamed. That
+// is the path of the most recently renamed database file if that file has no -wal or -shm yet, and
+// otherwise a new path. The WAL may belong to that file, because a process that still has it open creates
+// its WAL under the old name.
 func (d *Database) AsidePath() string {
 	last := ""
 	beside, err := os.ReadDir(filepath.Dir(d.Path)) // sorted by name, so a WAL follows its database
@@ -453,10 +464,11 @@ func (d *Database) renameAside(aside string) error {
 	return durable.SyncDir(filepath.Dir(d.Path))
 }
 
-// Unfence makes the database writable. lifted reports whether it was fenced; if so, place is the point in
-// the WAL where the applied transactions end. valid is called while the write lock is held. If it returns
-// false, because the lease has expired or the guard has fenced on the node's behalf, Unfence returns
-// [ErrDeposed].
+// Unfence makes the database writable. It returns whether it had to lift a fence and, if so, the point in
+// the WAL where the applied transactions end.
+//
+// Before it lifts a fence, Unfence calls valid while holding the write lock. If valid returns false,
+// because the lease has expired or the guard has fenced on the node's behalf, Unfence returns [ErrDeposed].
 func (d *Database) Unfence(ctx context.Context, valid func() bool) (place walstream.Place, lifted bool, err error) {
 	if err := d.Guard.Opening(guard.Database{Name: d.Name, Path: d.Path}); err != nil {
 		return place, false, err

@@ -17,12 +17,12 @@ import (
 // from restarting, so each must be short.
 const ExamineBytes = 4 << 20
 
-// SettleWait limits how long Examine waits for a replica that is being settled or repaired.
+// SettleWait limits how long Examine waits while the replica is being reconciled with the log or repaired.
 const SettleWait = 30 * time.Second
 
 // Examine reads every page from disk and compares it with the checksum table. It works in chunks, each
-// under its own snapshot, and calls rest after each with the time it took. It waits up to [SettleWait] for
-// an unsettled replica.
+// under its own snapshot. After each chunk it calls the rest callback with the time that the chunk took. If
+// the replica does not currently match a log position, Examine waits up to [SettleWait].
 func (d *Database) Examine(ctx context.Context, rest func(context.Context, time.Duration)) (*Report, error) {
 	e := &Report{}
 	waited := time.Now()
@@ -42,7 +42,7 @@ func (d *Database) Examine(ctx context.Context, rest func(context.Context, time.
 	return e, nil
 }
 
-// Recheck rereads the pages that found lists, and returns those that are still damaged.
+// Recheck rereads the damaged pages of an earlier report, and returns those that are still damaged.
 func (d *Database) Recheck(ctx context.Context, found *Report) (left *Report, err error) {
 	if found.Unlisted > 0 { // the list is incomplete, so verify everything
 		return d.Examine(ctx, AtHalfSpeed)
@@ -126,7 +126,8 @@ func (d *Database) prefetch(first, size uint32, e *Report) error {
 // prefetchChunks is the number of chunks to read ahead, which keeps the disk busy during verification.
 const prefetchChunks = 3
 
-// AtHalfSpeed is a rest function for [Database.Examine] that sleeps as long as the last chunk took.
+// AtHalfSpeed throttles [Database.Examine] by sleeping after each chunk, for a time based on how long the
+// chunk took.
 func AtHalfSpeed(ctx context.Context, took time.Duration) { backoff.Wait(ctx, took) }
 
 // mustBeFenced reports whether page 1 is expected to carry the fence mark.

@@ -49,7 +49,7 @@ func TestGateRefusesLowerEpochs(t *testing.T) {
 	dbtest.Within(t, refused, "promise after refusals")
 }
 
-// A sender that stalls must not hold up a promise.
+// Promising a higher epoch cancels the contexts that WithEpoch returned for lower epochs, and no others.
 func TestPromiseEndsWhatIsUnderALowerEpoch(t *testing.T) {
 	g := NewGate()
 	lower, cancel := g.WithEpoch(t.Context(), 5)

@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// captureWait limits how long a switchover waits for capture to resume on a writable database, whose file
-// is being reopened or cannot be opened.
+// captureWait limits how long a switchover waits for capture to resume on a writable database. Capture is
+// stopped while the file is being reopened or cannot be opened.
 const captureWait = time.Second
 
 // capturePollInterval is how often to check whether capture has resumed.
@@ -33,8 +33,8 @@ func (d *Database) AwaitCapture(ctx context.Context) *capture.Capture {
 	}
 }
 
-// handoverRecord records that another node has every commit made between the last unfencing and position
-// end.
+// handoverRecord records that a switchover gave another node all commits from the last unfencing up to a
+// position.
 type handoverRecord struct {
 	end   walstream.Position
 	since int64 // value of [Database.ClosedAt] at the switchover
@@ -46,8 +46,8 @@ func (d *Database) RecordHandover() {
 	d.handover.Store(&handoverRecord{end: d.TXLog.Last(d.Name), since: d.ClosedAt.Load()})
 }
 
-// HandedSince returns the position up to which another node took over the database. ok is true only if that
-// switchover covers every commit made since begun, a [Clock] time.
+// HandedSince returns the position at which a switchover handed the database to another node. It returns
+// false unless that switchover covers every commit made since the given [Clock] time.
 func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 	h := d.handover.Load()
 	if h == nil || h.end.IsZero() || h.since > begun {
@@ -59,7 +59,8 @@ func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 // FenceHeld fences a database whose write lock the caller already holds. All commits must be in the log.
 func (d *Database) FenceHeld(ctx context.Context, lock *sqlitedb.WriteLock) error {
 	if err := d.Replica.FenceHeld(ctx, lock); err != nil {
-		// A revoked wal-index keeps writers out too. The guard stays responsible until Fence has made that durable.
+		// A revoked wal-index blocks writers too. The database stays registered with the guard until Fence has made
+		// that durable.
 		return ignore(err, sqlitefile.ErrRevoked)
 	}
 	if end := d.TXLog.Last(d.Name); d.tableAt(end) != nil && !d.Replica.Record().Odd {
@@ -70,9 +71,9 @@ func (d *Database) FenceHeld(ctx context.Context, lock *sqlitedb.WriteLock) erro
 	return d.Guard.Closed(d.Name)
 }
 
-// UnfenceHeld undoes [Database.FenceHeld], even if that failed or was never called. If the fence is in
-// place, it is lifted only if valid returns true. A mark that could not be written because the disk was
-// full is not retried.
+// UnfenceHeld undoes [Database.FenceHeld], even if that failed or was never called. It lifts a fence only
+// if valid returns true. If FenceHeld could not write the fence mark because the disk was full, UnfenceHeld
+// does not try to write it.
 func (d *Database) UnfenceHeld(ctx context.Context, lock *sqlitedb.WriteLock, valid func() bool) error {
 	if !d.Replica.Fenced() {
 		return lock.Release()

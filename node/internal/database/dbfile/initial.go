@@ -14,14 +14,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Comparison records that the hosts' files of a new database are being compared (see package initial). It is stored in
-// the database's state directory until this node has a log of the database, or there is nothing left to compare.
+// Comparison records that the hosts are comparing their existing files of a new database, to choose the one
+// that the cluster starts from (see package initial). It is stored in the database's state directory until
+// this node has a log of the database, or there is nothing left to compare.
 type Comparison struct {
-	// Bootstrap is set if the comparison began with the cluster.
+	// Bootstrap is set if the comparison started when the cluster was created, not for a database that was
+	// added later.
 	Bootstrap bool `json:"bootstrap,omitempty"`
-	// Hosts is how many hosts must have joined before the comparison is complete.
+	// Hosts is the number of hosts that must have joined the cluster before the primary may choose a file.
 	Hosts int `json:"hosts,omitempty"`
-	// Several is set once more than one host was seen with rows.
+	// Several is set once more than one host has reported a file that contains rows.
 	Several bool `json:"several,omitempty"`
 }
 
@@ -29,7 +31,7 @@ type Comparison struct {
 type comparisonRecord struct {
 	Version int `json:"version"` // 0 if there is no record
 	Comparison
-	// Checksum is that of this host's file as it was reported to the primary; 0 if none was reported.
+	// Checksum is the checksum of this host's file as reported to the primary, or 0 if none was reported.
 	Checksum uint64 `json:"checksum,omitempty"`
 }
 
@@ -60,7 +62,8 @@ func (d *Database) readComparison() (r comparisonRecord, err error) {
 	return r, err
 }
 
-// updateComparisonLocked changes the record durably, and creates it if necessary. d.content is held.
+// updateComparisonLocked durably updates comparison.json, and creates it if necessary. It does nothing if
+// the database already has a log. The caller holds d.content.
 func (d *Database) updateComparisonLocked(change func(*comparisonRecord)) error {
 	if !d.TXLog.Last(d.Name).IsZero() {
 		return nil
@@ -98,13 +101,14 @@ func (d *Database) RecordComparison(c Comparison) error {
 	return d.updateComparisonLocked(func(r *comparisonRecord) { r.Comparison = c })
 }
 
-// EndComparison removes the record and lets writers in again.
+// EndComparison removes comparison.json and releases the file's write lock.
 func (d *Database) EndComparison() error {
 	return errors.Join(durable.Remove(d.comparisonPath()), d.Thaw())
 }
 
-// FreezeInitial locks writers out of the file, records that it takes part in a comparison, and describes it. The lock
-// is held until the database is opened or closed, or the comparison ends. The file is read only once.
+// FreezeInitial takes the file's write lock, records that the file is being compared with those of other
+// hosts, and returns its description. The lock is held until the database is opened or [Database.Thaw] or
+// [Database.EndComparison] is called. The file is not read again while it stays locked and unchanged.
 func (d *Database) FreezeInitial(ctx context.Context) (InitialFile, error) {
 	defer d.LockContent()()
 	if err := d.freezeLocked(ctx); err != nil {
@@ -114,7 +118,8 @@ func (d *Database) FreezeInitial(ctx context.Context) (InitialFile, error) {
 	return file, d.updateComparisonLocked(func(r *comparisonRecord) { r.Checksum = file.Checksum })
 }
 
-// freezeLocked sets d.frozen to the file that is at the path now. d.content is held.
+// freezeLocked takes the write lock of the file at the path, computes its checksum, and stores both in
+// d.frozen. The caller holds d.content.
 func (d *Database) freezeLocked(ctx context.Context) error {
 	if d.opened != nil || !d.TXLog.Last(d.Name).IsZero() {
 		return fmt.Errorf("compare %s: it is being replicated already", d.Path)
@@ -136,7 +141,8 @@ func (d *Database) freezeLocked(ctx context.Context) error {
 	return nil
 }
 
-// frozenLocked reports whether the file at the path is frozen. It releases a file that has been moved or overwritten.
+// frozenLocked reports whether this node holds the write lock of the file at the path in d.frozen. If the
+// locked file was moved or overwritten, it releases the lock and returns false.
 func (d *Database) frozenLocked() bool {
 	if d.frozen != nil && d.frozen.Stale() {
 		_ = d.thawLocked() // safe to ignore: nothing was written
@@ -144,7 +150,7 @@ func (d *Database) frozenLocked() bool {
 	return d.frozen != nil
 }
 
-// Thaw releases the write lock of a frozen file, if there is one.
+// Thaw releases the write lock that [Database.FreezeInitial] took, if it is held.
 func (d *Database) Thaw() error {
 	defer d.LockContent()()
 	return d.thawLocked()
@@ -178,9 +184,10 @@ func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup)
 	return durable.Remove(d.comparisonPath())
 }
 
-// recogniseOrdinary starts the log at the position where the cluster's database had the content of the file, if there
-// is such a position. It returns the file's checksum, and leaves the file frozen. Settling the database compares the
-// file with the log again, so a write that slips in before the fence is quarantined.
+// recogniseOrdinary checks whether the cluster's database once had the content of the unfenced file at the
+// path. If so, it starts the log at that position. It returns the file's checksum and keeps the file's
+// write lock. [Database.Settle] compares the file with the log again, so a write that slips in before the
+// fence is quarantined.
 func (d *Database) recogniseOrdinary(ctx context.Context, lookup ChecksumLookup) (known bool, sum uint64, err error) {
 	defer d.LockContent()()
 	if err := d.freezeLocked(ctx); err != nil {
@@ -191,7 +198,7 @@ func (d *Database) recogniseOrdinary(ctx context.Context, lookup ChecksumLookup)
 	if err != nil || at.IsZero() {
 		return false, f.Checksum, err
 	}
-	if f.WAL() { // a fenced file could not be converted to WAL mode
+	if f.WAL() { // Fence only a file in WAL mode. Any other file must be converted first, which the fence would prevent.
 		if err := f.SetMark(ctx, sqlitefile.MarkFenced); err != nil {
 			return false, f.Checksum, errors.Join(err, d.thawLocked())
 		}

@@ -27,7 +27,8 @@ type observation struct {
 	commits   int                // lower bound on the application commits beyond the end of the log
 	exact     bool               // commits is an exact count, taken from the WAL
 	matched   walstream.Position // log position that the file's content matches; zero if none was found
-	// the file was already given up for repair (see [apply.Replica.Forget]) and needs no quarantine
+	// abandoned is set if the file is already marked for repair (see [apply.Replica.Forget]), so it needs no
+	// quarantine.
 	abandoned bool
 }
 
@@ -106,7 +107,7 @@ func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observa
 		err = d.fenceWithin(ctx, q.limit)
 	}
 	switch {
-	case !s.Fenced || err != nil: // the content is only meaningful once writers are locked out
+	case !s.Fenced || err != nil: // Inspect the content only once writers are locked out.
 		return err
 	case s.MaybeDirty:
 		return d.observeWritten(ctx, q, s, record)
@@ -157,9 +158,9 @@ func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *obse
 	return d.observeUnproven(ctx, q, s, record, last)
 }
 
-// observeUnproven gathers evidence that a file whose WAL does not continue from the log is nevertheless
-// this database plus newer commits. That happens when an application writes while lsnode is stopped and
-// then removes the WAL on exit.
+// observeUnproven handles a file whose WAL does not continue from the log. It gathers evidence that the
+// file is nevertheless this database plus newer commits. That happens when an application writes while
+// lsnode is stopped and then removes the WAL on exit.
 //
 // The file must once have held the whole log: either at a clean shutdown, or because the last transaction
 // was captured from this inode during the current boot, so that no power loss can have undone it. The
@@ -195,7 +196,8 @@ func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 	switch {
 	case s.MatchesRecord && at.IsZero():
 		s.abandoned = true
-		// with nothing on the timeline there is no point to truncate to; the repair restarts the log
+		// If no logged commit is on the timeline, there is no position to truncate to. The repair restarts the log
+		// instead.
 		s.DivergedTail = s.DivergedTail && !s.cut.IsZero()
 		return nil
 	// Trust the recorded position unless the whole file is in doubt. After a power loss the file may be ahead
@@ -230,9 +232,9 @@ func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 	return err
 }
 
-// compareWithLog scans the whole file and sets s.Content by looking up the file's checksum in the log.
-// known is true if the checksum table matches the end of the log, so that individual pages can be compared.
-// A file that matches no position counts as having at least one uncaptured commit.
+// compareWithLog scans the whole file and sets s.Content by looking up the file's checksum in the log. The
+// last argument says whether the checksum table matches the end of the log, so that individual pages can be
+// compared. A file that matches no position counts as having at least one uncaptured commit.
 func (d *Database) compareWithLog(ctx context.Context, s *observation, known bool) (err error) {
 	snapshot, err := d.File.Snapshot(ctx, true)
 	if err != nil {
@@ -278,7 +280,8 @@ func (d *Database) mismatchedPages(ctx context.Context, pages uint32) ([]uint32,
 	return capture.Below(ctx, d.File, header.MaxFrame, d.Table, pages)
 }
 
-// tableAt returns the checksum table if it matches position last, and nil if it was lost or is out of date.
+// tableAt returns the checksum table if it matches the given position, and nil if it was lost or is out of
+// date.
 func (d *Database) tableAt(last walstream.Position) *pagesum.Table {
 	if d.Table.Checksum() != last.Checksum {
 		return nil
@@ -354,8 +357,8 @@ func (d *Database) LastOnTimeline(line state.Line) walstream.Position {
 	return d.LastOnTimelineOf(line, d.Name, d.TXLog.Last(d.Name))
 }
 
-// LastOnTimelineOf returns the last position, up to last, of the named database's log that is on the given
-// timeline.
+// LastOnTimelineOf returns the newest position in the named database's log that is on the timeline and not
+// after the given position.
 func (s *Shared) LastOnTimelineOf(line state.Line, name string, last walstream.Position) walstream.Position {
 	return line.Cut(name, last, func(epoch walstream.Epoch, txid walstream.TXID) (walstream.Position, bool) {
 		return s.TXLog.Floor(name, walstream.Position{Epoch: epoch, TXID: txid})

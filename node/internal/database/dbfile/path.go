@@ -45,7 +45,9 @@ func (d *Database) FenceReplaced(ctx context.Context) {
 	// Fence replicas too: a process that opened the new file beside the old WAL writes to that WAL, and would
 	// continue after it is unlinked.
 	err := ignore(d.Replica.Fence(ctx), sqlitefile.ErrRevoked)
-	if err != nil && d.Replica.Fenced() { // the disk is full, and the write lock ends when the file is closed
+	// The disk is full, so only the write lock blocks writers. Revoke the wal-index, because closing the file
+	// releases that lock.
+	if err != nil && d.Replica.Fenced() {
 		err = d.Replica.Revoke(ctx)
 	}
 	if err == nil {
@@ -71,7 +73,8 @@ func (d *Database) quarantineOpenFiles(ctx context.Context) error {
 		s.commits, s.exact = 1, false // count unknown: quarantine whatever is readable
 	}
 	from := d.replicatedUpTo(s.last)
-	if d.unusable != nil && d.unusable.sole { // a sole voter's log is never truncated
+	// A sole voter keeps all of its logged commits, so only uncaptured ones need quarantine.
+	if d.unusable != nil && d.unusable.sole {
 		from = s.last
 	}
 	if s.commits > 0 || d.lostCommits(from, s.last) > 0 {
@@ -85,7 +88,8 @@ func (d *Database) warnNotQuarantined(err error) {
 		"database", d.Name, "path", d.Path, "error", err)
 }
 
-// replicatedUpTo returns the newest log position, up to last, that other nodes are known to have.
+// replicatedUpTo returns the newest log position that other nodes are known to have, but none after the
+// given position.
 func (d *Database) replicatedUpTo(last walstream.Position) walstream.Position {
 	synced := d.Progress.Synced()
 	if h := d.handover.Load(); synced >= last.TXID || h != nil && h.end == last {
@@ -125,7 +129,7 @@ func (d *Database) closeIfReplaced(ctx context.Context) error {
 	}
 	d.FenceReplaced(ctx)
 	d.RemoveStaleWAL()
-	waitErr := d.AwaitReplacement(ctx) // before Close, which ends the hold on the path
+	waitErr := d.AwaitReplacement(ctx) // Wait before Close, which stops locking writers out of the new file.
 	// The file's content may no longer be the replica's, so Close must not record it as clean.
 	if err := errors.Join(d.Replica.Suspect(), d.Close(ctx)); err != nil {
 		return fmt.Errorf("close a copy that was replaced: %w", err)
@@ -133,9 +137,9 @@ func (d *Database) closeIfReplaced(ctx context.Context) error {
 	return waitErr
 }
 
-// CheckTampering returns an error if the replica was replaced or overwritten, in which case it must be
-// settled again. many is true if the file was written to externally and the pages checked are intact, but
-// there were too many to check them all.
+// CheckTampering returns an error if the replica was replaced or overwritten, in which case the caller must
+// call [Database.Settle] again. The bool result asks for a full verification: another program wrote to the
+// file, and the checked pages are intact, but the file was too large to check completely.
 func (d *Database) CheckTampering(ctx context.Context) (many bool, err error) {
 	if err := d.checkPath(); err != nil {
 		return false, err

@@ -19,28 +19,30 @@ type Progress struct {
 	// OnAdvance, if not nil, is called when the visible position changes. It must not block. Set it before use.
 	OnAdvance func()
 
-	mu               sync.Mutex
-	state            api.State
-	err              string
-	undecided        *Undecided         // the current error, if it is an Undecided
-	warning          string             // see [api.Database].Warning
-	checkpointErr    string             // error of the last checkpoint, if it failed
-	visible          walstream.Position // position that local readers see
-	applying         walstream.Position // position being applied, which readers may already see
-	synced           walstream.TXID     // last commit known to be durable on a quorum
-	committed        walstream.Position // like synced, with the epoch but no checksum; never decreases
+	mu            sync.Mutex
+	state         api.State
+	err           string
+	undecided     *Undecided         // Set while the hosts are comparing their files of a new database.
+	warning       string             // Warning shown in the status.
+	checkpointErr string             // error of the last checkpoint, if it failed
+	visible       walstream.Position // position that local readers see
+	applying      walstream.Position // position being applied, which readers may already see
+	synced        walstream.TXID     // last commit known to be durable on a quorum
+	// Epoch and TXID of the last commit that is durable on a quorum. It never decreases.
+	committed        walstream.Position
 	committedChanged notify.Notifier    // notified when committed advances
 	tip              walstream.Position // newest known position of the primary
-	mark             walstream.Position // once this position is visible, the replica is current as of markAt
-	markAt           time.Time          // when the primary was at mark
-	Current          time.Time          // latest time at which this node is known to have matched the primary
-	wal              int64              // WAL size in bytes
-	quarantined      int                // number of quarantined commits
-	damaged          int                // number of damaged pages not yet repaired
-	copied           api.Progress       // progress of the running seed or repair; zero if unknown
-	advanced         notify.Notifier    // notified when visible changes
-	aheadOf          walstream.TXID     // txid passed to the last call of AheadOfFor
-	aheadSince       time.Time          // when AheadOfFor was first called with that txid
+	// A position that the primary reported. When it becomes visible, Current advances to markAt.
+	mark        walstream.Position
+	markAt      time.Time       // When the primary reported the position in mark.
+	Current     time.Time       // latest time at which this node is known to have matched the primary
+	wal         int64           // WAL size in bytes
+	quarantined int             // number of quarantined commits
+	damaged     int             // number of damaged pages not yet repaired
+	copied      api.Progress    // progress of the running seed or repair; zero if unknown
+	advanced    notify.Notifier // notified when visible changes
+	aheadOf     walstream.TXID  // txid passed to the last call of AheadOfFor
+	aheadSince  time.Time       // when AheadOfFor was first called with that txid
 }
 
 func NewProgress() *Progress {
@@ -50,8 +52,8 @@ func NewProgress() *Progress {
 // ErrNotCreated indicates that no application has created the database yet.
 var ErrNotCreated = errors.New("no application has made it yet")
 
-// SetState sets the database's state and, if err is not nil, the reason why it is not serving.
-// [ErrNotCreated] and [Undecided] errors override state.
+// SetState sets the database's state and the error shown in its status; nil clears the error. If err is
+// [ErrNotCreated] or an [Undecided], the error determines the state instead.
 func (p *Progress) SetState(state api.State, err error) {
 	if errors.Is(err, ErrNotCreated) {
 		state = api.StateUnmade
@@ -140,8 +142,8 @@ func (p *Progress) ObservePrimary(pos walstream.Position, at time.Time) {
 		if at.After(p.Current) {
 			p.Current = at
 		}
-	// Replace the mark only once it has been reached. Otherwise a replica that is always slightly behind could
-	// never measure its lag.
+	// Replace p.mark only after the replica has reached it. Otherwise a replica that is always slightly behind
+	// could never measure its lag.
 	case p.mark.Compare(p.visible) <= 0:
 		p.mark, p.markAt = pos, at
 	}
@@ -253,8 +255,8 @@ func (p *Progress) Status(name, path string, now time.Time) api.Database {
 // because Current may have been updated after the caller read the clock.
 func (p *Progress) lagLocked(now time.Time) time.Duration { return max(0, now.Sub(p.Current)) }
 
-// LagMillis returns the replication lag in milliseconds, or -1 if the database is not following or has
-// never caught up.
+// LagMillis returns the replication lag in milliseconds. It returns -1 on the primary, and if the database
+// is not replicated, is being seeded, or has never caught up.
 func (p *Progress) LagMillis(now time.Time) float64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()

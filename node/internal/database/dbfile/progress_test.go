@@ -30,7 +30,8 @@ func TestLag(t *testing.T) {
 	check("at the tip", second(1), 0, 0)
 	check("and nothing heard since", second(3), 2*time.Second, 0)
 	p.ObservePrimary(dbtest.At(1, 12), second(4))
-	p.ObservePrimary(dbtest.At(1, 15), second(5)) // must not replace the mark, or the mark would never be reached
+	// This must not replace position 12 as the reference for the lag, which the replica has not reached yet.
+	p.ObservePrimary(dbtest.At(1, 15), second(5))
 	check("behind", second(6), 5*time.Second, 5)
 	p.SetVisible(dbtest.At(1, 12))
 	check("at the mark: current as of when it was heard", second(6), 2*time.Second, 3)

@@ -15,7 +15,7 @@ import (
 )
 
 // quarantineSnapshot copies the current database into quarantine, together with what is known about its
-// commits after position from.
+// commits after the given position.
 func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Position, s *observation) (err error) {
 	snapshot, err := d.File.Snapshot(ctx, true)
 	if err != nil {
@@ -58,15 +58,16 @@ func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Positi
 	return nil
 }
 
-// lostCommits returns the number of application commits in the log between from and last. It may be an
-// underestimate.
+// lostCommits returns the number of application commits in the log between two positions. The count may be
+// inexact.
 func (d *Database) lostCommits(from, last walstream.Position) uint64 {
 	count, _ := d.countLost(from, last)
 	return count
 }
 
-// countLost is like lostCommits, and also reports whether the count is exact. It excludes the transactions
-// of [Database.RenewSchema], which have no WAL location.
+// countLost counts the application commits in the log between two positions, and reports whether the count
+// is exact. It excludes the transactions of [Database.RenewSchema], which it recognizes by their missing
+// WAL location.
 func (d *Database) countLost(from, last walstream.Position) (count uint64, exact bool) {
 	count, exact = walstream.CommitsBetween(from, last), true
 	if count == 0 {

@@ -27,13 +27,15 @@ func (d *Database) awaitQuiescent(ctx context.Context) error {
 	return d.pollPath(ctx, func() bool { return sqlitedb.Still(files...) || time.Since(began) >= atMost })
 }
 
-// AwaitReplacement blocks until the path has been unchanged for a while. Replacing a database takes several
-// steps, such as removing the old file, copying the new one and copying its WAL.
+// AwaitReplacement blocks until the files at the path have been unchanged for a while, or replaceTimeout
+// has passed. Replacing a database takes several steps, such as removing the old file, copying the new one
+// and copying its WAL.
 func (d *Database) AwaitReplacement(ctx context.Context) error {
 	return d.pollPath(ctx, sqlitedb.NewPlacing(replaceTimeout, d.Path, d.Path+"-wal").Ended)
 }
 
-// pollPath blocks until ended returns true. Meanwhile it extends a hold on the path to each file that appears there.
+// pollPath blocks until the callback returns true or ctx is done. If [Database.holdPath] is in effect, it
+// locks writers out of each file that appears at the path meanwhile.
 func (d *Database) pollPath(ctx context.Context, ended func() bool) error {
 	for !ended() {
 		if !backoff.Sleep(ctx, pathPollInterval) {

@@ -10,10 +10,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Recognise turns an unknown file into the replica if the cluster's database once had exactly its content;
-// lookup returns that position. Catching up from there loses nothing. Such a file is a replica whose data
-// directory was lost, or an ordinary file that was copied to several hosts. Any other file is left
-// unchanged.
+// Recognise turns an unknown file into the replica if the cluster's database once had exactly the same
+// content, so that catching up from there loses nothing. The lookup callback finds that position. Such a
+// file is a replica whose data directory was lost, or an ordinary file that was copied to several hosts.
+// Any other file is left unchanged.
 func (d *Database) Recognise(ctx context.Context, lookup ChecksumLookup) (known bool, err error) {
 	if !d.TXLog.Last(d.Name).IsZero() {
 		return false, nil

@@ -79,8 +79,8 @@ func (d *Database) LacksReplica() bool {
 	return d.Missing() || err == nil && r.Mine && !r.Open && r.Position.IsZero()
 }
 
-// MoveUnrepairedAside renames a file whose pending repair has been abandoned, so that a file that an
-// operator puts at the path is not mistaken for it. The database must be closed.
+// MoveUnrepairedAside renames the file if it awaits a repair that will no longer happen. Otherwise a file
+// that an operator copies to the path could be mistaken for it. The database must be closed.
 func (d *Database) MoveUnrepairedAside() error {
 	if d.Missing() || !d.LacksReplica() {
 		return nil

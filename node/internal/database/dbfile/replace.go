@@ -57,7 +57,8 @@ func (d *Database) ReplaceForeign(ctx context.Context) error {
 	return nil
 }
 
-// unfenceAside restores the write version of a renamed file, unless a process may have the file open.
+// unfenceAside removes the fence mark from a renamed file by restoring the given header byte. It fails if a
+// process may have the file open.
 func (d *Database) unfenceAside(ctx context.Context, aside string, mark byte) error {
 	if d.Embedded { // closing any descriptor of the file would drop the application's locks
 		return errors.New("the application in this process may have it open")
@@ -90,7 +91,8 @@ func checkUnopened(path string) error {
 		case attempt == childRetries:
 			return errors.New("a process has it open")
 		}
-		time.Sleep(childRetryInterval) // a child that is being started inherits descriptors for a moment
+		// Retry, because a child process that is starting briefly holds copies of this process's descriptors.
+		time.Sleep(childRetryInterval)
 	}
 }
 

@@ -1,9 +1,9 @@
 package dbfile
 
-// This file keeps applications out of a file that has taken the path of a primary's database. The mark in the old file
-// does not reach connections that open the path again, and the new file cannot be opened while another program may
-// still be putting it, or its WAL, in place. So the node locks out whatever is at the path until the path is quiescent,
-// and then marks it.
+// This file blocks writes to a file that has replaced a primary's database. The fence mark in the old file
+// does not affect connections that open the path again. The node cannot open the new file either, because
+// another program may still be copying it or its WAL. So the node locks clients out of any file at the path
+// until the path stops changing, and then writes the fence mark.
 
 import (
 	"context"
@@ -17,13 +17,13 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// replacement is set while the node holds the path of a former primary's open database.
+// replacement exists while a former primary locks writers out of any file that replaces its open database.
 type replacement struct {
 	lockout *sqlitedb.Lockout // nil while the path has the open file, a placeholder or nothing
 }
 
-// holdPath starts to keep writers out of any other file at the path, if this node was primary until now. The hold lasts
-// until the open database is closed.
+// holdPath starts locking writers out of any file that replaces the open database, if this node was primary
+// until now. That lasts until the database is closed.
 func (d *Database) holdPath(ctx context.Context) error {
 	if d.replacement == nil && (d.wasPrimary.Load() || d.writable.Load()) && !d.TXLog.Last(d.Name).IsZero() {
 		d.replacement = new(replacement)
@@ -31,8 +31,8 @@ func (d *Database) holdPath(ctx context.Context) error {
 	return d.renewHold(ctx)
 }
 
-// renewHold extends the hold, if there is one, to the file that is at the path now. If there is no file, it creates a
-// placeholder.
+// renewHold locks writers out of the file that is at the path now, if [Database.holdPath] is in effect. If
+// there is no file, it creates a placeholder.
 func (d *Database) renewHold(ctx context.Context) error {
 	r := d.replacement
 	if r == nil || r.lockout != nil && r.lockout.Effective() || d.File.AtPath() {
@@ -57,12 +57,13 @@ func (d *Database) renewHold(ctx context.Context) error {
 	if r.lockout, err = sqlitedb.LockOut(ctx, d.Path, d.Embedded); err != nil {
 		return ignore(err, fs.ErrNotExist) // the path has changed again, which the next call handles
 	}
-	// The lockout ends if this process dies; the mark does not.
+	// Also write the fence mark, because the lockout ends if this process dies.
 	return ignore(r.lockout.Mark(), sqlitefile.ErrNotDatabase)
 }
 
-// releasePath ends the hold. It records that applications may have written to the file at the path, and marks the file.
-// The database must be closed, because the state record describes only one file.
+// releasePath undoes [Database.holdPath]. If a database file was locked out and is still at the path,
+// releasePath records that applications may have written to it, and writes the fence mark. The database
+// must be closed, because the state record describes only one file.
 func (d *Database) releasePath() error {
 	r := d.replacement
 	if d.replacement = nil; r == nil || r.lockout == nil {
@@ -75,8 +76,9 @@ func (d *Database) releasePath() error {
 	return errors.Join(err, d.endLockout(r.lockout), r.lockout.Close())
 }
 
-// fenceDisplaced keeps writers out of both the open file and the file that has taken its path. It returns an error
-// while a write transaction is open on the former, which must then stay open for the next attempt.
+// fenceDisplaced locks writers out of both the open file and the file that has replaced it. It returns an
+// error if a write transaction on the open file does not end in time. The database must then stay open for
+// the next attempt.
 func (d *Database) fenceDisplaced(ctx context.Context) error {
 	if err := d.holdPath(ctx); err != nil && ctx.Err() != nil || d.replacement == nil {
 		return err

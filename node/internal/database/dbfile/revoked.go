@@ -25,16 +25,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// unusable holds the state of an open database between steps 1 and 4 of the procedure described at the top
-// of this file.
+// unusable is the state of an open database whose clients are locked out because its WAL or wal-index is
+// unusable. It exists until the database is closed.
 type unusable struct {
 	lockout *sqlitedb.Lockout
 	emptied bool // the file was seen empty, so the WAL does not belong to its next content
 	sole    bool // this node is the sole voter, so only uncaptured commits need a quarantine
 }
 
-// lockOut revokes the wal-index of an open database (step 1). The lockout lasts until the database is
-// closed.
+// lockOut locks all clients out of an open database by revoking its wal-index (step 1 above). The lockout
+// lasts until the database is closed.
 func (d *Database) lockOut(ctx context.Context) error {
 	if d.unusable != nil {
 		return nil
@@ -43,7 +43,8 @@ func (d *Database) lockOut(ctx context.Context) error {
 	if err := d.Replica.Revoke(ctx); err != nil {
 		return fmt.Errorf("lock writers out of %s: %w", d.Path, err)
 	}
-	lockout, err := sqlitedb.LockOut(ctx, d.Path, d.Embedded) // new connections may use another -shm
+	// Also lock out new connections, which may use a different -shm file.
+	lockout, err := sqlitedb.LockOut(ctx, d.Path, d.Embedded)
 	if err != nil {
 		return err
 	}
@@ -75,7 +76,8 @@ func (d *Database) recoverUnusable(ctx context.Context) error {
 	return d.closeUnusable(ctx, quarantineErr)
 }
 
-// closeUnusable closes the database and ends the lockout (step 4). quarantineErr is the result of step 3.
+// closeUnusable closes the database and ends the lockout (step 4 above). It logs quarantineErr, the error
+// from quarantining the database's commits, if that is not nil.
 func (d *Database) closeUnusable(ctx context.Context, quarantineErr error) (err error) {
 	u := d.unusable
 	d.unusable = nil
@@ -140,9 +142,12 @@ func (d *Database) awaitRefilled(ctx context.Context, lockout *sqlitedb.Lockout)
 	return d.AwaitReplacement(ctx)
 }
 
-// endLockout marks or renames the file and unlinks the revoked index (step 4). The database must be closed
-// and, if the state record refers to this file, recorded as possibly written to. Any other file stays
-// unmarked until [Database.markDirty] has handled it.
+// endLockout unlinks the revoked wal-index (step 4 above). Before that, it renames the file if it is not a
+// database, or writes the fence mark if the state record refers to it. Any other file stays unfenced until
+// [Database.markDirty] has handled it.
+//
+// The database must be closed. If the state record refers to this file, it must say that applications may
+// have written to it.
 func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 	if lockout.AtPath() {
 		header, err := lockout.Header()
@@ -159,13 +164,14 @@ func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 	if err := lockout.RemoveIndex(); err != nil {
 		return fmt.Errorf("remove the revoked wal-index of %s: %w", d.Path, err)
 	}
-	// Otherwise the guard would mistake the write lock that this node acquires next for a sign that the node
-	// hangs.
+	// Unregister the database. Otherwise the guard would take this node's next write lock as a sign that the
+	// node hangs.
 	return d.Guard.Closed(d.Name)
 }
 
-// readMark returns the mark that clients see on page 1. If it cannot be read, even after SQLite has recovered the
-// wal-index, the index is revoked and the error wraps [sqlitefile.ErrRevoked].
+// readMark returns the fence mark byte of page 1 as clients see it. If the byte is unreadable even after
+// SQLite has recovered the wal-index, and the database has a log, readMark revokes the index and returns an
+// error that wraps [sqlitefile.ErrRevoked].
 func (d *Database) readMark(ctx context.Context) (byte, error) {
 	mark, err := d.Replica.Mark()
 	if errors.Is(err, sqlitefile.ErrTornIndex) && !d.Replica.Fenced() && d.File.Recover(ctx) == nil {

@@ -20,9 +20,10 @@ type Content struct {
 	Sums  *pagesum.Table // checksums of all pages
 }
 
-// RollBack replaces the content of the primary's database with to, and returns the number of pages written.
-// It blocks writers, captures their commits, and then writes the difference as one new transaction. That
-// goes through the WAL, so readers are not disturbed and the change is atomic across a crash.
+// RollBack replaces the content of the primary's database with the given content, and returns the number of
+// pages written. It blocks writers, captures their commits, and then writes the difference as one new
+// transaction. That goes through the WAL, so readers are not disturbed and the change is atomic across a
+// crash.
 //
 // onLocked is called with the current position once writers are blocked; if it fails, the rollback is
 // abandoned. valid is called just before the commit and must report whether the lease still holds.
@@ -66,8 +67,8 @@ func (d *Database) RollBack(ctx context.Context, to Content, onLocked func(walst
 	return written, err
 }
 
-// writeDifference writes page 1, the damaged pages, and every page whose checksum in to differs from the
-// checksum table.
+// writeDifference writes the pages that a rollback must change: page 1, the damaged pages, and every page
+// whose target checksum differs from the checksum table.
 func (d *Database) writeDifference(ctx context.Context, w *sqlitefile.Writer, to Content, damaged []uint32,
 	written *int) error {
 	size := d.File.PageSize()

@@ -27,7 +27,7 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 		return err
 	}
 	d.unusable.sole, d.lostWAL = true, true
-	ctx = context.WithoutCancel(ctx) // a stop must leave the file neither outdated nor fenced
+	ctx = context.WithoutCancel(ctx) // Finish even during a shutdown, which must not leave the file outdated or fenced.
 	intact := d.onlyWALChanged(ctx, truncated)
 	if err := d.Close(ctx); err != nil {
 		return err
@@ -38,7 +38,8 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 	var err error
 	if intact {
 		if err = d.repairSole(ctx); err != nil {
-			d.Table.Reset() // it describes the file now, so capture would find no difference to ship
+			// The failed repair rebuilt the table from the file. Reset it, or capture would find no difference to ship.
+			d.Table.Reset()
 		}
 		d.lostWAL = err != nil
 	}
@@ -46,9 +47,10 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 	return errors.Join(err, unfenceErr)
 }
 
-// onlyWALChanged waits until the path is quiescent, and reports whether the main file is still the one that the lost
-// WAL belongs to. Removing the WAL is also the first step of restoring a backup, which must not be undone. truncated
-// means that checkpoints may have copied garbage from the WAL, so that differing pages prove nothing.
+// onlyWALChanged waits until the files stop changing, and reports whether the main file is still the one
+// that the lost WAL belongs to. This matters because removing the WAL is also the first step of restoring a
+// backup, which must not be undone. If the WAL was truncated, the pages are not compared, because
+// checkpoints may have copied garbage into the file.
 func (d *Database) onlyWALChanged(ctx context.Context, truncated bool) bool {
 	before, err := d.File.Written()
 	placing := sqlitedb.NewPlacing(replaceTimeout, d.Path, d.Path+"-wal")
@@ -67,8 +69,8 @@ func (d *Database) onlyWALChanged(ctx context.Context, truncated bool) bool {
 	return err == nil && len(wrong) == 0
 }
 
-// repairSole brings the open file to the end of the log. Content that is no state of the log may include commits of
-// new connections, so it is quarantined first.
+// repairSole brings the open file to the end of the log. If the file matches no position in the log, it may
+// contain commits from new connections, so it is quarantined first.
 func (d *Database) repairSole(ctx context.Context) error {
 	if err := d.fenceWithin(ctx, replacedFenceTimeout); err != nil {
 		return err
@@ -88,16 +90,16 @@ func (d *Database) repairSole(ctx context.Context) error {
 	return d.RepairFromLog(ctx)
 }
 
-// soleSink checks a sole voter's file before it passes on a transaction that was found by comparing pages. Unlike a
-// captured commit, such a difference need not be SQLite's work.
+// soleSink wraps a sole voter's capture sink. It checks the file's integrity before it passes on a
+// transaction that was found by comparing pages, because such changes may not have been made by SQLite.
 type soleSink struct {
 	capture.Sink
 	d    *Database
 	last walstream.Header // end of the log when capture resumed
 }
 
-// malformedError is the status of a sole voter's malformed file. It is reported without capture's context, which
-// changes with every commit and would be logged again each time.
+// malformedError reports that a sole voter's file is malformed. Resume extracts it from capture's error,
+// whose text changes with every commit and would be logged again each time.
 type malformedError struct{ error }
 
 // Unwrap returns the underlying error.

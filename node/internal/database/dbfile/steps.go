@@ -31,16 +31,19 @@ func (d *Database) Settle(ctx context.Context, line state.Line) (repair bool, er
 	return d.settle(ctx, settleRequest{line: line})
 }
 
-// SettleCandidate is [Database.Settle] for a node that is about to become primary. It waits at most limit
-// for an application's open transaction. If the next term starts at the end of the log, the caller passes
-// alone, which reports whether no other reachable node has a replica. Commits beyond the log are then left
-// in the file for this node to capture.
+// SettleCandidate fences the file and reconciles it with the log, like [Database.Settle], for a node that
+// is about to become primary. The limit argument is the timeout for an application's open transaction.
+//
+// If the next term starts at the end of this node's log, the caller passes a callback that reports whether
+// no other reachable node has a replica. Commits beyond the log are then left in the file for this node to
+// capture. Otherwise the callback must be nil.
 func (d *Database) SettleCandidate(ctx context.Context, line state.Line, limit time.Duration,
 	alone func(context.Context) bool) (repair bool, err error) {
 	return d.settle(ctx, settleRequest{line: line, limit: limit, alone: alone})
 }
 
-// maxSteps is enough steps to settle any file, unless another program keeps changing it.
+// maxSteps limits the attempts to reconcile or fence a file. It is enough for any file, unless another
+// program keeps changing it.
 const maxSteps = 16
 
 // errKeepsChanging indicates that the file was not settled after maxSteps steps.
@@ -133,7 +136,8 @@ func (d *Database) markDirty(ctx context.Context) error {
 // start then quarantines it, even if a reader checkpoints the replica's WAL into it meanwhile.
 func (d *Database) noteOverwritten(ctx context.Context) error {
 	var err error
-	// SQLite would recover even checkpointed frames at the next start, and lay them over the new content.
+	// Remove a fully checkpointed WAL. SQLite would otherwise recover its frames at the next start and read
+	// them instead of the new content.
 	if h, ok := d.File.Index().Header(); ok && d.File.Index().Backfill() == h.MaxFrame {
 		err = d.File.RemoveWAL()
 	}
@@ -147,8 +151,8 @@ func (d *Database) noteOverwritten(ctx context.Context) error {
 	return err
 }
 
-// recordDirty is markDirty without closing. stray reports that it has unlinked the WAL, so the file must be
-// reopened.
+// recordDirty records that an application may have written to the replica. If the WAL belongs to the
+// previous file, it unlinks the WAL and returns true; the caller must then reopen the database.
 func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 	d.Logger.Warn("what lies in the copy's place is not closed to writers: it is compared with the log",
 		"database", d.Name, "path", d.Path)
@@ -172,9 +176,11 @@ func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 	return true, errors.Join(d.File.RemoveWAL(), d.Replica.Suspect())
 }
 
-// quarantineDiverged quarantines the database if it has commits that the cluster lacks, marks it for
-// repair, and truncates the log's diverged tail. If the file lacks that tail and the log can supply it, the
-// tail is left in place: later steps apply it and quarantine the result as a second complete database.
+// quarantineDiverged quarantines the database if it has commits that the cluster lacks, and marks it for
+// repair. It then truncates the log's diverged tail, that is, the commits that are not on the timeline.
+//
+// If the file lacks that tail and the log can supply it, the tail stays in the log. Later steps apply it
+// and quarantine the result as a second complete database.
 func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error {
 	from, err := s.cut, error(nil)
 	if s.DivergedTail && !s.hasTail() {
@@ -194,7 +200,8 @@ func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error
 	if err := d.Replica.Forget(ctx); err != nil {
 		return err
 	}
-	// With nothing on the timeline there is no point to truncate to; the repair restarts the log.
+	// If no logged commit is on the timeline, there is no position to truncate to. The repair restarts the log
+	// instead.
 	if !s.DivergedTail || s.cut.IsZero() {
 		return nil
 	}

@@ -8,11 +8,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// CloseFenced is [Database.Close] for a member that stops. If another file has just been copied or moved over the
-// replica, it fences that file too, and records it so that the next start quarantines it. An error means that the file
-// at the path may be writable.
+// CloseFenced closes the database when a cluster member shuts down. If another file has just been copied or
+// moved over the replica, it fences that file too, and records it so that the next start quarantines it. An
+// error means that the file at the path may be writable.
 func (d *Database) CloseFenced(ctx context.Context) error {
-	if d.TXLog.Last(d.Name).IsZero() || d.Unfenced() { // nothing to protect, or fencing has already failed
+	// A database without a log needs no fence. If it is still unfenced, an earlier attempt has already failed.
+	if d.TXLog.Last(d.Name).IsZero() || d.Unfenced() {
 		return d.Close(ctx)
 	}
 	if d.IsOpen() && d.unusable == nil && d.checkPath() == nil && d.Replica.Fenced() && !d.Replica.Overwritten() {

@@ -1,10 +1,11 @@
 package dbfile
 
-// Undecided is the error of a new database while the hosts' files are being compared.
+// Undecided is the error of a new database until the primary has chosen which host's file the cluster
+// starts from.
 type Undecided struct {
 	Reason   string
-	Conflict bool // the files differ: the database is shown as refused, otherwise as fenced
-	Blocking bool // the primary is not reported as open for writing
+	Conflict bool // The hosts' files differ. The status then shows the database as refused instead of fenced.
+	Blocking bool // The primary must not report itself as open for writing while this error lasts.
 }
 
 // Error returns the reason.

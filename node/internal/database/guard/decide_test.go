@@ -41,8 +41,8 @@ func TestEachIsDealtWithOnce(t *testing.T) {
 	}
 }
 
-// A database that the node registers between the guard's last read and the sealing of the epoch is fenced
-// with the others.
+// If the node registers a database after the guard's last read but before the guard records the epoch as
+// fenced, the guard includes that database in its targets.
 func TestOpenedWhileTheEpochEnds(t *testing.T) {
 	node, shared := newTestPage(t)
 	var writer tableWriter

@@ -53,7 +53,7 @@ func BenchmarkFence(b *testing.B) {
 				delays = append(delays, fenceOnce(b, sig, rng))
 			}
 			slices.Sort(delays)
-			b.ReportMetric(0, "ns/op") // it would be mostly setup
+			b.ReportMetric(0, "ns/op") // Suppress ns/op, which would mostly measure setup.
 			b.ReportMetric(delays[len(delays)/2].Seconds()*1000, "p50-ms")
 			b.ReportMetric(delays[len(delays)-1].Seconds()*1000, "max-ms")
 			b.ReportMetric(cluster.TimingLAN().Margin.Seconds()*1000, "margin-ms")
@@ -86,7 +86,8 @@ func fenceOnce(b *testing.B, sig syscall.Signal, rng *rand.Rand) time.Duration {
 		}
 	}
 	awaitWriters("commits", func(r app.Report) bool { return r.Count > 20 })
-	time.Sleep(time.Duration(rng.Int64N(int64(300 * time.Millisecond)))) // any instant between two renewals
+	// Send the signal at a random time relative to the renewals.
+	time.Sleep(time.Duration(rng.Int64N(int64(300 * time.Millisecond))))
 	signaled, locked := s.signalAndAwaitLocks(ctx, sig, paths)
 	awaitWriters("a rejected write", func(r app.Report) bool { return r.Refused > 0 })
 	if sig == syscall.SIGKILL {
@@ -172,7 +173,8 @@ func (s *fixture) signalAndAwaitLocks(ctx context.Context, sig syscall.Signal, p
 	return 0, 0
 }
 
-// benchmarkProcess returns a command that runs this binary in a role of [runBenchmarkProcess] and dies with it.
+// benchmarkProcess returns a command that runs this binary in one of the roles of [runBenchmarkProcess].
+// The child is killed when its parent exits.
 func benchmarkProcess(args ...string) *exec.Cmd {
 	cmd := exec.Command("/proc/self/exe", args...)
 	cmd.Stderr = os.Stderr
@@ -180,13 +182,15 @@ func benchmarkProcess(args ...string) *exec.Cmd {
 	return cmd
 }
 
-// runBenchmarkProcess takes over if this process is a child of BenchmarkFence. Otherwise it returns.
+// runBenchmarkProcess runs the role that the arguments select, and exits, if this process is a child of
+// BenchmarkFence. Otherwise it returns.
 func runBenchmarkProcess() {
 	switch {
 	case os.Getenv(app.EnvName) != "":
 		os.Exit(app.Main(os.Args[1:], os.Stdout, os.Stderr))
 	case len(os.Args) == 2 && os.Args[1] == "be-busy":
-		for start := time.Now(); time.Since(start) < time.Hour; { // the benchmark kills it long before
+		// The benchmark kills this process long before the hour is over.
+		for start := time.Now(); time.Since(start) < time.Hour; {
 		}
 		os.Exit(0)
 	case len(os.Args) > 4 && os.Args[1] == "be-renewing-node":

@@ -331,7 +331,7 @@ func (s *fixture) realTimeThreads() (n int) {
 	return n
 }
 
-// permitted is 1 if threads of this process may have real-time priority, else 0.
+// permitted returns 1 if threads of this process may have real-time priority, and 0 otherwise.
 func permitted() int {
 	got := make(chan int)
 	go func() {
@@ -435,7 +435,7 @@ type application struct {
 
 func (s *fixture) beginWrite(statement string) *application {
 	s.t.Helper()
-	// wait for the lock, which the test's own checks also take
+	// Give the shell a busy timeout, because the test's own checks also take the write lock.
 	a := &application{cmd: exec.Command("sqlite3", "-bail", "-cmd", ".timeout 20000", s.path)}
 	var err error
 	if a.in, err = a.cmd.StdinPipe(); err != nil {

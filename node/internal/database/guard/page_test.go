@@ -88,7 +88,7 @@ func TestPageOfDeadWriter(t *testing.T) {
 // A reader never sees a mixture of two states, however fast they change.
 func TestPageIsReadWhole(t *testing.T) {
 	node, guard := newTestPage(t)
-	const each = 100 // states per table; most updates then touch only the slot, and are fast
+	const each = 100 // Slot updates per table update. Slot updates are fast, so the state changes often.
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -114,7 +114,8 @@ func TestPageIsReadWhole(t *testing.T) {
 	})
 	last, states := uint64(0), 0
 	end := time.Now().Add(30 * time.Second)
-	for reads := 0; reads < 500_000 || states < 20; reads++ { // on one CPU, the reader and the writer alternate
+	// Also wait for 20 distinct states, because on one CPU the reader and the writer take turns.
+	for reads := 0; reads < 500_000 || states < 20; reads++ {
 		if reads%1000 == 0 && time.Now().After(end) {
 			t.Fatalf("%d reads have seen %d states", reads, states)
 		}
@@ -166,7 +167,7 @@ func TestDecide(t *testing.T) {
 	for name, c := range map[string]struct {
 		node int
 		v    view
-		want decision // at 1000 ms
+		want decision // Expected decision when the clock reads 1000 ms.
 	}{
 		"nothing is open":                     {0, at(0, table{}), decision{wait: idlePollInterval}},
 		"the lease goes on for long":          {0, at(9000*ms, open), decision{wait: pollInterval}},

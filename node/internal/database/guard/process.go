@@ -17,7 +17,7 @@ import (
 // process is the guard's handle on the node's process.
 type process struct {
 	pid   int
-	pidfd int // keeps signals safe from PID reuse
+	pidfd int // Signals go through this descriptor, so they cannot hit a process that has reused the PID.
 }
 
 // dead reports whether the process has exited. It does not block.

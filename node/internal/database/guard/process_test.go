@@ -79,7 +79,7 @@ func TestHoldIsUndone(t *testing.T) {
 	s.eventually("the guard has the database open", s.prepared)
 	s.command("renew 8s")
 	s.eventually("writers are kept out", s.locked)
-	s.command("renew 50s") // within stoppedEarly of the deadline, but not within holdEarly
+	s.command("renew 50s") // This deadline is near enough to block writers only if the node is suspended.
 	s.eventually("writers are let in again", func() bool { return !s.locked() })
 	s.wantWritable("the lease was renewed")
 	s.signal(syscall.SIGSTOP)
@@ -89,7 +89,7 @@ func TestHoldIsUndone(t *testing.T) {
 	s.wantWritable("the node went on in time")
 }
 
-// A late fence is persisted and appears in the status of the node's next run.
+// If the guard fences too late, it records that on disk, and the status of the node's next run shows it.
 func TestLateIsKept(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "sole")

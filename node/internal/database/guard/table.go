@@ -12,7 +12,8 @@ import (
 type Database struct {
 	Name string `json:"name"`
 	Path string `json:"path"`
-	// Locked means that the node could not write the mark, and holds the write lock on purpose.
+	// Locked means that the node could not write the fence mark, and holds the write lock to block writers
+	// instead.
 	Locked bool `json:"locked,omitempty"`
 }
 
@@ -21,7 +22,7 @@ type table struct {
 	Node   string         `json:"node"` // node ID
 	Margin time.Duration  `json:"margin"`
 	Lease  time.Duration  `json:"lease"`
-	Voters []cluster.Peer `json:"voters"` // excluding this node
+	Voters []cluster.Peer `json:"voters"` // The other voters, which the guard notifies after fencing.
 	// Databases lists the databases that are, or may be, unfenced.
 	Databases []Database `json:"databases"`
 }

@@ -19,20 +19,21 @@ const (
 )
 
 // target is a writable database that the guard has prepared for fencing. It belongs to the guard's main
-// goroutine, which lends the fence to at most one other goroutine at a time: to open the files, to wait for
-// the write lock, or to write the mark.
+// goroutine. That goroutine lends the fence field to at most one other goroutine at a time, which opens the
+// files, waits for the write lock, or writes the fence mark.
 type target struct {
 	Database
 	fence  *apply.EmergencyFence
 	op     *asyncOp      // non-nil while a background operation uses the fence
 	tokens chan struct{} // semaphore that limits concurrent opens
 	opened bool          // the database's files are open
-	// placing tracks a replacement of the file that is in progress, or is nil.
+	// placing detects when another program has finished replacing the file. It is nil if no replacement is in
+	// progress.
 	placing  *sqlitedb.Placing
 	triedAt  time.Duration // time of the last attempt to open the files
 	wantedAt time.Duration // when the guard first wanted the write lock, or 0
 	heldAt   time.Duration // when the guard acquired the write lock, or 0
-	closed   chan struct{} // closed once close has closed the files
+	closed   chan struct{} // Closed when the close method has finished closing the files.
 }
 
 // asyncOp is a background operation that has exclusive use of a target's fence.
@@ -44,9 +45,9 @@ type asyncOp struct {
 	hold bool // the operation acquires the write lock
 }
 
-// newTarget returns a target and starts opening its files in the background once before is closed. before
-// signals that any previous target for the file has been closed, because SQLite's locks do not allow two
-// owners in one process.
+// newTarget returns a target for db. It opens the files in the background, after the channel argument is
+// closed. The caller uses that channel to wait until any previous target for the file is closed, because
+// SQLite's locks do not allow two owners in one process.
 func newTarget(db Database, before <-chan struct{}, tokens chan struct{}) *target {
 	t := &target{Database: db, fence: apply.NewEmergencyFence(db.Path), tokens: tokens, closed: make(chan struct{})}
 	t.prepare(before)
@@ -58,7 +59,7 @@ func (t *target) startOp(hold bool, do func(context.Context) error) {
 	ctx, stop := context.WithCancel(context.Background())
 	l := &asyncOp{stop: stop, done: make(chan struct{}), hold: hold}
 	t.op = l
-	go func() { // l.stop cancels it; idle, await or close collects it
+	go func() { // l.stop cancels this goroutine. The methods idle, await and close check for its end.
 		defer close(l.done)
 		l.err = do(ctx)
 		l.at = bootTime()
@@ -130,7 +131,7 @@ func (t *target) release() error {
 	t.wantedAt = 0
 	if t.op != nil && t.op.hold {
 		t.op.stop()
-		<-t.op.done // brief: a signal interrupts the wait
+		<-t.op.done // This is brief, because a signal interrupts the wait for the lock.
 	}
 	if !t.idle() || t.heldAt == 0 {
 		return nil
@@ -167,7 +168,7 @@ func (t *target) close() {
 		if op != nil {
 			<-op.done
 		}
-		_ = t.fence.Close() // nothing was written
+		_ = t.fence.Close() // The error does not matter, because nothing was written.
 	}()
 }
 

@@ -9,7 +9,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// The guard of a dead node keeps open and new connections from committing whatever state the files are in.
+// After the node dies, the guard prevents both open and new connections from committing, even if the
+// database's files were damaged or replaced.
 func TestFenceUnusableFiles(t *testing.T) {
 	t.Parallel()
 	for name, script := range map[string]string{
@@ -56,7 +57,8 @@ func TestFenceUnusableFiles(t *testing.T) {
 	}
 }
 
-// A node that holds the write lock because its disk is full is not killed. If it dies, the guard takes over.
+// The guard does not kill a node that holds the write lock because its disk is full. If the node dies, the
+// guard fences the database.
 func TestNodeHoldsLockOnFullDisk(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "locked, disk full")

@@ -39,20 +39,21 @@ const notifyTimeout = 2 * time.Second
 
 // guard holds the state of the guard process.
 type guard struct {
-	page            *page
-	node            process
-	alarm           int // read end of the wake-up pipe; -1 after EOF or an error
-	dataDir         string
-	table           table                    // the last table read
-	targets         map[string]*target       // writable databases, by name
-	closing         map[string]chan struct{} // closed channels of dropped targets, by path
-	opening         chan struct{}            // semaphore that limits concurrent opens
-	restorePriority func()                   // undoes boostThreads; nil if not boosted
-	targetsKey      targetsKey               // the state that targets was built for
-	handled         handledSet               // databases already passed to fenceAll
+	page    *page
+	node    process
+	alarm   int // read end of the wake-up pipe; -1 after EOF or an error
+	dataDir string
+	table   table              // the last table read
+	targets map[string]*target // writable databases, by name
+	// Maps the path of a dropped target to a channel that is closed once its files are closed.
+	closing         map[string]chan struct{}
+	opening         chan struct{} // semaphore that limits concurrent opens
+	restorePriority func()        // undoes boostThreads; nil if not boosted
+	targetsKey      targetsKey    // The state for which the targets map was last updated.
+	handled         handledSet    // databases already passed to fenceAll
 	lease           lastLease
 	notifications   sync.WaitGroup // voter notifications in progress
-	linger          []*fenceRound  // finished rounds whose files stay open until the node restarts
+	linger          []*fenceRound  // Finished rounds whose files stay open until the node restarts or lingerTime passes.
 	runID           string         // result of currentRunID when the guard started
 	log             *slog.Logger
 }
@@ -133,7 +134,8 @@ func (g *guard) watch() error {
 		g.maintainTargets(now, v)
 		d := decide(now, dead, g.stopped(now, v), g.held(), v)
 		if group := g.page.worker(); group != 0 && (dead || d.step != stepWait) {
-			_ = unix.Kill(-group, unix.SIGKILL) // a transaction that a client has left open would keep the fence waiting
+			// Kill the SQL worker, because a transaction that a client left open would block the fence.
+			_ = unix.Kill(-group, unix.SIGKILL)
 		}
 		switch d.step {
 		case stepExit:
@@ -195,7 +197,7 @@ func (g *guard) maintainTargets(now time.Duration, v view) {
 		t.retryOpen(now)
 	}
 	for _, t := range g.targets {
-		t.checkReplaced() // one per poll; random map order covers all targets over time
+		t.checkReplaced() // Check one target per poll. The random map order covers all targets over time.
 		break
 	}
 }
@@ -246,8 +248,8 @@ func (g *guard) unhandled(v view) []Database {
 }
 
 // awaitRestart keeps the fenced databases open until the node restarts or lingerTime passes. Otherwise the
-// last application to close a database would delete its WAL, which the restarted node needs to determine
-// how many commits were never shipped.
+// last application to close a database would delete its WAL. The restarted node needs that WAL to count the
+// commits that were never replicated.
 func (g *guard) awaitRestart() {
 	for end := bootTime() + lingerTime; len(g.linger) > 0 && bootTime() < end && g.currentRunID() == g.runID; {
 		time.Sleep(pollInterval)
@@ -335,7 +337,7 @@ func (g *guard) fenceAll(v view) {
 }
 
 // recordIfLate logs and persists a late fence, meaning that another node may have become writable before
-// writers were blocked here. left is the time that remained until the deadline, and waited is the time
+// writers were blocked here. The two durations are the time that remained until the deadline, and the time
 // spent waiting for an application's transaction.
 func (g *guard) recordIfLate(v view, left, waited time.Duration) {
 	late := -left - v.table.Margin

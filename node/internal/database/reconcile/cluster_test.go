@@ -61,7 +61,9 @@ func (w *world) promote(n *node, o Observation) {
 	}
 	w.epoch++
 	w.terms = append(w.terms, term{w.epoch, n.log.end})
-	w.checkCommits(true) // excuse diverged tails: they have left the timeline, and their file may be damaged
+	// Do not require commits that have just left the timeline to survive, because the file that has them may be
+	// damaged.
+	w.checkCommits(true)
 	last := w.entries[n.log.end]
 	at := w.endOf(n) // the file is still fenced
 	n.log.end = w.newEntry(entry{parent: n.log.end, epoch: w.epoch, txid: last.txid + 1, after: last.after, place: at})

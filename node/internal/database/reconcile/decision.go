@@ -98,7 +98,8 @@ func Decide(o Observation) Action {
 	case relation == Unreadable:
 		return MoveAside
 	case !o.Fenced && !o.MaybeDirty:
-		return MarkDirty // must precede Fence, or a crash would leave a file that passes for a clean replica
+		// Record this before fencing. Otherwise a crash could leave a fenced file that looks like a clean replica.
+		return MarkDirty
 	case !o.Fenced:
 		return Fence
 	case o.MaybeDirty && o.Promoting && (relation == Equal || relation == Ahead || relation == Damaged && o.OnlyReplica && !o.LogSuffices):
@@ -108,7 +109,9 @@ func Decide(o Observation) Action {
 	case o.MaybeDirty, relation == Other:
 		return Quarantine
 	case relation != Equal && o.LogSuffices:
-		return Repair // also applies a diverged tail, so that it can be quarantined as a complete database
+		// This also applies logged commits that are not on the timeline, so that they can be quarantined as a
+		// complete database.
+		return Repair
 	case o.DivergedTail:
 		return Quarantine
 	case relation != Equal:

@@ -116,8 +116,8 @@ func TestNoViolation(t *testing.T) {
 	}
 }
 
-// tryMany runs the given kind of schedule with short seeds, or many in a long run, and fails at the first
-// violation.
+// tryMany runs one schedule per seed and fails at the first violation. The two counts are the number of
+// seeds for a normal run and for a run with LSNODE_LONG=1.
 func tryMany(t *testing.T, schedule func(uint64, *rules, func(string)) *world, short, many uint64) counts {
 	t.Helper()
 	n := short

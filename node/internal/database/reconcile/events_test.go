@@ -135,8 +135,8 @@ func (w *world) atRest(n *node) bool {
 	return n.log.end != 0 && c == w.end(n) && (closed && !n.rec.maybeDirty || n.up && n.role == primary)
 }
 
-// byOperator wraps a destructive action so that it happens only while a majority of the voters have an
-// intact database elsewhere. The guarantees assume that a majority keep their disks.
+// byOperator wraps a destructive action so that it happens only while other nodes have an intact database:
+// two of them, or one if the cluster has a witness. The guarantees assume that a majority keep their disks.
 func byOperator(do func(w *world, n *node) bool) func(w *world, n *node) bool {
 	return func(w *world, n *node) bool {
 		whole := 0
@@ -159,7 +159,8 @@ func (w *world) other() int {
 	switch kind := w.pick(4); {
 	case kind == 0 && w.backup != (content{}): // an old backup
 		return w.makeFile(databaseFile{pages: w.backup, fenced: w.backupClosed, foreign: true})
-	// a backup that was then written to; if fenced, another host's file that its guard fenced
+	// A backup that was then written to. If it is fenced, it stands for another host's file that the guard has
+	// fenced.
 	case kind == 1 && w.backup != (content{}):
 		to := w.backup
 		to[1] = w.newImage()

@@ -49,7 +49,7 @@ type commit struct {
 	id     int32 // stands in for the running checksum
 	mask   uint8 // bit set of the pages written
 	pages  content
-	fenced bool // the fence mark, if the commit includes page 0
+	fenced bool // Whether page 0 carries the fence mark; meaningful only if the commit writes page 0.
 	own    bool // written by lsnode: a fence commit or an applied transaction
 }
 
@@ -128,8 +128,8 @@ func differing(a, b content) (mask uint8) {
 	return mask
 }
 
-// write appends a commit. It first restarts the WAL if that is fully checkpointed, has no readers, and keep
-// is false.
+// write appends a commit. It first restarts the WAL if the WAL is fully checkpointed and has no readers,
+// unless keep is true.
 func (w *world) write(wal int, c commit, keep bool) {
 	l := &w.wals[wal]
 	if l.copied == len(l.commits) && l.copied > 0 && !keep && !w.hasReader(wal) {
@@ -158,12 +158,13 @@ func (w *world) makeWAL(of int, commits ...commit) int {
 	return len(w.wals) - 1
 }
 
-// state is a node in the history graph: a database content and the state from which it was derived.
+// state is one version of a database's content. Each state links to the state that it was derived from, so
+// the states form a tree.
 type state struct {
-	parent   int32 // 0 for an initial state
+	parent   int32 // Index of the parent in world.states; 0 if there is none.
 	content  content
-	accepted bool // committed by an application
-	excused  bool // destroyed by an operator or a disk fault, so its loss is not a violation
+	accepted bool // An application was told that this commit succeeded, so it must not vanish.
+	excused  bool // An operator or a disk fault destroyed this state, so its loss is not a violation.
 }
 
 // commit simulates an application writing one page, plus page 0 if header is true.
@@ -179,7 +180,7 @@ func (w *world) commit(p pair, page int, header, keep bool) {
 	if w.wals[p.wal].of != p.file {
 		w.wals[p.wal].of = none
 	}
-	// commits on a mismatched file and WAL carry no guarantee
+	// The commit need not survive if it builds on unknown content, or if the WAL belongs to another file.
 	w.newState(parent, to, parent != 0 && w.wals[p.wal].of != none)
 	w.write(p.wal, commit{mask: differing(from, to), pages: to}, keep)
 }
@@ -202,7 +203,7 @@ func (w *world) newState(parent int32, c content, accepted bool) int32 {
 	return id
 }
 
-// descendsFrom reports whether state s equals other or was derived from it.
+// descendsFrom reports whether the first state equals the second or was derived from it.
 func (w *world) descendsFrom(s, other int32) bool {
 	for s != 0 && s != other {
 		s = w.states[s].parent

@@ -1,7 +1,7 @@
 package reconcile
 
-// application simulates an application's commit on its existing connection or a new one. If ends is true,
-// it then disconnects.
+// application simulates an application's commit on its existing connection or a new one. If the last
+// argument is true, the application then disconnects.
 func (w *world) application(n *node, page int, header, ends bool) bool {
 	if n.app == nothing {
 		switch {
@@ -68,7 +68,8 @@ func (w *world) disconnect(n *node) bool {
 	w.checkpoint(p)
 	if n.atPath.wal == p.wal {
 		n.atPath.wal = none
-		if n.atPath.file != p.file { // the removed WAL now belonged to another file
+		// The WAL that was just removed belonged to the new file at the path, so count an external change.
+		if n.atPath.file != p.file {
 			n.acts++
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
 )
 
-// disagreement truncates a WAL while its index stays in use. Frames that were not checkpointed are lost. Applications
-// can continue to commit, but lsnode cannot append its mark.
+// disagreement is an event that truncates a WAL while its index stays in use. Frames that were not
+// checkpointed are lost. Applications can continue to commit, but lsnode cannot commit the fence mark.
 var disagreement = event{"WAL and index disagree", byOperator(func(w *world, n *node) bool {
 	if !n.up || n.open == nothing || n.open != n.atPath || w.wals[n.atPath.wal].disagrees {
 		return false

@@ -2,8 +2,9 @@ package reconcile
 
 import "slices"
 
-// checkCommits checks that every accepted commit still exists somewhere. After an external event, excuse is
-// true and missing commits are excused. After a node's own step, a missing commit is a violation.
+// checkCommits checks that every commit that an application made still exists somewhere. After a node's own
+// step, the caller passes false, and a missing commit is a violation. After an external event, it passes
+// true, and missing commits are exempted from later checks.
 func (w *world) checkCommits(excuse bool) {
 	w.resetFound()
 	for _, n := range w.nodes {
@@ -26,7 +27,7 @@ func (w *world) ownOnly(wal int) bool {
 	return !slices.ContainsFunc(w.wals[wal].commits, func(c commit) bool { return !c.own })
 }
 
-// resetFound restarts the search with the states that are in quarantine, in renamed files, or in the
+// resetFound reinitializes w.found to the states that are in quarantine, in renamed files, or in the
 // cluster's history.
 func (w *world) resetFound() {
 	w.found = append(w.found[:0], make([]bool, len(w.states))...)
@@ -43,8 +44,8 @@ func (w *world) resetFound() {
 	}
 }
 
-// markRecoverable marks as found the content of a node's file, and the states that its own log or a log on
-// the timeline can roll it forward to.
+// markRecoverable adds to w.found the content of a node's file, and the states to which its own log or a
+// log on the timeline can roll that file forward.
 func (w *world) markRecoverable(of *node, p pair, stays bool) {
 	if w.files[p.file].garbage {
 		return
@@ -78,8 +79,8 @@ func (w *world) markFound(c content) {
 	}
 }
 
-// markFoundByPages marks as found the commits whose pages survive in c, if c is a mixture that was damaged
-// before it was saved.
+// markFoundByPages handles saved content that matches no state because it was damaged first. It adds to
+// w.found each commit whose pages survive in c.
 func (w *world) markFoundByPages(c content) {
 	if w.byContent[c] != 0 {
 		return
@@ -104,8 +105,8 @@ func (w *world) checkAllFound(excuse bool) {
 	}
 }
 
-// excuseHidden excuses a commit that exists only in content copied over a file whose WAL is in use. That is
-// indistinguishable from damage.
+// excuseHidden exempts content c from the check for lost commits. It is used when c is copied over a file
+// whose WAL is in use, which lsnode cannot distinguish from damage.
 func (w *world) excuseHidden(c content) {
 	if s := w.byContent[c]; s != 0 {
 		w.states[s].excused = true

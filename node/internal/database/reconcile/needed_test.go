@@ -47,8 +47,8 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
-// Some rules serve convenience, not safety. Without them, more databases need an operator's decision, or
-// more data ends up in quarantine.
+// Some rules serve convenience, not safety. Disabling one must increase the number of operator decisions,
+// unnecessary quarantine entries, or commits outside the cluster's history.
 func TestEachRuleHelps(t *testing.T) {
 	tried := func(r rules) (total counts) {
 		for seed := range uint64(4000) {

@@ -49,17 +49,17 @@ type node struct {
 	open            pair        // files that lsnode has open
 	locked          bool        // lsnode holds SQLite's write lock on them
 	captured        walPosition // how far the WAL has been captured
-	unproven        bool        // set while a candidate captures content that the WAL does not prove
+	unproven        bool        // Set while a new primary captures a file whose WAL does not continue from the log.
 	lastQuarantined content     // content most recently quarantined
-	repairedTo      int32       // entry to which the file was repaired; the log has yet to restart there
+	repairedTo      int32       // Log entry to which the file was repaired, until the log restarts there; otherwise 0.
 	ready           bool
-	acted           int // value of acts when the node became ready
+	acted           int // Number of external changes (acts) at the time the node became ready.
 }
 
 func (w *world) end(n *node) content { return w.entries[n.log.end].after }
 
-// observe inspects a node's file. c is the content that SQLite reads, and marked is whether it carries the
-// fence mark.
+// observe inspects a node's file. Besides the observation, it returns the content that SQLite reads and
+// whether that content carries the fence mark.
 func (w *world) observe(n *node) (o Observation, c content, marked bool) {
 	o = Observation{Quiescent: n.secondStep == nil, Readable: true}
 	switch {
@@ -266,13 +266,14 @@ func (w *world) lead(n *node, o Observation, c content) {
 			n.rec.tampered = true
 		}
 		w.resign(n)
-		w.checkCommits(true) // excuse commits that existed only in the damaged file
+		w.checkCommits(true) // Commits that existed only in the damaged file are allowed to be lost.
 	}
 }
 
-// strayWAL reports whether the WAL belongs to a previous file. That is so if the WAL has the fence mark
-// while the file does not, and none of its commits wrote the file's page 0; or if the WAL continues the log
-// but the record refers to another file.
+// strayWAL reports whether the WAL belongs to a previous file. There are two signs of that:
+//
+//   - The WAL has the fence mark, but none of its commits wrote the file's page 0.
+//   - The WAL continues from the log, but the state record refers to another file.
 func (w *world) strayWAL(n *node, o Observation, marked bool) bool {
 	header := w.files[n.open.file].pages[0]
 	own := slices.ContainsFunc(w.wals[n.open.wal].commits, func(c commit) bool { return c.mask&1 != 0 && c.pages[0] == header })
@@ -321,7 +322,8 @@ func (w *world) closeReplaced(n *node) {
 	}
 }
 
-// elsewhere reports whether another running node has content c.
+// elsewhere reports whether content c survives without this node's file: c is a state in a log that is on
+// the timeline, and another running node can supply a replica.
 func (w *world) elsewhere(n *node, c content) bool {
 	is, _ := w.compare(n.log, c)
 	return is >= EarlierState && w.cutOf(n.log) == n.log.end && (w.source(n) != nil || w.rules.trustDead)

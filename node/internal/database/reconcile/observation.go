@@ -27,10 +27,12 @@ const (
 // Observation holds the known facts about a database file. The observer may leave a field unset once
 // earlier fields determine the outcome: an unset field never permits a riskier action.
 type Observation struct {
-	Path       PathState
-	Quiescent  bool // Quiescent is set if no process has changed the files recently.
-	Readable   bool // Readable is set if SQLite can read the file as a database.
-	Fenced     bool // Fenced is set if page 1 carries the fence mark, both in the main file and as read through the WAL.
+	Path      PathState
+	Quiescent bool // Quiescent is set if no process has changed the files recently.
+	Readable  bool // Readable is set if SQLite can read the file as a database.
+	// Fenced is set if page 1 carries the fence mark as read through the WAL. For a replica, the main file must
+	// carry it too.
+	Fenced     bool
 	MaybeDirty bool // MaybeDirty is set if the state record says that applications may have written to the file.
 	// MatchesRecord is set if the state record refers to this very file, and not to an earlier one at the same
 	// path.
@@ -40,9 +42,10 @@ type Observation struct {
 	Released bool // Released is set if an operator has unfenced the file with "lsnode release".
 	// HadFullLog is set if the file is known to have contained every logged commit, either at a clean shutdown
 	// or since the host last booted.
-	HadFullLog     bool
-	WALContinues   bool // WALContinues is set if the WAL's salts and checksums continue from the end of the log.
-	CapturedIntact bool // CapturedIntact is set if the pages beneath those new WAL frames still match what was captured.
+	HadFullLog   bool
+	WALContinues bool // WALContinues is set if the WAL's salts and checksums continue from the end of the log.
+	// CapturedIntact is set if the pages that precede the uncaptured WAL frames still match what was captured.
+	CapturedIntact bool
 	ExtraCommits   bool // ExtraCommits is set if the file has commits beyond the end of the log.
 	// CountersPlausible is set if the change counter and schema cookie could have evolved from those in the
 	// log.

@@ -1,7 +1,7 @@
 package reconcile
 
-// alone reports whether no other running node has a replica that is, or can be rolled forward to, the end
-// of its log on the timeline.
+// alone reports whether no other running node has a usable replica. A replica is usable if its node's log
+// is on the timeline and can bring it up to date.
 func (w *world) alone(n *node) bool {
 	for _, o := range w.nodes {
 		if o == n || !o.up || o.atPath.file < 0 || o.log.end == 0 || w.files[o.atPath.file].garbage {
@@ -109,7 +109,7 @@ func (w *world) capture(n *node, c content) {
 	e := w.newEntry(entry{parent: n.log.end, epoch: w.epoch, txid: w.entries[n.log.end].txid + 1, mask: differing(end, c), after: c, place: at})
 	if !w.descendsFrom(is, was) {
 		if n.unproven && n.unnoticedChange {
-			w.counts.gap++ // a documented limit: this foreign file is undetectable
+			w.counts.gap++ // lsnode cannot detect that this file is not the cluster's. That is a documented limitation.
 			w.over = true
 			return
 		}

@@ -5,8 +5,10 @@ type rules struct {
 	noEarlier, anyCounters, giveWayDamaged, noHold, noWait, noSuspect, cutAtOnce, captureNothing bool
 	anyClosed, noKeep, trustPath, anyWhole, forgetOdd, noLast, lateRecord, anyCommits            bool
 
-	anySalt, anyFrame, notBelow, markInWAL, keepWAL                                  bool // rules about observation
-	dropNameless, bareWAL, trustDead, staleWAL, closeAny, repairOpen, markInWALAlone bool // rules about the steps
+	// Each of these disables a check in observing the file.
+	anySalt, anyFrame, notBelow, markInWAL, keepWAL bool
+	// Each of these disables a precaution in performing a step.
+	dropNameless, bareWAL, trustDead, staleWAL, closeAny, repairOpen, markInWALAlone bool
 
 	noRevoke bool // fencing gives up if the mark cannot be committed
 }

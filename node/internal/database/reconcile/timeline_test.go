@@ -19,7 +19,7 @@ type walPosition struct {
 	count int   // number of commits up to that point
 	id    int32 // ID of the last of those commits, standing in for the checksum
 	file  int
-	boot  int32 // identifies the host (hundreds) and its boot (remainder)
+	boot  int32 // Boot ID: boot/100 identifies the host, and boot%100 counts its reboots.
 }
 
 type logFile struct{ begin, end, synced int32 }
@@ -31,7 +31,7 @@ func (w *world) newEntry(e entry) int32 {
 	return int32(len(w.entries) - 1)
 }
 
-// isAncestor reports whether entry e equals to or is one of its ancestors.
+// isAncestor reports whether the first entry equals the second or is one of its ancestors.
 func (w *world) isAncestor(e, to int32) bool {
 	for to != 0 && w.entries[to].txid > w.entries[e].txid {
 		to = w.entries[to].parent
@@ -66,7 +66,7 @@ func (w *world) inLog(l logFile, e int32) bool {
 	return e != 0 && l.end != 0 && w.isAncestor(e, l.end) && w.entries[e].txid >= w.entries[l.begin].txid
 }
 
-// next returns the child of e on the path to entry to.
+// next returns the child of the first entry on the path to the second.
 func (w *world) next(e, to int32) int32 {
 	for to != 0 && w.entries[to].parent != e {
 		to = w.entries[to].parent

@@ -145,7 +145,7 @@ func (w *world) happen(e, id int) {
 		w.tracef("n%d ! %s", id, w.events[e].name)
 		w.counts.events++
 	}
-	w.checkCommits(true) // also excuses states that were created for the event but never stored
+	w.checkCommits(true) // Commits that the event destroyed, or created but never stored, are allowed to be lost.
 }
 
 // intactCount returns the number of nodes with an intact database.
@@ -175,8 +175,8 @@ func (w *world) intact(n *node) bool {
 	return is == AtLogEnd || suffices || !f.foreign && w.descendsFrom(w.byContent[c], w.byContent[w.end(n)])
 }
 
-// reaches reports whether a node's log can roll its file forward to the log's end, and the logs of all
-// nodes from there to goal.
+// reaches reports whether a node can bring its file to the goal entry from logs alone: first with its own
+// log, and then with the logs of any nodes.
 func (w *world) reaches(n *node, goal int32) bool {
 	if n.atPath.file < 0 || n.log.end == 0 || w.files[n.atPath.file].garbage || w.files[n.atPath.file].foreign {
 		return false
