@@ -74,7 +74,9 @@ func (f *Feeds) enabled(name string) bool { return walstream.NameFits(name, f.Co
 
 func (f *Feeds) dir(name string) string { return filepath.Join(f.Config.DataDir, "changes", name) }
 
-// Run starts and stops feeds as databases are added and removed, until ctx is canceled.
+// Run starts and stops feeds as databases are added and removed, until ctx is canceled. It first deletes
+// the change logs that are no longer configured, and returns immediately if no database is configured for
+// capture.
 func (f *Feeds) Run(ctx context.Context) error {
 	f.removeDisabled()
 	if len(f.Config.Changes) == 0 {
@@ -168,7 +170,7 @@ func (f *Feeds) names() map[string]bool {
 	return all
 }
 
-// Status fills in the change log status of each database in all.
+// Status fills in the Changes field of each given database that has a running feed.
 func (f *Feeds) Status(all []api.Database) {
 	for i := range all {
 		if k := f.lookup(all[i].Name); k != nil {
@@ -218,9 +220,9 @@ func (f feedSource) Final() (walstream.Position, <-chan struct{}) {
 	return d.Progress.Committed()
 }
 
-// CanPause implements [changelog.Database]. A primary with followers gives priority to the application's
-// writes and lets its change log lag. The change log catches up when a reader connects, the node becomes a
-// follower, or the transaction log has grown by a quarter of its size limit.
+// CanPause implements [changelog.Database]. It returns true on a primary with live followers, which lets
+// its change log lag to give priority to the application's writes. It returns false again once the
+// transaction log has grown by a quarter of its size limit since the given position.
 func (f feedSource) CanPause(at walstream.Position) bool {
 	n := f.feeds
 	return n.Session() != nil && len(n.LiveDataPeers()) > 0 && n.Shared.TXLog.Grown(f.name, at) < n.Config.LogBytes/4

@@ -24,7 +24,8 @@ type sinksResponse struct {
 	Sinks   map[string][]string `json:"sinks"`   // name patterns of each sink's databases; empty means all
 }
 
-// missing returns the setting that the responding node lacks to deliver db to a sink, or "".
+// missing returns the setting that the responding node would need in order to deliver db to the named sink.
+// It returns "" if nothing is missing.
 func (r sinksResponse) missing(receiver, db string) string {
 	patterns, configured := r.Sinks[receiver]
 	switch {
@@ -48,18 +49,19 @@ func (s *senders) handleSinks(context.Context, string, []byte) (any, error) {
 	return response, nil
 }
 
-// primaryCheck holds a follower's knowledge of the primary's sinks. Only the primary delivers, and a primary
-// that lacks a sink cannot report that itself.
+// primaryCheck records which of this follower's sinks the primary does not deliver to. Only the primary
+// delivers, and it cannot report a sink that is missing from its own configuration.
 type primaryCheck struct {
-	mu       sync.Mutex
-	epoch    uint64                  // term of the response; zero if there is none; guarded by mu
+	mu sync.Mutex
+	// Epoch of the primary that responded, or 0 before the first response; guarded by mu.
+	epoch    uint64
 	name     string                  // name of the primary; guarded by mu
 	response sinksResponse           // guarded by mu
-	since    map[sink.Pair]time.Time // when each pair was first found to be undelivered; guarded by mu
+	since    map[sink.Pair]time.Time // When each sink and database pair was first found to be undelivered; guarded by mu.
 }
 
-// problem returns why the primary of epoch does not deliver db to a sink, and since when. The error is nil
-// if no such problem is known.
+// problem returns an error if the primary of the given epoch is known not to deliver db to the named sink.
+// It also returns the time at which that was first noticed.
 func (c *primaryCheck) problem(epoch uint64, receiver, db string) (time.Time, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -71,7 +73,8 @@ func (c *primaryCheck) problem(epoch uint64, receiver, db string) (time.Time, er
 		c.name, c.response.missing(receiver, db))
 }
 
-// record stores the primary's response. It reports whether one of the pairs is newly undelivered.
+// record stores the primary's response. pairs lists the deliveries that this node's configuration asks for.
+// record reports whether it has newly found that the primary lacks one of them.
 func (c *primaryCheck) record(epoch uint64, name string, response sinksResponse, pairs []sink.Pair) (worse bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -119,7 +122,7 @@ func (s *senders) queryPrimary(ctx context.Context, specs []string) {
 	defer cancel()
 	var response sinksResponse
 	if s.feeds.Cluster.Call(ctx, now.Primary.Node, methodSinks, struct{}{}, &response) != nil {
-		return // the primary is unreachable, which the status reports, or runs an older version
+		return // The primary is unreachable, which the status already reports, or it is too old for this method.
 	}
 	var pairs []sink.Pair
 	receivers, _ := sink.ParseReceivers(specs) // already validated with the configuration

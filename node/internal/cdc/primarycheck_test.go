@@ -8,7 +8,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/cdc/sink"
 )
 
-// A follower names the setting that the primary lacks, for as long as that primary lacks it.
+// A follower reports which setting the primary lacks to deliver to a sink. The report does not carry over
+// to the next primary.
 func TestPrimaryCheck(t *testing.T) {
 	var c primaryCheck
 	pairs := []sink.Pair{{Receiver: "crm", Database: "app"}}

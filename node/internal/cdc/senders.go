@@ -23,7 +23,7 @@ type senders struct {
 
 	mu           sync.Mutex
 	specs        []string      // sink specifications from the configuration; guarded by mu
-	sender       *sink.Sender  // the current term's sender, or an idle one for status; guarded by mu
+	sender       *sink.Sender  // The running sender, or an idle one that only reports status; guarded by mu.
 	reconfigured chan struct{} // closed when the sinks are reconfigured; guarded by mu
 }
 
@@ -49,7 +49,8 @@ func (s *senders) Receivers() []string {
 	return s.specs
 }
 
-// newSender returns the sender for the term of epoch, or an idle sender if epoch is zero.
+// newSender returns a sender for this node's term as primary in the given epoch. If epoch is zero, the
+// sender is used only to report status.
 func (s *senders) newSender(epoch uint64) *sink.Sender {
 	receivers, _ := sink.ParseReceivers(s.specs) // already validated with the configuration
 	n := senderNode{Feeds: s.feeds, epoch: epoch}

@@ -124,7 +124,8 @@ func (w *Source) At() walstream.Position {
 	return w.at
 }
 
-// Final implements changelog.Database, as do the next three methods.
+// Final implements changelog.Database. It returns the position that counts as durable on a quorum, and a
+// channel that MarkDurable closes.
 func (w *Source) Final() (walstream.Position, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -45,7 +45,7 @@ func (p *privateCopy) Page(no uint32) ([]byte, error) {
 		return b, nil
 	}
 	b := make([]byte, p.size)
-	// pages past the end read as zeros
+	// Pages past the end of the file read as zeros.
 	if _, err := p.file.ReadAt(b, int64(no-1)*int64(p.size)); err != nil && err != io.EOF {
 		return nil, fmt.Errorf("read the private copy: %w", err)
 	}
@@ -76,7 +76,8 @@ func (n *stagedTxn) Page(no uint32) ([]byte, error) {
 	return n.privateCopy.Page(no)
 }
 
-// stage spools the pages of txn and returns a view of the database after it.
+// stage buffers the pages of txn and returns a view of the database with txn applied. The copy itself does
+// not change until advance is called.
 func (p *privateCopy) stage(txn *walstream.Txn) (*stagedTxn, error) {
 	n := &stagedTxn{privateCopy: p, count: txn.PageCount, pages: map[uint32]int64{}}
 	for page, err := range txn.Pages {

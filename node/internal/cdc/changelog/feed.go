@@ -39,8 +39,8 @@ type Database interface {
 	// Final returns the latest position that is durable on a quorum, which no failover can undo, and a channel
 	// that is closed when that position advances.
 	Final() (walstream.Position, <-chan struct{})
-	// CanPause reports whether the change log may stay at the given position while it has no readers, because
-	// other nodes have the changes and the transaction log retains enough to catch up.
+	// CanPause reports whether the change log may stay at the given position while it has no readers. That
+	// requires that other nodes have the changes and that the transaction log retains enough to catch up.
 	CanPause(at walstream.Position) bool
 	// Snapshot opens a snapshot of the current database.
 	Snapshot(ctx context.Context) (*pull.Snapshot, error)
@@ -93,8 +93,8 @@ func New(cfg Config) *Feed {
 }
 
 const (
-	// flushInterval is the longest that events wait before they are synced and their pages are written to the
-	// copy.
+	// flushInterval is how long events may stay unsynced before the feed syncs them and writes their pages to
+	// the private copy.
 	flushInterval = 200 * time.Millisecond
 	// flushBytes is the amount of pending page data that triggers an early flush.
 	flushBytes = spoolMemory / 2
@@ -162,7 +162,7 @@ func (f *Feed) run(ctx context.Context) (err error) {
 			return err
 		}
 		if f.at.Compare(committed) == 0 {
-			grown = nil // new transactions are not committed yet, and reading them on every append slows the writer
+			grown = nil // Any newer transaction is not committed yet, and waking on every append would slow the writer.
 		}
 		f.publishState(nil)
 		var late <-chan time.Time
@@ -277,8 +277,8 @@ func (f *Feed) readCheckpoint() (at walstream.Position, size int, pages uint32, 
 	return n.At, n.PageSize, n.Pages, nil
 }
 
-// replay writes the pages of the transactions after from, up to and including to, into the copy. It
-// generates no events.
+// replay applies logged transactions to the private copy, without generating events. It starts after the
+// first position and ends at the second.
 func (f *Feed) replay(c *privateCopy, from, to walstream.Position) error {
 	if to.Compare(from) < 0 {
 		return fmt.Errorf("the private copy is at %v, the list of changes at %v", from, to)
@@ -317,7 +317,8 @@ func (f *Feed) replay(c *privateCopy, from, to walstream.Position) error {
 }
 
 // flush syncs the change log and then writes the pending pages to the copy. It also applies the retention
-// limits, and takes a checkpoint if one is due or force is set.
+// limits. If the position has advanced since the last checkpoint, it takes a new one when that is due or
+// force is set.
 func (f *Feed) flush(force bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

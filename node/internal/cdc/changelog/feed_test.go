@@ -135,7 +135,8 @@ func TestOnlyFinal(t *testing.T) {
 	}
 }
 
-// truncatedLog is a transaction log that has nothing before from.
+// truncatedLog is a transaction log that reports ErrTruncated for reads that start before the position in
+// its from field.
 type truncatedLog struct {
 	*txlog.Log
 	from walstream.Position

@@ -22,8 +22,9 @@ func (f Filter) Wants(table string) bool {
 	return (len(f.Tables) == 0 || slices.ContainsFunc(f.Tables, same)) && !slices.ContainsFunc(f.Exclude, same)
 }
 
-// warnUnknown sends the warnings that Filter.WarnUnknown requests, once. It does nothing until the change
-// log has the transactions that were committed when the reader connected, which may create the tables.
+// warnUnknown sends one Warning event for each requested table that does not exist, if Filter.WarnUnknown
+// is set. It does so once per reader. It defers the check until the change log has caught up with the
+// commits made before the reader connected, because those may create the tables.
 func (r *reader) warnUnknown() error {
 	if !r.filter.WarnUnknown || r.feed.store.position().Compare(r.connected) < 0 {
 		return nil

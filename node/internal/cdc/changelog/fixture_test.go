@@ -50,7 +50,7 @@ func newConsumer(t *testing.T) *consumer { return &consumer{Copy: cdctest.NewCop
 // errReached stops Follow once the target position is reached.
 var errReached = errors.New("reached")
 
-// followUntil applies events from f until the consumer has every transaction up to at.
+// followUntil applies events from f until the consumer has every transaction up to the given position.
 func (c *consumer) followUntil(f *Feed, at walstream.Position) {
 	c.T.Helper()
 	ctx, cancel := context.WithTimeout(c.T.Context(), dbtest.Soon)

@@ -21,18 +21,19 @@ type Event struct {
 	Data []byte // JSON; valid until the next event
 }
 
-// Start is the since value that requests a snapshot of all rows before the changes.
+// Start is the starting point for [Feed.Follow] that requests a snapshot of all rows before the changes.
 const Start = "start"
 
 // heartbeat is the interval between heartbeat events.
 const heartbeat = 10 * time.Second
 
-// Follow calls send for every event after since, which is an event ID, a bookmark, [Start], or "" for new
-// events only. If tables is not empty, it selects the tables to report. If the change log cannot continue
-// from since, the reader gets a [Begin] event and then all rows.
+// Follow calls send for every event after a starting point. The argument since gives that point: an event
+// ID, a bookmark, [Start], or "" for new events only. If tables is not empty, it selects the tables to
+// report. If the change log cannot continue from the starting point, the reader gets a [Begin] event and
+// then all rows.
 //
-// Follow returns when ctx is canceled, when send returns an error, if since is invalid, or if the change
-// log or a table cannot be read.
+// Follow returns when ctx is canceled or send returns an error. It also fails if the starting point is
+// invalid, the change log is not ready in time, or the change log or a table cannot be read.
 func (f *Feed) Follow(ctx context.Context, since string, tables []string, send func(Event) error) error {
 	return f.FollowFilter(ctx, since, Filter{Tables: tables}, send)
 }
@@ -76,10 +77,11 @@ func (f *Feed) FollowFilter(ctx context.Context, since string, filter Filter, se
 	return r.run(ctx)
 }
 
-// ErrNoLog is returned by Follow when the change log does not exist yet.
+// ErrNoLog is returned by Follow when the change log does not exist yet, and by HasTable while the private
+// copy is unavailable.
 var ErrNoLog = errors.New("there is no list of changes yet")
 
-// ErrSince is returned by Follow when since cannot be parsed.
+// ErrSince is returned by Follow when its since argument cannot be parsed.
 var ErrSince = errors.New("want the ID of a change, a bookmark, or " + Start)
 
 // HasReaders reports whether any call to Follow is active.
@@ -103,20 +105,21 @@ type reader struct {
 	after     walstream.Position // skip transactions up to here, which committed before the reader connected
 	skipTxn   bool               // the current transaction is being skipped
 	head      head               // header of the current transaction
-	skip      int                // leading events of the transaction that the consumer got before it resumed
-	sent      int                // events of the current transaction that the consumer has
-	event     int                // number of the last event read in the current transaction
+	// Number of leading events of the transaction that the consumer received before it resumed.
+	skip  int
+	sent  int // Number of events of the current transaction that the consumer has received.
+	event int // number of the last event read in the current transaction
 }
 
 // waitTimeout is how long a reader waits for the change log to open, or to advance toward a requested
 // position.
 const waitTimeout = 10 * time.Second
 
-// resume positions the reader after the event from. If the change log cannot continue from there, it starts
-// a snapshot.
+// resume positions the reader after the given event. If the change log cannot continue from there, it
+// starts a snapshot.
 func (r *reader) resume(ctx context.Context, from id) error {
 	l := r.feed.store
-	// a bookmark from a recent commit can be ahead of the change log
+	// A bookmark from a recent commit can be ahead of the change log, so wait while the change log advances.
 	for grown := l.grown(); from.at.Compare(l.position()) > 0; grown = l.grown() {
 		select {
 		case <-grown:
@@ -248,7 +251,7 @@ func (r *reader) sendPart(data []byte) error {
 		return nil
 	}
 	var table [2]string
-	var decoded []byte // the JSON of table; consecutive events mostly share it
+	var decoded []byte // The JSON that table was decoded from. Consecutive events mostly share it.
 	for line := range bytes.Lines(data) {
 		r.event++
 		if r.event <= r.skip {

@@ -28,7 +28,7 @@ import (
 type id struct {
 	at          walstream.Position
 	event       int      // event number, or 0 for the end of the transaction
-	mergedEvent int      // event number in a merged transaction that follows at, or 0
+	mergedEvent int      // Event number within a merged transaction that starts at the position above; otherwise 0.
 	scan        *scanPos // nil unless a snapshot is in progress
 }
 

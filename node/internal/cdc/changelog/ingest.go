@@ -11,9 +11,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// ingest processes the logged transactions up to the committed position. It bridges a gap in the
-// transaction log with catchUpByDiff, and resets the change log if a transaction cannot be converted to
-// events.
+// ingest processes the logged transactions up to the committed position. If the transaction log has a gap,
+// it compares the private copy with the database instead. It resets the change log if a transaction cannot
+// be converted to events.
 func (f *Feed) ingest(ctx context.Context, committed walstream.Position) error {
 	if f.cfg.Log.Last(f.cfg.Name).Epoch < committed.Epoch {
 		return nil // the local log has not reached that epoch, so its tail may have diverged
@@ -100,8 +100,8 @@ func (f *Feed) ingestTxn(txn *walstream.Txn, merged bool) error {
 // errDiverged means that a snapshot's position turned out not to be on the committed timeline.
 var errDiverged = errors.New("the database went back while it was read")
 
-// awaitCommitted blocks until at is durable on a quorum. It returns errDiverged if the transaction log does
-// not contain at by then.
+// awaitCommitted blocks until the given position is durable on a quorum. It returns errDiverged if the
+// transaction log does not contain that position by then.
 func (f *Feed) awaitCommitted(ctx context.Context, at walstream.Position) error {
 	for {
 		grown := f.cfg.Log.Notify(f.cfg.Name)

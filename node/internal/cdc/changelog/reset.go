@@ -23,8 +23,8 @@ const chunkBytes = 1 << 20
 // reset rebuilds the private copy from a snapshot of the database and restarts the change log there.
 // Readers receive reason in a Begin event.
 //
-// If after is not zero, the snapshot must be newer than after. Otherwise a follower that has not yet
-// applied the transaction that caused the reset would hit it again.
+// Unless the position argument is zero, reset waits for a snapshot that is newer than it. Otherwise a
+// follower that has not yet applied the transaction that caused the reset would hit it again.
 func (f *Feed) reset(ctx context.Context, l *store, after walstream.Position, reason string) error {
 	s, err := f.snapshot(ctx, after)
 	if err != nil {
@@ -64,8 +64,8 @@ func (f *Feed) reset(ctx context.Context, l *store, after walstream.Position, re
 	return f.checkpoint()
 }
 
-// snapshot returns a snapshot of the database, waiting until its position is past after. A zero after
-// accepts any position.
+// snapshot waits until the database is past the given position and returns a snapshot of it. It does not
+// wait if that position is zero.
 func (f *Feed) snapshot(ctx context.Context, after walstream.Position) (*pull.Snapshot, error) {
 	for {
 		s, err := f.cfg.Database.Snapshot(ctx)
@@ -96,7 +96,7 @@ func (f *Feed) fill(ctx context.Context, c *privateCopy, s *pull.Snapshot) error
 	zeros := make([]byte, c.size)
 	return compare(ctx, c, s, func(no uint32, was, now []byte) error {
 		if !shared && bytes.Equal(now, zeros) {
-			return nil // leave a hole
+			return nil // Leave a hole in the file, which reads as zeros.
 		}
 		_, err := c.file.WriteAt(now, int64(no-1)*int64(c.size))
 		return err
@@ -116,7 +116,8 @@ func (f *Feed) checkFreeSpace(bytes int64) error {
 	return nil
 }
 
-// compare calls differs for each page of s that differs from the same page in the copy's file.
+// compare calls the callback for each page of s that differs from the same page in the copy's file. It
+// skips the lock-byte page.
 func compare(ctx context.Context, c *privateCopy, s *pull.Snapshot, differs func(no uint32, was, now []byte) error) error {
 	size := int(s.PageSize)
 	now, was := make([]byte, max(chunkBytes, size)), make([]byte, max(chunkBytes, size))

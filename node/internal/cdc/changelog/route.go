@@ -9,9 +9,9 @@ import (
 // errRestart means that the reader can continue only with a new full snapshot.
 var errRestart = errors.New("restart the snapshot")
 
-// route decides what the consumer receives for an event of table, and adjusts the snapshot's progress. was
-// is the table's previous name if the event renames it. route returns the event's data, or nil if nothing is
-// to be sent.
+// route returns the data to send to the consumer for an event of table, or nil to send nothing. It also
+// adjusts the progress of a running snapshot. If the event renames the table, the argument was holds the
+// previous name. route returns errRestart if the reader needs a new full snapshot.
 func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 	if was != "" {
 		return r.routeRename(table, was, event)
@@ -21,8 +21,8 @@ func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 	case !r.filter.Wants(table):
 		return nil, nil
 	case p.pending(table):
-		// The snapshot reads the table later, with this change included. But it skips a dropped table, of which
-		// the consumer may still have rows from before a backfill.
+		// The snapshot reads the table later, with this change included, so the event can be skipped. The exception
+		// is a drop during a backfill: the table will not be read, and the consumer may still have its old rows.
 		if p.backfill && kind == Schema && debezium.IsDrop(event) {
 			return event, nil
 		}
@@ -35,8 +35,10 @@ func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 	return event, nil
 }
 
-// routeRename passes a rename on if the consumer has all rows of the table and wants it under the new name.
-// Otherwise the consumer sees the old name dropped and the new name backfilled, as far as it wants them.
+// routeRename handles an event that renames a table. It passes the event on if the filter selects both
+// names and no snapshot has yet to finish the table. Otherwise it drops the old name and backfills the new
+// name, each only if the filter selects it. During a full snapshot, renaming a selected table returns
+// errRestart.
 func (r *reader) routeRename(table, was string, event []byte) ([]byte, error) {
 	p, wanted, wants := r.id.scan, r.filter.Wants(was), r.filter.Wants(table)
 	switch {

@@ -10,21 +10,24 @@ import (
 )
 
 // scanPos is the progress of a snapshot. A full snapshot reads the tables in name order, so all tables that
-// sort before table are complete. A backfill reads only table and then the tables in queue.
+// sort before the current one are complete. A backfill reads only the current table and then the tables in
+// queue.
 //
 // A scanPos is immutable once a reader points to it, so a different pointer means different progress.
 type scanPos struct {
-	table string      // name folded by rows.Fold; empty before the first table
-	begun bool        // some rows of the table have been read
-	rowid int64       // last rowid read
-	key   rows.Cursor // last key read of a WITHOUT ROWID table; if begun is set without it, that table is complete
+	table string // Lower-case name of the current table; empty before the first table.
+	begun bool   // some rows of the table have been read
+	rowid int64  // last rowid read
+	// key is the last key read from a WITHOUT ROWID table. If it is empty while begun is set, that table is
+	// complete.
+	key rows.Cursor
 
 	backfill bool
-	queue    []string // folded names of the tables that the backfill has not started
+	queue    []string // Lower-case names of the tables that the backfill has not started.
 }
 
-// maxQueueBytes limits the table names of a backfill, because event IDs contain them. Beyond it the reader
-// gets a full snapshot.
+// maxQueueBytes limits the total length of the table names queued in a backfill, because event IDs contain
+// them. Beyond this limit the reader gets a full snapshot.
 const maxQueueBytes = 160
 
 // pending reports whether the snapshot has yet to start table. Its changes need not be sent, because the
@@ -42,14 +45,14 @@ func (p *scanPos) pending(table string) bool {
 // reading reports whether the snapshot is in the middle of table. p may be nil.
 func (p *scanPos) reading(table string) bool { return p != nil && rows.Fold(table) == p.table }
 
-// enter returns the progress at the start of the table with the given folded name.
+// enter returns the progress at the start of the table with the given lower-case name.
 func (p *scanPos) enter(table string) *scanPos {
 	queue := slices.DeleteFunc(slices.Clone(p.queue), func(name string) bool { return name == table })
 	return &scanPos{table: table, backfill: p.backfill, queue: queue}
 }
 
-// including returns progress at which table is pending. It returns false if that takes a new full snapshot.
-// p may be nil.
+// including returns a snapshot position from which table will be read from its start. It returns false if
+// that requires a new full snapshot. p may be nil.
 func (p *scanPos) including(table string) (*scanPos, bool) {
 	if p.pending(table) {
 		return p, true
@@ -71,17 +74,18 @@ func (p *scanPos) including(table string) (*scanPos, bool) {
 	return &next, size <= maxQueueBytes
 }
 
-// move summarizes the rows of one table that a transaction moved to lower rowids without changing them, as
-// VACUUM or a rebuild does if the primary key is not the rowid. Such rows have no events, but a snapshot
-// that reads in rowid order would miss them.
+// move summarizes the rows of one table that a transaction moved to lower rowids without changing them.
+// VACUUM or a table rebuild can do that if the primary key is not the rowid. Such rows have no events, but
+// a snapshot that reads in rowid order would miss them.
 type move struct {
 	Table string `json:"table"`
 	From  int64  `json:"from"` // highest previous rowid
 	To    int64  `json:"to"`   // lowest new rowid
 }
 
-// after returns the progress after the transaction or mark h. If h may have moved an unread row behind the
-// snapshot's position, the position goes back. Rows that are read twice are harmless. p may be nil.
+// after returns the snapshot's progress after the change log entry with header h. If that entry may have
+// moved an unread row behind the snapshot's position, the position goes back. Rows that are read twice are
+// harmless. p may be nil.
 func (p *scanPos) after(h head) *scanPos {
 	if p == nil || !p.begun || p.key != "" {
 		return p
@@ -102,10 +106,10 @@ func (p *scanPos) after(h head) *scanPos {
 	return p
 }
 
-// WithBackfill returns a cursor for [Feed.Follow] that resumes after the event ID since and also sends the
-// given tables again. For each table the reader gets a [Schema] event that creates it and then its rows,
-// interleaved with the changes. A [Complete] event follows the last table. The result is [Start] if only a
-// full snapshot can include the tables.
+// WithBackfill returns a starting point for [Feed.Follow] that resumes after the given event ID and also
+// sends the given tables again. For each table the reader gets a [Schema] event that creates it and then
+// its rows, interleaved with the changes. A [Complete] event follows the last table. The result is [Start]
+// if only a full snapshot can include the tables.
 func WithBackfill(since string, tables ...string) (string, error) {
 	if since == Start {
 		return Start, nil

@@ -78,8 +78,8 @@ func Completed(id string) Event { return Event{ID: id, Type: Complete, Data: []b
 // errNoCopy means that the private copy is temporarily unavailable.
 var errNoCopy = errors.New("the private copy is being made")
 
-// readChunk reads the snapshot chunk after from. It holds f.mu, so the rows are consistent with the end of
-// the change log.
+// readChunk reads the next chunk of a snapshot, starting at the given position. It holds f.mu, so the rows
+// are consistent with the end of the change log.
 func (f *Feed) readChunk(from *scanPos, filter Filter) (*snapshotChunk, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

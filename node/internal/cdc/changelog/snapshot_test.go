@@ -56,7 +56,8 @@ func nth(n int, kind string) func(Event) bool {
 	}
 }
 
-// expect checks that the consumer has the rows of the database and has been reset as often as given.
+// expect checks that the consumer has the same rows as the database and has received the given number of
+// Begin events.
 func (c *consumer) expect(w *fixture, begins int) {
 	c.T.Helper()
 	if got, want := cdctest.Dump(c.T, c.Conn), cdctest.Dump(c.T, w.Conn); got != want {
@@ -102,7 +103,8 @@ func TestSnapshotWhileRowsMove(t *testing.T) {
 	}
 }
 
-// Entries of earlier versions do not record moves, so they prove nothing about a snapshot's position.
+// Change log entries of earlier versions do not record moved rows, so a snapshot must restart its current
+// table after one. Recorded moves that cannot hide an unread row leave the position unchanged.
 func TestSnapshotAcrossOldEntries(t *testing.T) {
 	p := &scanPos{table: "s", begun: true, rowid: 50}
 	if got := p.after(head{}); got.begun || got.table != "s" {
@@ -132,7 +134,8 @@ func TestSnapshotWithoutRowid(t *testing.T) {
 	if len(c.Stream) != 1203 || len(ids) != 1203 {
 		t.Errorf("%d events with %d IDs, want 1203", len(c.Stream), len(ids))
 	}
-	// Earlier versions gave all rows the first ID, and used the second once the table was complete.
+	// IDs from earlier versions must still resume correctly. Those versions gave every row the ID without a
+	// rowid, and added the rowid once the table was complete.
 	for suffix, want := range map[string]int{"-0-746167-": 1201, "-0-746167-8000000000000000": 1} {
 		c.last, c.Stream = w.At().Bookmark()+suffix, nil
 		if c.read(f, Filter{}, nth(1, Complete)); len(c.Stream) != want {
@@ -141,7 +144,8 @@ func TestSnapshotWithoutRowid(t *testing.T) {
 	}
 }
 
-// Tables that are renamed into a filter arrive with their rows, wherever the consumer reconnects.
+// A table that is renamed to a name that the filter selects arrives with its rows, even if the consumer
+// reconnects after every event.
 func TestRenameAcrossFilter(t *testing.T) {
 	for name, filter := range map[string]Filter{
 		"tables":  {Tables: []string{"A", "b", "c"}},
@@ -174,7 +178,8 @@ func TestRenameAcrossFilter(t *testing.T) {
 	}
 }
 
-// A backfill must survive whatever happens to its current table (a) and to one that is still queued (b).
+// A backfill gives the consumer the correct rows even if its current table (a) and a queued table (b) are
+// changed, dropped, renamed, altered or vacuumed meanwhile.
 func TestBackfill(t *testing.T) {
 	for _, script := range []string{
 		"DELETE FROM a WHERE v IN (2,9); UPDATE b SET v=0; INSERT INTO c VALUES(2)",
@@ -222,7 +227,7 @@ func TestWithBackfill(t *testing.T) {
 	}
 }
 
-// A reader whose segment is removed gets a reset, not an error.
+// A reader whose segment is removed gets a Begin event and all rows, not an error.
 func TestSlowReaderIsReset(t *testing.T) {
 	w := newFixture(t)
 	w.Commit("CREATE TABLE t(v)", false)
@@ -245,7 +250,8 @@ func TestSlowReaderIsReset(t *testing.T) {
 	c.expect(w, 2)
 }
 
-// Events expire from disk although nothing more is written, and a consumer that has them all is not reset.
+// Events expire from disk even if nothing more is written. A consumer that has already received them
+// continues without a new Begin event.
 func TestEventsExpireWhileIdle(t *testing.T) {
 	w, dir := newFixture(t), t.TempDir()
 	w.Commit("CREATE TABLE t(v)", false)
@@ -279,7 +285,7 @@ func TestEventsExpireWhileIdle(t *testing.T) {
 	c.expect(w, 1)
 }
 
-// A segment's age must not start again when the change log is reopened.
+// A segment keeps its creation time when the change log is reopened, whatever the file's modification time.
 func TestSegmentAgeSurvivesRestart(t *testing.T) {
 	l := &store{dir: t.TempDir()}
 	dbtest.Must(t, l.rotate(walstream.Position{}, ""))
@@ -313,7 +319,8 @@ func TestWarnUnknown(t *testing.T) {
 	}
 }
 
-// Both ways that docs/changes.md gives must apply a swap of unique values, which no order of updates can.
+// A transaction swaps two values of a UNIQUE column, which plain updates cannot apply. Both methods in
+// docs/changes.md must work: INSERT OR REPLACE, and deleting all changed rows before inserting them.
 func TestUniqueConstraint(t *testing.T) {
 	w := newFixture(t)
 	w.Commit("CREATE TABLE u(id INTEGER PRIMARY KEY, mail TEXT UNIQUE); INSERT INTO u VALUES(1,'a'),(2,'b'),(3,'c')", false)

@@ -26,7 +26,7 @@ import (
 // entryHead is repeated with the moves before the entryEnd, and the entryParts may be missing. Recovery
 // truncates an incomplete transaction at the end of the last segment.
 const (
-	entryMark       = 'P' // records a position; starts every segment that is not a reset
+	entryMark       = 'P' // Records a position without events. Starts every segment that does not start with a reset.
 	entryReset      = 'A' // the change log restarts at a position; readers need all rows
 	entryHead       = 'T' // start of a transaction
 	entryPart       = 'E' // events of the transaction, one per line
@@ -44,13 +44,15 @@ type head struct {
 	Pre     walstream.Position `json:"pre"`               // position before the transaction
 	Post    walstream.Position `json:"post"`              // position after the transaction, or of the mark or reset
 	Time    int64              `json:"time,omitempty"`    // Unix time in milliseconds
-	// other nodes may have several transactions in place of this one
+	// Merged means that other nodes may have several transactions in place of this one.
 	Merged bool   `json:"merged,omitempty"`
 	Reason string `json:"reason,omitempty"` // why the change log was reset
 
-	// TracksMoves is false in entries of earlier versions, which did not record Moves.
-	TracksMoves bool   `json:"tracks_moves,omitempty"`
-	Moves       []move `json:"moves,omitempty"` // set only in the second entryHead of a transaction
+	// TracksMoves is false in entries written by earlier versions, which did not record rows that moved to
+	// lower rowids.
+	TracksMoves bool `json:"tracks_moves,omitempty"`
+	// Rows that moved to lower rowids. Set only in a transaction's last entryHead.
+	Moves []move `json:"moves,omitempty"`
 }
 
 // formatVersion is the version of the segment format.
@@ -74,7 +76,7 @@ type store struct {
 
 	mu        sync.Mutex
 	segments  []*segment         // oldest first, never empty; guarded by mu
-	published walstream.Position // copy of at for readers; guarded by mu
+	published walstream.Position // The position at the end of the change log, for readers; guarded by mu.
 	more      notify.Notifier    // notified when entries are committed
 }
 
@@ -263,7 +265,7 @@ func (l *store) flush() error {
 	return nil
 }
 
-// commit makes the added entries visible to readers and advances the change log to at.
+// commit makes the added entries visible to readers and advances the change log to the given position.
 func (l *store) commit(at walstream.Position) error {
 	if err := l.flush(); err != nil {
 		return err
@@ -282,8 +284,8 @@ func (l *store) rollback() error {
 	return l.file.Truncate(l.size)
 }
 
-// mark records the position at if the change log is behind it, which happens when the latest transactions
-// produced no events.
+// mark advances the change log to the given position by committing an entry without events, unless it is
+// already there. The change log lags when the latest transactions produced no events.
 func (l *store) mark(at walstream.Position) error {
 	if at == l.at {
 		return nil
@@ -344,9 +346,9 @@ func (l *store) rotate(at walstream.Position, reason string) (err error) {
 	return nil
 }
 
-// expire applies the retention limits. Only whole segments can be removed, so it starts a new segment once
-// the last one has held a transaction for an eighth of age. An event is thus retained for at most 9/8 of age,
-// however little is written. No entries may be uncommitted.
+// expire applies the size and age limits. Only whole segments can be removed, so it starts a new segment
+// once the first transaction in the current one is older than age/8. An event is thus retained for about
+// 9/8 of age at most, however little is written. All entries must be committed before the call.
 func (l *store) expire(bytes int64, age time.Duration) error {
 	if err := l.trim(bytes, age); err != nil || l.oldest.IsZero() || time.Since(l.oldest) <= age/8 {
 		return err

@@ -29,7 +29,7 @@ type writer struct {
 	source debezium.Source
 	begun  bool
 	table  *rows.Table
-	names  []byte // cached JSON name field for the events of table, or nil
+	names  []byte // Cached JSON name field for events of the current table, or nil.
 	counts []debezium.Count
 	total  int
 	bytes  int64
@@ -93,7 +93,8 @@ func (w *writer) emit(e rows.Event) error {
 	return err
 }
 
-// moved records that a row of t has a new rowid and is otherwise unchanged.
+// moved records that a row of t got a lower rowid and is otherwise unchanged. It ignores moves to higher
+// rowids, which a snapshot cannot miss, and shadow tables.
 func (w *writer) moved(t *rows.Table, from, to int64) {
 	if t.Internal || to > from {
 		return
@@ -137,8 +138,8 @@ func (w *writer) endTable() error {
 	return nil
 }
 
-// writeLine writes one event as three tab-separated fields: its type, a JSON array of the table's name and
-// its previous name if it was renamed, and its data.
+// writeLine writes one event as three tab-separated fields: its type, a JSON array of two table names, and
+// its data. The names are the table's current name and, if the event renames the table, its previous name.
 func (w *writer) writeLine(kind, was string, data []byte) error {
 	if !w.begun {
 		w.begun = true
@@ -170,7 +171,8 @@ func (w *writer) flush() error {
 	return err
 }
 
-// end commits the transaction to the change log, unless it produced neither events nor moves.
+// end commits the transaction to the change log. It writes nothing if the transaction produced no events
+// and moved no rows to lower rowids.
 func (w *writer) end() error {
 	if err := w.endTable(); err != nil || !w.begun && w.moves == nil {
 		return err

@@ -58,7 +58,7 @@ func (o object) append(b []byte) []byte {
 // rowEvent is a row event that was decoded in order to remove values from it.
 type rowEvent struct {
 	envelope      object
-	source        object   // without the formFields
+	source        object   // The "source" object without the members listed in formFields.
 	before, after []column // nil if the image is null
 }
 
@@ -68,7 +68,8 @@ type column struct {
 	value json.RawMessage
 }
 
-// parseRow decodes a row event. It returns false for any other input.
+// parseRow decodes a row event. It returns false if the input is not a JSON object with a "before" or
+// "after" row.
 func parseRow(event []byte) (e rowEvent, ok bool) {
 	e.envelope = parseObject(event)
 	source := parseObject(e.envelope.get("source"))
@@ -81,8 +82,8 @@ func parseRow(event []byte) (e rowEvent, ok bool) {
 	return e, e.before != nil || e.after != nil
 }
 
-// parseImage decodes a row image. It takes the forms from the members of source with the given suffix, or
-// else from those without it.
+// parseImage decodes the "before" or "after" row of an event. It reads how each value is encoded from the
+// members of source, preferring the members whose names end in suffix.
 func parseImage(data []byte, source object, suffix string) []column {
 	row := parseObject(data)
 	if row == nil {
@@ -93,7 +94,7 @@ func parseImage(data []byte, source object, suffix string) []column {
 		if value == nil {
 			value = source.get(name)
 		}
-		_ = json.Unmarshal(value, into) // a missing member names no columns
+		_ = json.Unmarshal(value, into) // If the member is missing, the list stays empty.
 	}
 	var base64, unavailable []string
 	var types map[string]string
@@ -108,7 +109,8 @@ func parseImage(data []byte, source object, suffix string) []column {
 	return columns
 }
 
-// encode returns the event as JSON, with formFields that match its images.
+// encode returns the event as JSON. It rebuilds the members of "source" that describe how the values are
+// encoded.
 func (e rowEvent) encode() []byte {
 	before, was := encodeImage(e.before)
 	after, now := encodeImage(e.after)

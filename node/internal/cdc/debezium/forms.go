@@ -2,15 +2,15 @@ package debezium
 
 import "bytes"
 
-// columnForm is the form of one column's value.
+// columnForm describes how the value of one named column is encoded in JSON.
 type columnForm struct {
 	name string
 	form
 }
 
-// formFields are the members of "source" that describe the forms of a row's values. Each describes the
-// after image, or the before image of a delete. A second member with beforeSuffix describes the before
-// image of an update if that differs.
+// formFields are the members of "source" that describe how a row's values are encoded. Each describes the
+// after image, or the before image of a delete. If an update's before image needs a different description,
+// a second member with the suffix "_before" holds it.
 var formFields = []struct {
 	name   string
 	encode func([]columnForm) []byte
@@ -22,8 +22,8 @@ var formFields = []struct {
 
 const beforeSuffix = "_before"
 
-// appendForms appends the formFields to an open "source" object. For an event with one image, pass the same
-// forms twice.
+// appendForms appends the members that describe value encodings to an unclosed "source" object. For an
+// event with only a before or an after image, pass the same list twice.
 func appendForms(b []byte, before, after []columnForm) []byte {
 	if len(before) == 0 && len(after) == 0 {
 		return b
@@ -40,7 +40,7 @@ func appendForms(b []byte, before, after []columnForm) []byte {
 	return b
 }
 
-// namesWhere returns a JSON array of the columns whose form matches.
+// namesWhere returns a JSON array of the names of the columns whose encoding satisfies match.
 func namesWhere(all []columnForm, match func(form) bool) []byte {
 	var names []string
 	for _, c := range all {
@@ -51,7 +51,8 @@ func namesWhere(all []columnForm, match func(form) bool) []byte {
 	return appendNames(nil, names)
 }
 
-// typesOf returns a JSON object that maps column names to storage classes, for the forms that have a kind.
+// typesOf returns a JSON object that maps column names to storage classes. It includes only numbers written
+// as strings and text written as base64.
 func typesOf(all []columnForm) []byte {
 	var types object
 	for _, c := range all {

@@ -71,7 +71,7 @@ func (s *Source) append(b []byte, table string) []byte {
 type image struct {
 	t     *rows.Table
 	row   []rows.Value
-	forms []columnForm // the columns whose form is not zero
+	forms []columnForm // The columns whose JSON value alone does not identify the SQLite value.
 }
 
 func (m *image) append(b []byte) []byte {

@@ -23,7 +23,8 @@ func encode(before, after []rows.Value) []byte {
 	return append(testSource.AppendRow(nil, &rows.Event{Op: rows.Update, Table: testTable, Before: before, After: after}), End...)
 }
 
-// expectForms checks the members of "source" that follow the fixed ones, and the envelope's ts_ms after them.
+// expectForms checks that event is valid JSON and that the members of "source" after "commits" are exactly
+// want.
 func expectForms(t *testing.T, event []byte, want string) {
 	t.Helper()
 	_, got, _ := strings.Cut(string(event), `"commits":1`)

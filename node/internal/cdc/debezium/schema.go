@@ -32,8 +32,8 @@ func (s *Source) AppendSchema(b []byte, e *rows.Event) []byte {
 	return append(s.appendTime(append(b, `}]`...)), '}')
 }
 
-// IsDrop reports whether a schema event drops its table. The text it searches for cannot occur in a JSON
-// string, where quotes are escaped.
+// IsDrop reports whether a schema event drops its table. A substring search is safe, because the pattern
+// has unescaped quotes and so cannot occur inside a JSON string.
 func IsDrop(event []byte) bool {
 	return bytes.Contains(event, []byte(`"tableChanges":[{"type":"DROP"`))
 }

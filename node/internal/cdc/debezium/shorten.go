@@ -6,7 +6,7 @@ import (
 	"sort"
 )
 
-// minOmitted is the encoded length up to which omitting a value saves too little to be worth it.
+// minOmitted is the length in bytes that an encoded value must exceed to be worth omitting.
 const minOmitted = 100
 
 // Shorten replaces the longest values of a row event with [Unavailable] until the event fits in limit

@@ -20,15 +20,17 @@ const (
 	Unavailable = "__debezium_unavailable_value"
 )
 
-// form describes a value whose JSON does not identify it. The zero form means that the JSON is enough.
+// form describes how a value is encoded when its JSON alone is ambiguous, such as a blob written as a
+// base64 string. The zero form means that no description is needed.
 type form struct {
 	base64      bool   // a blob, or text that is not valid UTF-8
 	kind        string // "integer" or "real" for a number written as a string; "text" for base64-encoded text
 	unavailable bool   // replaced with [Unavailable]
 }
 
-// appendValue appends v as JSON. Integers beyond 2^53 and infinities become strings. Blobs and text with
-// invalid UTF-8 are base64-encoded.
+// appendValue appends v as JSON. Integers beyond ±2^53 and infinities become strings. Blobs and text with
+// invalid UTF-8 are base64-encoded. Text and blobs larger than maxValueBytes are replaced with
+// [Unavailable].
 func appendValue(b []byte, v rows.Value) (_ []byte, f form) {
 	switch v.Kind {
 	case rows.Integer:

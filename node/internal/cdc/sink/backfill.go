@@ -16,8 +16,9 @@ type backfillRequest struct {
 	saved  chan error // buffered; receives the result of saving the new offset
 }
 
-// Backfill makes a receiver get all rows of some tables again, in between the changes. It returns once the
-// request is saved in the cluster state, from where any later primary continues it.
+// Backfill resends all rows of the given tables to a receiver, interleaved with the ongoing changes. It
+// returns once the request is saved in the cluster state, so that any later primary continues the backfill.
+// If the request is rejected, the error wraps [ErrBackfill].
 func (s *Sender) Backfill(ctx context.Context, pair Pair, tables []string) error {
 	i := slices.IndexFunc(s.cfg.Receivers, func(r Receiver) bool { return r.Name == pair.Receiver })
 	if i < 0 || !s.cfg.Receivers[i].Wants(pair.Database) {
@@ -58,7 +59,8 @@ func (s *Sender) Backfill(ctx context.Context, pair Pair, tables []string) error
 	}
 }
 
-// startBackfill adds tables to the offset and saves it. The delivery must not be following the change log.
+// startBackfill adds a backfill of the given tables to the receiver's offset and saves the offset. The
+// delivery must not be reading the change log during the call.
 func (d *delivery) startBackfill(ctx context.Context, tables []string) error {
 	at, err := d.currentOffset().withBackfill(tables)
 	if err != nil {

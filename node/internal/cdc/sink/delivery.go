@@ -31,7 +31,7 @@ type delivery struct {
 	done     <-chan struct{} // closed when the delivery is stopped
 
 	backfills chan backfillRequest
-	blocked   bool // the next event cannot be redacted; used only by the event handler
+	blocked   bool // Removing excluded columns from the next event failed. Used only by the event handler.
 
 	mu      sync.Mutex
 	offset  offset    // guarded by mu
@@ -78,8 +78,8 @@ func (d *delivery) followWithRetries(ctx context.Context) {
 	}
 }
 
-// follow delivers the events after the offset at. It saves the offset first, because the message IDs depend
-// on it.
+// follow delivers the events after the given offset. It saves that offset first, because the message IDs
+// depend on it.
 func (d *delivery) follow(ctx context.Context, at offset) error {
 	if err := d.persistOffset(ctx, at); err != nil {
 		return err
@@ -115,7 +115,7 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 		return d.deliver(ctx, messages)
 	}
 	return func(e changelog.Event) (err error) {
-		first := at.id == "" // a new receiver learns its starting point
+		first := at.id == "" // A new receiver has no position yet, so its first one is saved below.
 		switch e.Type {
 		case changelog.Begin:
 			at.id, at.tagEpoch, at.complete = changelog.Start, 0, false
@@ -150,7 +150,8 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 		if err := flush(); err != nil {
 			return err
 		}
-		if e.Type != "" || !d.blocked { // each retry starts with a heartbeat, before the event that blocks it
+		// Each retry starts with a heartbeat, which must not clear the error of an event that is still blocked.
+		if e.Type != "" || !d.blocked {
 			d.blocked = false
 			d.recordResult(nil)
 		}
@@ -163,7 +164,8 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 	}
 }
 
-// persistOffset advances to at and blocks until that offset is saved in the cluster state.
+// persistOffset sets the delivery's offset and blocks until it is saved in the cluster state. It fails if
+// the offset is too long to store or ctx is canceled.
 func (d *delivery) persistOffset(ctx context.Context, at offset) error {
 	if len(at.String()) > maxOffsetLen {
 		return errors.New("a table's name is too long to keep how far its rows were sent: add exclude-table=NAME to the sink's options")
@@ -183,7 +185,8 @@ func (d *delivery) persistOffset(ctx context.Context, at offset) error {
 	return nil
 }
 
-// deliver retries until the receiver acknowledges messages or ctx is canceled.
+// deliver publishes messages, retrying until the receiver acknowledges them or ctx is canceled. A 410 Gone
+// response cancels all deliveries to the receiver.
 func (d *delivery) deliver(ctx context.Context, messages []message) error {
 	if len(messages) == 0 {
 		return nil
@@ -209,8 +212,8 @@ func (d *delivery) waitToRetry(ctx context.Context, failed int, err error) {
 	backoff.Wait(ctx, retryDelay(d.sender.cfg.Wait, failed, err))
 }
 
-// retryDelay returns an exponential backoff with jitter, or the delay that the receiver requested if that
-// is longer.
+// retryDelay returns an exponential backoff with jitter. If the receiver requested a longer delay, it
+// returns that instead, up to maxRetryAfter.
 func retryDelay(first time.Duration, failed int, err error) time.Duration {
 	wait := min(first<<min(failed, 20), maxBackoff)
 	wait += rand.N(wait/5 + 1) // jitter, so that deliveries do not all retry together

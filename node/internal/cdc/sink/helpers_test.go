@@ -30,8 +30,8 @@ type cluster struct {
 	offsets map[Pair]string // guarded by mu
 	err     error           // if set, SaveOffsets fails with it; guarded by mu
 
-	epoch      uint64        // for the next Sender
-	startAtEnd map[Pair]bool // for the next Sender
+	epoch      uint64        // Config.Epoch for the next Sender.
+	startAtEnd map[Pair]bool // Config.StartAtEnd for the next Sender.
 }
 
 // member is a fake node with its own change log. It implements [Node].

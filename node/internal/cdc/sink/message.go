@@ -45,12 +45,12 @@ type keyGenerator struct {
 	receiver, database string
 
 	last     string // ID of the previous event
-	repeated int    // further rows with that ID
+	repeated int    // Number of row events so far that repeated that ID.
 }
 
-// next returns the key of e in the stream that at describes. The key includes the number of begin events, so
-// that rows sent after a reset are not dropped as duplicates. Dots are replaced because they separate the
-// fields that a webhook signature covers.
+// next returns the deduplication key of e, given the receiver's current offset. The key includes the number
+// of resets and backfills, so that resent rows are not dropped as duplicates. Dots are replaced because
+// they separate the fields that a webhook signature covers.
 func (n *keyGenerator) next(e changelog.Event, at offset) string {
 	if e.ID != n.last {
 		n.last, n.repeated = e.ID, 0

@@ -18,7 +18,7 @@ type natsStream struct {
 
 // publish implements [publisher]. messages must hold exactly one message.
 func (n *natsStream) publish(ctx context.Context, messages []message) error {
-	m := messages[0] // a copy, so that a retry after a limit was raised has all values
+	m := messages[0] // Shorten a copy, so that a retry can send all values if the size limit has been raised.
 	limit, err := n.Most()
 	if err != nil {
 		return err

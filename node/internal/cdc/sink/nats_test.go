@@ -144,7 +144,8 @@ func TestFit(t *testing.T) {
 	}
 }
 
-// A stream's max_msg_size shortens a large row. If that is not enough, the status names the setting.
+// A row that exceeds the stream's max_msg_size is shortened. If it still does not fit, the error in the
+// status names that setting.
 func TestStreamMessageSize(t *testing.T) {
 	w, m, _, _ := newSetup(t, "INSERT INTO orders VALUES(1,'kept',printf('%.*c',100000,'x'))")
 	ns := natsServer(t, t.TempDir(), 0)

@@ -15,16 +15,18 @@ import (
 // Older versions do not write the third part. They read an offset that has it as one with zero begins, and
 // resume at the same event.
 type offset struct {
-	id       string // last acknowledged event ID; empty if none; [changelog.Start] if the receiver needs all rows
-	begins   int    // number of begin events sent and of backfills started
-	complete bool   // all rows were delivered, but the complete event is still due
+	// id is the last acknowledged event ID. It is empty if there is none, and [changelog.Start] if the receiver
+	// needs all rows.
+	id       string
+	begins   int  // Number of begin events sent plus the number of backfills started.
+	complete bool // All rows were delivered, but the "complete" event that ends them was not.
 
 	// tag is a random part of the message IDs. It separates this stream from those of other receivers, and from
 	// earlier streams of the same receiver whose offset was deleted. Offsets from older versions have none.
 	tag string
 	// tagEpoch is the first epoch whose events carry the tag. An older version may have sent earlier events.
 	tagEpoch uint64
-	// selection is the receiver's [selection.String] as of id.
+	// selection records which tables and columns the receiver had selected, encoded by [selection.String].
 	selection string
 }
 
@@ -57,18 +59,20 @@ func parseOffset(s string) (p offset) {
 	return p
 }
 
-// untagged reports whether the offset comes from an older version and still uses its message IDs.
+// untagged reports whether an older version wrote the offset, so that its message IDs lack the random tag.
 func (p offset) untagged() bool { return p.id != "" && p.tag == "" }
 
 func newTag() string { return strings.ToLower(rand.Text()[:8]) }
 
-// withBackfill returns the offset from which the receiver also gets the given tables again.
+// withBackfill returns an offset that continues p and also resends all rows of the given tables. If that
+// offset would be too long to store, the result requests all rows of all tables instead.
 func (p offset) withBackfill(tables []string) (_ offset, err error) {
 	if p.id, err = changelog.WithBackfill(p.id, tables...); err != nil {
 		return offset{}, err
 	}
-	// A repeated backfill of an unchanged database has the same event IDs, and must not look like a duplicate.
-	// The backfill's own complete event replaces one that is still due.
+	// Count the backfill in begins, which changes the message IDs. Otherwise a repeated backfill of an
+	// unchanged database would look like a duplicate. A pending "complete" event is dropped, because the
+	// backfill ends with its own.
 	p.begins, p.tagEpoch, p.complete = p.begins+1, 0, false
 	if len(p.String()) > maxOffsetLen {
 		p.id = changelog.Start
@@ -79,10 +83,10 @@ func (p offset) withBackfill(tables []string) (_ offset, err error) {
 // resumeFacts holds the facts that decide where a delivery starts.
 type resumeFacts struct {
 	saved      offset // from the cluster state; zero if there is none
-	startAtEnd bool   // the receiver is newly configured, and the database is older than it
-	shared     bool   // another receiver uses untagged message IDs for the same database
+	startAtEnd bool   // The receiver was configured after the database existed, so it may skip the existing rows.
+	shared     bool   // Another receiver of this database has message IDs without a tag, which could collide.
 	epoch      uint64 // epoch of the current term
-	tag        string // an unused tag
+	tag        string // A new random tag for message IDs, used if the offset needs one.
 }
 
 // firstOffset returns the offset at which a delivery to r starts. Unless r is new, the result either
@@ -96,7 +100,8 @@ func (r *Receiver) firstOffset(f resumeFacts) offset {
 		}
 		return at
 	}
-	// A receiver that collides with no other keeps its IDs, which older nodes in the cluster also generate.
+	// Add a tag to an older version's offset only if its message IDs could collide with another receiver's.
+	// Otherwise keep the IDs, which older nodes in the cluster also generate.
 	if at.untagged() && f.shared {
 		at.tag, at.tagEpoch = f.tag, f.epoch
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
 )
 
-// newSetup returns a database with the test tables after script, a node, a shop, and the shop's
-// specification.
+// newSetup creates a database with the test tables and runs script on it. It returns the database, a node,
+// a webhook application, and the sink specification for that application.
 func newSetup(t *testing.T, script string) (*cdctest.Source, member, *shop, string) {
 	w := cdctest.New(t)
 	w.Commit(cdctest.Tables+";"+script, false)
@@ -23,8 +23,8 @@ func newSetup(t *testing.T, script string) (*cdctest.Source, member, *shop, stri
 
 var shopApp = Pair{"shop", "app"}
 
-// Only a new receiver skips the existing rows. Once its offset is lost it gets all of them, under IDs that
-// it has not seen, even if the database has not changed.
+// A new receiver skips the existing rows. If its offset is later lost, it gets all rows under new message
+// IDs, even if the database has not changed.
 func TestMissingOffset(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'old',2)")
 	m.startAtEnd = map[Pair]bool{shopApp: true}
@@ -35,20 +35,21 @@ func TestMissingOffset(t *testing.T) {
 		t.Fatalf("a new receiver got %d requests", shop.count())
 	}
 	for round := 1; round <= 2; round++ {
-		clear(m.offsets) // as unregistering the database does
+		clear(m.offsets) // Unregistering the database also deletes the offsets.
 		_, end = send(t, m, receiver)
 		waitFor(t, "all rows", func() bool { return shop.received(" complete ") == round && shop.matches(w) })
 		end()
 	}
 }
 
-// Two receivers at one endpoint never share an ID, except for the events that an older version may have sent.
+// Two receivers at one endpoint get distinct message IDs. The IDs of an older version stay in use for
+// events that it may already have sent, and for a sole receiver.
 func TestMessageIDs(t *testing.T) {
 	for name, c := range map[string]struct {
 		receivers []string
-		epoch     uint64 // the change is of epoch 1
+		epoch     uint64 // The sender's epoch. The change under test is always in epoch 1.
 		upgraded  bool
-		plain     bool // the ID is the older version's
+		plain     bool // Expect the untagged IDs of the older version.
 	}{
 		"new receivers":         {[]string{"a", "b"}, 1, false, false},
 		"pending at an upgrade": {[]string{"a", "b"}, 2, true, true},

@@ -24,10 +24,12 @@ type Receiver struct {
 	url       *url.URL
 	databases []string // name patterns; empty means every database with a change log
 	selection selection
-	start     bool   // send the existing rows even if the receiver is new, and those of tables added later
-	secret    string // webhook signing secrets, or the path of a file that holds them
-	login     stream.Login
-	prefix    string // NATS subject prefix; empty for a webhook
+	// start is set by from=start. The receiver then gets the existing rows when it is new, and when tables are
+	// added to its selection.
+	start  bool
+	secret string // webhook signing secrets, or the path of a file that holds them
+	login  stream.Login
+	prefix string // NATS subject prefix; empty for a webhook
 }
 
 // ParseReceiver parses NAME=URL#OPTION=VALUE&.... Its errors never quote the text after the name, which may
@@ -82,7 +84,8 @@ func (r *Receiver) option(text string) error {
 	one := map[string]*string{"secret": &r.secret, "credentials": &r.login.Credentials, "nkey": &r.login.Nkey,
 		"ca": &r.login.CA}[key]
 	tables := map[string]*[]string{"table": &r.selection.tables, "exclude-table": &r.selection.excluded}[key]
-	dot := strings.LastIndexByte(raw, '.') // before unescaping, so that a column name can contain %2E
+	// Find the dot before unescaping, so that a column name can contain a dot as %2E.
+	dot := strings.LastIndexByte(raw, '.')
 	switch _, bad := path.Match(value, ""); {
 	case err != nil || value == "":
 	case one != nil:

@@ -14,7 +14,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// selection is the part of a database that a receiver gets. All names are folded by [rows.Fold].
+// selection specifies the tables and columns that a receiver gets. All names are in lower case (see
+// [rows.Fold]).
 type selection struct {
 	tables   []string // empty means all tables
 	excluded []string // excluded tables
@@ -24,7 +25,7 @@ type selection struct {
 }
 
 const (
-	// anyTable as the table of an excluded column matches every table.
+	// anyTable is the table name that excludes a column from every table.
 	anyTable = "*"
 	// maxSelectionLen limits the part of an offset that records the selection.
 	maxSelectionLen = 400
@@ -53,8 +54,8 @@ func (s selection) String() string {
 	return text
 }
 
-// addedSince returns the tables of which s selects more than the encoded earlier selection did. known is
-// false if those tables cannot be listed.
+// addedSince compares s with an earlier selection, encoded by String. It returns the tables that s newly
+// selects or in which s no longer excludes a column. known is false if those tables cannot be listed.
 func (s selection) addedSince(encoded string) (tables []string, known bool) {
 	if encoded == s.String() {
 		return nil, true
@@ -83,8 +84,9 @@ func (s selection) addedSince(encoded string) (tables []string, known bool) {
 	return slices.Compact(tables), true
 }
 
-// redact returns a copy of an event's data without the excluded columns. It fails rather than reveal one of
-// their values.
+// redact returns a copy of an event's data without the excluded columns. To avoid revealing their values,
+// it returns an error if an excluded column is part of the row's key or is renamed to a name that is not
+// excluded.
 func (s selection) redact(e changelog.Event) ([]byte, error) {
 	if len(s.columns) == 0 || e.Type != changelog.Change && e.Type != changelog.Schema {
 		return slices.Clone(e.Data), nil

@@ -35,8 +35,8 @@ func TestAddedSince(t *testing.T) {
 	}
 }
 
-// Excluded values reach the receiver neither in a snapshot nor in a change, nor after a rename. They are
-// backfilled without a reset once the options are removed.
+// Excluded values do not reach the receiver in a snapshot, in a change, or after the column is renamed.
+// Once the exclusions are removed, the values are backfilled without a new begin event.
 func TestExclusion(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'open','hidden'); INSERT INTO loose VALUES('hidden')")
 	receiver += "&from=start"
@@ -67,8 +67,8 @@ func TestExcludedKeyBlocksDelivery(t *testing.T) {
 	}
 }
 
-// A table that is added to a receiver arrives with its rows, and so does a table on request, each time,
-// even if the primary changes first.
+// A receiver gets all rows of a table when the table is added to its selection, and again on each backfill
+// request. A requested backfill survives a change of primary.
 func TestBackfill(t *testing.T) {
 	_, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'order',2); INSERT INTO loose VALUES('added')")
 	receiver += "&from=start&table=orders"

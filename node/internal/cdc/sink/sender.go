@@ -39,9 +39,9 @@ type Config struct {
 	Logger    *slog.Logger  // required
 	Wait      time.Duration // delay before the first retry; default 1s
 	Epoch     uint64        // epoch of the term
-	// StartAtEnd holds the pairs that may skip the existing rows: those of a newly configured receiver and a
-	// database that existed before it. Any other pair without a saved offset gets a begin event and all rows.
-	// The Sender modifies the map.
+	// StartAtEnd holds the pairs that may skip the existing rows, because the receiver was configured after the
+	// database existed. Any other pair without a saved offset gets a begin event and all rows. The Sender
+	// modifies the map.
 	StartAtEnd map[Pair]bool
 }
 
@@ -89,7 +89,7 @@ func (s *Sender) Run(ctx context.Context) {
 		defer t.cancel(nil)
 		if t.prefix == "" {
 			t.publisher, t.maxBatch = newWebhook(t.Receiver), 100
-		} else { // one message at a time, so that a retried message cannot be stored after its successor
+		} else { // Send to NATS one message at a time, so that a retried message cannot be stored after its successor.
 			t.publisher, t.maxBatch = &natsStream{t.Receiver, stream.NewKeeper(t.ctx, t.url.String(), t.login)}, 1
 		}
 		targets = append(targets, t)
@@ -127,7 +127,8 @@ func (s *Sender) syncDeliveries(targets []*target, deliveries *sync.WaitGroup) {
 			ctx, stop := context.WithCancel(t.ctx)
 			d := &delivery{to: t, database: db, sender: s, stop: stop, done: ctx.Done(),
 				backfills: make(chan backfillRequest), offset: t.firstOffset(s.resumeFacts(pair))}
-			delete(s.cfg.StartAtEnd, pair) // a database that is registered again is not older than the receiver
+			// If the database is later registered again, the receiver must get all its rows.
+			delete(s.cfg.StartAtEnd, pair)
 			s.all[pair] = d
 			deliveries.Go(func() { d.run(ctx) })
 		}
@@ -143,13 +144,14 @@ func (s *Sender) resumeFacts(pair Pair) resumeFacts {
 		})}
 }
 
-// saveOffsets stores the offsets that have changed in the cluster state.
+// saveOffsets stores changed offsets in the cluster state, at most maxOffsetsPerSave per call.
 func (s *Sender) saveOffsets(ctx context.Context) error {
 	return s.saveOffsetsUnless(ctx, func() bool { return false })
 }
 
-// saveOffsetsUnless is like saveOffsets, but does nothing if saved reports that a concurrent save has done
-// the work. Thousands of deliveries can be waiting for the same save.
+// saveOffsetsUnless stores changed offsets in the cluster state. It first waits for any concurrent save,
+// and does nothing if the callback then returns true. Thousands of deliveries can be waiting for the same
+// save.
 func (s *Sender) saveOffsetsUnless(ctx context.Context, saved func() bool) error {
 	s.saveMu.Lock()
 	defer s.saveMu.Unlock()

@@ -40,9 +40,9 @@ func newWebhook(r *Receiver) *webhook {
 	}}
 }
 
-// requestBody returns the JSON body for messages. It copies the events verbatim: json.Marshal would escape
-// HTML, which can make them six times as large as they were measured. The timestamp is the commit time of
-// the last event or, for begin and complete events, the time at which the event was read.
+// requestBody returns the JSON body for messages. It copies the events verbatim, because json.Marshal would
+// escape HTML and could make them six times larger than the size limits assume. The timestamp is the commit
+// time of the last event. For begin and complete events, it is the time at which the event was read.
 func requestBody(messages []message) []byte {
 	last := &messages[len(messages)-1]
 	when := last.read.Truncate(time.Millisecond)

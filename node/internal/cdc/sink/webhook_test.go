@@ -260,7 +260,8 @@ func TestParseReceiver(t *testing.T) {
 	}
 }
 
-// A value that is full of HTML arrives whole, in a request that the shop's size limit accepts.
+// A large value of HTML characters arrives whole, because escaping does not inflate the request beyond 1
+// MiB.
 func TestHTMLIsNotEscaped(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'page',printf('%.*c',500000,'<'))")
 	send(t, m, receiver)
