@@ -291,8 +291,9 @@ func (c *Cluster) PrimaryNow(ctx context.Context, except ...*Node) (*Node, strin
 	return nil, strings.Join(seen, "; ")
 }
 
-// Heir waits until the writer on a node other than old commits after the time since, which comes from
-// [app.Clock]. It returns that node and the First time in that writer's latest report. old may be nil.
+// Heir waits until the writer on a node other than old commits after the given [app.Clock] reading. It
+// returns that node and the time of the writer's first commit since it started or last had a write refused.
+// old may be nil.
 func Heir(ctx context.Context, writers map[*Node]*app.Child, old *Node, since int64) (*Node, int64, error) {
 	for {
 		for n, c := range writers {
