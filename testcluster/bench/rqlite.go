@@ -12,7 +12,7 @@ import (
 
 // rqlite is a cluster of three rqlited processes.
 type rqlite struct {
-	url   string // the leader's base URL
+	url   string // base URL of the first node that accepted a write
 	nodes []*server
 }
 

@@ -15,8 +15,8 @@ import (
 // commitEventTimeout is how long to wait for a commit event.
 const commitEventTimeout = 20 * time.Second
 
-// showChangedTables subscribes to a follower's events and shows which tables a commit changed. The bank
-// made that commit on another node, without any knowledge of lsnode.
+// showChangedTables subscribes to a follower's events and prints which tables a commit changed. The demo
+// application made that commit on the primary, without any knowledge of lsnode.
 func (s *scenario) showChangedTables(ctx context.Context) error {
 	primary, err := s.WaitPrimary(ctx)
 	if err != nil {

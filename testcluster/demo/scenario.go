@@ -13,19 +13,19 @@ import (
 )
 
 const (
-	rate         = 200                    // the bank's commits per second
+	rate         = 200                    // commits per second of the bank application
 	workTime     = 5 * time.Second        // duration of each work phase
-	appKillDelay = 300 * time.Millisecond // how long the bank keeps running after its lsnode is killed
+	appKillDelay = 300 * time.Millisecond // how long the applications keep running after their node is killed
 )
 
-// scenario holds the state of one demo run. One goroutine runs the steps. The view reads writers and
-// readers concurrently, under screen.mu.
+// scenario holds the state of one demo run. One goroutine runs the steps. Another draws the status table
+// and reads the maps s.writers and s.readers, so changing those maps requires screen.mu.
 type scenario struct {
 	*testcluster.Cluster
 	two     bool   // two hosts and a voting archive
 	archive string // the archive's directory
 	screen  *screen
-	writers map[string]*app.Child // the bank on each node, by node name
+	writers map[string]*app.Child // the bank application on each node, by node name
 	readers map[string]*app.Child
 	digest  app.Digest // digest of the database after the last work phase
 }
@@ -75,8 +75,8 @@ func (s *scenario) run(ctx context.Context) error {
 	return s.recoverFromArchive(ctx)
 }
 
-// start starts the cluster, and a bank and a reader on every node. The banks on followers get read-only
-// errors and retry until their node becomes primary.
+// start starts the cluster, and a writer (the bank application) and a reader on every node. Writers on
+// followers get read-only errors and retry until their node becomes primary.
 func (s *scenario) start(ctx context.Context) error {
 	s.screen.logf(s.words("Three nodes", "Two hosts and an archive")+" on this machine, files in %s", s.Dir)
 	begun := time.Now()
@@ -105,7 +105,7 @@ func (s *scenario) startApps(n *testcluster.Node) (err error) {
 			worker = fmt.Sprint(i + 1)
 		}
 	}
-	s.screen.mu.Lock() // the view reads these maps concurrently
+	s.screen.mu.Lock() // The goroutine that draws the status table reads s.writers and s.readers.
 	defer s.screen.mu.Unlock()
 	s.writers[n.Name], err = s.Apps.Start("bank", "--db", db, "--reopen", "--worker", worker, "--oracle", s.record(n),
 		"--rate", fmt.Sprint(rate), "--every", "20ms", "--seed", fmt.Sprint(time.Now().UnixNano()))
@@ -118,8 +118,8 @@ func (s *scenario) startApps(n *testcluster.Node) (err error) {
 	return err
 }
 
-// work lets the applications run for workTime, and checks that none exits and that the primary's bank
-// commits.
+// work lets the applications run for workTime. It returns an error if one of them exits, or if the writer
+// on the primary commits nothing.
 func (s *scenario) work(ctx context.Context, format string) error {
 	primary, err := s.WaitPrimary(ctx)
 	if err != nil {
@@ -220,8 +220,8 @@ func (s *scenario) rejoin(ctx context.Context, dead *testcluster.Node) error {
 	return s.startApps(dead)
 }
 
-// unshipped returns the number of commits by the killed node's bank that the cluster lacks. It returns an
-// error unless all of them are in that node's quarantine.
+// unshipped returns the number of commits that succeeded on the killed node but were never replicated. It
+// returns an error unless all of them are in that node's quarantine.
 func (s *scenario) unshipped(ctx context.Context, dead *testcluster.Node) (int, error) {
 	record, err := oracle.Read(s.record(dead))
 	if err != nil {
@@ -243,8 +243,8 @@ func (s *scenario) unshipped(ctx context.Context, dead *testcluster.Node) (int, 
 	return len(found.Missing), err
 }
 
-// check stops the applications, compares the databases on all nodes, and verifies them against the banks'
-// commit logs.
+// check stops the applications, compares the databases on all nodes, and verifies them against the commits
+// that the writers logged.
 func (s *scenario) check(ctx context.Context, v *view) (err error) {
 	reads := int64(0)
 	for _, apps := range []map[string]*app.Child{s.writers, s.readers} {

@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// words returns the text for the current mode: three nodes or two hosts.
+// words returns its second argument if the demo runs with two hosts, and its first argument otherwise.
 func (s *scenario) words(three, two string) string {
 	if s.two {
 		return two
@@ -61,8 +61,8 @@ func (s *scenario) checkSync(ctx context.Context) error {
 	}
 }
 
-// syncTries is the number of attempts in checkSync. On a busy machine the primary may lose its lease during
-// one.
+// syncTries is the maximum number of attempts in checkSync. An attempt can fail if the primary loses its
+// lease on a busy machine.
 const syncTries = 5
 
 // syncLocations runs a sync and returns the voters that have the latest commit. It returns an error if

@@ -24,10 +24,10 @@ type consumer struct {
 	mu        sync.Mutex
 	tables    tables
 	lastID    string
-	lastRow   string    // table and key of the previous event, if that was a row
+	lastRow   string    // Table and key of the previous event if it was a row change; otherwise empty.
 	lastEvent time.Time // when the previous event arrived
-	recent    []string  // the last events other than rows, for failure messages
-	violation error     // the first event that was wrong by itself
+	recent    []string  // The latest events, except row changes and transaction ends, for failure messages.
+	violation error     // error for the first invalid event
 	lost      error     // why the last connection ended
 }
 
@@ -66,11 +66,12 @@ func (c *consumer) apply(change api.Change) (e event) {
 	return e
 }
 
-// quietLimit is how long a mirror that has the last commit may differ from the database without receiving an
-// event. That commit does not end the wait, because a snapshot may still be in progress.
+// quietLimit is how long to wait for another event when a mirror has the last commit but still differs from
+// the database. The wait is needed because a snapshot may still be in progress.
 const quietLimit = 15 * time.Second
 
-// compare returns an error if the mirror differs from want. final reports that waiting longer is pointless.
+// compare returns an error if the mirror differs from want or has received an invalid event. The result
+// final is true if waiting for more events cannot change the outcome.
 func (c *consumer) compare(want tables) (final bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -87,10 +88,11 @@ func (c *consumer) compare(want tables) (final bool, err error) {
 			c.name, c.database, diff, c.lastID, current, c.lost, strings.Join(c.recent, "\n\t"))
 }
 
-// errEnough ends a connection on the consumer's side.
+// errEnough is returned by an event callback to close the connection on purpose.
 var errEnough = errors.New("disconnected on purpose")
 
-// read applies events from one connection until enough returns true or the connection ends.
+// read connects to a node and applies its events. It returns errEnough when the callback returns true for
+// an event, or else the error that ended the connection.
 func (c *consumer) read(ctx context.Context, node *api.Client, enough func(kind string, e event) bool) error {
 	c.mu.Lock()
 	since := cmp.Or(c.lastID, "start")
@@ -107,7 +109,8 @@ func (c *consumer) read(ctx context.Context, node *api.Client, enough func(kind 
 	return err
 }
 
-// follow reads the stream until ctx is done. It moves to a random node after a random number of events.
+// follow reads the stream until ctx is done. After a random number of events it reconnects to a random
+// node.
 func (c *consumer) follow(ctx context.Context, nodes []*api.Client, rng *rand.Rand) {
 	for ctx.Err() == nil {
 		left := 2 + rng.IntN(400)
@@ -118,12 +121,12 @@ func (c *consumer) follow(ctx context.Context, nodes []*api.Client, rng *rand.Ra
 	}
 }
 
-// sink is one --changes-to setting.
+// sink describes one webhook receiver of changes, configured with the --changes-to flag.
 type sink struct {
 	name      string
 	filter    []string
 	fromStart bool
-	delay     time.Duration // before each response, so that commits overtake a snapshot
+	delay     time.Duration // Delay before each response, so that new commits arrive while a snapshot is being sent.
 }
 
 // service is the webhook endpoint of all sinks. Like a JetStream stream that several sinks share, it has a single
@@ -135,11 +138,12 @@ type service struct {
 	seen      map[string]bool
 	consumers map[[2]string]*consumer // by sink and database
 	stalled   chan struct{}           // closed when responses resume; nil if they are not stalled
-	allowance int                     // number of responses before the stall takes effect
+	allowance int                     // number of responses still to be sent before the stall takes effect
 }
 
-// stall makes the service withhold its responses after some more requests, until resume is called. It still applies
-// the events, so a sender that is interrupted meanwhile leaves it ahead of the saved offsets.
+// stall makes the service withhold its responses after the given number of further requests, until resume
+// is called. The service still applies the events. If the sender is interrupted meanwhile, the service has
+// therefore applied events that the sender has not recorded as delivered.
 func (s *service) stall(requests int) (resume func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -152,7 +156,7 @@ func (s *service) stall(requests int) (resume func()) {
 	}
 }
 
-// delay blocks until the service may respond to a request of k.
+// delay blocks for the sink's configured delay, and then for as long as responses are stalled.
 func (s *service) delay(k sink) {
 	time.Sleep(k.delay)
 	s.mu.Lock()
@@ -179,7 +183,7 @@ func (s *service) flags(url string) (flags []string) {
 	return flags
 }
 
-// consumer returns the mirror that a sink feeds for a database.
+// consumer returns the consumer that receives a database's events from sink k, creating it if necessary.
 func (s *service) consumer(k sink, database string) *consumer {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,10 +1,10 @@
-// Package mirror is a test consumer of the change stream of a bank database. It rebuilds the rows from
-// events alone, whichever nodes they come from, and verifies the stream as it goes.
+// Package mirror is a test consumer of the change stream. It rebuilds the rows of the bank workload's
+// database from events alone, whichever nodes they come from, and verifies the stream as it goes.
 //
-// The "before" image of each change must match the mirror's row. At the end of each transaction the
-// balances must add up, and so must any table checksums that the writer maintains. Finally, [Mirror.Check]
-// requires the same register rows as a replica has, which shows that no change was missed and none was
-// emitted and then lost in a failover.
+// The "before" image of each change must match the mirrored row. At the end of each transaction the account
+// balances must add up, and any table checksums that the writer stores must match. Finally, [Mirror.Check]
+// compares the mirrored register table with a replica. That shows that no commit was missed, and that none
+// was emitted and then lost in a failover.
 package mirror
 
 import (
@@ -31,11 +31,11 @@ import (
 // Mirror consumes the change stream of one database. It is not safe for concurrent use.
 type Mirror struct {
 	Database     string
-	Moves        int               // switches from one node to the next
-	Begins       int               // "begin" events, each of which starts a full snapshot
+	Moves        int               // number of times that Follow has moved on to the next node
+	Begins       int               // number of "begin" events, each of which starts a full snapshot
 	BeginReasons []string          // the reason given in each "begin" event
-	Events       map[string]uint32 // CRC-32 of each change event, by event ID
-	Proved       int               // successful comparisons with a writer's table checksum
+	Events       map[string]uint32 // CRC-32 of each change event, by event ID. Snapshots and merged changes are excluded.
+	Proved       int               // number of times that a mirrored table matched the checksum stored by the writer
 
 	lastID     string // ID of the last event, from which to resume
 	at         walstream.Position
@@ -67,8 +67,8 @@ var ErrWrong = errors.New("the changes don't add up")
 var errReached = errors.New("reached")
 
 // Follow streams changes from nodes[first] and moves to the next node whenever the stream ends. It returns
-// nil when ctx is done or, if until is not nil, when the mirror has reached the position that until
-// returns. Any error wraps [ErrWrong].
+// nil when ctx is done. If the callback until is not nil, Follow also returns nil on reaching the position
+// that the callback returns. Any error wraps [ErrWrong].
 func (m *Mirror) Follow(ctx context.Context, nodes []*testcluster.Node, first int,
 	until func() walstream.Position) error {
 	for i := first; ctx.Err() == nil; i++ {
@@ -95,7 +95,8 @@ func (m *Mirror) Follow(ctx context.Context, nodes []*testcluster.Node, first in
 		if errors.Is(err, errReached) {
 			return nil
 		}
-		// other nodes cannot resume inside this node's merged changes, so start over
+		// An ID with "-0." lies within changes that this node merged from several commits. Other nodes cannot
+		// resume there, so start over.
 		if m.Moves++; strings.Contains(m.lastID, "-0.") {
 			m.lastID = ""
 		}
@@ -166,7 +167,8 @@ func (m *Mirror) Apply(c api.Change) error {
 	case "transaction":
 		return m.checkInvariants()
 	case "change":
-		if !m.inSnapshot && !strings.Contains(c.ID, "-0.") { // the IDs of merged changes are specific to one node
+		// Skip changes merged from several commits ("-0."): their IDs are specific to one node.
+		if !m.inSnapshot && !strings.Contains(c.ID, "-0.") {
 			m.Events[c.ID] = crc32.ChecksumIEEE(c.Data)
 		}
 		return m.change(e)
@@ -290,8 +292,8 @@ func (m *Mirror) Check(ctx context.Context, path string) error {
 		len(missing), len(have), missing[:min(3, len(missing))], len(extra), extra[:min(3, len(extra))])
 }
 
-// Same returns the number of event IDs that both mirrors received. It returns an error if the events for
-// one ID differ.
+// Same compares the change events that two mirrors have in common, matched by ID, and returns their number.
+// It returns an error if two events with the same ID differ.
 func (m *Mirror) Same(other *Mirror) (both int, err error) {
 	for _, id := range slices.Sorted(maps.Keys(m.Events)) {
 		if sum, ok := other.Events[id]; ok {

@@ -25,17 +25,20 @@ import (
 
 var seedFlag = flag.Uint64("seed", 0, "seed of TestMirrorsMatchDatabase; default: random")
 
-// stepLimit bounds one step. It allows for a busy machine.
+// stepLimit is the timeout for one test step. It allows for a busy machine.
 const stepLimit = 90 * time.Second
 
-// TestMirrorsMatchDatabase checks that consumers that see only events end up with exactly the rows of the database.
+// TestMirrorsMatchDatabase checks that consumers that see only events end up with exactly the rows of the
+// database.
 //
-// Three lsnode processes serve stream readers, which keep moving between the nodes, and three webhook sinks. Each
-// step creates a random table, stops two new snapshots in the middle of it, applies a migration and random writes,
-// and compares every mirror with the database. Some steps also disturb the cluster. A pass runs every migration and
-// every disturbance in random order and pairing. There are two passes, or twenty with LSNODE_LONG=1.
+// Three lsnode processes serve three webhook sinks and several stream readers, which keep moving between
+// the nodes. Each step creates a random table, starts two snapshots and interrupts them in the middle of
+// that table. It then applies a migration and random writes, and compares every consumer with the database.
+// Some steps also disturb the cluster, for example with a failover. A pass runs every migration and every
+// disturbance in random order and pairing. There are two passes, or twenty with LSNODE_LONG=1.
 //
-// -seed repeats the SQL and the order of the steps, but not the timing. Steps are subtests, so -run selects them.
+// The -seed flag repeats the SQL and the order of the steps, but not the timing. Steps are subtests, so
+// -run selects them.
 func TestMirrorsMatchDatabase(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts real processes")
@@ -73,15 +76,16 @@ func TestMirrorsMatchDatabase(t *testing.T) {
 type step struct {
 	name      string
 	migration migration
-	disturb   func(*world, *database) // runs right after the migration; may be nil
+	// Injects a cluster event, such as a failover, right after the migration; may be nil.
+	disturb func(*world, *database)
 }
 
 // world is the cluster with its databases and consumers.
 type world struct {
 	*testcluster.Cluster
-	t         *testing.T      // the current step
-	ctx       context.Context // ends with the current step
-	test      context.Context // ends with the whole test
+	t         *testing.T      // the subtest of the current step
+	ctx       context.Context // canceled when the current step ends
+	test      context.Context // canceled when the whole test ends
 	rng       *rand.Rand
 	clients   []*api.Client // one for each node
 	primary   *testcluster.Node
@@ -109,7 +113,8 @@ func newWorld(t *testing.T, seed uint64) *world {
 	}
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
-	// With WAN timing a busy machine causes no unplanned failover, which could undo a migration.
+	// The long timeouts of "--timing wan" prevent unplanned failovers on a busy machine, which could undo a
+	// migration.
 	w.Cluster, err = testcluster.New(testcluster.Options{Binary: binary, Dir: t.TempDir(), Accounts: 2, Nice: -10,
 		Args: append(w.service.flags(server.URL), "--changes", "*", "--timing", "wan")})
 	w.must(err)
@@ -185,7 +190,7 @@ func (w *world) run(t *testing.T, s step) {
 	w.t, w.ctx = t, ctx
 	d, rows := pick(w.rng, w.databases), 60+w.rng.IntN(60)
 	if w.rng.IntN(15) == 0 {
-		rows = 1800 // more than one chunk of a snapshot
+		rows = 1800 // enough rows for a snapshot to need more than one chunk
 	}
 	name, key := cmp.Or(s.migration.table, pick(w.rng, tableNames)), cmp.Or(s.migration.key, pick(w.rng, keys))
 	t.Logf("database %s, table %s with %d rows, key %q", d.name, name, rows, key)
@@ -209,7 +214,8 @@ func (w *world) run(t *testing.T, s step) {
 	}
 }
 
-// migrate applies a step's migration and disturbance. The disturbance finds the sinks in the middle of a delivery.
+// migrate applies a step's migration and then its disturbance, such as a failover. It stalls the webhook
+// responses first, so that the disturbance interrupts a delivery.
 func (w *world) migrate(d *database, t *table, s step) {
 	if s.disturb != nil {
 		resume := w.service.stall(w.rng.IntN(20))
@@ -221,12 +227,12 @@ func (w *world) migrate(d *database, t *table, s step) {
 	}
 }
 
-// readInto starts a snapshot of the current state on a random node, and disconnects after some rows of a table. If
-// the consumer's filter excludes the table, it reads the whole snapshot.
+// readInto makes c start a snapshot on a random node, and disconnects after the given number of rows of the
+// table. If the consumer's filter excludes the table, it reads the whole snapshot.
 func (w *world) readInto(c *consumer, table string, rows int) {
 	node, bookmark := pick(w.rng, w.clients), w.sync(c.database)
 	w.await("start a snapshot", func() error {
-		// A stream that resumes at a bookmark starts only when the node's change log has reached it.
+		// Wait until the node's change log has reached the bookmark: a stream that resumes there starts only then.
 		err := node.Changes(w.ctx, c.database, bookmark, nil, func(api.Change) error { return errEnough })
 		if errors.Is(err, errEnough) {
 			err = c.read(w.ctx, node, func(kind string, e event) bool {
@@ -243,7 +249,7 @@ func (w *world) readInto(c *consumer, table string, rows int) {
 	})
 }
 
-// check commits a marker and waits until every mirror of d equals the database.
+// check updates the marker row and waits until every consumer of d has the same rows as the database.
 func (w *world) check(d *database, more ...*consumer) {
 	w.exec(d, []string{"UPDATE " + markerTable + " SET n = n + 1"})
 	want := w.read(d)
@@ -330,7 +336,7 @@ func (w *world) open(d *database) *sql.DB {
 	return db
 }
 
-// exec commits each statement by itself.
+// exec runs the statements on the primary, each in its own transaction.
 func (w *world) exec(d *database, statements ...[]string) {
 	w.t.Helper()
 	db := w.open(d)
@@ -350,7 +356,7 @@ func (w *world) read(d *database) tables {
 	return all
 }
 
-// await retries try until it succeeds or the step's time is up.
+// await calls the callback until it returns nil. It fails the test if the step times out first.
 func (w *world) await(what string, try func() error) {
 	w.t.Helper()
 	for err := try(); err != nil; err = try() {

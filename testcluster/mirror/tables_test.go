@@ -63,7 +63,8 @@ func valueText(v any) string {
 	return fmt.Sprint(v)
 }
 
-// String formats the row with its columns in name order. A key row's text identifies the row in its table.
+// String formats the row with its columns in name order. For a row that holds only key columns, the result
+// serves as the map key in [tables].
 func (r row) String() string { return fmt.Sprint(map[string]string(r)) }
 
 // key returns the row's primary key, or fallback if there is none or it contains NULL.
@@ -154,7 +155,7 @@ func (t tables) alter(change tableChange) {
 }
 
 func (t tables) renumber(name string) {
-	// The keys differ only in a positive decimal number, so the shorter key is the smaller.
+	// Sort by rowid. The keys differ only in a positive decimal number, so a shorter key has a smaller rowid.
 	keys := slices.Sorted(maps.Keys(t[name]))
 	slices.SortStableFunc(keys, func(a, b string) int { return len(a) - len(b) })
 	rows := map[string]row{}
@@ -164,7 +165,8 @@ func (t tables) renumber(name string) {
 	t[name] = rows
 }
 
-// diff describes the first difference from the tables of want that pass the filter. It returns "" if there is none.
+// diff describes the first difference between t and want, or returns "" if there is none. If filter is not
+// nil, t must contain only the tables that it names, and the other tables of want are ignored.
 func (t tables) diff(want tables, filter []string) string {
 	passes := func(name string) bool { return filter == nil || slices.Contains(filter, name) }
 	for name := range t {

@@ -8,17 +8,19 @@ import (
 	"strings"
 )
 
-// markerTable has one row, which the last commit before each comparison changes.
+// markerTable is a table with one row. The test updates that row before each comparison, to detect when a
+// consumer has caught up.
 const markerTable = "a_marker"
 
 var (
 	// tableNames are the names that random tables can have.
 	tableNames = []string{"orders", "sessions", "search_history", "customers", "Odd Name", "zones"}
-	// someTables is the filter of the consumers that have one.
+	// someTables lists the tables that filtered consumers subscribe to.
 	someTables = []string{markerTable, "orders", "sessions", "search_history"}
 )
 
-// Primary keys, as the end of a CREATE TABLE statement. Every table has the columns that they name.
+// These are the possible primary keys, written as the end of a CREATE TABLE statement. Every generated
+// table has all the columns that they mention.
 const (
 	integerKey      = ", PRIMARY KEY(id))"
 	otherIntegerKey = ", PRIMARY KEY(alt))"
@@ -46,15 +48,15 @@ type column struct{ name, declaration string }
 type table struct {
 	name    string
 	key     string
-	columns []column // in addition to the key candidates
-	serial  int      // the highest number from which a row's key candidates were derived
+	columns []column // columns other than id, alt, code and token
+	serial  int      // highest row number passed to keyValues so far
 }
 
 // schema generates random SQL for one database and tracks the tables that result.
 type schema struct {
 	rng     *rand.Rand
 	tables  []*table
-	columns int // number of column names used
+	columns int // number of column names generated so far
 }
 
 func pick[T any](rng *rand.Rand, all []T) T { return all[rng.IntN(len(all))] }
@@ -64,8 +66,8 @@ func (s *schema) newColumn(declaration string) column {
 	return column{fmt.Sprint("c", s.columns), declaration}
 }
 
-// create creates and fills a table, replacing any table of that name. It deletes the oldest third of the rows, so
-// that a rebuild or VACUUM changes the rowids.
+// create returns a new table and the statements that create and fill it, replacing any table of that name.
+// The statements also delete the oldest third of the rows, so that a rebuild or VACUUM changes the rowids.
 func (s *schema) create(name, key string, rows int) (*table, []string) {
 	statements := s.drop(name)
 	t := &table{name: name, key: key}
@@ -85,13 +87,13 @@ func (t *table) definition(name string) string {
 	return text + t.key
 }
 
-// drop drops the named table if it exists.
+// drop forgets the named table and returns the statement that drops it if it exists.
 func (s *schema) drop(name string) []string {
 	s.tables = slices.DeleteFunc(s.tables, func(t *table) bool { return t.name == name })
 	return []string{fmt.Sprintf("DROP TABLE IF EXISTS %q", name)}
 }
 
-// rename renames t, replacing any other table of that name.
+// rename returns the statements that rename t, replacing any other table of that name.
 func (s *schema) rename(t *table, name string) []string {
 	if name == t.name {
 		return nil
@@ -101,8 +103,9 @@ func (s *schema) rename(t *table, name string) []string {
 	return statements
 }
 
-// rebuild copies t into a new table with the given key, as frameworks do for migrations. The statements may run in
-// one transaction or in several. Only the rows that satisfy the condition are copied.
+// rebuild returns statements that replace t with a copy that has the given primary key, as frameworks do
+// for migrations. They may run in one transaction or in several. If condition is not empty, only matching
+// rows are copied.
 func (s *schema) rebuild(t *table, key, condition string) []string {
 	t.key = key
 	names := "id, alt, code, token"
@@ -126,8 +129,9 @@ func transaction(statements ...string) []string {
 	return []string{"BEGIN IMMEDIATE; " + strings.Join(statements, "; ") + "; COMMIT"}
 }
 
-// keyValues returns id, alt, code and token for a row number. id and alt cover the same range in different orders.
-// A few codes are NULL, which SQLite allows in the primary key of a rowid table.
+// keyValues returns SQL values for the columns id, alt, code and token of row number n. Sorting by id and
+// by alt gives different orders. A few codes are NULL, which SQLite allows in the primary key of a rowid
+// table.
 func keyValues(n int) string {
 	scattered := uint32(n) * 2654435761
 	code := fmt.Sprintf("'%08x'", scattered)
@@ -163,8 +167,8 @@ func (s *schema) tuple(t *table, n int) string {
 	return text + ")"
 }
 
-// write returns a statement that changes a few rows of t. It leaves most rows alone, so that it does not repair a
-// mirror that has lost some.
+// write returns a statement that changes a few rows of t. It leaves most rows alone, because their change
+// events could hide that a consumer had lost those rows.
 func (s *schema) write(t *table) string {
 	n := 1 + s.rng.IntN(t.serial)
 	switch s.rng.IntN(5) {
@@ -185,7 +189,8 @@ func (s *schema) write(t *table) string {
 		t.name, pick(s.rng, t.columns).name, s.value(), n, n+2)
 }
 
-// writes returns some commits, each of which changes one or more random tables.
+// writes returns the SQL for the given number of transactions, each of which changes random tables. It
+// returns nothing if there are no tables.
 func (s *schema) writes(commits int) (statements []string) {
 	for range min(commits, commits*len(s.tables)) {
 		var some []string
@@ -247,7 +252,8 @@ var migrations = []migration{
 	{"vacuum", "", noKey, func(*schema, *table) []string { return []string{"VACUUM"} }},
 }
 
-// rebuildInOneCommit keeps the table's definition, so only the rowids change.
+// rebuildInOneCommit returns one transaction that replaces t with a copy that has the same primary key.
+// Rowids may change.
 func rebuildInOneCommit(s *schema, t *table) []string { return transaction(s.rebuild(t, t.key, "")...) }
 
 func reorderColumns(s *schema, t *table) []string {

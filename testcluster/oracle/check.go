@@ -18,13 +18,14 @@ import (
 type Found struct {
 	Rows    int   // number of rows in the register table
 	Missing []Key // committed but absent
-	Phantom []Key // present but unknown or rolled back
+	Phantom []Key // present, but never logged or logged as rolled back
 	Wrong   []Key // present with different content
-	Doubted []Key // outcome unknown to the writer, and present
-	Lost    []Key // outcome unknown to the writer, and absent
+	Doubted []Key // present, and the writer never learned whether the commit succeeded
+	Lost    []Key // absent, and the writer never learned whether the commit succeeded
 }
 
-// Err returns an error if any row is missing, phantom or wrong. Rows in doubt may be present or absent.
+// Err returns an error if f.Missing, f.Phantom or f.Wrong is not empty. A row whose commit has an unknown
+// outcome may be present or absent.
 func (f Found) Err() error {
 	if len(f.Missing)+len(f.Phantom)+len(f.Wrong) == 0 {
 		return nil

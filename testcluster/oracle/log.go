@@ -98,7 +98,7 @@ type Note struct {
 	Key
 	CRC       uint32
 	Committed bool  // COMMIT returned successfully
-	Aborted   bool  // rolled back; if neither is set, the outcome is unknown
+	Aborted   bool  // The transaction was rolled back. If Committed is false too, the outcome is unknown.
 	Intended  int64 // time of the intent, on the writer's clock
 	Done      int64 // time at which COMMIT returned; 0 if not recorded
 	Synced    int64 // time at which a later sync was acknowledged; 0 if none

@@ -35,5 +35,6 @@ func (r Row) Sum() (sum uint32) {
 	for column, value := range r {
 		sum += crc32.ChecksumIEEE(fmt.Append(nil, column, "=", value))
 	}
-	return crc32.ChecksumIEEE(fmt.Append(nil, sum)) // hash again, or swapping values between rows would go undetected
+	// Hash the sum again, or swapping values between rows would go undetected.
+	return crc32.ChecksumIEEE(fmt.Append(nil, sum))
 }

@@ -80,8 +80,8 @@ const sources = `{{with .Module}}{{if .Main}}
 {{$.Dir}}{{range $.EmbedFiles}}
 {{$.Dir}}/{{.}}{{end}}{{end}}{{end}}`
 
-// trackInputs opens every input of the binary. "go test" records opened files, and so invalidates its
-// cached results when one of them changes.
+// trackInputs opens the files and directories in module that pkg is built from. "go test" records opened
+// files, and so invalidates its cached results when one of them changes.
 func trackInputs(ctx context.Context, module, pkg string) error {
 	paths, err := inputs(ctx, module, pkg)
 	if err != nil {

@@ -40,8 +40,8 @@ var (
 type Faults struct {
 	Delay time.Duration // added before each request is handled
 
-	// Until, if not nil, holds requests until it is closed. They then reach the server even if the client has
-	// given up, as can happen on a real network.
+	// Until, if not nil, delays requests until the channel is closed. They then reach the server even if the
+	// client has given up, as can happen on a real network.
 	Until <-chan struct{}
 
 	// Answers lists errors to return, chosen at random, instead of forwarding a request. Rate is the
@@ -232,8 +232,8 @@ func (p *Proxy) handler() http.Handler {
 	})
 }
 
-// detached buffers r's body and returns a request that is canceled only by done, not by the client
-// disconnecting. It returns nil if the body is incomplete.
+// detached buffers the body of r and returns a copy of r that survives a client disconnect. Only the
+// returned function cancels the copy. If the body is incomplete, detached returns nil.
 func detached(r *http.Request) (late *http.Request, done context.CancelFunc) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
@@ -262,7 +262,7 @@ func (p *Proxy) modifyResponse(resp *http.Response) error {
 	return nil
 }
 
-// writeError drains the request body, as a real server would, and responds with the error a.
+// writeError drains the request body, as a real server would, and responds with the given S3 error.
 func writeError(w http.ResponseWriter, r *http.Request, a Answer) {
 	_, _ = io.Copy(io.Discard, r.Body) // the client may have disconnected
 	text := fmt.Sprintf(`<?xml version="1.0" encoding="UTF-8"?><Error><Code>%s</Code><Message>injected</Message></Error>`,

@@ -28,8 +28,8 @@ const (
 	Bucket    = "archive"
 )
 
-// Build builds versitygw from tools/versitygw under the repository root module, and returns the binary's
-// path. The first build takes minutes; later ones are cached.
+// Build builds the S3 server, versitygw, and returns the binary's path. The module argument is the
+// repository root. The first build takes minutes; later ones are cached.
 func Build(ctx context.Context, module string) (string, error) {
 	return program.Build(ctx, filepath.Join(module, "tools", "versitygw"), "github.com/versity/versitygw/cmd/versitygw")
 }

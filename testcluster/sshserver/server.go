@@ -24,8 +24,8 @@ type Server struct {
 
 	mu       sync.Mutex
 	stopped  bool         // if set, new connections are closed immediately
-	serving  map[int]bool // process groups, one for each connection
-	accepted int          // connections so far
+	serving  map[int]bool // IDs of the sshd process groups, one for each open connection
+	accepted int          // number of connections served so far
 }
 
 // Start starts a server with its files in the existing directory dir. Every session runs command, normally

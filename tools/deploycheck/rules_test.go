@@ -59,7 +59,8 @@ func healthy() series {
 	return all
 }
 
-// with returns a copy of s in which every series that starts with a key of changes has that key's samples.
+// with returns a copy of s with some samples replaced. Each key in changes is a prefix of series names, and
+// its value is the new samples for all matching series. It panics if a prefix matches nothing.
 func (s series) with(changes series) series {
 	out := maps.Clone(s)
 	for key, values := range changes {
@@ -131,7 +132,7 @@ func TestAlerts(t *testing.T) {
 		"LsnodeChecksumMismatch":           {series{`lsnode_checksum_mismatches_total{instance="n1"`: "0x30 1x90"}, nil},
 		"LsnodeNoGuard":                    {series{`lsnode_guard_alive{instance="n3"`: "0x120"}, nil},
 		"LsnodeArchiveFailing":             {series{`lsnode_archive_state{instance="n1"`: "1x120"}, nil},
-		// negative because the test clock starts at 0
+		// The next two timestamps are negative because the test clock starts at 0.
 		"LsnodeArchiveUnproven":    {series{`lsnode_archive_proven_timestamp_seconds{instance="n1"`: "-200000x120"}, nil},
 		"LsnodeArchiveUntested":    {series{`lsnode_archive_tested_timestamp_seconds{instance="n1"`: "-1300000x120"}, nil},
 		"LsnodeArchiveBehind":      {series{`lsnode_archive_backlog_seconds{instance="n1"`: "400x120"}, nil},

@@ -1,5 +1,5 @@
-// Command drivers is a test application that wraps a pure-Go SQLite driver, which cannot load lsnode.so,
-// with package sqldriver.
+// Command drivers is a test application for pure-Go SQLite drivers. They cannot load lsnode.so, so it wraps
+// them with package sqldriver.
 //
 //	drivers modernc|ncruces DATABASE DATADIR
 //

@@ -145,7 +145,7 @@ func transaction(db *gorm.DB) error {
 		if err := tx.Create(&Order{UserID: 1, Amount: 3}).Error; err != nil {
 			return err
 		}
-		if err := tx.Transaction(func(inner *gorm.DB) error { // a savepoint
+		if err := tx.Transaction(func(inner *gorm.DB) error { // A nested transaction uses a savepoint.
 			return errors.Join(inner.Create(&Order{UserID: 1, Amount: 4}).Error, undone)
 		}); !errors.Is(err, undone) {
 			return err

@@ -50,8 +50,8 @@ var targets = []target{
 
 var versionForm = regexp.MustCompile(`^v\d+\.\d+\.\d+(-[0-9A-Za-z.-]+)?$`)
 
-// run builds a release for targets. They must include this machine's architecture, whose binary generates
-// the man pages and completions.
+// run builds a release for the given targets. They must include this machine's architecture, because that
+// binary is run to generate the man pages and shell completions.
 func run(args []string, targets ...target) error {
 	if len(args) < 1 || len(args) > 2 || !versionForm.MatchString(args[0]) {
 		return errors.New("which version is to be built, and where to? go run -C tools/release . v1.2.3 [DIR]")
@@ -113,7 +113,8 @@ func newRelease(args []string) (*release, error) {
 	return r, r.date()
 }
 
-// ours reports whether the output directory holds the output of an earlier run.
+// ours reports whether the output directory looks like the output of an earlier run, that is, whether it
+// contains "image".
 func (r *release) ours() bool {
 	_, err := os.Stat(filepath.Join(r.dir, "image"))
 	return err == nil

@@ -36,7 +36,8 @@ func built(t *testing.T, version string) string {
 	return builtFor(t, version, filepath.Join(releases, version), targets)
 }
 
-// packaged is like built, but only for this machine's architecture.
+// packaged builds a release for this machine's architecture only, unless it is cached, and returns its
+// directory.
 func packaged(t *testing.T, version string) string {
 	t.Helper()
 	here := slices.DeleteFunc(slices.Clone(targets), func(one target) bool { return one.arch != runtime.GOARCH })
@@ -115,7 +116,7 @@ func TestPackage(t *testing.T) {
 		t.Skip("it takes root")
 	}
 	root := debian(t, "sqlite3,iproute2,procps")
-	t.Cleanup(func() { _ = os.RemoveAll(root) }) // the next test needs a pristine system
+	t.Cleanup(func() { _ = os.RemoveAll(root) }) // The next test needs an unmodified Debian system.
 	for name, version := range map[string]string{"old.deb": "v1.0.0", "new.deb": "v1.0.1"} {
 		found, err := filepath.Glob(filepath.Join(packaged(t, version), "lsnode_*.deb"))
 		if err != nil || len(found) != 1 {
@@ -138,8 +139,8 @@ func TestHosts(t *testing.T) { t.Log(runOnHosts(t, filepath.Join("testdata", "up
 // hosts.sh can be rerun after an interruption, with new settings, and after lsnode was removed.
 func TestHostsAgain(t *testing.T) { t.Log(runOnHosts(t, filepath.Join("testdata", "again.sh"))) }
 
-// This test measures the outage that a browser user sees when a host restarts or vanishes, for each
-// configuration in docs/address.md.
+// When a host restarts, the outage that a browser user sees is within the expected range for each
+// configuration in docs/address.md. The test also measures the outage when a host vanishes.
 func TestAddress(t *testing.T) {
 	long(t)
 	next := packaged(t, "v1.0.1")
@@ -155,8 +156,8 @@ func TestAddress(t *testing.T) {
 		"chromium", "haproxy", "caddy", "nginx", "keepalived", "dnsmasq-base", "openssl"))
 }
 
-// runOnHosts runs a script on a control machine next to three systemd hosts, which have the given extra
-// Debian packages, and returns its output.
+// runOnHosts starts three hosts as containers with systemd, runs a script in a fourth container, and
+// returns the script's output. The containers have the given extra Debian packages.
 func runOnHosts(t *testing.T, script string, packages ...string) string {
 	t.Helper()
 	long(t)
@@ -170,9 +171,9 @@ func runOnHosts(t *testing.T, script string, packages ...string) string {
 	return command(t, "bash", filepath.Join("testdata", "three.sh"), root, packaged(t, "v1.0.0"), next, script)
 }
 
-// debian returns a cached directory that holds a minimal Debian system with the given packages. The
-// packages in later are installed afterwards with apt-get, because debootstrap cannot resolve complex
-// dependencies such as a browser's.
+// debian returns a cached directory that holds a minimal Debian system with the given comma-separated
+// packages. Any further arguments name packages to install afterwards with apt-get, because debootstrap
+// cannot resolve complex dependencies such as a browser's.
 func debian(t *testing.T, packages string, later ...string) string {
 	t.Helper()
 	root := filepath.Join(releases, strings.Join(append([]string{packages}, later...), ","))

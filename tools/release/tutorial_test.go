@@ -18,8 +18,8 @@ var fenced = regexp.MustCompile("(?ms)^```(shell|text)\n(.*?)^```$")
 // hostIn matches one of the tutorial's example host addresses after regexp.QuoteMeta has escaped it.
 var hostIn = regexp.MustCompile(`10\\\.0\\\.0\\\.\d`)
 
-// tutorial returns the steps of docs/tutorial.md, using own to replace the user-specific values in
-// commands.
+// tutorial returns the steps of docs/tutorial.md. The replacer substitutes test values for the placeholders
+// in the commands.
 func tutorial(t *testing.T, own *strings.Replacer) (steps []step) {
 	t.Helper()
 	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "tutorial.md"))
@@ -52,7 +52,7 @@ func application(t *testing.T) string {
 // ends, and variable assignments.
 var notCommand = regexp.MustCompile(`(?ms)<<'END'\n.*?^END$|^( |done|[A-Z0-9]+=)[^\n]*$`)
 
-// The tutorial states its number of commands correctly.
+// The number of commands that docs/tutorial.md claims to have equals the number in its shell blocks.
 func TestTutorialCounts(t *testing.T) {
 	commands := 0
 	for _, s := range tutorial(t, strings.NewReplacer()) {

@@ -1,4 +1,5 @@
-// An application with github.com/mattn/go-sqlite3.
+// This test application accesses a database through github.com/mattn/go-sqlite3. It executes each line of
+// stdin as SQL and prints the outcome.
 package main
 
 import (
