@@ -50,7 +50,7 @@ done
 [ $# -gt 0 ] || usage
 [ -r "$env" ] || fail "$env can't be read"
 
-# on runs a shell script as root on a host.
+# on HOST SCRIPT runs a shell script as root on a host.
 on() {
 	${SSH:-ssh} "$1" "sh -c $(quote "[ \$(id -u) = 0 ] || exec sudo -n sh -c $(quote "$2"); $2")"
 }
@@ -99,8 +99,8 @@ install() {
 # tell prints a message prefixed with a host's name.
 tell() { echo "${1#*@}: $2"; }
 
-# make installs and configures lsnode on a host. If there is no token yet, it reads this host's for
-# the others.
+# make installs and configures lsnode on a host. If $token is still empty, it then reads the
+# cluster token from this host, to pass to the other hosts.
 make() {
 	install "$1"
 	said=$({ echo "LSNODE_TOKEN=$token" && cat "$env"; } | on "$1" "lsnode setup --env=- --advertise=${1#*@}:7400 --peers=$peers --bootstrap-expect=$hosts $settings 2>&1") ||
