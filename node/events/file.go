@@ -50,7 +50,8 @@ func load(path string) (events []Event, reserved uint64, err error) {
 	return parse(f)
 }
 
-// parse implements load for an open file. It also skips events whose IDs do not increase.
+// parse reads an open events file and returns its events and the highest ID that may have been assigned. It
+// skips invalid lines and events whose IDs do not increase. A newer format version is an error.
 func parse(in io.Reader) (events []Event, reserved uint64, err error) {
 	lines := bufio.NewReaderSize(in, maxEvent)
 	last := uint64(0)
@@ -122,7 +123,8 @@ func (f *file) rewrite(events []Event) (err error) {
 	return durable.SyncDir(filepath.Dir(f.path))
 }
 
-// reserve ensures that id is covered by a durable reservation.
+// reserve ensures that id is covered by a durable reservation. If it is not, reserve records that all IDs
+// up to id+idBlock may be assigned, and fsyncs the file.
 func (f *file) reserve(id uint64) error {
 	if id <= f.reserved {
 		return nil

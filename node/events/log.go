@@ -27,7 +27,7 @@ type Log struct {
 
 	mu      sync.Mutex
 	next    uint64          // ID of the next event; guarded by mu
-	notable ring            // guarded by mu
+	notable ring            // events other than commits; guarded by mu
 	commits ring            // guarded by mu
 	more    notify.Notifier // notified when an event is added
 }
@@ -83,7 +83,7 @@ func (l *Log) Add(e Event) {
 	l.more.Notify()
 }
 
-// notableEvents returns the retained notable events.
+// notableEvents returns the retained events other than commits.
 func (l *Log) notableEvents() []Event {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -91,9 +91,10 @@ func (l *Log) notableEvents() []Event {
 }
 
 // Since returns the events after id, oldest first, and a channel that is closed when another event is
-// added. gap is true if notable events after id have been evicted since the log was opened, or if id is
-// greater than [Log.Newest]; in the second case Since returns all retained events. An id of zero returns
-// all retained events and never reports a gap.
+// added. An id of zero selects all retained events.
+//
+// gap is true if non-commit events after a non-zero id have been evicted. It is also true if id is greater
+// than [Log.Newest], and Since then returns all retained events.
 func (l *Log) Since(id uint64) (events []Event, gap bool, more <-chan struct{}) {
 	if l == nil {
 		return nil, false, nil

@@ -21,7 +21,7 @@ type subscribers struct {
 // reconnects.
 const reconnectGrace = time.Minute
 
-// Attend registers a subscriber to commit events. The caller calls leave to unsubscribe.
+// Attend registers a subscriber to commit events. The returned function unsubscribes.
 func (l *Log) Attend() (leave func()) {
 	a := &l.subscribers
 	a.mu.Lock()

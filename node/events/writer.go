@@ -25,7 +25,9 @@ type storage interface {
 type writer struct {
 	storage  storage
 	retained func() []Event // returns the events to retain in a rewrite
-	maxLines int            // storage length above which it is rewritten; also limits pending
+	// maxLines is the storage length above which the storage is rewritten. It also limits the length of
+	// pending.
+	maxLines int
 	logger   *slog.Logger
 	done     chan struct{} // closed when the goroutine exits
 	err      error         // error from closing the storage; valid once done is closed
@@ -44,8 +46,8 @@ func startWriter(s storage, retained func() []Event, maxLines int, logger *slog.
 	return w
 }
 
-// enqueue queues a notable event for writing; for a commit event it only records the ID. The caller holds
-// the log's lock, so events arrive in ID order.
+// enqueue queues an event for writing. Commit events are not stored, so for them it records only the ID.
+// The caller holds the log's lock, so events arrive in ID order.
 func (w *writer) enqueue(e Event) {
 	if w == nil {
 		return
@@ -90,8 +92,8 @@ func (w *writer) run() {
 	}
 }
 
-// write stores events. It first extends the ID reservation to at least half a block beyond newest, so that
-// Add never has to wait for a reservation.
+// write stores events. It first reserves IDs up to at least idBlock/2 beyond the newest assigned ID,
+// because Add assigns IDs without waiting for a reservation.
 func (w *writer) write(events []Event, newest uint64) error {
 	if err := w.storage.reserve(newest + idBlock/2); err != nil {
 		return err

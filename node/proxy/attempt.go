@@ -24,7 +24,8 @@ const (
 	headerNode   = "Lsnode-Node"   // in responses to a client: the node whose application responded
 )
 
-// markTimeout limits how long a response is delayed to determine its marks and to sync them.
+// markTimeout limits how long a response is delayed to determine its database positions and to make them
+// durable on a quorum.
 const markTimeout = 5 * time.Second
 
 // applicationHost is the host name that denotes the local application in outgoing URLs.
@@ -50,8 +51,8 @@ type attemptKey struct{}
 func attemptOf(ctx context.Context) *attempt { return ctx.Value(attemptKey{}).(*attempt) }
 
 // attempt sends the request through a reverse proxy to the given node, or to the local application if node
-// is empty. It returns nil if a response was passed on. If start ends before the request headers are
-// written, the attempt is cancelled.
+// is empty. It returns nil if a response was passed to the client. The start context limits the time until
+// the request headers are written; if it ends earlier, the attempt is cancelled.
 func (t *delivery) attempt(start context.Context, r *http.Request, through *httputil.ReverseProxy, node string) error {
 	if t.class == write && t.writable != 0 && node == "" {
 		t.p.writes.enter()
@@ -93,7 +94,8 @@ func (t *delivery) attempt(start context.Context, r *http.Request, through *http
 
 // watchPrimary cancels a forwarded attempt that is unlikely to get a response, because a connection to a
 // dead host can hang for a long time. It cancels a read as soon as another node is primary, and a write
-// only if the target node is also dead. Watching stops when the response header arrives or end is called.
+// only if the target node is also dead. Watching stops when the response header arrives or the returned
+// function is called.
 func (t *delivery) watchPrimary(ctx context.Context, a *attempt, node string, cancel context.CancelCauseFunc) (end func()) {
 	ctx, stop := context.WithCancel(ctx)
 	a.onHeader = stop

@@ -20,8 +20,9 @@ func withServerContext(ctx context.Context) context.Context {
 	return context.WithValue(ctx, serverContextKey{}, ctx)
 }
 
-// tolerateHalfClose returns r with a context that is cancelled only halfCloseGrace after the original one,
-// or immediately when the server's context ends. The caller calls end to release it.
+// tolerateHalfClose returns r with a new context, so that a client that has closed only its sending side
+// still gets a response. The new context is cancelled halfCloseGrace after the original one, or immediately
+// when the server's context ends. The caller must call the returned function to release it.
 func tolerateHalfClose(r *http.Request) (_ *http.Request, end func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
 	late := time.AfterFunc(time.Hour, cancel)

@@ -66,7 +66,7 @@ func TestNobodyAnswersForTheApplication(t *testing.T) {
 	for _, name := range []string{"n1", "n2"} {
 		w.client().do(name, "POST", "/", "x").want(t, http.StatusBadGateway, "It may have done")
 	}
-	// A safe request is retried only until it has been delivered maxDeliveries times.
+	// The retries of a safe request are limited by maxDeliveries.
 	before := w.node("n1").requests()
 	w.node("n1").proxy.cfg.Rules.Hold = 10 * time.Second
 	w.client().do("n1", "GET", "/", "").want(t, http.StatusBadGateway, "It may have done")

@@ -18,7 +18,7 @@ var (
 type View struct {
 	Primary  string // ID of the last known primary; empty if there is none
 	Writable uint64 // this node's epoch while it is the writable primary, otherwise 0
-	Readable bool   // this node has a replica of every database
+	Readable bool   // this node has a usable replica of every proxied database
 	// Changed is closed when the view may have changed. Not every change is signaled, so callers must also
 	// poll.
 	Changed <-chan struct{}
@@ -43,9 +43,8 @@ type Cluster interface {
 	// the positions.
 	Reach(ctx context.Context, marks Marks) error
 
-	// Seen returns the newest position of each database that a local reader may have seen. While applications
-	// can write on this node, Unknown is also set, because their commits are visible before they have a
-	// position.
+	// Seen returns the newest position of each database that a local reader may have seen. On the primary it
+	// also sets Marks.Unknown, because commits there are visible before they have a position.
 	Seen() Marks
 
 	// Committed returns, for each database, a position that includes everything committed before the call. This

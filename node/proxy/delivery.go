@@ -30,11 +30,13 @@ type delivery struct {
 	w        http.ResponseWriter
 	class    class
 	fromPeer bool  // forwarded by another node's proxy, which sets the client's cookies
-	marks    Marks // sent by the client
+	marks    Marks // positions that the client has seen, from its header and cookies
 	body     replay
 	began    time.Time
 
-	marksLost  bool   // marks are on an abandoned timeline; the response's marks replace them
+	// The client's positions are on an abandoned timeline or in an unknown database, so the response replaces
+	// its cookies.
+	marksLost  bool
 	appDown    bool   // the last attempt could not reach the local application
 	sent       bool   // an application may have received the request
 	deliveries int    // number of attempts that may have reached an application
@@ -43,6 +45,7 @@ type delivery struct {
 }
 
 // run delivers the request to an application. It retries as long as that is safe, until Rules.Hold expires.
+// It does not retry if Config.MaxHeld requests are already waiting for a retry.
 func (t *delivery) run(r *http.Request) (Outcome, error) {
 	t.began = time.Now()
 	hold, cancel := context.WithTimeout(r.Context(), max(t.p.cfg.Rules.Hold, 0))
@@ -76,8 +79,8 @@ func (t *delivery) run(r *http.Request) (Outcome, error) {
 	}
 }
 
-// maxDeliveries limits how often a request is delivered without a response, because the request itself may
-// be crashing the application.
+// maxDeliveries limits how many times a request is delivered without a response, because the request itself
+// may be crashing the application.
 const maxDeliveries = 3
 
 // isPermanent reports whether the request must not be retried after err.
@@ -86,8 +89,8 @@ func (t *delivery) isPermanent(err error) bool {
 		t.sent && t.class == write || t.deliveries >= maxDeliveries || t.class == passthrough || !t.body.replayable()
 }
 
-// try makes one delivery attempt, or returns an error if no node can handle the request now. start limits
-// the time until the request is sent.
+// try makes one delivery attempt, or returns an error if no node can handle the request now. The start
+// context limits the time until the request is sent.
 func (t *delivery) try(start context.Context, r *http.Request, view View) (Outcome, error) {
 	self, _ := t.p.cfg.Cluster.Self()
 	remotePrimary := view.Primary != "" && view.Primary != self
@@ -113,9 +116,9 @@ func (t *delivery) try(start context.Context, r *http.Request, view View) (Outco
 	return Failed, errNoPrimary
 }
 
-// waitForReplica reports whether the local replicas have reached the client's marks. It waits up to
-// Rules.Wait if another node is primary. Otherwise it waits one retry interval, and run calls it again
-// while the request is held.
+// waitForReplica reports whether the local replicas have reached the positions that the client has seen. It
+// returns false immediately if those positions are unknown or lost. It waits up to Rules.Wait if another
+// node is primary, and otherwise for maxRetryInterval, after which run retries.
 func (t *delivery) waitForReplica(start context.Context, remotePrimary bool) bool {
 	if t.marks.Unknown || t.marksLost {
 		return false

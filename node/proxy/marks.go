@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// The header and cookies that carry marks in requests and responses.
+// The header and cookies that carry a client's database positions ([Marks]) in requests and responses.
 const (
 	HeaderBookmark = "Lsnode-Bookmark"
 	CookieBookmark = "Lsnode-Bookmark" // positions after the client's latest write
@@ -20,7 +20,8 @@ const (
 // maxMarks is the size limit for encoded marks, because browsers reject cookies larger than 4 KiB.
 const maxMarks = 3500
 
-// unknownText encodes unknown marks. Only the primary can serve a client that sends it.
+// unknownText is the encoding of [Marks] with Unknown set. Only the primary can serve a client that sends
+// it.
 const unknownText = "*"
 
 // Marks holds, for each database, the newest position that a client has seen. The zero value means that the
@@ -46,8 +47,9 @@ func (m Marks) String() string {
 	return unknownText
 }
 
-// ParseMarks is the inverse of [Marks.String]. A bookmark without a database name, as returned by a sync,
-// applies to the database sole, and is an error if sole is empty.
+// ParseMarks is the inverse of [Marks.String]. It also accepts a bookmark without a database name, as
+// returned by a sync, and assigns it to the database named by the sole argument. If that argument is empty,
+// such a bookmark is an error.
 func ParseMarks(text, sole string) (Marks, error) {
 	switch {
 	case text == "":
@@ -100,8 +102,8 @@ func (m Marks) aheadOf(o Marks) bool {
 	return false
 }
 
-// requestMarks merges the marks in a request's header and cookies. An invalid header is an error. An
-// invalid cookie is ignored, because the client has no control over it.
+// requestMarks merges the database positions in a request's header and cookies. An invalid header is an
+// error. An invalid cookie is ignored, because the client has no control over it.
 func requestMarks(r *http.Request, sole string) (Marks, error) {
 	var all Marks
 	for _, text := range r.Header.Values(HeaderBookmark) {

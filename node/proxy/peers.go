@@ -42,13 +42,13 @@ func NewPeers(proxies []*Proxy, logger *slog.Logger) *Peers {
 // Offer accepts a connection from another node's proxy.
 func (s *Peers) Offer(conn net.Conn) { s.conns.Offer(conn) }
 
-// lingerTime is how long Peers keeps refusing requests before it closes idle connections. Otherwise a proxy
+// lingerTime is how long Peers keeps its connections open at shutdown, refusing requests. Otherwise a proxy
 // that does not yet know of the change of primary could send a write on a closing connection, and never
 // learn whether it arrived.
 const lingerTime = 500 * time.Millisecond
 
-// Run serves the offered connections until ctx is done, and then returns nil. If it has served a request
-// recently, it first keeps the connections open for half a second.
+// Run serves the connections passed to Offer until ctx is done, and then returns nil. If it has received a
+// request within idleTimeout, it first keeps the connections open for lingerTime.
 func (s *Peers) Run(ctx context.Context) error {
 	serveCtx, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()

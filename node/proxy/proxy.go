@@ -70,7 +70,8 @@ func newTransport(maxIdle time.Duration, dial func(ctx context.Context, network,
 }
 
 // Run serves clients on ln until ctx is done. It then closes ln, gives requests in flight a few seconds to
-// finish, and returns nil. While requests are being held, it waits up to about Rules.Hold.
+// finish, and returns nil. While requests are waiting for a retry, it extends that time to about
+// Rules.Hold. If serving fails earlier, it returns the error.
 func (p *Proxy) Run(ctx context.Context, ln net.Listener) error {
 	defer p.appTransport.CloseIdleConnections()
 	defer p.peerTransport.CloseIdleConnections()
@@ -125,7 +126,7 @@ func run(ctx context.Context, ln net.Listener, h http.Handler, maxConns int, log
 type class int
 
 const (
-	read        class = iota // a read for any node that has reached the client's marks
+	read        class = iota // a read for any node that has the commits the client has seen
 	primaryRead              // a read that must go to the primary
 	write                    // may write, so it must go to the primary
 	passthrough              // uses no database, so it is handled locally

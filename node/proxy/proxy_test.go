@@ -63,8 +63,8 @@ func TestReadsDoNotGoBack(t *testing.T) {
 	c.do("n3", "GET", "/", "").want(t, 200, "n3 reads 3")
 }
 
-// If a follower becomes primary during a read, the application may see a commit that has no position yet,
-// so the bookmark must be unknown.
+// If a follower becomes primary during a read, the application may see a commit that has no position yet.
+// The response's bookmark must therefore be "*" (unknown).
 func TestReadWhileNodeBecomesPrimary(t *testing.T) {
 	w := newFakeCluster(t, Rules{}, func(n *fakeNode) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {

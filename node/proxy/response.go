@@ -57,7 +57,8 @@ func (t *delivery) processResponse(resp *http.Response) error {
 	return nil
 }
 
-// setBookmark adds marks to the response's bookmark header and, where needed, its cookies.
+// setBookmark writes the given database positions to the response's bookmark header and, where needed, its
+// cookies.
 func (t *delivery) setBookmark(resp *http.Response, marks Marks) {
 	text := marks.String()
 	if text == "" {
@@ -104,6 +105,7 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 }
 
 // sync waits until every database that has advanced since the request was delivered is durable on a quorum.
+// It fails if the positions are unknown.
 func (t *delivery) sync(ctx context.Context, marks Marks) error {
 	if marks.Unknown {
 		return fmt.Errorf("%w: they can't be captured at the moment", errUnconfirmed)

@@ -38,7 +38,8 @@ type Branch struct {
 	Images *walstream.Txn `json:"-"`
 }
 
-// KeepBranch atomically and durably writes the branch file of the entry with the given ID.
+// KeepBranch atomically and durably stores b, the database's state where the quarantined commits diverged,
+// in the entry with the given ID.
 func (q Dir) KeepBranch(entry string, b Branch) (err error) {
 	dir := filepath.Join(q.Path, entry)
 	defer func() {
@@ -78,10 +79,12 @@ func (q Dir) KeepBranch(entry string, b Branch) (err error) {
 	return errors.Join(f.Close(), durable.SyncDir(dir))
 }
 
-// BranchPoint reconstructs the database as of entry.From in a new, ordinary SQLite file at path. now is the
-// path of a plain copy of the cluster's current database. It supplies the pages whose old content the entry
-// lacks, on the assumption that they have not changed since. BranchPoint verifies the result against the
-// checksum in entry.From. If it cannot reconstruct the exact state, it returns false and leaves no file.
+// BranchPoint reconstructs the database as of entry.From in a new, ordinary SQLite file at path, and
+// verifies it against the checksum in entry.From. If it cannot reconstruct the exact state, it returns
+// false and leaves no file at path.
+//
+// The now argument is the path of a plain copy of the cluster's current database. That copy supplies the
+// pages whose old content the entry lacks, on the assumption that they have not changed since.
 func (q Dir) BranchPoint(ctx context.Context, entry Entry, now, path string) (exact bool, err error) {
 	defer func() {
 		if !exact || err != nil {
@@ -275,7 +278,7 @@ func (p *patch) finish() (sum walstream.Checksum, err error) {
 	return sum, nil
 }
 
-// asFenced marks page 1 as fenced and in WAL mode, reversing [asPlainFile] for the checksum calculation.
-// The database checksum ignores the fence mark, and a checksum stored at the end of page 1 becomes valid
-// again.
+// asFenced marks page 1 as fenced and in WAL mode, so that its checksum can be compared with the
+// original's. It reverses [asPlainFile]. The database checksum ignores the fence mark, and a checksum
+// stored at the end of page 1 becomes valid again.
 func asFenced(page1 []byte) { page1[18], page1[19] = sqlitefile.MarkFenced, sqlitefile.MarkWAL }

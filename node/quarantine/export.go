@@ -75,9 +75,9 @@ func (q Dir) Export(entry Entry, path string, force bool) (err error) {
 	return durable.SyncDir(filepath.Dir(path))
 }
 
-// copyToTemp copies from to a temporary file in path's directory, and fsyncs the file but not the
-// directory. No SQLite connection in this process may have from open, because closing the file would
-// release that connection's locks.
+// copyToTemp copies a source file to a temporary file in the directory of path, and fsyncs the file but not
+// the directory. No SQLite connection in this process may have the source open, because closing the source
+// would release that connection's locks.
 func copyToTemp(from, path string) (tmp string, err error) {
 	in, err := os.Open(from)
 	if err != nil {

@@ -32,7 +32,7 @@ func TestHandler(t *testing.T) {
 		{"/web/console.js", "text/javascript; charset=utf-8", "Lsnode-Read-Only", 200},
 		{"/web/plot.js", "text/javascript; charset=utf-8", "drawLag", 200},
 		{"/web/page.css", "text/css; charset=utf-8", "prefers-color-scheme: dark", 200},
-		// otherwise hidden elements would still show their status marks
+		// Without this rule, hidden elements would still show their status icons.
 		{"/web/page.css", "text/css; charset=utf-8", "[hidden] { display: none !important; }", 200},
 		{"/web/page", "text/plain; charset=utf-8", "", 404},
 		{"/web/..", "text/plain; charset=utf-8", "", 404},

@@ -34,15 +34,16 @@ type Proxies struct {
 // passed to the local application.
 const drainTimeout = 2 * time.Second
 
-// NewProxies returns the proxies of a node. They do not listen until Open is called. sync makes a
-// database's commits durable on a quorum, and canWrite reports whether the local application can write in
-// an epoch.
+// NewProxies returns the proxies of a node. They do not listen until Open is called. The sync function must
+// make a database's commits durable on a quorum, and canWrite must report whether the local application can
+// write in an epoch.
 func NewProxies(r *role.Roles, sync func(context.Context, string) (api.Synced, error), canWrite func(uint64) bool) *Proxies {
 	return &Proxies{Roles: r, Sync: sync, CanWrite: canWrite}
 }
 
 // Open opens a listener for each configured proxy and registers the handler for requests forwarded by other
-// nodes. Each returned function serves one of these until its context is done.
+// nodes. It returns one function per listener and one for the forwarded requests. Each function serves
+// until its context is done.
 func (p *Proxies) Open(ctx context.Context) (serve []func(context.Context) error, err error) {
 	var listeners []net.Listener
 	defer func() {
@@ -76,7 +77,8 @@ func (p *Proxies) Open(ctx context.Context) (serve []func(context.Context) error
 }
 
 // Halt stops passing write requests to the local application and waits up to drainTimeout for those in
-// progress, so that a handover does not interrupt them. Calling resume undoes it.
+// progress, so that a handover does not interrupt them. The returned function lets writes through again.
+// Halt does nothing unless this node is primary.
 func (p *Proxies) Halt(ctx context.Context) (resume func()) {
 	r := p.Roles.Session()
 	if r == nil {
@@ -87,8 +89,9 @@ func (p *Proxies) Halt(ctx context.Context) (resume func()) {
 	return func() { r.Leaving.Store(false) }
 }
 
-// StopWrites is like Halt but permanent, for use before the local application is stopped. It holds back
-// only proxied requests, because the application may need to write while it shuts down.
+// StopWrites permanently stops passing write requests to the local application, and waits up to
+// drainTimeout for those in progress. Call it before stopping the application. The databases stay writable,
+// because the application may need to write while it shuts down.
 func (p *Proxies) StopWrites(ctx context.Context) {
 	p.stopping.Store(true)
 	p.drain(ctx)
@@ -167,7 +170,8 @@ func (r *router) Reach(ctx context.Context, marks proxy.Marks) error {
 		}
 		err := r.Databases.Wait(ctx, name, pos)
 		if errors.Is(err, api.ErrLineLost) || errors.Is(err, api.ErrUnknownDatabase) {
-			// A database that is unknown here may be new or removed. Only the primary knows.
+			// A database that is unknown here may be new or removed. ErrLost sends the request to the primary, which
+			// knows.
 			err = fmt.Errorf("%w: %w", proxy.ErrLost, err)
 		}
 		if err != nil {

@@ -47,8 +47,8 @@ func (a *Supervisor) perTerm() bool {
 	return a.child != nil && (a.Config.ExecOn == config.ExecPrimary || a.Config.ExecRestart == config.RestartPromote)
 }
 
-// initialLife returns the life for the application's first start. It belongs to the current term if the
-// application restarts per term and the databases are already writable.
+// initialLife describes the application's first run. The run is tied to the current epoch if the
+// application restarts for each term as primary and the databases are already writable.
 func (a *Supervisor) initialLife() child.Life {
 	if a.perTerm() && a.Roles.Opened() {
 		return lifeForTerm(a.Roles.Session())
@@ -56,7 +56,8 @@ func (a *Supervisor) initialLife() child.Life {
 	return child.Life{Runs: true}
 }
 
-// lifeForTerm returns the life that belongs to term t, or the zero Life if t is nil or has ended.
+// lifeForTerm describes a run of the application that is tied to the epoch of t. If t is nil or has ended,
+// it returns the zero Life, which stops the application.
 func lifeForTerm(t *role.Session) child.Life {
 	if t == nil || t.Ctx.Err() != nil {
 		return child.Life{}
@@ -97,10 +98,12 @@ func (a *Supervisor) Run(onExit func()) (end func() error) {
 	})
 }
 
-// startWhenReady starts the application in ExecAlways mode. A primary starts it immediately, because the
-// application may have to create the databases. Other nodes wait until their replicas exist, or the
-// application would create its own files. With Config.DBDir, they also wait until the cluster has at least
-// one database.
+// startWhenReady starts the application in ExecAlways mode. With RestartPromote, it first waits for the
+// node's role to settle.
+//
+// A primary starts the application as soon as mayCreate allows, because the application may have to create
+// the databases. Other nodes wait until their replicas exist, or the application would create its own
+// files. With Config.DBDir, they also wait until the cluster has at least one database.
 func (a *Supervisor) startWhenReady(ctx context.Context) {
 	if a.Config.ExecRestart == config.RestartPromote && !a.awaitRole(ctx) {
 		return
@@ -121,14 +124,16 @@ func (a *Supervisor) startWhenReady(ctx context.Context) {
 	close(a.started)
 }
 
-// mayCreate reports whether this node is the primary and the application may create databases. When hosts bootstrap
-// together, their files are compared first.
+// mayCreate reports whether this node is the primary and the application may create databases. If several
+// hosts bootstrap together, that requires the databases to be writable, which happens only after the hosts'
+// files have been compared.
 func (a *Supervisor) mayCreate() bool {
 	return a.Cluster.Role() == cluster.RolePrimary && (a.Config.Expect < 2 || a.Roles.Opened())
 }
 
-// awaitsComparison reports whether the hosts bootstrap together and a file here is not part of the cluster yet. A write
-// would make equal files differ, or fail because the file is locked.
+// awaitsComparison reports whether several hosts bootstrap together and a local database is not in the log
+// yet. The application must not start then: a write would make the hosts' files differ, or fail because the
+// file is locked.
 func (a *Supervisor) awaitsComparison() bool {
 	return a.Config.Expect > 1 && slices.ContainsFunc(a.Databases.Names(), func(name string) bool {
 		return a.Shared.TXLog.Last(name).IsZero()
@@ -149,9 +154,11 @@ func (a *Supervisor) awaitRole(ctx context.Context) bool {
 	return true
 }
 
-// Primary starts or restarts a per-term application once the databases are writable, and blocks until ctx
-// is done. In ExecPrimary mode it then asks the application to stop but does not wait: fencing must not be
-// delayed, and it waits for the application's open transaction anyway.
+// Primary starts or restarts the application once the databases are writable, and blocks until ctx is done.
+// It returns immediately unless the application restarts for each term as primary.
+//
+// In ExecPrimary mode, Primary finally asks the application to stop. It does not wait for the exit, because
+// that would delay fencing, which waits for open transactions anyway.
 func (a *Supervisor) Primary(ctx context.Context) {
 	if !a.perTerm() {
 		return
@@ -189,7 +196,9 @@ func (a *Supervisor) Resume() {
 	}
 	t := a.Roles.Session()
 	life := lifeForTerm(t)
-	if a.child.Want(life); lifeForTerm(t) != life { // the term ended concurrently, and Want may have overwritten its stop request
+	// If the term has just ended, the Want call may have overwritten the stop request from Primary. Repeat that
+	// request.
+	if a.child.Want(life); lifeForTerm(t) != life {
 		a.child.Want(child.Life{})
 	}
 }

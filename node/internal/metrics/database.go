@@ -23,7 +23,7 @@ type Database struct {
 	SyncTime            Histogram // seconds from a sync request until the commits are durable on a quorum
 	SyncErrors          Counter   // syncs that failed or timed out
 	Fences              Counter   // times the database was fenced
-	Gaps                Counter   // breaks in the live stream, each filled by a pull
+	Gaps                Counter   // gaps in the live stream, each filled by fetching the missing transactions
 	Scans               Counter   // comparisons of the whole file with the page checksum table
 	Repairs             Counter   // times the replica was repaired by fetching differing pages
 	RepairedPages       Counter
@@ -42,7 +42,7 @@ type Database struct {
 	Checkpoints         Counter // checkpoints run by this node
 	CheckpointTime      Counter // seconds spent in those checkpoints
 	HoldTime            Counter // seconds that writers were blocked so that the WAL could restart
-	PauseTime           Counter // seconds that applying was paused so that the WAL could restart
+	PauseTime           Counter // seconds that a replica paused replication so that the WAL could restart
 	Restarts            Counter // WAL restarts
 	ForcedRestarts      Counter // WAL restarts that required blocking writers
 	PostponedRestarts   Counter // WAL restarts postponed by readers

@@ -136,10 +136,10 @@ func (c *statusCollector) describeDestinations(d func(name, help string, labels 
 		"Time for which the oldest commit has been waiting to get there; on the primary.", "database", "place")
 }
 
-// gauges emits one gauge value during a scrape.
+// gauges is a function that emits one gauge sample during a scrape.
 type gauges func(d *prometheus.Desc, value float64, labels ...string)
 
-// txid emits a hexadecimal TXID as a gauge. It emits nothing if txid is empty or invalid.
+// txid parses a hexadecimal TXID and emits it as a gauge. It emits nothing if txid is empty or invalid.
 func (set gauges) txid(d *prometheus.Desc, txid string, labels ...string) {
 	if n, err := strconv.ParseUint(txid, 16, 64); err == nil {
 		set(d, float64(n), labels...)

@@ -49,7 +49,7 @@ func (m *DirtySet) drain() []*database.Database {
 
 // Run emits a commit event with the new position of each changed database, at most once per commitInterval,
 // until ctx is done. It determines which tables were modified only while a client is following commit
-// events, or recently was.
+// events, or was within the last minute. Otherwise the event has events.AnyTable.
 func (m *DirtySet) Run(ctx context.Context, log *events.Log) error {
 	reported := map[*database.Database]walstream.Position{}
 	tables := newTableTracker()

@@ -93,7 +93,7 @@ type Overviews struct {
 	lags lagHistory
 
 	gathering  sync.Mutex // held while gathering, so that concurrent callers share one round of requests
-	gatheredAt time.Time  // when nodes was gathered; both are guarded by gathering
+	gatheredAt time.Time  // When the nodes field was last refreshed. The gathering mutex guards both fields.
 	nodes      []api.NodeOverview
 
 	mu         sync.Mutex
@@ -116,7 +116,8 @@ func (o *Overviews) Overview(ctx context.Context, status func(context.Context) a
 	return api.Overview{Status: status(ctx), Nodes: nodes, Restorable: slices.Clone(o.restorable)}
 }
 
-// gather queries all nodes that appear to be alive, concurrently. It omits those that do not respond.
+// gather returns this node's overview, followed by those of the other live nodes. It queries the nodes
+// concurrently and omits those that do not respond within overviewTimeout.
 func (o *Overviews) gather(ctx context.Context) []api.NodeOverview {
 	ctx, cancel := context.WithTimeout(ctx, overviewTimeout)
 	defer cancel()

@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// pageReader gives package rows the pages of a database as local readers see them. During a full scan it
-// replaces its snapshot periodically, so that the WAL can restart, and pauses to leave the disk idle half
-// of the time. The pages of a full scan may therefore come from different snapshots.
+// pageReader implements [rows.Pages] for a database as local readers see it. During a full scan it replaces
+// its snapshot periodically, so that the WAL can restart. It also pauses half of the time, to limit disk
+// load. The pages of a full scan may therefore come from different snapshots.
 type pageReader struct {
 	ctx      context.Context
 	database *database.Database
@@ -26,7 +26,7 @@ type pageReader struct {
 
 const (
 	maxSnapshotAge = 100 * time.Millisecond // how long a full scan holds one snapshot
-	readAhead      = 64                     // pages
+	readAhead      = 64                     // pages per read during a full scan
 )
 
 // openPages opens a snapshot of a database. fullScan indicates that the caller will read all pages.

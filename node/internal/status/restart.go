@@ -16,12 +16,13 @@ func lastReported(stored []events.Event) uint64 {
 	return 0
 }
 
-// next returns the events between the previous view, which is nil after a start, and this one.
+// next returns the events for the changes from the previous view to v. The previous view is nil right after
+// the node starts.
 //
-// After a start, Raft rebuilds the replicated state by replaying its log. Changes during the replay are
-// old, so they produce no events. The first view after the replay yields only the changes of primary that
-// the node missed while it was down, that is, those after the epoch in reported. If that epoch is unknown,
-// it yields the current primary.
+// After a start, Raft rebuilds the replicated state by replaying its log. Those changes are old, so they
+// produce no events; only local observations do. The first view after the replay also yields the changes of
+// primary that the node missed while it was down: those after the last reported epoch. If that epoch is not
+// in the history, it yields the current primary.
 func (v view) next(was *view, reported uint64) (all []events.Event) {
 	if was != nil && !was.replaying {
 		return v.since(was)
@@ -39,8 +40,8 @@ func (v view) next(was *view, reported uint64) (all []events.Event) {
 	return append(all, v.primaryChanges(view{terms: v.terms[:i+1], members: v.members})...)
 }
 
-// withLocalState returns a copy of v in which the locally observed values, which Raft does not replay, come
-// from was.
+// withLocalState returns a copy of v with the archive state, guard state and member liveness of the
+// previous view. These values are observed locally, not replayed by Raft.
 func (v view) withLocalState(was view) *view {
 	v.archive, v.guard = was.archive, was.guard
 	members := make(map[string]memberView, len(v.members))

@@ -28,7 +28,7 @@ type tableMap struct {
 	done  chan struct{} // closed when the build has finished and set the fields below
 	names *rows.Names   // nil if the build failed
 	at    walstream.Position
-	since walstream.Position // position at the end of the build; earlier commits are reported as AnyTable
+	since walstream.Position // position when the build finished; earlier commits are reported as AnyTable
 	began time.Time
 	took  time.Duration
 
@@ -39,12 +39,12 @@ func newTableTracker() *tableTracker {
 	return &tableTracker{byDatabase: map[*database.Database]*tableMap{}, buildSlot: make(chan struct{}, 1)}
 }
 
-// rebuildFactor throttles rebuilds after a failed build or an unknown page: the next build starts no
-// earlier than this multiple of the last build's duration.
+// rebuildFactor throttles rebuilds after a failed build or an unknown page. The time from the start of one
+// build to the start of the next is at least rebuildFactor times the first build's duration.
 const rebuildFactor = 10
 
-// startBuild starts building a database's table map in the background. If known is nil, it reads only the
-// interior b-tree pages; otherwise it completes known by reading all pages.
+// startBuild starts building a database's page-to-table map in the background. If no existing map is given,
+// it reads only the interior b-tree pages. Otherwise it completes the existing map by reading all pages.
 func (t *tableTracker) startBuild(ctx context.Context, d *database.Database, known *rows.Names) {
 	l := &tableMap{done: make(chan struct{}), began: time.Now()}
 	t.byDatabase[d] = l
@@ -68,7 +68,8 @@ func (t *tableTracker) startBuild(ctx context.Context, d *database.Database, kno
 	})
 }
 
-// readNames creates a page-to-table map or, if names is not nil, completes names with a full scan.
+// readNames returns a new page-to-table map if the given map is nil. Otherwise it completes the given map
+// with a full scan.
 func readNames(ctx context.Context, d *database.Database, names *rows.Names) (_ *rows.Names, err error) {
 	p, err := openPages(ctx, d, names != nil)
 	if err != nil {
@@ -120,7 +121,7 @@ func (t *tableTracker) touched(ctx context.Context, d *database.Database, last, 
 	return events.TablesOf(names)
 }
 
-// next returns the tables that were modified between l.at and now.
+// next returns the tables that were modified between position l.at and the given position.
 func (l *tableMap) next(ctx context.Context, d *database.Database, now walstream.Position) (names []string, err error) {
 	written, err := d.TXLog.Written(d.Name, l.at, now)
 	if err != nil || len(written) == 0 {

@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/node/events"
 )
 
-// Timing returns the status of the timing in force on this node, with the reason for its level.
+// Timing returns the timing level that this node uses, and the reason for it, in API form.
 func Timing(current cluster.Timing, s *state.State) *api.Timing {
 	t := &api.Timing{Level: current.Level().String(), LeaseMS: float64(current.Lease) / float64(time.Millisecond)}
 	newest, changed := s.Timing()
@@ -20,7 +20,8 @@ func Timing(current cluster.Timing, s *state.State) *api.Timing {
 	case changed:
 		t.Fixed, t.Since, t.Reason = newest.Fixed, newest.At, newest.Reason
 	case current.Level() != lease.LevelLAN:
-		// Beside older binaries the level is not replicated, and this node knows only the length of their leases.
+		// In a cluster with older versions, the level is not replicated. This node infers it from the length of the
+		// primary's lease.
 		t.Reason = "adopted from the primary's lease"
 	}
 	return t
@@ -32,7 +33,8 @@ func TimingChange(c state.TimingChange) api.TimingChange {
 		Cause: string(c.Cause), Reason: c.Reason}
 }
 
-// timingEvents returns an event for each change of the timing level that was recorded after the view was.
+// timingEvents returns an event for each change of the timing level that was recorded since the previous
+// view.
 func (v view) timingEvents(was view) (all []events.Event) {
 	var seen uint64
 	if n := len(was.timing); n > 0 {

@@ -15,7 +15,7 @@ import (
 type view struct {
 	replaying bool // Raft may still be replaying its log after a start
 
-	terms        []termView // oldest first
+	terms        []termView // the cluster's past and current primaries, oldest first
 	members      map[string]memberView
 	databases    []string
 	archive      api.ArchiveState
@@ -28,7 +28,7 @@ type view struct {
 
 type tokenView struct {
 	to, phase string // target key ID and phase of a rotation in progress
-	keyID     string // the agreed key ID; "" before the first rotation
+	keyID     string // key ID of the cluster's current token; "" before the first rotation
 }
 
 type termView struct {
@@ -49,7 +49,7 @@ func (v view) name(id string) string {
 	return id
 }
 
-// newest returns the newest term, or the zero value if there is none.
+// newest returns the most recent primary and its epoch, or the zero value if there is none.
 func (v view) newest() termView {
 	if len(v.terms) == 0 {
 		return termView{}
@@ -57,8 +57,8 @@ func (v view) newest() termView {
 	return v.terms[len(v.terms)-1]
 }
 
-// since returns the events that lead from was to v, with membership changes first. If was is nil, it
-// returns only an event for the current primary.
+// since returns the events for the changes from the previous view to v, with membership changes first. If
+// the previous view is nil, it returns only an event for the current primary, if there is one.
 func (v view) since(was *view) []events.Event {
 	if was == nil {
 		last := v.newest()

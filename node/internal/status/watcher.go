@@ -34,10 +34,11 @@ const (
 	commitSleepFactor = 10
 )
 
-// observe returns the current view. Computing the archive state inspects every database, so that state is
-// reused from was for archivePollInterval.
+// observe returns the current view. Computing the archive state inspects every database, so observe reuses
+// the previous view's archive state until it is archivePollInterval old.
 func (w *Watcher) observe(now time.Time, was *view) view {
-	replaying := (was == nil || was.replaying) && !w.caughtUp() // checked before the state is read
+	// Check this before reading the state, so that a state from the replay is never taken as current.
+	replaying := (was == nil || was.replaying) && !w.caughtUp()
 	s := w.Cluster.State()
 	v := view{members: map[string]memberView{}, databases: s.Databases, archiveVotes: w.Cluster.ArchiveVote().Votes,
 		guard: w.Guard(), timing: s.TimingChanges}

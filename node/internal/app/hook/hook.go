@@ -58,8 +58,8 @@ type Runner struct {
 	last  Kind          // Promote or Demote, whichever was queued last; guarded by mu
 }
 
-// New returns a runner, or nil if no command is configured. If the marker file shows that the previous run
-// ended while promoted, New queues the event demote.
+// New returns a runner, or nil if no command is configured. If the marker file shows that the previous
+// process ended before its demote hook had finished, New queues the given demote event.
 func New(config Config, demote Event) (*Runner, error) {
 	some := false
 	for _, command := range config.Commands {

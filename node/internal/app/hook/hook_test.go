@@ -76,7 +76,8 @@ func TestOrder(t *testing.T) {
 	for i, kind := range []Kind{Demote, Promote, PrimaryChange, Demote, Demote} {
 		b.r.Enqueue(Event{Kind: kind, Env: []string{fmt.Sprint("N=", i)}})
 	}
-	// the first command exits only now, which shows that Enqueue did not block
+	// The first command blocks until this file exists, so reaching this point shows that Enqueue did not wait
+	// for it.
 	if err := os.WriteFile(told, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 type view struct {
 	state    *state.State
 	req      api.Once
-	seen     uint64 // number of attempts that were over when the request arrived
+	seen     uint64 // number of attempts that had ended when the request arrived
 	writable bool   // this node is primary and its databases are writable
 	primary  string // name of the primary; "" if unknown
 	self     string // name of this node
@@ -24,7 +24,7 @@ type action int
 const (
 	wait             action = iota // wait for a change
 	begin                          // start an attempt on this node
-	beginIfUnchanged               // like begin, but only if the last attempt left the databases unchanged
+	beginIfUnchanged               // start an attempt only if the last one left the databases unchanged
 	done
 	fail
 )

@@ -37,7 +37,7 @@ func fingerprintBefore(t state.Task) fingerprint {
 }
 
 // contentOf returns the database checksum in a bookmark. Unlike the bookmark, the checksum does not change
-// with a new term.
+// when a new primary is elected.
 func contentOf(bookmark string) walstream.Checksum {
 	pos, _ := walstream.ParseBookmark(bookmark) // zero if the database does not exist
 	return pos.Checksum

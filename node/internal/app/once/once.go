@@ -52,10 +52,13 @@ type Host interface {
 	EndTask(ctx context.Context, e state.EndTask) error
 }
 
-// Run handles one host's request until it has an outcome or ctx is done, calling report for each step.
-// After the step that instructs the caller to run the command, Run blocks until the attempt ends; if ctx is
-// done before then, the attempt counts as interrupted. Run returns an error if the task cannot be attempted
-// at all (api.ErrRefused), or if ctx is done while it waits.
+// Run handles one host's request until it has an outcome or ctx is done, and passes each step to the report
+// callback. After the step that tells the caller to run the command, Run blocks until the attempt ends. If
+// ctx is done before then, the attempt counts as interrupted.
+//
+// A failed command is reported as a step, not as an error. Run returns an error if the task cannot be
+// attempted (api.ErrRefused), ctx is done while it waits, the callback fails, or the task's record cannot
+// be read or written.
 func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error) error {
 	first, _ := h.State().Task(req.ID)
 	seen, last := first.Attempt, ""
@@ -80,7 +83,7 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 			if begun || err != nil {
 				return err
 			}
-			why = last // the next iteration reports what blocked the attempt
+			why = last // Report nothing now. The next iteration reports what blocked the attempt.
 		}
 		if why != last {
 			if err := report(api.OnceStep{Step: api.OnceWaiting, Text: why}); err != nil {
@@ -137,8 +140,8 @@ func failedStep(h Host, req api.Once, why string) api.OnceStep {
 	return withRollbackPoint(api.OnceStep{Step: api.OnceFailed, Text: why}, t)
 }
 
-// withRollbackPoint adds to step the point to which t can be rolled back: a TXID per database, or the start
-// time if the task stores no individual bookmarks.
+// withRollbackPoint returns step with the point to which task t can be rolled back: a TXID per database, or
+// the task's start time if it stores no individual bookmarks.
 func withRollbackPoint(step api.OnceStep, t state.Task) api.OnceStep {
 	if t.Contents != "" {
 		step.Since = t.Began
@@ -162,9 +165,11 @@ type attempt struct {
 	termDone <-chan struct{} // closed when the term ends
 }
 
-// try starts the attempt and blocks until it ends. begun is false if a possibly transient condition
-// prevented the start. If onlyIfUnchanged is set and the databases have changed since the previous attempt
-// began, try reports a failure instead; why describes how that attempt ended.
+// try starts the attempt and blocks until it ends. It returns false and no error if a possibly transient
+// condition prevented the start.
+//
+// If onlyIfUnchanged is set and the databases have changed since the previous attempt began, try reports a
+// failure instead and returns true. The why argument describes how the previous attempt ended.
 func (r *attempt) try(ctx context.Context, onlyIfUnchanged bool, why string) (begun bool, err error) {
 	bookmarks, err := r.bookmarks(ctx, r.req.Databases)
 	if err != nil {
@@ -233,8 +238,9 @@ func (r *attempt) recordInterrupted(ctx context.Context, task state.Task) error 
 	return r.h.EndTask(ctx, state.EndTask{ID: task.ID, Attempt: task.Attempt, End: state.TaskCutOff})
 }
 
-// archiveBefore archives the state before the task, so that a rollback can restore it. note is a warning
-// for the user if that failed or there is no archive.
+// archiveBefore archives the databases' state before the task runs, so that a rollback can restore it. note
+// is a warning for the user if archiving failed or there is no archive. archived is false if there is no
+// archive or no database exists yet; it is true even if archiving failed.
 func (r *attempt) archiveBefore(ctx context.Context, before map[string]string) (note string, archived bool) {
 	ctx, cancel := context.WithTimeout(ctx, archiveTimeout)
 	defer cancel()
@@ -254,7 +260,8 @@ func (r *attempt) archiveBefore(ctx context.Context, before map[string]string) (
 	return "", archived
 }
 
-// permanentError returns err if retrying cannot help, and nil otherwise.
+// permanentError returns err if it is a refusal (api.ErrRefused) or ctx is done. Otherwise it returns nil,
+// so that the caller retries.
 func permanentError(ctx context.Context, err error) error {
 	if errors.Is(err, api.ErrRefused) || ctx.Err() != nil {
 		return err

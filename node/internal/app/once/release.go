@@ -48,8 +48,9 @@ func Digest(command []string) string {
 	return hex.EncodeToString(sum.Sum(nil)[:16])
 }
 
-// ReleaseOf computes a release ID from the command, the files and directories that its arguments name, the
-// paths in more, and the migration directories under dir. It ignores databases.
+// ReleaseOf computes a release ID by hashing the command, the files and directories that its arguments
+// name, the additional paths given, and the migration directories under dir. It ignores SQLite databases
+// and their journal files.
 func ReleaseOf(dir string, command, more []string) (Release, error) {
 	r := hasher{sum: sha256.New()}
 	fmt.Fprintln(r.sum, Digest(command))
