@@ -43,8 +43,10 @@ func (e *Ended) Error() string {
 // Life identifies one run of the application. Requesting a different Life restarts the application. The
 // zero value means that the application does not run.
 type Life struct {
-	Runs  bool
-	Epoch uint64 // epoch in which the node was a writable primary when this run started; 0 if it was not
+	Runs bool
+	// Epoch ties the run to one term as primary, so that a new term restarts the application. It is 0 if the
+	// run is not tied to a term.
+	Epoch uint64
 }
 
 // Child supervises an application. Want and Halt may be called concurrently with Run, which must be called
