@@ -44,7 +44,7 @@ async function showRows(sql) {
   }
 }
 
-// showNames offers the node's databases for selection.
+// showNames fills the console's database selector with the node's databases.
 function showNames(st) {
   const names = (st.databases || []).map((d) => d.name);
   if (names.join("\n") === [...$("rows-db").options].map((o) => o.value).join("\n")) return;

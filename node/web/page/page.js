@@ -17,7 +17,8 @@ function make(tag, content, attributes) {
 // cell creates a table cell with a label, which is shown if the screen is too narrow for column headers.
 const cell = (label, content, attributes) => make("td", content, { "data-label": label, ...attributes });
 
-// set updates an element's text only if it differs, so that screen readers do not announce it twice.
+// set updates an element's text only if it differs, so that screen readers do not announce it twice. If mark is
+// given, it becomes the element's data-state attribute.
 function set(e, text, mark) {
   if (e.textContent !== text) e.textContent = text;
   if (mark !== undefined) e.dataset.state = mark;
@@ -107,7 +108,7 @@ function summarise() {
 // fullBelow is the free space below which a disk counts as full, as in "lsnode status".
 const fullBelow = 1 << 20;
 
-// concerns lists further reasons why the headline is not green: anything that is failing or not known to be healthy.
+// concerns returns further warnings for the health summary: anything that is failing or not known to be healthy.
 function concerns(o) {
   const st = o.status, all = [];
   if (st.archive.state === "unknown") all.push("the state of the archive is unknown");
@@ -191,7 +192,7 @@ function voteText(vote) {
   return `The archive ${votes[vote.state] || vote.state}${may}.` + (noneMayFail(vote) ? " No host may fail now." : "") + (vote.error ? ` Its vote: ${vote.error}` : "");
 }
 
-// voteRow shows the archive among the nodes while it votes.
+// voteRow returns a row for the archive in the table of nodes, or no rows if the archive is not a voter.
 function voteRow(archive) {
   const vote = archive.vote, marks = { ready: "ok", needed: "warn", unreachable: "bad" };
   if (!vote || !marks[vote.state]) return [];
@@ -202,7 +203,7 @@ function voteRow(archive) {
   ])];
 }
 
-// colorOf assigns each node a stable color class.
+// colorOf returns a node's color class, which it assigns on first use.
 function colorOf(name) {
   if (!state.colors.has(name)) state.colors.set(name, "s" + (state.colors.size % 6 + 1));
   return state.colors.get(name);
