@@ -14,7 +14,8 @@ type access struct {
 	err   error
 }
 
-// verdict returns what the record says about the destination in an epoch. a may be nil.
+// verdict returns the destination's state in an epoch: ok, failing, or unknown if no access was recorded in
+// that epoch. The receiver may be nil.
 func (a *access) verdict(epoch uint64) verdict {
 	switch {
 	case a == nil || a.epoch != epoch:

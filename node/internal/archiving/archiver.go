@@ -58,8 +58,8 @@ func (a *Archives) newDestinationArchiver(r *role.Session, dest *destination, re
 	})
 }
 
-// checkClocks records the time reported by a destination, unless it is zero. It returns an error if the
-// known clocks disagree, in which case the archiver must not delete objects by age.
+// checkClocks records the time reported by a destination, unless that time is zero. It returns an error if
+// the known clocks disagree, in which case the archiver must not delete objects by age.
 func (a *Archives) checkClocks(url string, storeTime time.Time) error {
 	if !storeTime.IsZero() {
 		a.Shared.Clock.Observe(url, storeTime)
@@ -108,7 +108,8 @@ func (a *archiverNode) Store(ctx context.Context) (store.Store, error) {
 	return a.archives.storeForEpoch(ctx, a.dest, uint64(a.term.Epoch))
 }
 
-// Majority implements [archiver.Node].
+// Majority waits until the current end of a database's log is durable on a quorum, and returns that
+// position. It implements [archiver.Node].
 func (a *archiverNode) Majority(ctx context.Context, db string) (walstream.Position, error) {
 	r := a.term
 	pos := a.archives.Shared.TXLog.Last(db)
@@ -128,7 +129,7 @@ func (a *archiverNode) Majority(ctx context.Context, db string) (walstream.Posit
 	return pos, nil
 }
 
-// Open implements [archiver.Node].
+// Open starts a snapshot of a database for uploading. It implements [archiver.Node].
 func (a *archiverNode) Open(ctx context.Context, db string) (*archiver.Source, error) {
 	d := a.archives.Databases.Known(db)
 	if d == nil {
@@ -172,7 +173,7 @@ func (a *Archives) report(reports *fanout.Reports, db string, index int) archive
 	return r
 }
 
-// Tell implements [archiver.Node].
+// Tell records a database's archive progress in the replicated state. It implements [archiver.Node].
 func (a *archiverNode) Tell(ctx context.Context, db string, r archiver.Report) error {
 	return a.reports.Publish(ctx, db, a.dest.index, r)
 }

@@ -15,17 +15,21 @@ type Archives struct {
 	*role.Roles
 	encryptionKeys *sealed.Keys // nil if the archive is not encrypted
 
-	EpochFloor HighWaterMark // highest epoch floor seen at any destination; see syncEpochFloor
+	// EpochFloor is the highest epoch floor seen at any destination. A destination rejects incarnations of this
+	// cluster from before that epoch.
+	EpochFloor HighWaterMark
 
 	policy       atomic.Pointer[archiver.Policy] // set by a configuration reload; nil means use Config
 	destinations []*destination
 	testRestores *TestRestoreRunner
-	proofErr     atomic.Pointer[string] // error of the last attempt to renew the ownership proof, or nil
-	startedAt    time.Time
+	// Error of the last attempt to update the archive's owner record for a new token, or nil.
+	proofErr  atomic.Pointer[string]
+	startedAt time.Time
 
-	accesses        []atomic.Pointer[access] // by destination index; nil until the first attempt
-	primaryVerdicts atomic.Pointer[verdicts] // the last verdict received from the primary, or nil
-	verdictCache    verdictCache             // the last response that this node gave as primary
+	// Result of the primary's last access to each destination, by index; nil until the first one.
+	accesses        []atomic.Pointer[access]
+	primaryVerdicts atomic.Pointer[verdicts] // The archive state that the primary last reported to this node, or nil.
+	verdictCache    verdictCache             // The archive state that this node last reported as primary.
 }
 
 // NewArchives returns an Archives for the configured destinations. It does not contact them.

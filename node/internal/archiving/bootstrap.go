@@ -30,9 +30,9 @@ func NewBootstrap(r *role.Roles, a *Archives) *Bootstrap {
 	return &Bootstrap{Roles: r, archives: a}
 }
 
-// createCluster creates a one-node cluster, either empty or restored from the archive. The databases must
-// be named by the configuration or found in the archive: a node that was meant to join a cluster, but whose
-// operator forgot to say so, must not form a cluster of its own.
+// createCluster creates a one-node cluster, either empty or restored from the archive. It requires
+// databases that are configured or found in the archive. That keeps a node from forming a cluster of its
+// own when the operator meant it to join one.
 func (b *Bootstrap) createCluster(ctx context.Context) error {
 	if err := b.Databases.Registry.Scan(); err != nil {
 		return err
@@ -98,8 +98,8 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 		return cluster.Origin{}, err
 	}
 	known := max(uint64(r.epoch), ownership.HighestEpoch())
-	if ownership.Cluster != "" { // make the cluster's previous incarnation stop, if it still runs somewhere
-		// applied later to destinations that are unreachable now
+	if ownership.Cluster != "" { // Make the cluster's previous incarnation stop, in case it is still running somewhere.
+		// Remember the new minimum epoch, so that it is written later to destinations that are unreachable now.
 		b.archives.EpochFloor.Raise(state.Beyond(known, b.Cluster.Self()))
 		if err := ownership.Renew(ctx, b.archives.EpochFloor.Load()); err != nil {
 			return cluster.Origin{}, err

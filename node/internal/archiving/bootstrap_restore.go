@@ -16,7 +16,7 @@ import (
 // bootstrapRestore restores all databases of an archive during bootstrap.
 type bootstrapRestore struct {
 	bootstrap *Bootstrap
-	sources   []restore.Place  // each database comes from the destination with its newest state
+	sources   []restore.Place  // Destinations to restore from. Each database comes from the one with its newest state.
 	epoch     walstream.Epoch  // highest epoch found in the archive
 	planned   []plannedRestore // sorted by name
 }
@@ -148,7 +148,7 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 			"epoch", newest)
 		return nil
 	}
-	// the archive voter still holds the tail of a database that was removed from the archive
+	// The archive voter still holds the last transactions of a database that was removed from the archive.
 	if errors.Is(err, restore.ErrNoDatabase) {
 		r.bootstrap.Shared.Logger.Warn("the archive's vote has the end of a database that the archive doesn't have",
 			"database", name)

@@ -99,8 +99,8 @@ func (s *destination) extraMarkerPath(url string) string {
 	return s.markerPath() + "-" + fanout.ID(url)
 }
 
-// findMarker returns the path of the marker file that records a write by this node to st, or "" if there is
-// none.
+// findMarker returns the path of the local marker file that shows that this node has written to the store,
+// or "" if there is none.
 func (s *destination) findMarker(st store.Store) string {
 	for _, path := range []string{s.markerPath(), s.extraMarkerPath(st.URL())} {
 		if known, err := os.ReadFile(path); err == nil && string(known) == st.URL() {

@@ -34,10 +34,10 @@ func TestDestinationMarkers(t *testing.T) {
 	}
 	a, b := "file://"+dir+"/a", "file://"+dir+"/b"
 	dbtest.Must(t, os.MkdirAll(filepath.Join(dir, "archive"), 0o700))
-	// as an earlier version writes it
+	// Write the marker file as an earlier version would.
 	dbtest.Must(t, os.WriteFile(filepath.Join(dir, "archive", "known"), []byte(a), 0o600))
 	wantMarkers("before", "a", a, b)
-	for _, s := range destinations(b, a)[:1] { // destination a is unreachable
+	for _, s := range destinations(b, a)[:1] { // Only b is written to, as if a were unreachable.
 		st, err := s.archives.OpenStore(context.Background(), s.url)
 		dbtest.Must(t, err)
 		dbtest.Must(t, s.writeMarker(st))

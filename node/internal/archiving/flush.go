@@ -18,7 +18,8 @@ import (
 
 // WithArchiver captures all commits made to the named database before the call, and then calls do with the
 // current term's archiver. The context passed to do is canceled when the term ends. op names the operation
-// in errors. WithArchiver fails unless this node is the primary.
+// in errors. WithArchiver fails if this node is not the primary, has no archive, or cannot capture the
+// database.
 func (a *Archives) WithArchiver(ctx context.Context, op, name string,
 	do func(context.Context, *fanout.Archiver) error) error {
 	r, err := a.Roles.Serving(ctx)
@@ -78,8 +79,8 @@ func (a *Archives) Archived(ctx context.Context, name string) error {
 }
 
 // FlushOnShutdown uploads the last commits before a primary stops without a successor, because its disk may
-// disappear with it. It waits up to left or finalFlushTimeout, whichever is longer. The error names the
-// databases whose last commits reached no destination.
+// disappear with it. It waits for the given duration or finalFlushTimeout, whichever is longer. The error
+// names the databases whose last commits reached no destination.
 func (a *Archives) FlushOnShutdown(left time.Duration) error {
 	r := a.Roles.Session()
 	if r == nil || r.Archiver == nil {

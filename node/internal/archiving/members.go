@@ -30,9 +30,9 @@ func (a *Archives) MaintainOwnerRecords(ctx context.Context) error {
 // ownerRetryDelay is the first delay after a destination has failed. It doubles up to ownershipTTL.
 const ownerRetryDelay = 2 * time.Second
 
-// maintainOwnerRecord accesses one destination at the start of the term and whenever the members change,
-// which updates its owner record. After a failure it retries. It also records the failure for status,
-// because an archiver with nothing to upload would not notice it.
+// maintainOwnerRecord updates one destination's owner record at the start of the term and whenever the
+// members change. It retries after a failure. It also records the failure for the status, because an
+// archiver with nothing to upload would not notice it.
 func (a *Archives) maintainOwnerRecord(ctx context.Context, dest *destination) error {
 	var recorded []owner.Member
 	epoch, retry := a.Cluster.State().Primary.Epoch, ownerRetryDelay

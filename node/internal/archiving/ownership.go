@@ -16,7 +16,7 @@ import (
 // Ownership describes, for a cluster about to be bootstrapped, who owns each destination of the archive and
 // which destinations it can be restored from.
 type Ownership struct {
-	Cluster string             // ID of the owning cluster whose proof matches the key, or ""
+	Cluster string             // ID of the cluster whose owner record matches this node's token, or "" if none does.
 	Owned   []DestinationOwner // the readable destinations that have an owner
 
 	opts     OwnershipOptions
@@ -45,9 +45,10 @@ type readableDestination struct {
 }
 
 // FindOwnership reads the owner record of each destination. It skips an unreadable destination if another
-// one belongs to this cluster; the skipped one is updated when it becomes reachable. Otherwise it returns
-// an error, because the unreadable destination may hold this cluster's data. It returns a
-// [*owner.ForeignError] if a destination belongs to another cluster and o.Adopt is false.
+// one belongs to this cluster; the skipped one is updated when it becomes reachable. If no readable
+// destination belongs to this cluster, an unreadable one is an error, because it may hold this cluster's
+// data. FindOwnership returns a [*owner.ForeignError] if a destination belongs to another cluster and
+// o.Adopt is false.
 func FindOwnership(ctx context.Context, o OwnershipOptions) (*Ownership, error) {
 	p := &Ownership{opts: o}
 	var unread []error
@@ -162,8 +163,8 @@ func (p *Ownership) Renew(ctx context.Context, floor uint64) error {
 }
 
 // writeAll calls write for each readable destination. It tolerates failures as long as one destination
-// succeeds. A destination that another process has claimed or changed is always an error, because two
-// clusters could start otherwise.
+// succeeds. However, it fails if another process has claimed or changed a destination, because two clusters
+// could otherwise start from one archive.
 func (p *Ownership) writeAll(write func(readableDestination) error) error {
 	var errs []error
 	for _, at := range p.readable {

@@ -27,8 +27,9 @@ func (a *Archives) Keys() (keys [][]byte) {
 	return keys
 }
 
-// RenewProofs updates the archive's ownership proof whenever a token rotation requires it and this node is
-// primary. It runs until ctx is done.
+// RenewProofs runs until ctx is done. During a token rotation, if this node is primary, it updates each
+// destination's ownership proof, the token-derived value that shows that the archive belongs to this
+// cluster.
 func (a *Archives) RenewProofs(ctx context.Context) error {
 	for {
 		changed := a.Cluster.Changed()
@@ -67,7 +68,8 @@ func (a *Archives) renewProofsOnce(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, proofTimeout)
 	defer cancel()
-	// Every destination must succeed: one that kept the old proof would reject this cluster after the rotation.
+	// Every destination must succeed. One that kept the old token's ownership proof would reject this cluster
+	// after the rotation.
 	all, errs := true, []error(nil)
 	for _, s := range a.destinations {
 		done, err := a.renewProof(ctx, r, s.url)
@@ -79,8 +81,9 @@ func (a *Archives) renewProofsOnce(ctx context.Context) error {
 	return a.Cluster.Keys.ConfirmArchive(ctx, r)
 }
 
-// renewProof updates one destination's proof for the current phase of the rotation. done is false if this
-// node has not loaded the tokens for that phase yet, or if the attempt was superseded.
+// renewProof updates one destination's ownership proof for the current phase of the token rotation. It
+// returns false and no error if this node has not loaded the tokens for that phase yet, is no longer
+// primary, or the rotation has moved on.
 func (a *Archives) renewProof(ctx context.Context, r *state.Rotation, url string) (done bool, err error) {
 	var old, next []byte
 	for _, t := range a.Cluster.Tokens() {

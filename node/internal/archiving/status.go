@@ -13,8 +13,9 @@ import (
 // lagThreshold is the minimum age of an unarchived commit at which the archive is reported as lagging.
 const lagThreshold = 10 * time.Second
 
-// Status describes the archive: on the primary from its archivers, elsewhere from the primary's verdict and the
-// replicated progress. It reports "ok" only on evidence, and otherwise "unknown" with a reason.
+// Status describes the archive. The primary asks its archivers. Other nodes use the state that the primary
+// last reported, and the progress in the replicated state. Without evidence that archiving works, the state
+// is "unknown" with a reason, not "ok".
 func (a *Archives) Status(now time.Time) api.Archive {
 	if a.Config.Archive == "" {
 		return api.Archive{State: api.ArchiveOff}
@@ -87,15 +88,17 @@ func primaryDatabaseStatus(name string, s archiver.Status, empty bool, interval 
 		return db, api.ArchiveFailing
 	case age > max(lagThreshold, 3*interval):
 		return db, api.ArchiveLagging
-	case !empty && !s.Found: // an earlier term may have reported on another store
+	// This term has not seen the database in the store. Progress from an earlier term may describe another
+	// store.
+	case !empty && !s.Found:
 		return db, api.ArchiveUnknown
 	}
 	return db, api.ArchiveOK
 }
 
-// reportedDatabaseStatus describes the archive of one database from the replicated progress, on a node that
-// was started at startedAt. The result can only make the primary's verdict worse: "ok" means that the
-// progress shows no problem.
+// reportedDatabaseStatus describes the archive of one database from the progress in the replicated state.
+// startedAt is this node's start time. The returned state "ok" means only that the progress shows no
+// problem; the caller keeps a worse state that the primary has reported.
 func reportedDatabaseStatus(d *database.Database, r archiver.Report, p archiver.Policy, startedAt,
 	now time.Time) (api.ArchiveDatabase, api.ArchiveState) {
 	db := api.ArchiveDatabase{Name: d.Name}

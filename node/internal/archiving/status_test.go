@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/archiving/fanout"
 )
 
-// A follower reports the primary's verdict only if it is recent, from the current term, and about the same
-// destination.
+// A follower uses the archive state that the primary reported only if it is recent, from the current term,
+// and about the same destination. With a single destination on both nodes, the URLs may differ.
 func TestVerdictNeedsEvidence(t *testing.T) {
 	now, primary := time.Now(), state.Primary{Node: "n1", Epoch: 3}
 	from := func(p state.Primary, age time.Duration, urls ...string) *verdicts {
@@ -42,7 +42,7 @@ func TestVerdictNeedsEvidence(t *testing.T) {
 	}
 }
 
-// The primary reports a database as archived only after it has seen the database in the store.
+// The primary reports a non-empty database as archived only after it has seen the database in the store.
 func TestPrimaryNeedsEvidence(t *testing.T) {
 	now := time.Now()
 	for name, tt := range map[string]struct {

@@ -83,9 +83,9 @@ func (a *Archives) recovery() owner.Recovery {
 	return owner.Recovery{Epoch: s.Recovered, At: s.RecoveredAt, Lived: a.Cluster.LivedThrough, Joined: s.HasJoined}
 }
 
-// syncEpochFloor raises a destination's epoch floor to the highest one seen at any destination. A
-// destination that was unreachable when the cluster was restored from another one then also rejects the
-// cluster's previous incarnation.
+// syncEpochFloor raises a destination's epoch floor to the highest one seen at any destination. The floor
+// makes a destination reject earlier incarnations of the cluster. This updates a destination that was
+// unreachable when the cluster was restored from another one.
 func (a *Archives) syncEpochFloor(ctx context.Context, st store.Store) error {
 	if len(a.destinations) < 2 {
 		return nil
@@ -106,7 +106,7 @@ func (a *Archives) syncEpochFloor(ctx context.Context, st store.Store) error {
 // HighWaterMark is a number that only increases. It is safe for concurrent use.
 type HighWaterMark struct{ atomic.Uint64 }
 
-// Raise sets the value to to, unless it is already higher.
+// Raise sets the value to the argument, unless it is already higher.
 func (h *HighWaterMark) Raise(to uint64) {
 	for {
 		current := h.Load()

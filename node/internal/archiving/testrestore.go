@@ -74,7 +74,7 @@ func (a *Archives) HandleTestRestore(ctx context.Context, _ string, body []byte)
 	return a.testRestores.Poll(ctx, q), nil
 }
 
-// Test implements [api.ArchiveTester].
+// Test runs a test restore of a database from each destination. It implements [api.ArchiveTester].
 func (a *Archives) Test(ctx context.Context, name string) (api.ArchiveTested, error) {
 	var proof archiver.Proof
 	err := a.WithArchiver(ctx, "try out the archive of", name, func(ctx context.Context, a *fanout.Archiver) (err error) {

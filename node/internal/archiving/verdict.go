@@ -13,11 +13,11 @@ import (
 	"github.com/lsnode/lsnode/node/internal/archiving/fanout"
 )
 
-// Only the primary writes to the archive, so only the primary knows whether archiving works. The replicated state
-// records progress and no failures. Every other node therefore polls the primary for its verdict, and reports
-// "unknown" while it has no recent one.
+// Only the primary writes to the archive, so only the primary knows whether archiving works. The replicated
+// state records progress, but no failures. Every other node therefore polls the primary for its verdict,
+// that is, the state of each destination. A node reports "unknown" while it has no recent verdict.
 
-// MethodVerdict requests the primary's verdict on each destination of the archive.
+// MethodVerdict is the RPC that asks the primary for the state of each archive destination.
 const MethodVerdict = "node.archive"
 
 const (
@@ -33,7 +33,7 @@ const (
 	maxVerdictErrors = 20
 )
 
-// verdict is the state of one destination on the primary.
+// verdict is the state of one archive destination, as the primary sees it.
 type verdict struct {
 	ID     string            `json:"id"` // [fanout.ID] of the destination
 	State  api.ArchiveState  `json:"state"`
@@ -41,7 +41,8 @@ type verdict struct {
 	Errors map[string]string `json:"errors,omitempty"` // by database
 }
 
-// verdicts is the primary's response, with where and when it was obtained.
+// verdicts is the primary's response to [MethodVerdict]. The unexported fields record which primary sent
+// it, and when.
 type verdicts struct {
 	Places []verdict `json:"places"`
 
@@ -68,9 +69,9 @@ func summarize(p api.ArchivePlace) verdict {
 	return v
 }
 
-// forDestination returns the verdict on the destination at url. count is the number of destinations
-// configured on this node. The result is "unknown" unless the current primary sent it recently. v may be
-// nil.
+// forDestination returns the primary's verdict on the destination at url. count is the number of
+// destinations configured on this node. The result is "unknown" unless the current primary recently sent a
+// verdict on that destination. The receiver may be nil.
 func (v *verdicts) forDestination(url string, count int, primary state.Primary, now time.Time) verdict {
 	if v == nil || v.primary.Node != primary.Node || v.primary.Epoch != primary.Epoch || now.Sub(v.at) > verdictTTL {
 		return unknown("no recent report from the primary: run lsnode status there")
@@ -101,7 +102,8 @@ func (a *Archives) HandleVerdict(context.Context, string, []byte) (any, error) {
 	return a.verdictCache.last, nil
 }
 
-// WatchPrimary polls the primary for its verdict while another node is primary, until ctx ends.
+// WatchPrimary polls the primary for the state of the archive while another node is primary. It runs until
+// ctx is done, and returns immediately if no archive is configured.
 func (a *Archives) WatchPrimary(ctx context.Context) error {
 	for len(a.destinations) > 0 {
 		if primary := a.Cluster.State().Primary; primary.Node != "" && primary.Node != a.Cluster.Self() {

@@ -20,8 +20,8 @@ type response = quorum.Response
 // responseAt returns the heartbeat response of a follower at the given positions.
 func responseAt(at positionMap) response { return response{Positions: at} }
 
-// A follower is caught up if it has the positions of the heartbeat before the last. The transactions of the
-// last one may still be in flight.
+// A follower is caught up if it has reached the positions that the previous heartbeat announced. The
+// transactions that the latest heartbeat announced may still be in flight.
 func TestCaughtUp(t *testing.T) {
 	tracker := newFollowerTracker()
 	now := time.Now()

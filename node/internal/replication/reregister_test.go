@@ -11,7 +11,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// An unregistered database can be registered again only on a node that has its newest data.
+// checkNoNewerData rejects registering a database again if another node has a newer replica or an unfenced
+// file of it.
 func TestWhoHasANewerCopy(t *testing.T) {
 	nodes := map[string]state.Node{"b": {Name: "n2"}, "c": {Name: "n3"}}
 	at := func(epoch, txid int) quorum.Inventory {
@@ -37,7 +38,8 @@ func TestWhoHasANewerCopy(t *testing.T) {
 	}
 }
 
-// A node that did not respond may have the file.
+// noneHasFile returns false if a node that stores databases has not responded, because that node may have
+// the file.
 func TestNoneHasFileNeedsEveryResponse(t *testing.T) {
 	nodes := map[string]state.Node{"a": {}, "b": {}, "c": {}, "w": {Witness: true}}
 	for what, c := range map[string]struct {

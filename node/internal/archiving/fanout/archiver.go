@@ -82,9 +82,9 @@ func (a *Archiver) Status(name string) (all []archiver.Status) {
 	return all
 }
 
-// PinRestorePoint makes txid, the last logged transaction, a restore point at every destination. A
-// destination that lags by more than one such point keeps only the last. At least one destination has each
-// point, because callers call [Archiver.Flush] first.
+// PinRestorePoint makes txid, the last logged transaction, a restore point at every destination. If a
+// destination has not yet archived an earlier pinned point, the new one replaces it there. At least one
+// destination has each point, because callers call [Archiver.Flush] first.
 func (a *Archiver) PinRestorePoint(ctx context.Context, name string, txid walstream.TXID) error {
 	for _, p := range a.destinations {
 		if err := p.Keep(ctx, name, txid); err != nil {
@@ -103,7 +103,8 @@ func (a *Archiver) Flush(ctx context.Context, name string) error {
 	return err
 }
 
-// FlushVerified is like [Archiver.Flush], using [archiver.Archiver.FlushVerified].
+// FlushVerified calls [archiver.Archiver.FlushVerified] for all destinations, and returns as soon as one
+// succeeds. If all fail, it returns their joined errors.
 func (a *Archiver) FlushVerified(ctx context.Context, name string) error {
 	_, err := a.firstSuccess(ctx, func(ctx context.Context, p Destination) (walstream.Position, error) {
 		return walstream.Position{}, p.FlushVerified(ctx, name)
@@ -166,7 +167,8 @@ func (a *Archiver) firstSuccess(ctx context.Context,
 
 // FlushAll blocks until every destination has either received everything that was logged before the call or
 // failed. Once one has succeeded, it waits for the others only until othersCtx is done. If any destination
-// succeeded, failures holds the errors of the rest; otherwise err joins all errors.
+// succeeded, it returns the errors of the others as a slice, and a nil error. Otherwise it returns all
+// errors joined.
 func (a *Archiver) FlushAll(ctx, othersCtx context.Context, name string) (failures []error, err error) {
 	return a.awaitAll(ctx, othersCtx, func(ctx context.Context, p Destination) (walstream.Position, error) {
 		return walstream.Position{}, p.Flush(ctx, name)
@@ -192,11 +194,12 @@ func (a *Archiver) awaitAll(ctx, othersCtx context.Context,
 	return failures, nil
 }
 
-// Test runs a test restore of the database's newest state from each destination, and returns the proof with
-// the lowest TXID.
+// Test runs a test restore of the database's newest state from each destination. It returns the result with
+// the lowest TXID, and the joined errors of the destinations that failed.
 func (a *Archiver) Test(ctx context.Context, name string) (least archiver.Proof, err error) {
 	var errs []error
-	for i, p := range a.destinations { // continue after a failure, which makes the other destinations more important
+	// Continue after a failure, because the remaining destinations then matter even more.
+	for i, p := range a.destinations {
 		proof, err := p.Test(ctx, name)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", p.URL, err))

@@ -20,7 +20,7 @@ func ID(url string) string {
 
 // progressRecord is one database's archive progress as stored in the replicated state.
 type progressRecord struct {
-	archiver.Report // the writer's first destination; earlier versions read only this
+	archiver.Report // Progress of the writer's first destination. Earlier versions read only this.
 	// Place is the ID of the destination that Report describes. It is empty if the record was written by an
 	// earlier version, which has only one destination.
 	Place  string                     `json:"place,omitempty"`
@@ -61,8 +61,9 @@ type Reports struct {
 	load func(db string) json.RawMessage
 	save func(ctx context.Context, db string, raw json.RawMessage) error
 
-	mu    sync.Mutex
-	slots map[string]chan progressRecord // by database; see slot; guarded by mu
+	mu sync.Mutex
+	// Each database's latest record, in a channel that also serves as its lock. Guarded by mu.
+	slots map[string]chan progressRecord
 }
 
 // NewReports returns a Reports for the destinations with the given URLs.
@@ -123,7 +124,8 @@ func (r *Reports) slot(db string) chan progressRecord {
 	last := r.slots[db]
 	if last == nil {
 		last = make(chan progressRecord, 1)
-		t, _ := parse(r.load(db)) // callers of Get log an undecodable record; it is overwritten here
+		// Ignore a record that cannot be decoded: callers of Get log it, and Publish overwrites it.
+		t, _ := parse(r.load(db))
 		last <- t
 		r.slots[db] = last
 	}

@@ -21,7 +21,7 @@ import (
 
 // Standby serves the status of one database replica that follows an archive. It is safe for concurrent use.
 type Standby struct {
-	api.Backend // nil: the methods not implemented here require a token, and a standby accepts none
+	api.Backend // Left nil. The methods that Standby does not implement require a token, and a standby accepts none.
 
 	name, version, database string
 	requests                *metrics.Requests
@@ -107,13 +107,13 @@ func (s *Standby) Ready() error {
 	return nil
 }
 
-// Wait implements [api.Backend].
+// Wait implements [api.Backend]. It always fails, because a standby does not know the cluster's timeline.
 func (s *Standby) Wait(context.Context, string, walstream.Position) error {
 	return fmt.Errorf("%w: a copy that follows an archive does not know the cluster's history, and so not whether it has the commit of a bookmark: "+
 		"ask a node", api.ErrRefused)
 }
 
-// Sync implements [api.Backend].
+// Sync implements [api.Backend]. It always returns [api.ErrNotPrimary].
 func (s *Standby) Sync(context.Context, string) (api.Synced, error) {
 	return api.Synced{}, fmt.Errorf("%w: it follows an archive", api.ErrNotPrimary)
 }

@@ -74,7 +74,7 @@ func (v *Archive) openStore(ctx context.Context, attempts int) (store.Store, err
 	return opener.Open(ctx, v.Config.Archive, opener.Options{Observer: v.archives.CountRequest, Attempts: attempts})
 }
 
-// Place implements [cluster.Archive].
+// Place returns the URL of the archive's first destination. It implements [cluster.Archive].
 func (v *Archive) Place() string { return v.Config.Archive }
 
 // Open implements [cluster.Archive].
@@ -86,7 +86,8 @@ func (v *Archive) Open(ctx context.Context) (archivevoter.Store, error) {
 	return voterlog.Register{Store: st}, nil
 }
 
-// Ready implements [cluster.Archive].
+// Ready returns nil if the archive can become a voter: this node is primary, every logged database is in
+// the archive, and the store supports conditional writes. It implements [cluster.Archive].
 func (v *Archive) Ready() error {
 	if err := config.MayVote(v.Config.Archive); err != nil {
 		return err
@@ -107,7 +108,7 @@ func (v *Archive) Ready() error {
 	return h.checkConditionalWrites()
 }
 
-// Drop implements [cluster.Archive].
+// Drop deletes a voter's record and all of its objects. It implements [cluster.Archive].
 func (v *Archive) Drop(ctx context.Context, id string) error {
 	st, err := v.rawStore(ctx)
 	if err != nil {

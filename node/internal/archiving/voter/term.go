@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// archivedPosition returns the position up to which this term's archiver knows the first destination to
-// have a database. It returns zero if this node's log does not continue from that position.
+// archivedPosition returns the position up to which the first destination has a database, according to this
+// term's archiver. It returns zero if this node's log does not continue from that position.
 func (v *Archive) archivedPosition(r *role.Session, name string) walstream.Position {
 	if r.Archiver == nil {
 		return walstream.Position{}
@@ -36,7 +36,9 @@ func (v *Archive) archivedPosition(r *role.Session, name string) walstream.Posit
 func (v *Archive) tailStart(r *role.Session, name string) walstream.Position {
 	log := v.Shared.TXLog
 	at := v.archivedPosition(r, name)
-	for !at.IsZero() && at.Epoch > 0 { // include epoch records at this TXID, which the archive does not store
+	// Step back over the epoch records at this TXID, so that the voter holds them. The archive does not store
+	// them.
+	for !at.IsZero() && at.Epoch > 0 {
 		before, ok := log.Floor(name, walstream.Position{Epoch: at.Epoch - 1, TXID: at.TXID})
 		if !ok || before.TXID != at.TXID || before.Checksum != at.Checksum {
 			break
@@ -144,12 +146,12 @@ func (v *Archive) Held(old archivevoter.Held) archivevoter.Held {
 // sweepInterval is the minimum time between two sweeps for unreferenced objects.
 const sweepInterval = 2 * time.Minute
 
-// sweep deletes unreferenced objects in the background, at most once per sweepInterval. held is the content
-// of the voter's record.
+// sweep deletes the voter's unreferenced objects in the background, at most once per sweepInterval. Its
+// argument is the current content of the voter's record.
 //
-// Only objects listed by the previous sweep are deleted, because a running restore may still need objects
+// It deletes only objects that the previous sweep listed, because a running restore may still need objects
 // from a slightly older record. This also protects the uploads of a later primary without relying on
-// clocks: had they been in that listing, this term would have ended by now.
+// clocks: if that listing had included them, this term would have ended by now.
 func (h *termState) sweep(held archivevoter.Held) {
 	h.mu.Lock()
 	builder, listed, due := h.builder, h.listed, time.Since(h.sweptAt) > sweepInterval
@@ -187,9 +189,9 @@ func (h *termState) awaitWritable(ctx context.Context) error {
 	return h.Cluster.AwaitArchive(ctx, urgent)
 }
 
-// requestDurable writes the tails up to positions to the voter's record, and calls onDurable with the
-// positions that the record then holds. It is the [quorum.RequestFunc] for the archive voter, and is called
-// after [termState.awaitWritable].
+// requestDurable writes the transactions up to the given positions to the voter's record, and calls
+// onDurable with the positions that the record then holds. It serves the [quorum.RequestFunc] for the
+// archive voter, and is called after [termState.awaitWritable].
 func (h *termState) requestDurable(ctx context.Context, positions map[string]walstream.Position,
 	onDurable func(map[string]walstream.Position)) error {
 	notReady := h.prepare(ctx, slices.Sorted(maps.Keys(positions)))
@@ -264,9 +266,9 @@ var errSlow = errors.New("what the archive's vote is to hold is still being sent
 // is used instead.
 const slowDiskTimeout = time.Second
 
-// BeginTerm sets up the state for a new term and returns two functions for its [quorum.Barrier]. request
-// sends a request to any voter, whether a host or the archive. await blocks until that voter can accept a
-// request.
+// BeginTerm sets up the state for a new term and returns two functions for the term's [quorum.Barrier]. The
+// first sends a request to any voter, whether a host or the archive. The second blocks until a voter can
+// accept a request.
 func (v *Archive) BeginTerm(r *role.Session) (request quorum.RequestFunc, await func(context.Context, string) error) {
 	hosts, h := quorum.HostRequester(v.Cluster, r.Epoch), &termState{Archive: v, term: r}
 	v.current.Store(h)

@@ -38,7 +38,8 @@ type Config struct {
 	Snapshot func(ctx context.Context, db string) (txn *walstream.Txn, done func() error, err error)
 	// Archived returns the position up to which the archive is known to have a database.
 	Archived func(db string) walstream.Position
-	// Publish stores the restore key in an object that only those who can read the archive can read.
+	// Publish stores the restore key under the archive's own encryption, so that only readers of the archive
+	// can read it.
 	Publish func(ctx context.Context, key string, reader []byte) error
 	ID      string // the voter's ID
 	Key     []byte // the voter's encryption key
@@ -50,13 +51,14 @@ const (
 	alwaysInline = 1 << 10  // parts up to this size are always inline, since an object would cost more
 	// maxTotalInline limits the inline bytes of all tails, except for parts up to alwaysInline.
 	maxTotalInline   = 256 << 10
-	maxPart          = 4 << 20 // uncompressed size at which an object is cut
-	maxRetainedParts = 100     // per database; beyond this, parts that are already archived are dropped
+	maxPart          = 4 << 20 // Uncompressed size at which a part is uploaded and the next one starts.
+	maxRetainedParts = 100     // Parts per database above which already archived parts are dropped.
 	// maxRetainedBytes is like maxRetainedParts, for the total size of a tail's objects.
 	maxRetainedBytes = 64 << 20
 )
 
-// Builder builds the tails for one term. It is safe for concurrent use.
+// Builder builds, for one term, the tails (the unarchived log records of each database) that the archive
+// voter holds. It is safe for concurrent use.
 type Builder struct {
 	cfg Config
 
@@ -79,9 +81,9 @@ func NewBuilder(cfg Config) *Builder {
 // Voter returns the ID of the voter for which m builds tails.
 func (m *Builder) Voter() string { return m.cfg.ID }
 
-// Prepare extends the tail of a database to the durable end of this host's log, uploading objects as
-// needed. held is the tail in the voter's record. Canceling term aborts the work; canceling ctx only aborts
-// the wait for a concurrent Prepare of the same database.
+// Prepare extends a database's tail to the durable end of this host's log, uploading objects as needed. The
+// held argument is the tail that the voter's record has now. Canceling the term context aborts the work.
+// Canceling ctx only aborts the wait for a concurrent Prepare of the same database.
 func (m *Builder) Prepare(ctx, term context.Context, db string, held archivevoter.Tail) error {
 	release, err := m.lockDatabase(ctx, db)
 	if err != nil {
@@ -134,9 +136,9 @@ func (m *Builder) lockDatabase(ctx context.Context, db string) (release func(), 
 	}
 }
 
-// initialTail returns the tail to extend. To avoid uploading anything twice, it reuses held if this log
-// continues from its end and every unarchived object has a copy for restores. Otherwise it returns an empty
-// tail that starts at [Config.From].
+// initialTail returns the tail that Prepare starts from. To avoid uploading anything twice, it reuses the
+// voter's current tail if this host's log continues from its end and every unarchived object has a copy for
+// restores. Otherwise it returns an empty tail that starts at [Config.From].
 func (m *Builder) initialTail(db string, held archivevoter.Tail) archivevoter.Tail {
 	end := held.End()
 	lacksRestoreCopy := slices.ContainsFunc(m.unarchived(db, held).Parts,
@@ -246,8 +248,8 @@ func (m *Builder) uploadPart(ctx context.Context, db string, records []byte) (ar
 	return part, group.Wait()
 }
 
-// Held returns the tails to store in the voter's record, given the tails it holds now. No tail ends earlier
-// than in old. Held does not wait for I/O.
+// Held returns the tails to store in the voter's record, given the tails that the record has now. It never
+// replaces a tail with one that ends earlier. Held does not wait for I/O.
 func (m *Builder) Held(old archivevoter.Held) archivevoter.Held {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -261,8 +263,9 @@ func (m *Builder) Held(old archivevoter.Held) archivevoter.Held {
 	return next
 }
 
-// Unneeded returns the keys of the objects that can be deleted: those that neither the current record nor
-// the next one references, and that belong to no database with a Prepare in progress.
+// Unneeded returns those of the given object keys that can be deleted. It keeps objects that the current or
+// next record references, the restore key, the voter's own content objects, and the objects of a database
+// whose Prepare is in progress.
 func (m *Builder) Unneeded(keys []string, held archivevoter.Held) []string {
 	m.publishMu.Lock()
 	keyObject := m.restoreKeyObject
@@ -278,8 +281,8 @@ func (m *Builder) Unneeded(keys []string, held archivevoter.Held) []string {
 	})
 }
 
-// Covers reports whether, for every database in positions, its tail in held ends in the same epoch at or
-// after that position.
+// Covers reports whether each given position is included in its database's tail, that is, the tail ends in
+// the same epoch and at the same or a later TXID.
 func Covers(held archivevoter.Held, positions map[string]walstream.Position) bool {
 	for db, pos := range positions {
 		if end := held[db].End(); end.Epoch != pos.Epoch || end.TXID < pos.TXID {

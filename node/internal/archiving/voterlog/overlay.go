@@ -32,9 +32,9 @@ type segment struct {
 	file *ltxfile.File // unnamed temporary file, which lives as long as the Overlay
 }
 
-// addTail builds segments from the tail's transactions after position at. A segment ends wherever a part
-// ends, because a sync was acknowledged there. If at is zero, the archive lacks the database and the first
-// segment is a snapshot.
+// addTail builds segments from the tail's transactions after the given position. A segment ends wherever a
+// part of the tail ends, because a sync was acknowledged there. If the position is zero, the archive lacks
+// the database and the first segment is a snapshot.
 func (s *Overlay) addTail(ctx context.Context, source *Source, at walstream.Position, dir string) (err error) {
 	manifest, err := s.manifest(ctx, source, at, dir)
 	if err != nil {

@@ -36,7 +36,7 @@ func newLonePrimary(t *testing.T, keys *sealed.Keys) *lonePrimary {
 	return newLonePrimaryFrom(t, keys, 1)
 }
 
-// newLonePrimaryFrom returns a lonePrimary whose log starts after the transaction first.
+// newLonePrimaryFrom returns a lonePrimary whose log starts after the given TXID.
 func newLonePrimaryFrom(t *testing.T, keys *sealed.Keys, first walstream.TXID) *lonePrimary {
 	t.Helper()
 	log, err := txlog.Open(t.TempDir(), txlog.Options{})
@@ -92,7 +92,7 @@ func newLonePrimaryFrom(t *testing.T, keys *sealed.Keys, first walstream.TXID) *
 	return l
 }
 
-// commit logs the generated transactions up to TXID to, and writes them to the archive voter.
+// commit logs the generated transactions up to the given TXID, and writes them to the archive voter.
 func (l *lonePrimary) commit(to walstream.TXID) {
 	l.t.Helper()
 	for at := l.log.Last("app").TXID; at < to; at++ {
@@ -130,7 +130,7 @@ func (l *lonePrimary) commit(to walstream.TXID) {
 }
 
 // checkRestore restores target from the archive and the voter, and fails the test unless the result is the
-// database at TXID want. It returns the warnings.
+// database at the expected TXID. It returns the warnings.
 func (l *lonePrimary) checkRestore(want walstream.TXID, target restore.Target) (warned []string) {
 	l.t.Helper()
 	r := Restorer{Dir: l.t.TempDir(), Warn: func(err error) { warned = append(warned, err.Error()) }}

@@ -15,7 +15,9 @@ import (
 // anyone who can read the archive. A restore cannot use the voter's key, which also decrypts the Raft state
 // and is lost with the hosts.
 type restoreTail struct {
-	Epoch  uint64 `json:"epoch"` // with TXID, the end of the tail; a checksum would leak information about the content
+	// Epoch and TXID give the end of the tail. The checksum is omitted, because it would leak information about
+	// the content.
+	Epoch  uint64 `json:"epoch"`
 	TXID   uint64 `json:"txid"`
 	Key    string `json:"key"`    // name of the object that holds the restore key
 	Sealed []byte `json:"sealed"` // encrypted [archivevoter.Tail] that references the objects' restore copies

@@ -18,9 +18,9 @@ var ErrTooLarge = errors.New("the whole database, which the archive lacks, is to
 
 // Limits for uploading full databases.
 const (
-	snapshotPartSize    = 8 << 20 // uncompressed size at which an object is cut
+	snapshotPartSize    = 8 << 20 // Uncompressed size at which a part is uploaded and the next one starts.
 	maxSnapshotParts    = 500     // across all tails
-	snapshotConcurrency = 2       // limits memory use: applies to databases, and to the objects of each
+	snapshotConcurrency = 2       // Concurrent databases, and concurrent uploads per database. This limits memory use.
 )
 
 // firstPosition returns the earliest position from which a reader can continue with the tail's records.

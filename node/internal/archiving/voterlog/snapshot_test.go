@@ -63,8 +63,8 @@ func (l *lonePrimary) archivedAt(s *Source, at walstream.TXID) {
 	}
 }
 
-// A snapshot reaches the end of the tail wherever within the tail the archive ends, including at an epoch
-// change. A gap between the archive and the tail is an error.
+// Source.snapshot returns the database as of the end of the tail, wherever within the tail the archive
+// ends, even at an epoch change. A gap between the archive and the tail is an error.
 func TestCopiesToEnd(t *testing.T) {
 	l := newLonePrimary(t, nil)
 	l.commit(5)
@@ -131,7 +131,8 @@ func TestRestoresUnarchived(t *testing.T) {
 	}
 }
 
-// trim drops either all parts of a transaction or none.
+// If a transaction spans several parts, trim drops all of them, although dropping fewer would satisfy the
+// size limit.
 func TestTrimsWhole(t *testing.T) {
 	b := newFixture(t)
 	b.commit(1)

@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// Wait sleeps for wait, or until ctx is canceled. It returns the next delay: twice wait, capped at
-// [MaxDelay].
+// Wait sleeps for the given delay, or until ctx is canceled. It returns the next delay, which is twice as
+// long but at most [MaxDelay].
 func Wait(ctx context.Context, wait time.Duration) time.Duration {
 	Sleep(ctx, wait)
 	return min(2*wait, MaxDelay)
 }
 
-// Throttle sleeps after a poll that lasted for took, or until ctx is canceled. It sleeps nine times as long
-// as the poll, so that polling uses a tenth of the time and each poll picks up many changes, but never
-// longer than [MaxThrottle].
+// Throttle sleeps after a poll, given the poll's duration, or until ctx is canceled. It sleeps nine times
+// as long as the poll took, but at most [MaxThrottle]. Polling then uses about a tenth of the time, and
+// each poll picks up many changes.
 func Throttle(ctx context.Context, took time.Duration) {
 	Wait(ctx, min(9*took, MaxThrottle))
 }

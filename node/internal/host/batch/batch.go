@@ -20,8 +20,8 @@ type Group[T any] struct {
 	mu            sync.Mutex
 	next          *run[T] // the run that has not started yet; guarded by mu
 	last          *run[T] // the run that started most recently; guarded by mu
-	failedGathers int     // consecutive runs whose gathering failed; guarded by mu
-	skipGathers   int     // upcoming runs that skip gathering as a result; guarded by mu
+	failedGathers int     // Consecutive runs that waited for more callers without enough of them arriving. Guarded by mu.
+	skipGathers   int     // Number of upcoming runs that do not wait for more callers. Guarded by mu.
 }
 
 type run[T any] struct {
@@ -31,7 +31,7 @@ type run[T any] struct {
 	started time.Time     // set when the run starts
 	done    chan struct{}
 	ended   time.Time // this and the following fields are valid once done is closed
-	demand  int       // callers of this run plus those waiting for the next when it ended
+	demand  int       // Number of callers at the end of this run, including those waiting for the next run.
 	result  T
 	err     error
 }
@@ -44,9 +44,9 @@ const (
 	maxFailedGathers = 6
 )
 
-// Do returns the result of a run of work that started after Do was called. The first caller of each run
-// executes its own work function. The other callers wait for it, and return ctx's error if ctx is canceled
-// first.
+// Do returns the result of a call to a work function that started after Do was called. Concurrent callers
+// share one such call: the first caller executes its own work function, and the others wait for the result.
+// A waiting caller returns ctx's error if ctx is canceled first.
 func (s *Group[T]) Do(ctx context.Context, work func() (T, error)) (T, error) {
 	current, previous, leads := s.join()
 	if leads {
@@ -97,10 +97,10 @@ func (s *Group[T]) finish(current *run[T]) {
 	close(current.done)
 }
 
-// gather waits until the run has as many callers as were present when the previous run ended. It waits no
-// longer than the previous run took, which is what a late caller would otherwise have to wait, and at most
-// maxGather. If fewer than half of the missing callers arrive, gathering has failed and backs off
-// exponentially.
+// gather waits until the run has as many callers as were present when the previous run ended. It waits at
+// most maxGather, and no longer than the previous run took, because a caller that misses this run would
+// wait about that long. If fewer than half of the missing callers arrive, later runs skip gathering with
+// exponential backoff.
 func (s *Group[T]) gather(current, previous *run[T]) {
 	wait := min(previous.ended.Sub(previous.started), maxGather) - time.Since(previous.ended)
 	half, worthwhile := s.planGather(current, previous)

@@ -33,7 +33,7 @@ type Clock struct {
 	others map[string]reading // latest readings of other clocks, by name; guarded by mu
 }
 
-// reading pairs the time that a clock showed with the monotonic (steady) time at that moment.
+// reading pairs the time that a clock showed with the value of CLOCK_BOOTTIME (steady) at that moment.
 type reading struct {
 	time   time.Time
 	steady time.Duration
@@ -133,8 +133,8 @@ func (c *Clock) Observe(name string, remote time.Time) {
 	c.others[name] = reading{remote, steady}
 }
 
-// Follow is like Observe for the primary's time. It also adopts that time if it disagrees with this clock,
-// so that timestamps stay continuous if this node becomes primary.
+// Follow records the primary's current time, as Observe does. If that time disagrees with this clock,
+// Follow also adopts it, so that timestamps stay continuous if this node becomes primary.
 func (c *Clock) Follow(name string, primaryTime time.Time) {
 	c.Observe(name, primaryTime)
 	c.mu.Lock()

@@ -24,9 +24,10 @@ func LimitConns(srv *http.Server, maxConns int) {
 type limiter struct {
 	maxConns int
 
-	mu      sync.Mutex
-	conns   map[net.Conn]uint64 // value of idleSeq when each became idle, or 0 while it is active; guarded by mu
-	idleSeq uint64              // incremented whenever a connection becomes idle; guarded by mu
+	mu sync.Mutex
+	// For each connection, the value of idleSeq when it became idle, or 0 while it is active. Guarded by mu.
+	conns   map[net.Conn]uint64
+	idleSeq uint64 // incremented whenever a connection becomes idle; guarded by mu
 }
 
 // onStateChange is the server's ConnState hook. The server calls it in order for each connection, and for a

@@ -35,9 +35,9 @@ type Writer struct {
 	closed  bool     // guarded by mu
 }
 
-// New returns a Writer for the destination to, which may block or fail. Once writing works again, onDropped
-// is called with the number of dropped lines. It may be nil, and it may write to the Writer. The caller
-// must call Close.
+// New returns a Writer for a destination that may block or fail. Once writing works again, the Writer calls
+// onDropped with the number of dropped lines. onDropped may be nil, and it may write to the Writer. The
+// caller must call Close.
 func New(to io.Writer, onDropped func(lines int)) *Writer {
 	if onDropped == nil {
 		onDropped = func(int) {}
@@ -54,7 +54,7 @@ func (w *Writer) To() io.Writer { return w.to }
 // run writes queued text until the Writer is closed and the queue is empty.
 func (w *Writer) run() {
 	defer close(w.done)
-	for torn := false; ; { // torn: the previous line was only partly written
+	for torn := false; ; { // torn is true if the previous line was only partly written.
 		text, ok := w.next()
 		if !ok {
 			return
@@ -157,8 +157,8 @@ func (w *Writer) ReadFrom(r io.Reader) (total int64, err error) {
 	}
 }
 
-// enqueueWait is like enqueue, but waits for room until the queue has made no progress for stallTimeout. If
-// stalled is already set, it does not wait.
+// enqueueWait queues a copy of text, and reports whether it did. If the queue is full, it waits for room
+// until the queue has made no progress for stallTimeout. It does not wait if stalled is already true.
 func (w *Writer) enqueueWait(text []byte, stalled bool) bool {
 	for !w.enqueue(text) {
 		if stalled {
@@ -173,7 +173,7 @@ func (w *Writer) enqueueWait(text []byte, stalled bool) bool {
 	return true
 }
 
-// Close waits a moment until all is written.
+// Close waits up to flushTimeout for the queued text to be written. It always returns nil.
 func (w *Writer) Close() error {
 	w.mu.Lock()
 	w.closed = true

@@ -29,7 +29,8 @@ const (
 	lowerThreshold     = 0.4                    // CPU usage, in cores, below which one processor is enough
 	lowerAfterSamples  = 10                     // consecutive quiet samples needed before lowering
 	longWait           = 0.01                   // scheduling latency, in seconds, that counts as late
-	// maxLate is the number of late goroutines tolerated per sample. The runtime records only one in eight.
+	// maxLate is how many recorded scheduling delays of at least longWait are tolerated per sample. The runtime
+	// records only a fraction of all delays.
 	maxLate = 3
 )
 
@@ -40,8 +41,8 @@ var process struct {
 	lowered bool // GOMAXPROCS is 1
 }
 
-// Boost immediately restores all processors, for about a second at least. Call it before a burst of work.
-// It has no effect unless [Adapt] is running.
+// Boost immediately restores the default GOMAXPROCS and keeps it for at least about a second. Call it
+// before a burst of work. It has no effect unless [Adapt] is running.
 func Boost() {
 	process.Lock()
 	defer process.Unlock()

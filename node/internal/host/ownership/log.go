@@ -5,8 +5,9 @@ import (
 	"log/slog"
 )
 
-// Logger returns a logger that adds the attribute "advice" to each warning or error whose error [Advisor.Explain]
-// would extend. Most parts of a node retry after "permission denied" and only log it.
+// Logger returns a logger that adds an "advice" attribute with a chown command to warnings and errors that
+// root-owned files have caused. This is needed because most parts of a node only log "permission denied"
+// and retry.
 func (a Advisor) Logger(log *slog.Logger) *slog.Logger { return slog.New(handler{log.Handler(), a}) }
 
 type handler struct {

@@ -25,13 +25,14 @@ import (
 type Advisor struct {
 	dataDir string
 	uid     int // effective uid of this process
-	root    int // uid whose files are reported; tests use their own
+	root    int // The uid that counts as root: 0, except in tests.
 }
 
 // New returns the advisor of a node with the given data directory.
 func New(dataDir string) Advisor { return Advisor{dataDir: dataDir, uid: os.Geteuid()} }
 
-// Explain returns err with a suggestion if files of root have caused it, and otherwise err itself.
+// Explain appends a suggested chown command to err if files that belong to root have caused it. Otherwise
+// it returns err unchanged.
 func (a Advisor) Explain(err error) error {
 	if advice := a.advice(err); advice != "" {
 		return fmt.Errorf("%w; %s", err, advice)
@@ -39,13 +40,13 @@ func (a Advisor) Explain(err error) error {
 	return err
 }
 
-// ExplainDatabase is Explain for the error text in the status of a database, whose file is at path and whose state
-// is in stateDir.
+// ExplainDatabase appends a suggested chown command to the error text in a database's status, if files that
+// belong to root have caused the error. It checks the database's files at path and its state directory.
 func (a Advisor) ExplainDatabase(text, path, stateDir string) string {
 	if !strings.Contains(text, syscall.EACCES.Error()) && !strings.Contains(text, string(sqlitedb.NoAccess)) {
 		return text
 	}
-	state, _ := filepath.Glob(filepath.Join(stateDir, "*")) // if that fails, stateDir is checked all the same
+	state, _ := filepath.Glob(filepath.Join(stateDir, "*")) // If Glob fails, stateDir itself is still checked.
 	if advice := a.suggest(append(state, stateDir), path); advice != "" {
 		return text + "; " + advice
 	}
@@ -69,8 +70,9 @@ func (a Advisor) advice(err error) string {
 	return ""
 }
 
-// suggest returns advice with the chown commands that give this process access to paths and, unless
-// database is "", to that database's files. It returns "" if root owns none of them.
+// suggest returns advice with the chown commands that give this process access to the given paths and,
+// unless database is "", to that database's files. It returns "" if root owns none of them or this process
+// runs as root.
 func (a Advisor) suggest(paths []string, database string) string {
 	if a.uid == a.root {
 		return ""

@@ -48,8 +48,9 @@ func Orphans(ctx context.Context) {
 	}
 }
 
-// scan finds the zombie children of parent and calls reap for those that earlier scans have seen often
-// enough, according to the counts in before. It returns the updated counts for the remaining zombies.
+// scan finds the zombie children of a process. It calls reap for a zombie on the second scan that sees it,
+// or after leaderGraceScans if the zombie leads a process group. It takes and returns the number of scans
+// that have seen each remaining zombie, by PID.
 func scan(parent int, before map[int]int, reap func(pid int)) map[int]int {
 	now := map[int]int{}
 	paths, _ := filepath.Glob("/proc/[0-9]*/stat")

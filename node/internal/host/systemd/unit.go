@@ -29,7 +29,8 @@ func UserOf(dropIn string) string {
 // writableDirs lists the directories that the unit allows lsnode to write to by default.
 var writableDirs = []string{"/srv/", "/mnt/", "/var/lib/lsnode/"}
 
-// Sandbox returns a drop-in that relaxes the unit's sandbox as far as needs requires.
+// Sandbox returns a systemd drop-in that relaxes the unit's sandbox only as far as the configuration
+// requires.
 func Sandbox(needs Needs) string {
 	home, writes := "yes", ""
 	if needs.Program {

@@ -14,9 +14,9 @@ import (
 // pollInterval is how often to check whether a chosen file has been adopted.
 const pollInterval = 20 * time.Millisecond
 
-// Choose decides every comparison in progress in favour of the files on a node, by name or ID. The primary then
-// switches over to that node. Choose returns once the files are adopted, and immediately if there is no comparison or
-// the node cannot become primary.
+// Choose resolves all pending file comparisons in favor of the files on one node, given by name or ID. The
+// primary then switches over to that node. Choose returns once the files are adopted. It returns nil
+// immediately if no comparison is pending, or if the node is unknown, is down or cannot become primary.
 func (f *Files) Choose(ctx context.Context, node string) error {
 	s := f.Cluster.State()
 	m, ok := s.Find(node)
@@ -25,9 +25,9 @@ func (f *Files) Choose(ctx context.Context, node string) error {
 		return nil
 	case m.ID == f.Cluster.Self():
 		return f.chooseOwn(ctx)
-	case !f.Cluster.Alive(m.ID): // the switchover reports that
+	case !f.Cluster.Alive(m.ID): // The switchover that follows reports that the node is down.
 		return nil
-	// a witness has no comparison records, so it always forwards the choice
+	// Skip the request if no comparison is pending. A witness cannot know that, so it always sends it.
 	case !f.Config.Witness && !slices.ContainsFunc(f.Databases.All(), comparing):
 		return nil
 	}
@@ -40,7 +40,8 @@ func comparing(d *database.Database) bool {
 	return c != nil || err != nil
 }
 
-// chooseOwn is Choose on the chosen node. A conflict among other hosts' files stays undecided.
+// chooseOwn prefers this node's files in the pending comparisons, and waits until those end. It skips a
+// database for which several hosts have files but this node has none.
 func (f *Files) chooseOwn(ctx context.Context) error {
 	var chosen []*database.Database
 	for _, d := range f.Databases.All() {

@@ -13,26 +13,28 @@ import (
 type host struct {
 	id, name string
 	self     bool
-	eligible bool  // it can become primary
-	err      error // why its file is unknown
+	eligible bool  // The host can become primary.
+	err      error // Why the host's report is missing, or nil.
 	report
 }
 
-// Holder is another host that must become primary, because its file is the database. The zero value means none.
+// Holder identifies another host that must become primary, because the cluster is to adopt its file. The
+// zero value means that there is no such host.
 type Holder struct {
 	ID     string
 	Chosen bool // the operator chose this host
 }
 
-// verdict is the outcome of a comparison. The zero value lets the primary proceed with its own path.
+// verdict is the outcome of a comparison. The zero value lets the primary proceed with the file at its own
+// path.
 type verdict struct {
 	source   Holder
 	wait     string // why no file can be adopted yet, and what the operator can do
 	conflict bool   // the files differ, so waiting does not help
 }
 
-// decide selects the initial file. pending is nil unless a comparison is in progress; only then do absent hosts
-// block the decision.
+// decide selects the file that the cluster starts from. The pending argument is nil unless a comparison is
+// in progress. Hosts that have not joined or responded block the decision only during a comparison.
 func decide(hosts []host, pending *dbfile.Comparison) verdict {
 	holders := withRows(hosts)
 	if i := slices.IndexFunc(holders, func(h host) bool { return h.Chosen }); i >= 0 {
@@ -42,7 +44,7 @@ func decide(hosts []host, pending *dbfile.Comparison) verdict {
 		return verdict{source: Holder{ID: holders[i].id, Chosen: true}}
 	}
 	own := slices.ContainsFunc(holders, func(h host) bool { return h.self })
-	// choosing a host without a file ends the wait for absent hosts
+	// If the operator chose a host that has no file, stop waiting for absent hosts.
 	chosen := slices.ContainsFunc(hosts, func(h host) bool { return h.Chosen })
 	var files []host
 	for _, h := range holders {

@@ -8,8 +8,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 )
 
-// hostsOf returns hosts n1, n2, … of which n1 is the primary: "-" has no file, "?" does not respond, and a letter has
-// a file with that checksum. A capital letter cannot become primary.
+// hostsOf returns one host per character, named n1, n2 and so on; n1 is the primary. A "-" is a host
+// without a file, a "?" is one that does not respond, and a letter is one whose file has that letter as its
+// checksum. A capital letter also means that the host cannot become primary.
 func hostsOf(files string) (all []host) {
 	for i, c := range files {
 		name := "n" + string(rune('1'+i))

@@ -33,11 +33,13 @@ import (
 )
 
 const (
-	callTimeout = 5 * time.Second // for a request that reads no more than a file's schema
-	readTimeout = time.Minute     // for a request that reads the whole file; a host keeps reading after it
+	callTimeout = 5 * time.Second // Timeout of a request that reads no more than a file's schema.
+	// Timeout of a request that reads the whole file. The host keeps reading after the timeout.
+	readTimeout = time.Minute
 )
 
-// Files compares the hosts' files as primary, and responds to the primary otherwise. It is safe for concurrent use.
+// Files compares the hosts' existing files of a new database while this node is primary. On other nodes it
+// responds to the primary's requests. It is safe for concurrent use.
 type Files struct {
 	*role.Roles
 	ctx     context.Context // canceled by Close
@@ -45,7 +47,7 @@ type Files struct {
 	reading sync.Map // names of the databases whose file is being read for a request
 
 	mu     sync.Mutex
-	chosen map[string]int // running commands that choose this host's file, by database; guarded by mu
+	chosen map[string]int // Number of running operator commands that choose this host's file, by database. Guarded by mu.
 }
 
 // New returns a Files for this node.
@@ -62,7 +64,7 @@ func (f *Files) Close() {
 }
 
 // Expect records that each locally configured database must wait for the files of the given number of
-// hosts. The node that bootstraps a cluster calls it first.
+// hosts, if that is more than one. The node that bootstraps a cluster calls it first.
 func (f *Files) Expect(hosts int) error {
 	for name := range f.Databases.Registry.Local() {
 		if d := f.Databases.Peek(name); d != nil && hosts > 1 {
@@ -74,8 +76,9 @@ func (f *Files) Expect(hosts int) error {
 	return nil
 }
 
-// Compare runs one round of the comparison for a database of which this primary has no log. It returns an error while
-// no file may be adopted. Otherwise this node may proceed, unless a holder is returned.
+// Compare runs one round of the file comparison for a database of which this primary has no log. It returns
+// an error while no file may be adopted. If it returns a non-zero Holder, that host must become primary.
+// Otherwise this node may proceed.
 func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holder, err error) {
 	own, err := d.Comparison()
 	if err != nil {
@@ -102,7 +105,9 @@ func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holde
 	o := outcome{Database: d.Name, Pending: pending, Wait: v.wait, Conflict: v.conflict,
 		Blocking: pending.Bootstrap || len(f.Cluster.State().Databases) == 0}
 	if v.source.ID != "" {
-		return v.source, record(d, o) // the holder decides as primary, and the others keep showing why they wait
+		// Do not announce the outcome. The holder decides once it is primary, and the other hosts keep showing why
+		// they wait.
+		return v.source, record(d, o)
 	}
 	if v.wait == "" && len(withRows(hosts)) < 2 {
 		o.Pending = nil
@@ -189,7 +194,9 @@ func (f *Files) announce(ctx context.Context, hosts []host, o outcome) {
 
 var errUnreachable = errors.New("it does not respond")
 
-// call calls a method of a live member. A node of an earlier version counts as having no file.
+// call calls a method of a member, and fails if the member is not alive. If the member runs an earlier
+// version without that method, call returns nil and leaves out unchanged, so the member counts as having no
+// file.
 func (f *Files) call(ctx context.Context, id, method string, in, out any) error {
 	if !f.Cluster.Alive(id) {
 		return errUnreachable
@@ -223,7 +230,7 @@ func merge(hosts []host) *dbfile.Comparison {
 		return nil
 	}
 	if len(hosts) >= c.Hosts {
-		c.Hosts = 0 // a host that is removed later is not waited for
+		c.Hosts = 0 // Enough hosts have joined. Clear the count, so that a host that is removed later is not waited for.
 	}
 	return &c
 }

@@ -18,7 +18,7 @@ const (
 	methodChoose  = "node.initial.choose"
 )
 
-// request asks a host for its file of a database.
+// request asks a host to describe its file of a database.
 type request struct {
 	Database string `json:"database"`
 	Freeze   bool   `json:"freeze,omitempty"` // lock the file, if it has rows, and describe it in the response
@@ -26,18 +26,20 @@ type request struct {
 
 // report is the response to a request.
 type report struct {
-	Logged  bool                `json:"logged,omitempty"` // the host has a log of the database
-	Rows    bool                `json:"rows,omitempty"`   // the host has no log, but a file with rows
-	Chosen  bool                `json:"chosen,omitempty"` // an operator's command that chooses this host is running
-	File    *dbfile.InitialFile `json:"file,omitempty"`   // set if the file is frozen
+	Logged bool `json:"logged,omitempty"` // the host has a log of the database
+	Rows   bool `json:"rows,omitempty"`   // the host has no log, but a file with rows
+	Chosen bool `json:"chosen,omitempty"` // an operator's command that chooses this host is running
+	// Set if the request asked to lock the file and the file has rows.
+	File    *dbfile.InitialFile `json:"file,omitempty"`
 	Pending *dbfile.Comparison  `json:"pending,omitempty"`
 }
 
 // outcome is the result of one round, which every host records and shows in its status.
 type outcome struct {
-	Database string             `json:"database"`
-	Pending  *dbfile.Comparison `json:"pending,omitempty"` // nil: the comparison has ended
-	Wait     string             `json:"wait,omitempty"`    // why no file can be adopted
+	Database string `json:"database"`
+	// The comparison that hosts must record, or nil if it has ended.
+	Pending  *dbfile.Comparison `json:"pending,omitempty"`
+	Wait     string             `json:"wait,omitempty"` // why no file can be adopted
 	Conflict bool               `json:"conflict,omitempty"`
 	Blocking bool               `json:"blocking,omitempty"`
 }
@@ -47,7 +49,8 @@ type outcome struct {
 func (f *Files) Handle() {
 	server := f.Cluster.Server
 	server.Handle(methodReport, member.Method(func(_ context.Context, _ string, r request) (report, error) {
-		return f.report(f.ctx, r) // reading a large file outlasts the request, and a later request gets the result
+		// Use f.ctx, because reading a large file may outlast the request. A later request gets the result.
+		return f.report(f.ctx, r)
 	}))
 	server.Handle(methodOutcome, member.Method(func(_ context.Context, _ string, o outcome) (member.Empty, error) {
 		return member.Empty{}, f.accept(o)
@@ -93,7 +96,8 @@ func (f *Files) report(ctx context.Context, r request) (own report, err error) {
 	return own, ctx.Err() // a canceled check would wrongly report no rows
 }
 
-// accept records the primary's outcome on a follower. Once the database is registered, its worker owns the status.
+// accept records the primary's outcome on a follower. It shows the outcome in the status only until the
+// database is registered, because the database's worker sets the status from then on.
 func (f *Files) accept(o outcome) error {
 	d, err := f.configured(o.Database)
 	if d == nil {

@@ -24,46 +24,51 @@ import (
 // Only as many voters are asked as a quorum needs, since extra fsyncs cost time and add nothing. If a
 // waiter is delayed by more than lateAfter, the other voters are asked too.
 type Barrier struct {
-	epoch   walstream.Epoch
-	self    string
-	voters  func() ([]string, bool) // latest configuration; false once it may belong to a later leader
+	epoch walstream.Epoch
+	self  string
+	// Returns the current voters, and false once they may come from a later leader's configuration.
+	voters  func() ([]string, bool)
 	request RequestFunc
-	// DataVoters returns those of voters that store databases. The others are never asked.
+	// DataVoters filters a list of voters down to those that store databases. Only those are asked for a
+	// quorum.
 	DataVoters func(voters []string) []string
 	// Replicated reports whether a database is currently registered. Positions of unregistered databases are
 	// not requested from any node, even if earlier syncs acknowledged them.
 	Replicated func(db string) bool
-	// Await blocks until a voter can accept a request. Positions wanted in the meantime go into that one
-	// request. If Await is nil, every voter is always ready.
+	// Await blocks until a voter can accept a request. Positions that callers need in the meantime are batched
+	// into that request. If Await is nil, every voter is always ready.
 	Await func(ctx context.Context, voter string) error
-	// CheckReachable returns an error if it is known that a position, which the nodes in have hold, cannot
-	// reach a quorum of voters. It is called only after a waiter has been delayed.
+	// CheckReachable receives the nodes that already have a position and the list of voters. It returns an
+	// error if the position is known to be unable to reach a quorum. Wait calls it only after waiting for
+	// lateAfter.
 	CheckReachable func(have, voters []string) error
 
 	mu     sync.Mutex
-	wanted map[string]walstream.Position // highest requested position, by database; guarded by mu
-	wants  uint64                        // number of times wanted has advanced; guarded by mu
+	wanted map[string]walstream.Position // Highest position by database that a caller needs on a quorum. Guarded by mu.
+	wants  uint64                        // Number of times that a position in the wanted map has advanced. Guarded by mu.
 	// required holds, with reference counts, the nodes that must have a position in addition to the quorum. See
 	// [Barrier.Expect]. It is guarded by mu.
 	required map[string]int
-	durable  map[string]map[string]walstream.Position // by node and database; guarded by mu
+	// Positions known to be on disk, by node and database. Guarded by mu.
+	durable map[string]map[string]walstream.Position
 	// highest position that Wait has confirmed, by database; guarded by mu
 	acked    map[string]walstream.Position
 	inFlight map[string]bool // nodes with a running requestLoop; guarded by mu
-	// late records, by voter, when a delayed sync last completed without that voter. It is guarded by mu.
+	// late records, for each voter, the last time that a slow sync completed without its acknowledgement. It is
+	// guarded by mu.
 	late        map[string]time.Time
 	askAllUntil time.Time     // all voters are asked until this time; guarded by mu
 	changed     chan struct{} // closed and replaced to wake the waiters; guarded by mu
 	cached      *Majority     // last result of Majority; guarded by mu
 	waiting     int           // number of unreleased Want calls; guarded by mu
-	closed      bool          // no new requestLoop is started; guarded by mu
+	closed      bool          // Set by Close, after which no requestLoop is started. Guarded by mu.
 	calls       sync.WaitGroup
 }
 
-// RequestFunc asks a voter to make positions durable, and calls onDurable with the durable positions that
-// it reports. The voter first responds once it has all of positions. It then responds up to more further
-// times, for a limited period, whenever its log grows. A voter that has promised a higher epoch refuses.
-// The function returns after the last response.
+// RequestFunc asks a voter to make the given positions durable, and passes each response to the callback.
+// The voter first responds once it has all the positions on disk. For a limited time it then responds again
+// whenever its log grows; the int argument limits the number of these extra responses. A voter that has
+// promised a higher epoch rejects the request. The function returns after the last response.
 type RequestFunc func(ctx context.Context, voter string, positions map[string]walstream.Position, more int,
 	has func(map[string]walstream.Position)) error
 
@@ -78,7 +83,7 @@ func HostRequester(c Caller, epoch walstream.Epoch) RequestFunc {
 	}
 }
 
-// NewBarrier returns the barrier for the term of primary self in epoch.
+// NewBarrier returns the barrier for one term. self is the primary's node ID.
 func NewBarrier(epoch walstream.Epoch, self string, voters func() ([]string, bool), request RequestFunc) *Barrier {
 	return &Barrier{
 		epoch: epoch, self: self, voters: voters, request: request,
@@ -131,8 +136,8 @@ func (b *Barrier) Holders(db string, pos walstream.Position) []string {
 	return b.holdersLocked(db, pos, voters)
 }
 
-// Want starts requesting pos from the voters, without blocking, and retries until release is called.
-// Canceling term stops the requests.
+// Want starts asking the voters to make pos durable, without blocking. Requests are retried until release
+// is called or the term context is canceled.
 func (b *Barrier) Want(term context.Context, db string, pos walstream.Position) (release func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -152,8 +157,9 @@ func (b *Barrier) Want(term context.Context, db string, pos walstream.Position) 
 }
 
 // Wait blocks until pos is durable on a quorum that includes this node, and on all nodes passed to
-// [Barrier.Expect]. It returns the voters that have pos. Canceling ctx ends only the wait; canceling term
-// also stops the requests.
+// [Barrier.Expect]. It returns the voters that have pos. It fails if the term ends, CheckReachable returns
+// an error, or ctx is done. Canceling ctx ends only the wait; canceling the term context also stops the
+// requests.
 func (b *Barrier) Wait(ctx, term context.Context, db string, pos walstream.Position) ([]string, error) {
 	defer b.Want(term, db, pos)()
 	lateTicker := time.NewTicker(lateAfter)
@@ -250,7 +256,8 @@ const (
 )
 
 // chosenLocked returns the voters to ask. These are normally just enough hosts for a quorum, preferring
-// those that were late least recently.
+// those that have not been slow recently. Until askAllUntil, or if no other host stores databases, it
+// returns all voters that store databases.
 func (b *Barrier) chosenLocked(voters []string) []string {
 	dataVoters := b.DataVoters(voters)
 	if time.Now().Before(b.askAllUntil) {
@@ -297,8 +304,8 @@ func (b *Barrier) missingLocked(id string) map[string]walstream.Position {
 	return missing
 }
 
-// neededLocked reports whether to send another request to a node. lacks says whether the node is missing a
-// wanted position, and recent whether new positions were wanted during the previous request.
+// neededLocked reports whether to send another request to a node. The two flags say whether the node lacks
+// a wanted position, and whether callers asked for new positions during the previous request.
 func (b *Barrier) neededLocked(id string, lacks, recent bool) bool {
 	if b.required[id] > 0 {
 		return lacks || recent
@@ -307,9 +314,9 @@ func (b *Barrier) neededLocked(id string, lacks, recent bool) bool {
 	return (lacks && b.waiting > 0 || recent) && slices.Contains(b.chosenLocked(voters), id)
 }
 
-// requestLoop sends requests to a node as long as a waiter needs a position that the node lacks, or new
-// positions were wanted during the previous request. The more positions were wanted, the more streamed
-// acknowledgements it asks for.
+// requestLoop sends requests to a node while a waiter needs a position that the node lacks, or while
+// callers keep asking for new positions. The more new positions they asked for during one request, the more
+// streamed acknowledgements the next request asks for.
 func (b *Barrier) requestLoop(ctx context.Context, id string) {
 	wait, recent := backoff.MinDelay, uint64(1)
 	for {
@@ -360,8 +367,8 @@ func (b *Barrier) requestLoop(ctx context.Context, id string) {
 // while others still need it.
 const maxArchiveBackoff = 200 * time.Millisecond
 
-// maxStreamedAcks limits the further acknowledgements per request, which are wasted if no more syncs
-// follow.
+// maxStreamedAcks limits the extra acknowledgements that one request asks a voter to stream. They are
+// wasted if no more syncs follow.
 const maxStreamedAcks = 64
 
 // requestTimeout limits one request. A lagging voter then gets a new request with the latest wanted
@@ -393,9 +400,10 @@ func (b *Barrier) DurablePosition(node, db string) walstream.Position {
 // Majority holds, for each database, the highest TXID that is durable on a quorum of a given set of voters.
 // It is immutable.
 type Majority struct {
-	TXIDs   map[string]walstream.TXID
-	voters  []string
-	changed chan struct{} // the barrier's channel at the time of computation; detects staleness
+	TXIDs  map[string]walstream.TXID
+	voters []string
+	// Barrier.changed at the time of computation. If that channel has been replaced, this value is stale.
+	changed chan struct{}
 }
 
 // Majority returns the TXIDs that are known to be durable on a quorum. Because there may be thousands of

@@ -22,7 +22,7 @@ type fakeVoters struct {
 	dead    map[string]bool
 	calls   []map[string]walstream.Position
 	gate    chan struct{} // if set, requests block until it is closed
-	deposed bool          // the configuration may belong to a later leader
+	deposed bool          // Simulates that the voter list may come from a later leader's configuration.
 }
 
 func (v *fakeVoters) list() ([]string, bool) {
@@ -130,8 +130,8 @@ func TestBarrierFollowsConfiguration(t *testing.T) {
 	}
 }
 
-// Positions wanted while Await blocks are batched into one request. The archive may accept only one write
-// per second.
+// Positions that callers request while Await blocks are batched into one request. This matters because the
+// archive may accept only one write per second.
 func TestBarrierAsksForAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := &fakeVoters{ids: []string{"n1", "n2"}}
@@ -207,8 +207,8 @@ func TestBarrierEndsWithItsTerm(t *testing.T) {
 	}
 }
 
-// An expected node is asked and must acknowledge even if it is not a voter. Releasing it unblocks the
-// waiters.
+// A node passed to Expect must acknowledge a position even if it is not a voter. Calling release unblocks
+// the waiters.
 func TestBarrierExpects(t *testing.T) {
 	v := &fakeVoters{ids: []string{"n1"}, gate: make(chan struct{})}
 	b := NewBarrier(7, "n1", v.list, v.request)
@@ -269,7 +269,7 @@ func TestBarrierStreamsAcks(t *testing.T) {
 		if got := c.positions["app"]; c.more != more || got.TXID != txid && len(c.positions) > 0 {
 			t.Fatalf("asked for %v and %d more after %d, want %d", c.positions, c.more, txid, more)
 		}
-		first := 1 // the acknowledgement of the requested positions does not count toward more
+		first := 1 // The response to the requested positions does not count as one of the extra acknowledgements.
 		if len(c.positions) > 0 {
 			first = 0
 		}

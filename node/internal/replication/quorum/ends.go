@@ -34,8 +34,8 @@ type Ends struct {
 	Positions map[string]walstream.Position
 	Digest    func() uint64 // digest of Positions, computed on first use
 
-	state *state.State // cluster state from which it was computed
-	moves uint64       // the log's change counter at that time
+	state *state.State // Cluster state from which Positions was computed.
+	moves uint64       // The log's change counter when Positions was computed.
 }
 
 // EndsOf returns a function that returns the durable ends of log for all registered databases. Because

@@ -7,8 +7,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// The RPC names that released versions use. They must stay as long as a rolling upgrade from those versions
-// is supported.
+// The RPC names that earlier releases use instead of [Method]. They must stay as long as a rolling upgrade
+// from those releases is supported.
 const (
 	methodTip      = "node.tip"      // a heartbeat
 	methodStanding = "node.standing" // a survey
@@ -23,7 +23,7 @@ type awaitRequest struct {
 	More      int                           `json:"more,omitempty"`
 }
 
-// queryReleased is [Query] for a node that runs a released version.
+// queryReleased sends q to a node that runs an earlier release, using the older RPC that corresponds to q.
 func queryReleased(ctx context.Context, c Caller, node string, q Request, each func(Response)) (Response, error) {
 	same := func(a Response) Response { return a }
 	switch {
@@ -38,7 +38,7 @@ func queryReleased(ctx context.Context, c Caller, node string, q Request, each f
 		func(have map[string]walstream.Position) Response { return Response{Positions: have} })
 }
 
-// handleReleased registers the RPCs that released versions call.
+// handleReleased registers the RPCs that nodes of earlier releases call.
 func (a *Responder) handleReleased(server *rpc.Server) {
 	await := func(ctx context.Context, from string, body []byte) (any, error) {
 		var r awaitRequest

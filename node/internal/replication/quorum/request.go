@@ -22,7 +22,8 @@ type Request struct {
 	Await map[string]walstream.Position `json:"await,omitempty"`
 	// More requests up to this many further responses, one each time a log grows, for at most one second.
 	More int `json:"more,omitempty"`
-	// Survey requests the node's [Inventory] instead. This works even if the node's disk is not writable.
+	// Survey requests the node's [Inventory] instead of its log positions. This works even if the node's disk
+	// is not writable.
 	Survey bool `json:"survey,omitempty"`
 	*Heartbeat
 }
@@ -44,10 +45,10 @@ type Heartbeat struct {
 
 // Response reports the durable ends of a node's logs.
 type Response struct {
-	// they match the heartbeat's digest, and Positions is empty
+	// Equal is set if the node's positions match the heartbeat's digest. Positions is then empty.
 	Equal     bool                          `json:"equal,omitempty"`
 	Positions map[string]walstream.Position `json:"positions,omitempty"`
-	// the node's time in Unix milliseconds; set only for a heartbeat
+	// Clock is the node's time in Unix milliseconds. It is set only in response to a heartbeat.
 	Clock int64 `json:"clock,omitempty"`
 	Inventory
 }
@@ -78,9 +79,9 @@ type Caller interface {
 	CallParts(ctx context.Context, node, method string, in any, part func(body []byte), out any) error
 }
 
-// Query sends q to a node and returns its response, falling back to the RPCs of released versions if
-// necessary. If q.More is positive, the responses are instead passed to each as they arrive. each must not
-// block.
+// Query sends q to a node and returns its response. It falls back to the RPCs of earlier releases if
+// necessary. If q.More is positive, the node streams responses, and Query passes them to the callback as
+// they arrive. The callback must not block.
 func Query(ctx context.Context, c Caller, node string, q Request, each func(Response)) (Response, error) {
 	resp, err := call(ctx, c, node, Method, q, each, func(a Response) Response { return a })
 	if rpc.Code(err) == rpc.CodeUnknownMethod {

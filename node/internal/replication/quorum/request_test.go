@@ -32,7 +32,8 @@ func connect(t *testing.T, server *rpc.Server) *rpc.Client {
 	return client
 }
 
-// follower starts a node that follows the primary of epoch 3, and returns a client for it and its gate.
+// follower starts a node that follows the primary of epoch 3. It returns an RPC client for that node, and
+// the node's Gate.
 func follower(t *testing.T) (*rpc.Client, *dbfile.Gate) {
 	log, err := txlog.Open(t.TempDir(), txlog.Options{})
 	dbtest.Must(t, err)
@@ -86,7 +87,7 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// released lists the exact messages that released versions exchange.
+// released lists the exact messages that nodes of earlier releases exchange.
 var released = []struct {
 	method, request, answer string
 	q                       Request

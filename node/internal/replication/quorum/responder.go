@@ -99,8 +99,9 @@ func (a *Responder) firstResponse(ctx context.Context, from string, q Request) (
 }
 
 // acknowledge returns the durable positions of the named databases, or of all databases for a heartbeat. A
-// node that has promised a higher epoch must never acknowledge a lower one. The gate is therefore entered
-// after the fsync and held while the positions are read, so that no promise can be made in between.
+// node that has promised a higher epoch to a candidate must never acknowledge a lower one. It is therefore
+// called after the fsync, and holds the [dbfile.Gate] while it reads the positions, which blocks new
+// promises.
 func (a *Responder) acknowledge(q Request, names []string, compare func(*Ends)) (Response, error) {
 	if q.Epoch != 0 {
 		release, err := a.Shared.Gate.Enter(walstream.Epoch(q.Epoch))

@@ -118,8 +118,8 @@ func (r *Roles) MemberRole(id, primary string) api.Role {
 	return api.RoleFollower
 }
 
-// Opened reports whether all databases that can be unfenced have been writable in this term. Once true, it
-// stays true for the term, even if a database is added.
+// Opened reports whether this node is primary and has unfenced every database that is expected to become
+// writable. Once true, it stays true for the term, even if a database is added.
 func (r *Roles) Opened() bool {
 	t := r.session.Load()
 	if t == nil {

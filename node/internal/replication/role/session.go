@@ -18,7 +18,7 @@ type Session struct {
 	Leaving atomic.Bool     // a switchover is in progress, so no new write may start
 	First   *FirstWrite
 
-	opened atomic.Bool // see [Roles.Opened]
+	opened atomic.Bool // Set once the databases have become writable in this term.
 }
 
 // FirstWrite records when the first application commit of a term was captured.

@@ -46,8 +46,9 @@ func (v *Verifier) Close() {
 	v.work.Wait()
 }
 
-// MethodVerify is the RPC that asks a node for its state of a database at a position. A deep check takes
-// long, so the caller repeats the same request until the response has Done set.
+// MethodVerify is the RPC that asks a node for its state of a database at a position. A deep check, which
+// reads every page from disk, takes a long time, so the caller repeats the same request until the response
+// has Done set.
 const MethodVerify = "node.verify"
 
 const (
@@ -75,7 +76,7 @@ type verifyResponse struct {
 	Named    map[uint32]string `json:"named,omitempty"` // up to maxListedPages damaged pages, with descriptions
 	Repaired bool              `json:"repaired"`
 	Error    string            `json:"error,omitempty"`
-	// the node is a read replica that does not replicate this database
+	// Untaken is set if the node is a read replica that does not replicate this database.
 	Untaken bool `json:"untaken,omitempty"`
 }
 
@@ -89,7 +90,8 @@ type deepCheck struct {
 	response verifyResponse // valid once done is closed
 }
 
-// Verify implements [api.Backend].
+// Verify compares each node's replica of a database with the primary's current position. If deep is true,
+// each node also reads all pages from disk and repairs any damage. It implements [api.Backend].
 func (v *Verifier) Verify(ctx context.Context, name string, deep bool) (api.Verified, error) {
 	verified := api.Verified{Database: name}
 	if _, err := v.Roles.Serving(ctx); err != nil {
