@@ -126,8 +126,8 @@ func (d *Database) prefetch(first, size uint32, e *Report) error {
 // prefetchChunks is the number of chunks to read ahead, which keeps the disk busy during verification.
 const prefetchChunks = 3
 
-// AtHalfSpeed throttles [Database.Examine] by sleeping after each chunk, for a time based on how long the
-// chunk took.
+// AtHalfSpeed throttles [Database.Examine] to half speed: after each chunk, it sleeps as long as that chunk
+// took.
 func AtHalfSpeed(ctx context.Context, took time.Duration) { backoff.Wait(ctx, took) }
 
 // mustBeFenced reports whether page 1 is expected to carry the fence mark.
