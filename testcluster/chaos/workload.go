@@ -30,7 +30,7 @@ func (w workload) sendsSQL() bool {
 // workloads lists all workloads.
 var workloads = []workload{
 	{
-		name: "bank", description: "transfers between accounts, whose sum stays 0",
+		name: "bank", description: "transfers between accounts, whose sum stays the same",
 		databases: []string{"app"},
 		writers:   []writer{{app: "bank", rate: 300}},
 	},
