@@ -19,8 +19,9 @@ var origin = time.Now()
 // start, so the wait is at most d. Timers whose interval is d or a divisor of d fire at the same moment.
 func After(d time.Duration) <-chan time.Time { return time.After(untilNext(time.Since(origin), d)) }
 
-// AfterAmong is like [After] for one of thousands of tasks with the same interval d, which would monopolize
-// the CPU if they all ran together. It hashes name to choose an offset within d that is a multiple of step.
+// AfterAmong is like [After], but spreads tasks over the interval d. Thousands of tasks would monopolize
+// the CPU if they all ran together. A hash of name selects the task's offset within d, which is a multiple
+// of step.
 func AfterAmong(d, step time.Duration, name string) <-chan time.Time {
 	h := fnv.New32a()
 	h.Write([]byte(name))
@@ -34,5 +35,5 @@ func Later(d time.Duration) time.Duration {
 	return d + untilNext(passed+d, granularity)
 }
 
-// untilNext returns the time from the elapsed duration to the next multiple of d.
+// untilNext returns how much must be added to the duration passed to reach the next multiple of d.
 func untilNext(passed, d time.Duration) time.Duration { return d - (passed%d+d)%d }

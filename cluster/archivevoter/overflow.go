@@ -12,10 +12,11 @@ import (
 )
 
 // overflow locates the content of a record that is too large for one compare-and-swap, as happens with
-// thousands of databases. The content is a version 1 record split into several objects, to which a version
-// 2 record refers. These objects are written first, so the write of the record is still the commit point.
+// thousands of databases. The ordinary (version 1) encoding of such a record is split into overflow
+// objects, and a small version 2 record lists their keys. The overflow objects are written first, so a
+// change still takes effect only when the record is written.
 type overflow struct {
-	objects    []string // keys, in order
+	objects    []string // keys of the overflow objects, in the order in which they are concatenated
 	textSum    sum      // SHA-256 of the concatenated objects
 	contentSum sum      // SHA-256 of the Raft state and database content; unchanged by a lease renewal
 }
@@ -40,9 +41,9 @@ func (r *Record) encodeOverflow(id string, key []byte) (text []byte, err error) 
 	return json.Marshal(f)
 }
 
-// putOverflow returns the version 2 encoding of the record next, which refers to overflow objects. The text
-// argument is the record's version 1 encoding. It is stored in new overflow objects, unless the existing
-// ones have the same content.
+// putOverflow stores text, the oversized encoding of the record next, in new overflow objects. It reuses
+// the existing objects if the Raft state and database content are unchanged. It returns a small record that
+// refers to the objects, for the caller to write.
 func (r *register) putOverflow(ctx context.Context, next *Record, text []byte) ([]byte, error) {
 	contentSum, err := next.contentSum()
 	if err != nil {
@@ -60,7 +61,8 @@ func (r *register) putOverflow(ctx context.Context, next *Record, text []byte) (
 				ctx, cancel := context.WithTimeout(ctx, r.timing.Request)
 				defer cancel()
 				if _, errs[i] = r.store.Replace(ctx, key, "", piece); errors.Is(errs[i], ErrChanged) {
-					errs[i] = nil // the key is random, so this is our own write whose response was lost
+					// The key is random, so only this write can have created the object. Its first response was lost.
+					errs[i] = nil
 				}
 			})
 		}
@@ -116,7 +118,9 @@ func (r *register) loadOverflow(ctx context.Context, record *Record) error {
 func readConcatenated(ctx context.Context, st Store, keys []string) (text []byte, err error) {
 	for _, key := range keys {
 		piece, _, err := st.Read(ctx, key)
-		if errors.Is(err, ErrAbsent) { // do not wrap ErrAbsent: it would mean that the record itself is lost
+		// Do not wrap ErrAbsent: the caller would conclude that the voter's record is missing, not just an overflow
+		// object.
+		if errors.Is(err, ErrAbsent) {
 			return nil, fmt.Errorf("%s is gone: somebody else has written the record meanwhile", key)
 		}
 		if err != nil {
@@ -127,8 +131,8 @@ func readConcatenated(ctx context.Context, st Store, keys []string) (text []byte
 	return text, nil
 }
 
-// Tails reads the record at the given object key and returns [Tail.Open] for each database that has one. It
-// does not need the voter's encryption key.
+// Tails reads the voter's record at the given object key and returns, by database, the unarchived commits
+// that it stores for a restore ([Tail.Open]). It does not need the voter's encryption key.
 func Tails(ctx context.Context, st Store, key string) (map[string][]byte, error) {
 	text, _, err := st.Read(ctx, key)
 	var f file

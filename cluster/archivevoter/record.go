@@ -35,10 +35,11 @@ type Record struct {
 	Raft   Raft
 	Held   Held
 
-	overflow *overflow // location of Raft and Held, or nil if they are stored inline
+	overflow *overflow // the separate objects that store Raft and Held if the record is too large; otherwise nil
 }
 
-// Claim is a host's claim to the lease. It is comparable, and the zero value means no claim.
+// Claim states which host holds or held the primary's lease with the archive voter's consent, and in which
+// epoch. It is comparable, and the zero value means no claim.
 type Claim struct {
 	Epoch uint64 `json:"epoch"`
 	Node  string `json:"node"`
@@ -60,7 +61,7 @@ type Snapshot struct {
 	Index         uint64 `json:"index"`
 	Term          uint64 `json:"term"`
 	Version       int    `json:"version"`       // Raft's snapshot format version
-	Configuration []byte `json:"configuration"` // in Raft's encoding
+	Configuration []byte `json:"configuration"` // cluster membership, in hashicorp/raft's encoding
 	ConfiguredAt  uint64 `json:"configuredAt"`  // log index of Configuration
 	State         []byte `json:"state"`
 }
@@ -87,8 +88,8 @@ func (r Raft) Last() (index, term uint64) {
 // Held maps each database name to the unarchived transactions that the archive voter stores for it.
 type Held map[string]Tail
 
-// Tail holds the transactions of a database that follow its archived position. Parts are in order, and the
-// first starts at Archived.
+// Tail holds the transactions of one database that are not archived yet. Archived is the last archived
+// position, and Parts continue from there in order.
 type Tail struct {
 	Archived state.Position `json:"archived"`
 	Parts    []Part         `json:"parts,omitempty"`
@@ -103,7 +104,8 @@ type Part struct {
 	Data   []byte         `json:"data,omitempty"`
 	Object string         `json:"object,omitempty"` // object key; if set, Data is empty
 	Size   int64          `json:"size,omitempty"`   // size of Object
-	// key of a second object with the same transactions, for a restore (see [Tail.Open])
+	// Copy is the key of a second object with the same transactions, for a restore that does not have the
+	// voter's encryption key.
 	Copy string `json:"copy,omitempty"`
 }
 
@@ -124,8 +126,9 @@ func (h Held) Positions() map[string]state.Position {
 	return all
 }
 
-// Record format versions. Version 2 is written only when a version 1 record would be too large to write, so
-// a binary that cannot read it could not have used the voter anyway.
+// Record format versions. Version 2 keeps the content in separate objects and is written only when a
+// version 1 record would exceed maxRecord. Older binaries cannot read version 2, but they could not write a
+// record of that size either.
 const (
 	recordVersion   = 1
 	overflowVersion = 2
@@ -137,9 +140,10 @@ type file struct {
 	Number  uint64            `json:"number"`
 	Write   string            `json:"write"`
 	Lease   *Claim            `json:"lease,omitempty"`
-	Tails   map[string][]byte `json:"tails,omitempty"` // [Tail.Open] of each database
+	Tails   map[string][]byte `json:"tails,omitempty"` // unarchived commits of each database, for a restore ([Tail.Open])
 	Sealed  []byte            `json:"sealed"`
-	Beside  []string          `json:"beside,omitempty"` // keys of the overflow objects; only in [overflowVersion]
+	// keys of the objects that store an oversized record's content; only in [overflowVersion]
+	Beside []string `json:"beside,omitempty"`
 }
 
 // content is the encrypted part of the record.
@@ -165,7 +169,8 @@ func (r *Record) file(version int) file {
 	return f
 }
 
-// tails returns the non-empty [Tail.Open] values by database.
+// tails returns, by database, the copies of unarchived commits that are stored for a restore ([Tail.Open]).
+// It omits empty ones.
 func (r *Record) tails() map[string][]byte {
 	tails := map[string][]byte{}
 	for db, t := range r.Held {

@@ -51,9 +51,9 @@ type register struct {
 	version     string
 	cacheValid  bool          // the cached record is believed to be current
 	confirmedAt time.Duration // when the cached record was last confirmed to be current
-	seen        Record        // Number and Write of the newest record seen
+	seen        Record        // the newest record seen, for detecting a rollback; only Number and Write are set
 	claimSeenAt time.Duration // when this host first saw the record's lease claim with its current value
-	rival       Rival         // the other host's observed elections
+	rival       Rival         // tracks the other host's elections, so that this host does not disrupt them
 	lastWriteID string        // write ID of the last attempted write
 	lost        error
 	throttle    throttle
@@ -68,9 +68,10 @@ const (
 	maxRereads = 3
 )
 
-// update runs a read-modify-write cycle. It reads the record unless the cache is valid, calls decide, and
-// writes the result by compare-and-swap, retrying on conflicts and errors. It returns the record on which
-// the decision was based and, if it wrote, the time at which the write was sent.
+// update runs a read-modify-write cycle on the voter's record. It reads the record unless the cache is
+// valid, and calls decide. If the verdict is Write, it writes the new record by compare-and-swap. It makes
+// up to maxAttempts attempts. It returns the record on which the decision was based and, if it wrote, the
+// time at which the write was sent.
 func (r *register) update(ctx context.Context,
 	decide func(*Record) (*Record, Verdict)) (old *Record, sent time.Duration, _ Verdict, err error) {
 	var writeID string // ID of the last write, if its outcome is unknown
@@ -90,7 +91,8 @@ func (r *register) update(ctx context.Context,
 			}
 		}
 		next, verdict := decide(r.record)
-		if verdict == Write && r.throttle.Await(ctx, r.now) { // decide again, to include changes made during the wait
+		// The rate limit delayed the write. Call decide again, so that the write includes changes made meanwhile.
+		if verdict == Write && r.throttle.Await(ctx, r.now) {
 			next, verdict = decide(r.record)
 		}
 		if verdict != Write {
@@ -127,8 +129,9 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// write replaces the cached version of the record with next. After an error the outcome may be unknown; the
-// caller finds out by reading the record and comparing its Write field with writeID.
+// write stores next as the voter's record, provided that the store still has the version that this host
+// cached. After an error the outcome may be unknown; the caller finds out by reading the record and
+// comparing its Write field with writeID.
 func (r *register) write(ctx context.Context, next *Record) (writeID string, err error) {
 	next.Number, next.Write = 1, newWriteID()
 	r.lastWriteID = next.Write

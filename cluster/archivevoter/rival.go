@@ -10,17 +10,19 @@ type Rival struct {
 	observedAt time.Duration // when See was last called
 	voteTerm   uint64        // Raft.VoteTerm of the record last passed to See
 	epoch      uint64        // highest epoch seen in a lease claim
-	rounds     int           // elections won by the other host since the last new epoch, at most maxRounds
-	electedAt  time.Duration // when the other host's latest election was seen
-	pending    bool
+	// number of the other host's elections since a primary last claimed the lease in a new epoch; at most
+	// maxRounds
+	rounds    int
+	electedAt time.Duration // when the other host's latest election was seen
+	pending   bool
 }
 
 // maxRounds is the number of elections after which the back-off stops growing.
 const maxRounds = 10
 
-// See updates the back-off from the current record. The own flag means that this host wrote the record. An
-// election causes no back-off if its age is unknown: that is so in the first call, and after a gap of a
-// full lease or more.
+// See updates the back-off from a record that was just read or written. The own flag means that this host
+// wrote the record. A new vote in the record starts a back-off only if See was also called less than
+// t.Lease ago. Otherwise the election may be long over.
 func (o *Rival) See(r *Record, own bool, now time.Duration, t Timing) {
 	switch {
 	case r.Lease.Epoch > o.epoch: // an election led to a new lease
@@ -39,8 +41,9 @@ func (o *Rival) AtWork(now time.Duration, t Timing) bool {
 	return o.pending && now-o.electedAt < time.Duration(o.rounds)*t.Renewal
 }
 
-// Vote is like [Record.Vote], except while this host should back off. It then returns Electing instead of
-// granting a new vote, and for every pre-vote that is not denied as Claimed.
+// Vote is like [Record.Vote], but avoids disrupting the other host's recent election. While [Rival.AtWork]
+// is true, it returns Electing instead of granting a new vote. It then also returns Electing for every
+// pre-vote that is not denied as Claimed.
 func (o *Rival) Vote(r *Record, c Candidate, claimActive bool, now time.Duration, t Timing) (*Record, Verdict) {
 	next, verdict := r.Vote(c, claimActive)
 	if o.AtWork(now, t) && (verdict == Write || c.Pre && verdict != Claimed) {

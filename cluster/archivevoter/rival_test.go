@@ -54,7 +54,7 @@ func TestClaimEndsElections(t *testing.T) {
 		}
 	}
 	see(1, Claim{})
-	lasts(0) // the first election seen is of unknown age
+	lasts(0) // No back-off: on the first read, the vote in the record may be arbitrarily old.
 	see(2, Claim{})
 	lasts(3 * time.Second)
 	see(3, Claim{})
@@ -62,12 +62,12 @@ func TestClaimEndsElections(t *testing.T) {
 	old := Claim{Epoch: 1, Node: "a", Count: 1}
 	see(3, old)
 	lasts(0)
-	see(4, old) // a leftover claim does not reset the back-off again
+	see(4, old) // An election starts a back-off although the old lease claim is still in the record.
 	lasts(3 * time.Second)
 	old.Count++ // a renewal in the same epoch does not reset the back-off
 	see(5, old)
 	lasts(6 * time.Second)
-	see(6, Claim{Epoch: 2, Node: "a", Count: 9}) // a new epoch resets the back-off, even if it is already over
+	see(6, Claim{Epoch: 2, Node: "a", Count: 9}) // A lease claim in a new epoch resets the back-off.
 	lasts(0)
 	for term := range uint64(20) {
 		see(7+term, Claim{})

@@ -13,7 +13,7 @@ const (
 	Voted                   // denied: the voter has voted for another node in this term
 	Newer                   // denied: the voter's log is more up to date than the candidate's
 	Claimed                 // denied: the other host's lease claim is valid
-	Electing                // denied: the other host is about to acquire the lease
+	Electing                // denied: the other host was just elected and needs time to acquire the lease
 )
 
 // String implements [fmt.Stringer], for logs.
@@ -34,9 +34,10 @@ type Candidate struct {
 	Pre       bool // pre-vote: only asks whether the vote would be granted
 }
 
-// Stands reports whether the lease claim still blocks the host with the ID self. The seen argument is how
-// long that host has seen the claim unchanged, on its own clock. A host's own claim never blocks it.
-// Neither does a claim with an epoch up to fenced, because that primary can no longer write.
+// Stands reports whether the lease claim c still prevents the host with the ID self from using the
+// archive's vote. The claim expires once seen, the time for which that host has observed it unchanged,
+// reaches t.Lease. A host's own claim never blocks it. Neither does a claim whose epoch is at most fenced,
+// the highest epoch whose primary is known to have stopped writing.
 func (c Claim) Stands(self string, fenced uint64, seen time.Duration, t Timing) bool {
 	return c.Node != "" && c.Node != self && c.Epoch > fenced && seen < t.Lease
 }
@@ -68,8 +69,9 @@ func (r *Record) Vote(c Candidate, claimActive bool) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Lead returns the record updated with a leader's log and, if they are set, its lease claim and database
-// tails. It rejects a leader of a lower term.
+// Lead returns a copy of the record with a Raft leader's log. A non-zero claim renews the lease, and a
+// non-nil held replaces the stored unarchived commits. Lead rejects a leader whose term is below the
+// record's.
 func (r *Record) Lead(log Raft, claim Claim, held Held) (*Record, Verdict) {
 	if r.Raft.Term > log.Term {
 		return nil, Higher
@@ -87,10 +89,11 @@ func (r *Record) Lead(log Raft, claim Claim, held Held) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Ask handles a position request from a candidate for primary, which is the Raft leader in the given term.
-// It records that term, so that earlier leaders can no longer write the record. It also clears any lease
-// claim from an epoch below the candidate's, including the candidate's own. It denies the request if the
-// record has a higher term or claimActive is true.
+// Ask decides whether a candidate for primary may learn the voter's database positions. The candidate is
+// the Raft leader in the given term. Ask records that term, so that earlier leaders can no longer write the
+// record. It also clears any lease claim from an epoch below the candidate's, even one made by the same
+// host. It denies the request if the record has a higher term or the other host's lease claim is valid
+// (claimActive).
 func (r *Record) Ask(term, epoch uint64, claimActive bool) (*Record, Verdict) {
 	switch {
 	case r.Raft.Term > term:
@@ -108,8 +111,8 @@ func (r *Record) Ask(term, epoch uint64, claimActive bool) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Release clears node's claim if it belongs to epoch or an earlier one. The database tails are retained: as
-// on any voter, only newer data may replace them.
+// Release clears the given node's lease claim if it belongs to epoch or an earlier one. The unarchived
+// commits stay in the record: as on any voter, only newer data may replace them.
 func (r *Record) Release(node string, epoch uint64) (*Record, Verdict) {
 	if r.Lease.Node != node || r.Lease.Epoch > epoch {
 		return nil, Agreed
@@ -119,9 +122,9 @@ func (r *Record) Release(node string, epoch uint64) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Lift makes the voter vote for itself in a term above all known terms, so that it can send its log to a
-// host that lacks entries. lastIndex and lastTerm describe that host's log. Nothing is written if that log
-// is up to date or if claimActive is true.
+// Lift makes the archive voter vote for itself in a term above all known terms, so that it can act as
+// leader and send its log to a host that lacks entries. That host's log ends at lastIndex and lastTerm.
+// Nothing is written if that log is up to date or the other host's lease claim is valid (claimActive).
 func (r *Record) Lift(id string, term, lastIndex, lastTerm uint64, claimActive bool) (*Record, Verdict) {
 	switch {
 	case claimActive:

@@ -7,8 +7,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// savedFile, in the data directory, stores what a host needs to use the voter before it knows the cluster
-// state. Without the voter's vote, the host might never learn that state.
+// savedFile, in the data directory, stores the archive voter's ID, key and location. A restarted host
+// cannot take them from the replicated state, because it may need the archive's vote to elect the leader
+// that confirms that state.
 const (
 	savedFile    = "voter.json"
 	savedVersion = 1

@@ -6,11 +6,12 @@ import (
 )
 
 // Timing sets the duration and renewal interval of a lease claim in the archive. All hosts must use the
-// same values. They are longer than those between hosts because requests to a store are slower.
+// same values. The values are longer than for a lease granted by other hosts, because requests to a store
+// are slower.
 type Timing struct {
 	Renewal time.Duration // interval between renewals. Default 3 s.
 	Lease   time.Duration // how long a claim blocks the other host. Default 10 s.
-	Margin  time.Duration // how long before expiry the holder stops. Default 1 s.
+	Margin  time.Duration // how long before the claim expires the primary stops relying on it. Default 1 s.
 	Request time.Duration // timeout of one request. Default 4 s.
 }
 

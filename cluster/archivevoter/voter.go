@@ -38,7 +38,7 @@ type Voter struct {
 	number       uint64        // highest record number seen; guarded by mu
 	record       *Record       // last known record, or nil; guarded by mu
 	writtenTerm  uint64        // term of this host's last write as leader; guarded by mu
-	writtenAt    time.Duration // when that write was sent; guarded by mu
+	writtenAt    time.Duration // when this host sent its last confirmed write as leader; guarded by mu
 	agreedAt     time.Duration // when the record was last confirmed to be this host's own write; guarded by mu
 	pendingSince time.Duration // start of the first request since the last success, or 0; guarded by mu
 	lastErr      error         // error of the last request; guarded by mu
@@ -49,9 +49,11 @@ type Voter struct {
 type Claimant struct {
 	Epoch uint64
 	// Held returns the unarchived commits to store in the record, given those already there. A nil result
-	// leaves them unchanged, which is required until the databases are writable. Held must not block.
+	// leaves them unchanged. Held must return nil until the new primary has opened its databases for writes,
+	// and must not block.
 	Held func(old Held) Held
-	// Renewed is called after each write with the claim's expiry time minus the margin.
+	// Renewed is called after each successful write with the time until which the primary may rely on its lease
+	// claim: the claim's expiry minus Timing.Margin.
 	Renewed func(until time.Duration)
 }
 
@@ -104,12 +106,12 @@ func (v *Voter) recordResult(err error) {
 	}
 }
 
-// update calls register.update with exclusive access. It first re-reads a cached record that is at least
-// maxAge old.
+// update locks the register and runs one read-modify-write cycle on the voter's record. It first discards a
+// cached record that is at least maxAge old.
 //
-// A maxAge of 0 normally accepts any age, because a write based on a stale record fails and a denial stays
-// correct. If the cached record shows the other host's lease claim or election, which can end,
-// recheckInterval applies instead.
+// A maxAge of 0 normally accepts any age: a write based on a stale record fails its compare-and-swap, and a
+// denial because of a term, vote or log stays correct. But a denial because of the other host's lease claim
+// or election is temporary, so in that case recheckInterval limits the age.
 func (v *Voter) update(ctx context.Context, maxAge time.Duration,
 	decide func(r *Record, claimActive bool) (*Record, Verdict)) (*Record, time.Duration, Verdict, error) {
 	release, err := v.acquire(ctx)
@@ -118,7 +120,7 @@ func (v *Voter) update(ctx context.Context, maxAge time.Duration,
 	}
 	defer release()
 	if v.reg.record != nil && (v.claimActive(v.reg.record) || v.rivalElecting()) && maxAge == 0 {
-		maxAge = recheckInterval // the claim or election may have ended
+		maxAge = recheckInterval // The other host's lease claim or election may have ended since the record was cached.
 	}
 	if maxAge != 0 && v.cfg.Now()-v.reg.confirmedAt >= maxAge {
 		v.reg.cacheValid = false
@@ -137,9 +139,9 @@ func (v *Voter) claimActive(r *Record) bool {
 // rivalElecting reports whether the other host is being elected. The caller must hold v.sem.
 func (v *Voter) rivalElecting() bool { return v.reg.rival.AtWork(v.cfg.Now(), v.cfg.Timing) }
 
-// recheckInterval is the maximum age of a cached record that is used to deny a repeated request. A host
-// starts waiting for a lease claim to expire only when it reads the last renewal. A failover can therefore
-// take this much longer.
+// recheckInterval is how long a cached record may be used to deny repeated requests before it is read
+// again. This host may therefore see the other host's last lease renewal this much late. The wait for the
+// lease to expire starts only then, which can delay a failover by the same amount.
 const recheckInterval = time.Second
 
 // alwaysReread is a maxAge that bypasses the cache.
@@ -201,7 +203,7 @@ func (v *Voter) Create(ctx context.Context, log Raft) error {
 	if v.reg.record == nil {
 		_, err = v.reg.write(ctx, &Record{Raft: log})
 	}
-	if err != nil { // the write may have succeeded anyway
+	if err != nil { // The write may have succeeded despite the error, so check whether the record exists.
 		err = v.reg.read(ctx)
 	}
 	v.recordResult(err)
@@ -247,16 +249,16 @@ func (v *Voter) Signed(ctx context.Context, writeID string) error {
 	return err
 }
 
-// Claim makes all further writes by this host as leader claim the lease for r. Passing nil stops the
-// renewals but does not release a claim that was already written.
+// Claim makes each later [Voter.Write] also claim the lease for the primary that r describes. Passing nil
+// stops these renewals but does not release a claim that was already written.
 func (v *Voter) Claim(r *Claimant) { v.primary.Store(r) }
 
 // Log returns the Raft leader's current state, to be stored in the voter's record.
 type Log func(old Raft) (Raft, error)
 
-// Write updates the record with this host's state as Raft leader in term and, if the host claims the lease,
-// as primary. It returns the resulting record. A higher term in that record means that the write was
-// rejected.
+// Write stores this host's Raft log in the voter's record. This host must be the Raft leader in term. After
+// [Voter.Claim], the write also renews the lease claim and stores the unarchived commits. Write returns the
+// resulting record. A higher term in that record means that the write was rejected.
 //
 // Write skips the write if this host has already written in this term and the upToDate callback accepts the
 // cached record. Concurrent callers can thus share one write.
@@ -273,7 +275,7 @@ func (v *Voter) Write(ctx context.Context, term uint64, log Log, upToDate func(*
 	primary := v.primary.Load()
 	var logErr error
 	_, sent, verdict, err := v.reg.update(ctx, func(r *Record) (*Record, Verdict) {
-		if r.Raft.Term > term { // check before reading the log: this host may no longer be the leader
+		if r.Raft.Term > term { // Check the term before calling log, which fails if this host is no longer the leader.
 			return nil, Higher
 		}
 		var next Raft
@@ -301,7 +303,8 @@ func (v *Voter) Write(ctx context.Context, term uint64, log Log, upToDate func(*
 	return v.reg.record, nil
 }
 
-// claimAndTails returns the claim and the database tails to add to a write. A nil Claimant adds nothing.
+// claimAndTails returns the lease claim and the unarchived commits to add to a write of the record. A nil
+// Claimant adds nothing.
 func (r *Claimant) claimAndTails(self string, old Held) (Claim, Held) {
 	if r == nil {
 		return Claim{}, nil
@@ -309,9 +312,9 @@ func (r *Claimant) claimAndTails(self string, old Held) (Claim, Held) {
 	return Claim{Epoch: r.Epoch, Node: self}, r.Held(old)
 }
 
-// Held returns the unarchived commits in the record, for a Raft term in which this host is the leader. It
-// returns false until the cached record is from that term, because an older record may have been replaced
-// and its objects deleted.
+// Held returns the unarchived commits in the cached record. This host must be the Raft leader in term. Held
+// returns false unless the cached record is from that term, because the other host may have replaced an
+// older record and deleted the objects that it refers to.
 func (v *Voter) Held(term uint64) (Held, bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -321,8 +324,9 @@ func (v *Voter) Held(term uint64) (Held, bool) {
 	return v.record.Held, true
 }
 
-// Agreed returns the time since this host last confirmed that the current record is its own write, which
-// may be a vote. The ok result is false if it never did, or if the record is not from the given term.
+// Agreed returns how long ago this host last saw that it was the most recent writer of the voter's record.
+// Any write counts, including a vote. The ok result is false if it never saw that, or if the cached record
+// is not from the given term.
 func (v *Voter) Agreed(term uint64) (ago time.Duration, ok bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -341,12 +345,12 @@ func (v *Voter) Written(term uint64) (ago time.Duration, ok bool) {
 	return v.cfg.Now() - v.writtenAt, v.writtenTerm == term && term != 0
 }
 
-// Claims reports whether this host's writes claim the lease.
+// Claims reports whether [Voter.Write] currently renews a lease claim for this host; see [Voter.Claim].
 func (v *Voter) Claims() bool { return v.primary.Load() != nil }
 
-// Promise makes the voter reject earlier primaries, and returns the unarchived commits that the voter
-// stores. The calling candidate must be the Raft leader in term, and its databases must be closed to
-// writers.
+// Promise asks the voter to reject earlier primaries from now on, and returns the unarchived commits that
+// the voter stores. The verdict shows whether the voter agreed. The caller is a candidate for primary. It
+// must be the Raft leader in term, and its databases must be closed to writers.
 func (v *Voter) Promise(ctx context.Context, term, epoch uint64) (Held, Verdict, error) {
 	old, _, verdict, err := v.update(ctx, 0, func(r *Record, claimActive bool) (*Record, Verdict) {
 		return r.Ask(term, epoch, claimActive)
@@ -369,7 +373,8 @@ func (v *Voter) Release(ctx context.Context, epoch uint64) error {
 
 // Lift makes the archive voter start an election, so that it can send Raft entries that this host lacks and
 // no other node can send. This host's log ends at lastIndex and lastTerm. Lift returns the voter's Raft
-// state and the new term.
+// state and the new term. It fails if this host's log is up to date, or if the other host holds the lease
+// or is being elected.
 func (v *Voter) Lift(ctx context.Context, term, lastIndex, lastTerm uint64) (Raft, uint64, error) {
 	old, _, verdict, err := v.update(ctx, alwaysReread, func(r *Record, claimActive bool) (*Record, Verdict) {
 		if !claimActive && v.rivalElecting() {

@@ -108,8 +108,8 @@ func (p *pair) lead(v *Voter, term uint64, terms ...uint64) uint64 {
 	return r.Raft.Term
 }
 
-// claim makes v's writes claim the lease in epoch, with a database tail that ends at txid. Each renewal
-// updates *until.
+// claim makes v's writes claim the lease in epoch and store unarchived commits up to txid. Each renewal
+// stores the new lease deadline in *until.
 func (p *pair) claim(v *Voter, epoch, txid uint64) (until *time.Duration) {
 	until = new(time.Duration)
 	v.Claim(&Claimant{Epoch: epoch, Renewed: func(u time.Duration) { *until = u }, Held: func(Held) Held {
@@ -145,10 +145,11 @@ func TestVotesAsAnyVoter(t *testing.T) {
 		p.vote(p.b, 2, 2, 1, Newer)
 		p.vote(p.a, 2, 3, 1, Write)
 		p.vote(p.b, 2, 3, 1, Voted)
-		p.vote(p.a, 2, 3, 1, Agreed) // retry after a lost response
+		p.vote(p.a, 2, 3, 1, Agreed) // Repeating a granted request, as after a lost response, succeeds without a write.
 		p.clock.advance(10 * time.Second)
 		p.vote(p.b, 3, 3, 1, Write)
-		p.vote(p.a, 2, 3, 1, Agreed) // host a answers from its cached record, which shows this vote
+		// Host a has not seen term 3. Its cached record still shows the vote that it got in term 2.
+		p.vote(p.a, 2, 3, 1, Agreed)
 		p.vote(p.voter("c"), 2, 3, 1, Higher)
 		if known := p.lead(p.a, 2, 1, 1, 1, 2); known != 3 {
 			t.Errorf("the leader of term 2 is told of term %d", known)
@@ -156,12 +157,12 @@ func TestVotesAsAnyVoter(t *testing.T) {
 		if known := p.lead(p.b, 3, 1, 1, 1, 3); known != 3 {
 			t.Errorf("the leader of term 3 is told of term %d", known)
 		}
-		p.vote(p.a, 4, 9, 2, Newer) // a longer log, but with an older last term
+		p.vote(p.a, 4, 9, 2, Newer) // Denied: the candidate's log is longer, but its last entry has an older term.
 	})
 }
 
-// A claim blocks the other host until that host has seen it unchanged for a full lease on its own clock.
-// The holder stops earlier.
+// A lease claim blocks the other host until that host has seen it unchanged for a full lease duration on
+// its own clock. The lease holder's own deadline is one margin earlier.
 func TestClaimStands(t *testing.T) {
 	forEachStore(t, func(t *testing.T, st store.Store) {
 		p := newPair(t, st)
@@ -214,13 +215,16 @@ func TestHeldInTerm(t *testing.T) {
 	p.claim(p.b, 6, 9)
 	p.lead(p.b, 2, 1, 1, 1, 2)
 	held(p.b, 2, 9)
-	held(p.a, 3, 0) // host a won with the vote of host b and has not read the record
+	// Host a leads term 3 without the archive's vote, so its cached record is from an older term and Held
+	// returns false.
+	held(p.a, 3, 0)
 	p.a.Claim(nil)
 	p.lead(p.a, 3, 1, 1, 1, 2, 3)
 	held(p.a, 3, 9)
 }
 
-// A claim is void once its epoch is fenced or released, and it never blocks the host that made it.
+// A lease claim stops blocking once it is released or its primary is known to have stopped writing. It
+// never blocks the host that made it.
 func TestClaimIsOver(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	p.claim(p.a, 5, 7)
@@ -233,7 +237,7 @@ func TestClaimIsOver(t *testing.T) {
 	p.fenced = 0
 	p.claim(p.b, 6, 8)
 	p.lead(p.b, 3, 1, 1, 1, 3)
-	if err := p.b.Release(t.Context(), 5); err != nil { // an earlier epoch: no effect
+	if err := p.b.Release(t.Context(), 5); err != nil { // Releasing epoch 5 must leave the claim of epoch 6 in place.
 		t.Fatal(err)
 	}
 	p.vote(p.a, 4, 4, 3, Claimed)
@@ -339,7 +343,7 @@ func TestLift(t *testing.T) {
 	if index, last := log.Last(); err != nil || term != 5 || index != 4 || last != 4 {
 		t.Errorf("term %d, log to %d of term %d, %v", term, index, last, err)
 	}
-	p.vote(p.b, 5, 4, 4, Voted) // the voter voted for itself
+	p.vote(p.b, 5, 4, 4, Voted) // Denied: the archive voter has voted for itself in term 5.
 	if _, _, err := p.b.Lift(t.Context(), 5, 4, 4); err == nil {
 		t.Error("it leads although the host has all")
 	}

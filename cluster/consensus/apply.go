@@ -48,8 +48,8 @@ func (c *Consensus) Barrier(ctx context.Context) error {
 type Status struct {
 	Term      uint64 // current election term
 	LastIndex uint64 // index of the last log entry
-	Committed uint64 // commit index
-	Applied   uint64 // applied index
+	Committed uint64 // index of the last entry known to be committed
+	Applied   uint64 // index of the last entry passed to the state machine
 }
 
 // Status returns the current term and log indexes.

@@ -12,8 +12,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// awaitSilence returns the archive voter once no other voting host has responded for Timing.Silence. It
-// returns errNotNeeded if that does not happen within slightly more than that time.
+// awaitSilence waits until all other voting hosts have been unresponsive for Timing.Silence, and then
+// returns the archive voter. It gives up with errNotNeeded after slightly more than Timing.Silence, and
+// returns errNoVoter if this node cannot use the voter.
 func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, error) {
 	limit := a.c.timing().Silence
 	for started := time.Now(); a.c.Silence() < limit; {
@@ -69,7 +70,8 @@ func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 		default:
 		}
 	}
-	// Report the voter's higher term only if it caused the denial. Otherwise Raft would abandon this election.
+	// Report the archive voter's term only if it denied a real vote because that term is higher. Raft abandons
+	// its election as soon as it sees a higher term.
 	if pre || verdict != archivevoter.Higher {
 		known = term
 	}
@@ -158,8 +160,8 @@ func (c *Consensus) lastEntry() (index, term uint64, err error) {
 	return 0, 0, fmt.Errorf("read entry %d of this node's log: %w", index, err)
 }
 
-// send acts as the archive voter toward the local Raft instance: it requests a vote in the given term,
-// replicates the voter's log, and sends TimeoutNow.
+// send delivers the archive voter's log to this node's Raft instance, posing as that voter. It requests a
+// vote in the given term, replicates the log, and then tells this node to start an election (TimeoutNow).
 func (a *archiveVoter) send(id string, term uint64, log archivevoter.Raft) error {
 	self := raft.ServerID(a.c.config.Mux.NodeID())
 	own, err := a.c.addresses.ServerAddr(self)

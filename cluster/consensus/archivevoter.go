@@ -16,13 +16,16 @@ import (
 
 // archiveVoter handles the Raft RPCs that are addressed to the archive voter (package archivevoter), so
 // that Raft can treat it as an ordinary peer. The archive is normally not contacted while another host
-// responds. Replication requests then block instead of failing, because errors would make Raft back off.
+// responds. Until the archive is needed, replication requests to it block instead of failing, because
+// errors would make Raft back off.
 type archiveVoter struct {
 	c         *Consensus
 	transport *peerTransport
 	voter     atomic.Pointer[archivevoter.Voter] // nil if this node cannot use the voter now
 	closed    <-chan struct{}
-	behind    chan uint64 // receives a term in which the voter's log was newer than ours
+	// signals catchUpLoop that the archive voter denied a vote because its log is newer; carries the election's
+	// term
+	behind chan uint64
 
 	mu           sync.Mutex
 	snapshot     *archivevoter.Snapshot // cached newest snapshot; guarded by mu
@@ -39,10 +42,12 @@ const (
 	// stallTimeout is how long an entry may stay uncommitted before the archive voter is used although another
 	// host responds to heartbeats. That host's disk may be full, for example.
 	stallTimeout = time.Second
-	// heartbeatCacheTTL is how long after a write to the store heartbeats are acknowledged without another one.
-	// It applies while this leader does not claim the lease in the archive.
+	// heartbeatCacheTTL is how long after this leader's last write to the archive its heartbeats to the archive
+	// voter succeed without contacting the store. It applies only while this leader does not claim the lease in
+	// the archive.
 	heartbeatCacheTTL = 2 * time.Second
-	// candidacyDelay is the time that a new leader typically needs to log its candidacy.
+	// candidacyDelay is the time that a new Raft leader typically needs to append the log entry that makes it a
+	// candidate for primary.
 	candidacyDelay = 20 * time.Millisecond
 	// snapshotThreshold is the number of entries in the voter's record above which a snapshot is taken.
 	snapshotThreshold = 256
@@ -72,9 +77,9 @@ func (a *archiveVoter) leads(term uint64) bool {
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
 }
 
-// await blocks until the leader of term needs the archive voter: the other hosts are silent, the lease is
-// claimed in the archive, or commits have stalled. It returns errNotNeeded if the leadership ends or the
-// voter is removed.
+// await blocks until this node, as leader of term, needs the archive voter. That is when the other voting
+// hosts stop responding, this node claims the lease in the archive, or an entry stays uncommitted for
+// stallTimeout. It returns errNotNeeded if the leadership ends or the voter is removed.
 func (a *archiveVoter) await(id raft.ServerID, term uint64) (*archivevoter.Voter, error) {
 	var since time.Time // when an uncommitted entry was first seen
 	for a.leads(term) {
@@ -115,7 +120,9 @@ func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	}
 	upTo := req.PrevLogEntry + uint64(len(req.Entries))
 	if n := len(req.Entries); n > 0 && req.Entries[n-1].Type == raft.LogNoop {
-		a.awaitEntry(upTo, candidacyDelay) // batch a new leader's no-op entry and its candidacy into one write
+		// A new leader's no-op entry is soon followed by its candidacy for primary. Wait, so that one write to the
+		// store covers both.
+		a.awaitEntry(upTo, candidacyDelay)
 	}
 	ctx, cancel := a.context()
 	defer cancel()
@@ -130,7 +137,9 @@ func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	*resp = raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: record.Raft.Term, LastLog: last,
 		Success: record.Raft.Term == req.Term && last >= upTo}
 	if len(req.Entries) == 0 && !isHeartbeat(req) {
-		a.awaitEntry(upTo, a.transport.idleInterval) // the request only carried the commit index; delay the next one
+		// The request carried no entries. Delay the response, so that an idle Raft does not send the next request
+		// immediately.
+		a.awaitEntry(upTo, a.transport.idleInterval)
 	}
 	return nil
 }
@@ -149,9 +158,10 @@ func (a *archiveVoter) awaitEntry(after uint64, atMost time.Duration) {
 	}
 }
 
-// recentlyAcked reports whether a heartbeat may be acknowledged without contacting the store, because the
-// voter recently accepted a write from this leader or a request has just started. This only affects Raft's
-// leader lease, on which safety does not depend.
+// recentlyAcked reports whether a heartbeat to the archive voter may succeed without contacting the store.
+// That is so if this host recently wrote the voter's record in this term, or if requests to the store have
+// been pending or failing for less than stallTimeout. A wrong answer only delays Raft's leader from
+// stepping down, and safety does not depend on that.
 func (a *archiveVoter) recentlyAcked(v *archivevoter.Voter, term uint64) bool {
 	within := heartbeatCacheTTL
 	if v.Claims() {
@@ -215,7 +225,8 @@ func (c *Consensus) Disk(term uint64) archivevoter.Log {
 		if len(next.Entries) > snapshotThreshold && a.snapshotting.CompareAndSwap(false, true) {
 			go func() { // exits at the latest when Raft shuts down
 				defer a.snapshotting.Store(false)
-				_ = c.raft.Snapshot().Error() // on failure, the next write retries
+				// If the snapshot fails, the next write to the archive voter starts another.
+				_ = c.raft.Snapshot().Error()
 			}()
 		}
 		return next, nil

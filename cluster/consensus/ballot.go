@@ -66,9 +66,10 @@ func parseBallot(line []byte) (b ballot, ok bool, err error) {
 	return b, bytes.Equal(again, bytes.TrimRight(line, " \n")), err
 }
 
-// ballots stores the term and vote in a file of two lines and always overwrites the older line. An update
-// costs one fsync, whereas the log store needs two for each of the three values. This matters because every
-// failover waits for these writes on a quorum. Raft calls it from one goroutine at a time.
+// ballots stores Raft's term and vote in a file of two lines. Each update overwrites the older line, so a
+// torn write leaves the other intact. An update costs one fsync, whereas the bbolt log store needs two for
+// each of term, vote term and candidate. This matters because every failover waits for these writes on a
+// quorum. Raft calls it from one goroutine at a time.
 //
 // A clean shutdown also copies the values to the log store, where older versions of lsnode read them. If an
 // older version has since written newer values there, those take precedence.
@@ -76,7 +77,7 @@ type ballots struct {
 	store           *raftboltdb.BoltStore
 	path            string
 	current         ballot
-	pendingVoteTerm uint64 // vote term, buffered until Raft sets the candidate
+	pendingVoteTerm uint64 // term of the vote being cast; written to disk when Raft sets the candidate
 }
 
 var _ raft.StableStore = (*ballots)(nil)
@@ -197,8 +198,8 @@ func (b *ballots) Get(key []byte) ([]byte, error) {
 	return b.current.Candidate, nil
 }
 
-// SetUint64 implements [raft.StableStore]. The vote term is only buffered. It becomes durable together with
-// the candidate, and the vote is not granted before then.
+// SetUint64 implements [raft.StableStore]. The term of a vote (keyVoteTerm) stays in memory until Raft
+// passes the candidate to Set, which writes both. Raft does not grant the vote before then.
 func (b *ballots) SetUint64(key []byte, value uint64) error {
 	switch string(key) {
 	case keyVoteTerm:

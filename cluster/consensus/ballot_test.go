@@ -103,8 +103,9 @@ func TestTornBallot(t *testing.T) {
 	}
 }
 
-// The previous version stored the term and vote in the log store. It finds them there after a downgrade,
-// and its newer values count after the next upgrade.
+// Older versions of lsnode keep the term and vote in the Raft log store instead of the ballot file. They
+// find current values there after a clean shutdown and downgrade, and newer values that they write are used
+// after the next upgrade.
 func TestBallotsOfVersionBefore(t *testing.T) {
 	dir := t.TempDir()
 	_, store := openBoth(t, dir)
@@ -139,7 +140,8 @@ func TestBallotsOfVersionBefore(t *testing.T) {
 	old(5, "c")
 	expectBallot(t, reopen(), 5, 5, "c")
 
-	// This version is killed in a later term, before it can copy that term to the log store.
+	// Simulate a crash of the current version: term 9 reaches the ballot file but is never copied to the log
+	// store.
 	if err := reopen().SetUint64([]byte(keyTerm), 9); err != nil {
 		t.Fatal(err)
 	}

@@ -17,10 +17,11 @@ func (c *Consensus) LastIndex() uint64 { return c.raft.LastIndex() }
 // Campaign makes this node, which must be a voter, start an election immediately, even if it has just heard
 // from the leader. Use it when the leader is known to be gone. The node sends itself the TimeoutNow request
 // of a leadership transfer. Campaign returns once the election has started; watch [Consensus.Changed] for
-// the result. On the leader it does nothing.
+// the result. On the leader it does nothing and began is true.
 //
-// A node that is already an ordinary candidate cannot restart its election, and began is false. Voters that
-// still follow the old leader will not vote for it, but they can campaign themselves.
+// If this node is already a candidate, Campaign does nothing and began is false. Voters that still follow
+// the old leader reject a candidate whose election began with a timeout, but they can call Campaign
+// themselves.
 func (c *Consensus) Campaign(ctx context.Context) (began bool, err error) {
 	if c.IsLeader() {
 		return true, nil
@@ -56,9 +57,9 @@ func (c *Consensus) header(to raft.ServerID) (raft.RPCHeader, raft.ServerAddress
 		Addr: c.transport.EncodePeer(self, own)}, address, err
 }
 
-// Unhurried raises the election timeout to at least archiveElectionTimeout if on is true, and otherwise
-// restores it. A vote by the archive takes a read and a write in the store, and is lost if it arrives after
-// the timeout.
+// Unhurried(true) raises the election timeout to at least archiveElectionTimeout, and Unhurried(false)
+// restores it. The archive voter needs the extra time: its vote takes a read and a write in the store, and
+// does not count if it arrives after the timeout.
 func (c *Consensus) Unhurried(on bool) error {
 	c.timers.mu.Lock()
 	defer c.timers.mu.Unlock()

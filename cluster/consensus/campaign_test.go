@@ -14,7 +14,8 @@ func TestCampaign(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// A node that lacks an entry would lose, and would retry only after the election timeout.
+	// Wait until node b has every log entry. Otherwise it would lose the election and retry only after the
+	// election timeout.
 	w.eventually("b follows with all entries", func() bool {
 		return nodes[1].Leader() == "a" && nodes[1].LastIndex() >= nodes[0].LastIndex()
 	})
@@ -90,12 +91,13 @@ func TestStandAlone(t *testing.T) {
 func TestCampaignAfterVoterRestart(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	w.heartbeat = time.Hour // so long that no election is repeated
+	w.heartbeat = time.Hour // With this timeout a failed election is never repeated, so the first one must succeed.
 	nodes := w.startThree()
 	a, b, c := nodes[0], nodes[1], nodes[2]
 	w.apply("all have the same log", nodes...)
 	w.awaitCommands([]string{"all have the same log"}, nodes...)
-	if err := a.TransferTo(w.ctx(), "b"); err != nil { // node "a" keeps its pooled connections
+	// Node "a" stops leading but keeps its idle connections to the others, which are stale once "c" restarts.
+	if err := a.TransferTo(w.ctx(), "b"); err != nil {
 		t.Fatal(err)
 	}
 	w.apply("b leads", b)

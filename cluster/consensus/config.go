@@ -61,7 +61,7 @@ type Config struct {
 	// Dir is the directory for the log and snapshots. It is created if necessary and must not be shared with
 	// other nodes.
 	Dir string
-	// Mux is the node's port.
+	// Mux carries Raft's connections over the node's cluster port.
 	Mux *mux.Mux
 	// Advertise is this node's address as "host:port". It defaults to the listen address of Mux.
 	Advertise string

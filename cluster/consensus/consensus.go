@@ -16,9 +16,11 @@ import (
 
 // Consensus is this node's Raft instance. It is safe for concurrent use.
 type Consensus struct {
-	config     Config
-	raft       *raft.Raft
-	ready      atomic.Pointer[raft.Raft]  // same as raft, for callbacks that may run before that field is set
+	config Config
+	raft   *raft.Raft
+	// the Raft instance, or nil during startup; callbacks use it because they may run before the raft field is
+	// set
+	ready      atomic.Pointer[raft.Raft]
 	voterCache atomic.Pointer[voterCache] // cache for Voters
 	store      *raftboltdb.BoltStore
 	ballots    *ballots
@@ -132,8 +134,9 @@ func (c *Consensus) start() error {
 	return nil
 }
 
-// refuses reports whether a node's connections are rejected. A node in the newest configuration is always
-// accepted: after a restart, Config.Refuse works from stale state until a leader has connected.
+// refuses reports whether a node's connections are rejected. A node in Raft's newest configuration is
+// always accepted, whatever Config.Refuse returns. After a restart, Config.Refuse sees stale state until a
+// leader connects, so it might otherwise reject that leader.
 func (c *Consensus) refuses(id string) bool {
 	_, member := c.member(raft.ServerID(id))
 	return !member && c.config.Refuse(id)
@@ -148,7 +151,7 @@ func (c *Consensus) options() *raft.Config {
 	o.CommitTimeout = c.config.Timing.Commit
 	o.ShutdownOnRemove = false
 	o.NotifyCh = c.leaderCh
-	// The state is small, so frequent snapshots and few trailing entries are cheap.
+	// The replicated state is small, so it is cheap to take snapshots often and keep the log short.
 	o.SnapshotThreshold = 2048
 	o.TrailingLogs = 2048
 	o.NoLegacyTelemetry = true
@@ -218,7 +221,8 @@ func (c *Consensus) Close() error {
 		err = c.transport.Close()
 		c.transport.CloseStreams()
 		shutdown := c.raft.Shutdown()
-		close(c.closed) // stops watch; Raft does not block on its channel during shutdown
+		// This stops the watch goroutine. Raft is already shutting down, so it will not block sending on leaderCh.
+		close(c.closed)
 		c.wg.Wait()
 		err = errors.Join(err, shutdown.Error(), c.ballots.close(), c.store.Close())
 	})

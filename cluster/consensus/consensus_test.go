@@ -163,7 +163,7 @@ func TestTransferToTheDead(t *testing.T) {
 			t.Errorf("apply %s: %v", when, err)
 		}
 	}
-	apply("what c lacks") // so soon that c still counts as responsive
+	apply("what c lacks") // Node c misses this entry, but has only just died and still counts as responsive.
 	w.eventually("the dead is known as dead", func() bool {
 		err := nodes[0].TransferTo(w.ctx(), "c")
 		if err == nil {

@@ -15,15 +15,17 @@ import (
 // On the fast path, a deposed leader could store a concurrent proposal under the new leader's term and
 // diverge permanently, and a candidate's term could move backward.
 type heartbeatRouter struct {
-	handler func(raft.RPC) // Raft's fast-path handler; set before the raft field
-	loop    chan raft.RPC  // delivers all other RPCs to the main loop
+	handler func(raft.RPC) // Raft's function for handling a heartbeat outside its main loop; set before the raft field
+	loop    chan raft.RPC  // delivers RPCs to Raft's main loop, except heartbeats that are passed to handler
 	closed  <-chan struct{}
 
-	raft  atomic.Pointer[raft.Raft] // nil until the observer is registered
-	calls sync.RWMutex              // read-locked while handler runs
+	// nil until Raft reports its state changes to observe; until then all heartbeats go to the main loop
+	raft  atomic.Pointer[raft.Raft]
+	calls sync.RWMutex // read-locked while handler runs
 }
 
-// handle routes a heartbeat to the fast path or the main loop.
+// handle processes a heartbeat directly if it cannot change this node's term or role, and otherwise passes
+// it to Raft's main loop.
 func (b *heartbeatRouter) handle(rpc raft.RPC) {
 	if b.tryFastPath(rpc) {
 		return
@@ -34,7 +36,8 @@ func (b *heartbeatRouter) handle(rpc raft.RPC) {
 	}
 }
 
-// tryFastPath handles a heartbeat that changes no state, and reports whether it did so.
+// tryFastPath handles a heartbeat outside Raft's main loop if this node is a follower in the heartbeat's
+// term. It reports whether it did so.
 func (b *heartbeatRouter) tryFastPath(rpc raft.RPC) bool {
 	r := b.raft.Load()
 	beat, ok := rpc.Command.(*raft.AppendEntriesRequest)
@@ -50,8 +53,9 @@ func (b *heartbeatRouter) tryFastPath(rpc raft.RPC) bool {
 	return true
 }
 
-// observe is called synchronously by Raft's main loop on each state change. It blocks the transition to
-// candidate until all running fast-path handlers have returned.
+// observe is called synchronously by Raft's main loop on each state change. When this node becomes a
+// candidate, observe waits for the heartbeats that are being handled outside the main loop, so that they
+// cannot race with the election.
 func (b *heartbeatRouter) observe(o *raft.Observation) {
 	if state, ok := o.Data.(raft.RaftState); ok && state == raft.Candidate {
 		b.calls.Lock()

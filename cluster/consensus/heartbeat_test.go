@@ -70,7 +70,7 @@ func TestOldLeaderHearsLaterOne(t *testing.T) {
 	}
 }
 
-// A follower does not become a candidate while a heartbeat is being handled on the fast path.
+// A follower does not become a candidate while a heartbeat is being handled outside Raft's main loop.
 func TestCandidateWaitsForHeartbeats(t *testing.T) {
 	handled := make(chan raft.RPC)
 	started := make(chan struct{})
@@ -87,7 +87,7 @@ func TestCandidateWaitsForHeartbeats(t *testing.T) {
 		b.observe(&raft.Observation{Data: raft.Candidate})
 		candidate.Store(true)
 	}()
-	time.Sleep(20 * time.Millisecond) // give observe time to return too early
+	time.Sleep(20 * time.Millisecond) // If observe wrongly fails to block, this gives it time to return.
 	if candidate.Load() {
 		t.Error("it is a candidate while a heartbeat is handled beside the main loop")
 	}

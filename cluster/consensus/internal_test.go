@@ -26,8 +26,8 @@ func (s *concatMachine) Apply(_ uint64, command []byte) any { s.text += string(c
 func (s *concatMachine) Snapshot() ([]byte, error)          { return []byte(s.text), nil }
 func (s *concatMachine) Restore(data []byte) error          { s.text = string(data); return nil }
 
-// Awaits reports whether the transport has a response notifier for the node, on which failed replication
-// requests wait.
+// Awaits reports whether the transport has created the notifier that signals the node's responses. Tests
+// take that as a sign that a failed replication request may be waiting for the node.
 func (c *Consensus) Awaits(node string) bool {
 	c.transport.mu.Lock()
 	defer c.transport.mu.Unlock()

@@ -75,8 +75,8 @@ func (c *Consensus) TransferTo(ctx context.Context, nodeID string) error {
 		err = ErrNotLeader
 	}
 	if err == nil {
-		// A leader that was stalled may not know yet that it was replaced. Its target would then campaign against
-		// the current leader.
+		// A leader that was stalled may not know yet that it was replaced. Check first, or the transfer would make
+		// the target campaign against the current leader.
 		err = c.VerifyLeader(ctx)
 	}
 	if err == nil {
@@ -88,9 +88,9 @@ func (c *Consensus) TransferTo(ctx context.Context, nodeID string) error {
 	return nil
 }
 
-// handOver blocks proposals, waits until target has the entire log, and tells it to campaign. It avoids the
-// library's transfer: after two attempts to transfer to a hung node, that leaves the leader rejecting all
-// changes, even after it is re-elected.
+// handOver blocks proposals, waits until target has the entire log, and tells it to campaign. It replaces
+// hashicorp/raft's own leadership transfer. With that one, two attempts to transfer to a hung node leave
+// the leader rejecting all changes, even after it is re-elected.
 func (c *Consensus) handOver(ctx, leading context.Context, target Member) error {
 	c.proposalMu.Lock() // waits for proposals in flight
 	defer c.proposalMu.Unlock()
@@ -115,7 +115,8 @@ func (c *Consensus) handOver(ctx, leading context.Context, target Member) error 
 			return ctx.Err()
 		case <-again.C: // retry: a delayed heartbeat can turn the target back into a follower
 			if c.VerifyLeader(ctx) == nil {
-				_ = c.timeoutNow(raft.ServerID(target.ID)) // a persistent failure ends with the timeout above
+				// The error is ignored: if every retry fails, the expired case returns an error.
+				_ = c.timeoutNow(raft.ServerID(target.ID))
 			}
 		}
 	}
@@ -149,7 +150,7 @@ func (c *Consensus) awaitReplicated(ctx context.Context, target Member) error {
 			return ErrNotLeader
 		}
 		select {
-		case <-time.After(time.Millisecond): // the entry may still be in flight
+		case <-time.After(time.Millisecond): // Retry shortly: Raft may still be replicating the last entry to the target.
 		case <-ctx.Done():
 			return fmt.Errorf("%w: it has not got the newest changes in time", ErrTarget)
 		}

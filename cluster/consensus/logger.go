@@ -34,8 +34,8 @@ type logSink struct {
 }
 
 // newLogger returns a logger for Raft that logs errors as warnings, warnings as info, and everything else
-// as debug. Raft's errors are failed attempts that it retries, and its role changes are not the ones that
-// matter to operators.
+// as debug. The levels are lowered because Raft retries the operations that it reports as errors, and
+// operators care about changes of the primary, not of the Raft leader.
 func newLogger(to *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard})
 	l.RegisterSink(&logSink{logger: to.With("part", "raft"), last: make(map[string]time.Time)})
@@ -60,7 +60,7 @@ func (s *logSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 		return
 	}
 	for i := range args {
-		if text, ok := args[i].(fmt.Stringer); ok { // Raft's own struct types
+		if text, ok := args[i].(fmt.Stringer); ok { // Log values such as Raft's structs in their String form.
 			args[i] = text.String()
 		}
 	}

@@ -18,8 +18,8 @@ const maxSnapshot = 64 << 20
 // fsm adapts a [Machine] to Raft.
 type fsm struct {
 	machine Machine
-	// configIndex is the index of the last configuration committed since startup, or 0 if there is none or a
-	// snapshot was restored since.
+	// configIndex is the log index of the last committed membership change. It is 0 after startup and after a
+	// snapshot is restored, until the next one is applied.
 	configIndex atomic.Uint64
 	logChanged  notify.Notifier // notified when an entry is stored or committed
 
@@ -66,7 +66,9 @@ func (f *fsm) Restore(r io.ReadCloser) (err error) {
 	if len(data) > maxSnapshot {
 		return fmt.Errorf("read snapshot of the cluster's state: more than %d bytes", maxSnapshot)
 	}
-	f.configIndex.Store(0) // the snapshot's configuration is newer, but Raft does not pass its index
+	// The snapshot may contain a newer membership configuration, but Raft does not pass its index. Mark the
+	// index as unknown.
+	f.configIndex.Store(0)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.machine.Restore(data)

@@ -18,7 +18,7 @@ type Member struct {
 // or not.
 func (c *Consensus) Configuration() []Member {
 	r := c.ready.Load()
-	if r == nil { // called during startup
+	if r == nil { // Raft has not started yet.
 		return nil
 	}
 	future := r.GetConfiguration()
@@ -30,7 +30,9 @@ func (c *Consensus) Configuration() []Member {
 
 // voterCache holds the voter IDs of one configuration.
 type voterCache struct {
-	servers []raft.Server // cache key: Raft allocates a new slice for each configuration
+	// the configuration from which voters was computed; compared by address, because Raft allocates a new slice
+	// for each one
+	servers []raft.Server
 	voters  []string
 }
 
@@ -38,7 +40,7 @@ type voterCache struct {
 // modify the result. It is cached because the lease check calls Voters for every transaction.
 func (c *Consensus) Voters() []string {
 	r := c.ready.Load()
-	if r == nil { // called during startup
+	if r == nil { // Raft has not started yet.
 		return nil
 	}
 	servers := r.GetConfiguration().Configuration().Servers
@@ -80,10 +82,11 @@ func (c *Consensus) member(id raft.ServerID) (m Member, ok bool) {
 	return Member{}, false
 }
 
-// Settled waits for pending changes and returns the index of the newest configuration. Passing that index
-// to a membership change makes the change fail if any other one happens first, including one whose caller
-// has already given up. Settled must be called on the leader. It returns 0, which imposes no condition, if
-// no configuration has been committed since this node started.
+// Settled waits until all earlier log entries are applied, and returns the log index of the newest
+// configuration. Pass that index to AddVoter, AddNonvoter, Demote or Remove to make the call fail if the
+// membership changes first, for example through an earlier call that timed out. Settled must be called on
+// the leader. It returns 0, which imposes no condition, if no configuration has been applied since this
+// node started or last restored a snapshot.
 func (c *Consensus) Settled(ctx context.Context) (uint64, error) {
 	if err := c.Barrier(ctx); err != nil {
 		return 0, err
@@ -124,7 +127,8 @@ func (c *Consensus) Remove(ctx context.Context, nodeID string, since uint64) err
 	err := c.changeMembership(ctx, "remove", nodeID, func() raft.Future {
 		return c.raft.RemoveServer(raft.ServerID(nodeID), since, timeLeft(ctx))
 	})
-	c.transport.wake(raft.ServerID(nodeID)) // release requests that are waiting for the node
+	// Unblock replication requests that are waiting for the removed node to respond.
+	c.transport.wake(raft.ServerID(nodeID))
 	return err
 }
 

@@ -34,9 +34,9 @@ type dedupPipeline struct {
 	idle   int             // requests suppressed since the last log change
 }
 
-// idleThreshold is the number of suppressed requests after which the pipeline starts to block Raft.
-// Blocking earlier would delay the new commit index, which advances a few requests after an entry is
-// stored.
+// idleThreshold is the number of suppressed requests, since the last log change, after which the pipeline
+// blocks Raft's replication goroutine to save wakeups. The commit index advances shortly after an entry is
+// stored, so blocking earlier would delay sending it.
 const idleThreshold = 20
 
 // AppendEntriesPipeline implements [raft.Transport].
@@ -112,8 +112,9 @@ func closed(ch <-chan struct{}) bool {
 	}
 }
 
-// await returns immediately if the log changed recently. Otherwise it blocks Raft's replication to this
-// peer until the log changes, a heartbeat fails, or the next request is due.
+// await is called for each suppressed request. It returns immediately until idleThreshold requests have
+// been suppressed since the last log change. After that it blocks Raft's replication to this peer until the
+// log changes, a heartbeat fails, or resendInterval has passed since the last request was sent.
 func (p *dedupPipeline) await() {
 	if p.next == nil || closed(p.next) {
 		p.next, p.idle = p.logChanged.Next(), 0

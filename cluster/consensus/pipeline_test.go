@@ -85,13 +85,15 @@ func TestSparingPipeline(t *testing.T) {
 		time.Sleep(200 * time.Millisecond)
 		send(1, 6)
 		send(0, 6)
-		p.heartbeatFailed.Notify() // the peer may have restarted
+		// After a failed heartbeat even a redundant request is sent, because the peer may have restarted.
+		p.heartbeatFailed.Notify()
 		send(1, 6)
 		send(0, 6)
 	})
 }
 
-// An idle pipeline blocks Raft, and unblocks it as soon as an entry is stored or a heartbeat fails.
+// While the log does not change, the pipeline blocks Raft's replication loop. It unblocks the loop as soon
+// as an entry is stored or a heartbeat fails.
 func TestPipelineAtRest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const rest = 200 * time.Millisecond

@@ -15,8 +15,8 @@ type fixedSnapshot struct {
 
 func (d fixedSnapshot) Snapshot() ([]byte, error) { return []byte(d.state), nil }
 
-// A node receives the recovered state even if its own log, from before the recovery, is longer than the
-// recovered node's was. A rejoining node can get such a log from a leader that is unaware of the recovery.
+// After Recover has made one node the only member, a node that rejoins receives the recovered state. That
+// holds even if the rejoining node's old log is longer than the recovered node's log was.
 func TestOldLogAfterRecovery(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -13,7 +13,8 @@ func (c *Consensus) CaughtUp() bool {
 	if snapshots, err := c.snapshots.List(); err == nil && len(snapshots) > 0 {
 		applied = snapshots[0].Index // List returns the newest snapshot first
 	}
-	// Raft's own applied index also counts entries that are only queued for the state machine.
+	// Use the state machine's applied index, because Raft's own also counts entries that are only queued for
+	// it.
 	c.fsm.mu.Lock()
 	applied = max(applied, c.fsm.applied)
 	c.fsm.mu.Unlock()

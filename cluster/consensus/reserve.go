@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// reserveBytes is how much disk space is allocated beyond the end of the log's file. A failover appends a few
-// small entries.
+// reserveBytes is how much disk space is preallocated beyond the end of the Raft log file. It is enough for
+// the few small entries that a failover appends while the disk is full.
 const reserveBytes = 1 << 20
 
 // reservedLog is a log store that allocates disk space before it needs it. A new primary must commit log
@@ -32,8 +32,9 @@ func (l reservedLog) StoreLogs(entries []*raft.Log) error {
 	return err
 }
 
-// reserve allocates the holes of a file, which bbolt grows sparsely, and reserveBytes beyond its end. bbolt
-// locks the file with flock, so closing this second descriptor does not release the lock.
+// reserve preallocates disk space for the whole file, which bbolt grows sparsely, and for reserveBytes
+// beyond its end. It opens the file a second time. Closing that descriptor does not release bbolt's lock,
+// because bbolt uses flock.
 func reserve(path string) (err error) {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {

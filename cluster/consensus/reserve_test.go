@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The reserve stays ahead of a growing log.
+// As the Raft log grows, at least reserveBytes of disk space stay allocated beyond the end of its file.
 func TestLogKeepsAReserve(t *testing.T) {
 	dir := t.TempDir()
 	store, err := openStore(dir)

@@ -38,7 +38,8 @@ func (c *Consensus) Retime(t Timing) error {
 	}
 	c.timers.mu.Lock()
 	defer c.timers.mu.Unlock()
-	// Raft rejects a heartbeat timeout below the leader lease, so the lease shrinks first and grows last.
+	// Raft rejects a heartbeat timeout below the leader lease. So set a shorter lease before changing the
+	// heartbeat timeout, and a longer lease afterwards.
 	err := setLeaderLease(c.raft, min(t.LeaderLease, c.timing().LeaderLease))
 	c.timers.current.Store(&t)
 	if err = errors.Join(err, c.reloadLocked()); err == nil {
@@ -64,12 +65,14 @@ func (c *Consensus) reloadLocked() error {
 	return c.raft.ReloadConfig(wanted)
 }
 
-// setLeaderLease changes LeaderLeaseTimeout, which hashicorp/raft leaves out of its ReloadableConfig. With the
-// original value a leader would step down after every stall of that length, however long the other timers are.
+// setLeaderLease changes LeaderLeaseTimeout on a running Raft instance, which hashicorp/raft's ReloadConfig
+// cannot do. If the timeout kept its startup value, a leader would step down after every stall of that
+// length, even after the other timeouts were raised.
 //
-// Raft keeps its Config in an unexported atomic.Value and loads it for every check of the leader lease, so storing
-// a modified copy is what ReloadConfig does for the other timers. The caller excludes concurrent reloads. The field's
-// type is checked here, and a test fails if another version of the library ignores the value.
+// Raft keeps its Config in an unexported atomic.Value and loads it for every check of the leader lease.
+// setLeaderLease stores a modified copy there, as ReloadConfig does for the other timeouts. The caller must
+// prevent concurrent reloads. If another version of the library changes the field's type, this function
+// returns an error; if it ignores the value, a test fails.
 func setLeaderLease(r *raft.Raft, timeout time.Duration) error {
 	field := reflect.ValueOf(r).Elem().FieldByName("conf")
 	if field.IsValid() && field.Type() == reflect.TypeFor[atomic.Value]() {

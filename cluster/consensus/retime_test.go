@@ -7,7 +7,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/consensus"
 )
 
-// A leader whose timers were raised outlasts a silence of many times its original leader lease.
+// After Retime raises the timeouts, a leader whose only follower has stopped does not step down within ten
+// times its original LeaderLease.
 func TestRetimeExtendsLeaderLease(t *testing.T) {
 	t.Parallel()
 	const original = 50 * time.Millisecond

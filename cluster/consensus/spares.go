@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// spareTTL is how long an unused spare connection is retained. It is short because nothing checks whether
-	// the peer is still alive.
+	// spareTTL is how long a connection that was dialed in advance is retained if Raft does not use it. It is
+	// short because nothing checks whether the peer is still alive.
 	spareTTL = 5 * time.Second
 	// sparesPerPeer is how many connections a new leader needs to each voter: one for the vote and then
 	// heartbeats, and one for the log.

@@ -14,8 +14,9 @@ const writeRetryDelay = 500 * time.Millisecond
 // cannot write them, so a full disk would otherwise crash the process, and with it the primary, repeatedly.
 // While it retries, the node takes no part in elections, but the rest of the process keeps running.
 //
-// If Close interrupts the retries, a vote fails with an error. A term is reported as written, because Raft
-// would panic on an error. That is safe: a term without a vote commits this node to nothing.
+// If Close interrupts the retries, the write of a vote returns its error. The write of a term returns nil
+// although it failed, because Raft would panic on an error. Losing that term is safe, because this node has
+// not voted in it.
 type retryingStableStore struct {
 	raft.StableStore
 	logger *slog.Logger
@@ -40,7 +41,7 @@ func (s *retryingStableStore) retry(key []byte, write func() error) error {
 		if err == nil {
 			return nil
 		}
-		if attempt%20 == 0 { // every ten seconds
+		if attempt%20 == 0 { // Log the first failure, and then one every ten seconds.
 			s.logger.Error("write term and vote of elections; this node takes no part in them until that succeeds", "error", err)
 		}
 		select {

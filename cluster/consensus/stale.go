@@ -5,8 +5,8 @@ import "time"
 const (
 	// pooledPerPeer is how many idle connections Raft's transport retains for each peer.
 	pooledPerPeer = 3
-	// staleWithin is the longest time that a request is expected to take to fail on a connection that the peer
-	// has closed.
+	// staleWithin is how long retryStale keeps retrying. A request on a connection that the peer has closed is
+	// expected to fail within this time.
 	staleWithin = 500 * time.Millisecond
 )
 

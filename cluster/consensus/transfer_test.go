@@ -36,7 +36,9 @@ func TestTransferToOneThatHangs(t *testing.T) {
 			c.list.mu.Unlock()
 		}
 	}()
-	for i := range 320 { // more entries than Raft can queue
+	// Apply more entries than Raft can queue for the blocked state machine of node c, so that its main loop
+	// hangs too.
+	for i := range 320 {
 		apply(fmt.Sprint(i))
 	}
 	for i := range 2 {

@@ -146,14 +146,14 @@ type peerTransport struct {
 	*raft.NetworkTransport
 	member       func(raft.ServerID) (Member, bool)
 	started      time.Time
-	idleInterval time.Duration    // minimum time between non-essential messages to a peer
+	idleInterval time.Duration    // delay that slows down heartbeats to non-voters and requests that carry no new entries
 	logChanged   *notify.Notifier // notified when the local log changes
 	anyResponse  notify.Notifier  // notified when any peer responds
 	heartbeats   heartbeatRouter  // routes incoming heartbeats
 	archive      *archiveVoter    // handles RPCs for the archive voter
 
 	mu           sync.Mutex
-	leading      context.Context                    // canceled when leadership ends; guarded by mu
+	leading      context.Context                    // canceled when this node stops being the leader; guarded by mu
 	responded    map[raft.ServerID]*notify.Notifier // notified when the peer responds or is removed; guarded by mu
 	lastResponse map[raft.ServerID]time.Time        // time of each peer's last response; guarded by mu
 	misses       map[raft.ServerID]*notify.Notifier // notified when a heartbeat to the peer fails; guarded by mu
@@ -286,7 +286,8 @@ func (t *peerTransport) wait(id raft.ServerID) {
 	t.mu.Lock()
 	leading := t.leading
 	t.mu.Unlock()
-	if _, ok := t.member(id); !ok { // checked after subscribing, so that a removal cannot be missed
+	// Check membership only after subscribing to the notifier, so that a concurrent removal cannot be missed.
+	if _, ok := t.member(id); !ok {
 		return
 	}
 	select {
@@ -295,7 +296,8 @@ func (t *peerTransport) wait(id raft.ServerID) {
 	}
 }
 
-// setLeading sets the context of the current leadership, which limits how long errors are withheld.
+// setLeading sets the context that is canceled when this node stops being the leader. Failed replication
+// requests stop waiting for their peer at that point.
 func (t *peerTransport) setLeading(ctx context.Context) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -61,7 +61,7 @@ func (l *list) get() []string {
 	return slices.Clone(l.commands)
 }
 
-// world is a test cluster. Its nodes share a token and look up each other's addresses in it.
+// world is a test cluster. Its nodes share a token and find each other through the addresses map.
 type world struct {
 	t     *testing.T
 	token secure.Token

@@ -17,7 +17,7 @@ const Protocol = "lsnode-gossip/1"
 
 // Config configures [Open]. Mux, Key and Advertise are required.
 type Config struct {
-	// Mux is the node's port.
+	// Mux carries gossip's packets and streams over the node's cluster port.
 	Mux *mux.Mux
 	// Key is the gossip key, 32 bytes.
 	Key []byte

@@ -29,7 +29,7 @@ type Gossip struct {
 	keys     *memberlist.Keyring
 	announce chan struct{} // signals announceLoop that the metadata has changed
 	cancel   context.CancelFunc
-	wg       sync.WaitGroup // announceLoop and rejoinLoop
+	wg       sync.WaitGroup // waits for the announceLoop and rejoinLoop goroutines
 
 	mu     sync.Mutex
 	closed bool // guarded by mu, which is held during Close
@@ -179,7 +179,7 @@ func (g *Gossip) isKnown(hostport string) bool {
 		slices.ContainsFunc(g.Members(), func(m Member) bool { return m.Alive && m.Address == hostport })
 }
 
-// Close stops gossiping without notifying other nodes. The port stays open.
+// Close stops gossiping without notifying other nodes. It does not close Config.Mux.
 func (g *Gossip) Close() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -188,7 +188,7 @@ func (g *Gossip) Close() error {
 	}
 	g.closed = true
 	g.cancel()
-	err := g.list.Shutdown() // unblocks the loops
+	err := g.list.Shutdown() // unblocks announceLoop and rejoinLoop if they are inside a memberlist call
 	g.wg.Wait()
 	if err != nil {
 		return fmt.Errorf("close gossip: %w", err)

@@ -111,7 +111,8 @@ func TestConvergesAndSeesADeath(t *testing.T) {
 	want := gossip.Member{
 		ID: "b", Name: "name-b", Address: nodes[1].mux.Addr().String(), HTTP: "http-b", Version: "v0", Alive: true,
 	}
-	nodes[0].until(t, fmt.Sprintf("%+v", want), func() bool { // a busy node may briefly be reported as dead
+	// Poll instead of checking once, because on a busy machine a live node may briefly be reported as dead.
+	nodes[0].until(t, fmt.Sprintf("%+v", want), func() bool {
 		got, _ := nodes[0].Member("b")
 		return got == want
 	})
@@ -154,7 +155,8 @@ func TestQuickRestart(t *testing.T) {
 	w := &world{t: t, token: secure.NewToken()}
 	a, former := w.start("a", ""), w.start("b", "")
 	a.until(t, "b", func() bool { return a.Alive("b") })
-	b := w.start("b", "") // the old process is stopped only later, so that the restart is seen before its death
+	// Start the new process while the old one still runs, so that node a sees the restart before the death.
+	b := w.start("b", "")
 	atNew := func() bool {
 		m, _ := a.Member("b")
 		return m.Alive && m.Address == b.mux.Addr().String()

@@ -23,10 +23,10 @@ type Member struct {
 	Address  string // node-to-node address, "host:port"
 	HTTP     string // address of its HTTP interface
 	Version  string // lsnode version
-	Role     string // as last announced
-	Epoch    uint64 // as last announced
-	Alive    bool   // as far as gossip knows
-	DiskFull bool   // one of its disks is full; earlier versions never report it
+	Role     string // the role that the node last announced
+	Epoch    uint64 // the epoch that the node last announced
+	Alive    bool   // gossip believes that the node is alive, which may be wrong
+	DiskFull bool   // one of the node's disks is full; older versions of lsnode never report this
 }
 
 // meta is the metadata that a node publishes about itself, as JSON of at most 512 bytes. Later versions may
@@ -56,7 +56,7 @@ type members struct {
 
 // incarnation is one run of a node's process.
 type incarnation struct {
-	at     int64 // start time in Unix nanoseconds on that node's clock; the newest wins
+	at     int64 // start time in Unix nanoseconds on that node's clock; of a node's live runs, the latest is reported
 	member Member
 }
 
@@ -137,8 +137,8 @@ func (m *members) NotifyLeave(node *memberlist.Node) {
 	}
 }
 
-// newestLocked returns the newest live incarnation of a node. If there is none, it returns the last known
-// state, marked as not alive.
+// newestLocked returns the state of the node's most recently started process that is still alive. If there
+// is none, it returns the last known state, marked as not alive.
 func (m *members) newestLocked(id string) Member {
 	var newest incarnation
 	for _, s := range m.alive {
@@ -187,8 +187,9 @@ func (m *members) setDiskFull(full bool) (changed bool) {
 	return changed
 }
 
-// publish calls update until memberlist reflects this node's current metadata, at most five times.
-// memberlist drops an update that races with refuting a report of this node's death.
+// publish calls update until memberlist reflects this node's current metadata, at most five times. Retries
+// are needed because memberlist can drop an update while this node is refuting a false report of its own
+// death.
 func (m *members) publish(update func()) {
 	for range 5 {
 		update()
@@ -207,7 +208,7 @@ func (m *members) NodeMeta(limit int) []byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	data, err := json.Marshal(m.self)
-	if err != nil || len(data) > limit { // Open has checked the length
+	if err != nil || len(data) > limit { // not expected, because Open has checked that the metadata fits
 		return nil
 	}
 	return data

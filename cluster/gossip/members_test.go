@@ -14,7 +14,7 @@ func memberlistNode(name, meta string, port uint16) *memberlist.Node {
 	return &memberlist.Node{Name: name, Addr: net.IPv4(10, 0, 0, 1), Port: port, Meta: []byte(meta)}
 }
 
-// Starts returns the number of live incarnations of a node.
+// Starts returns how many runs of a node's process gossip currently considers alive.
 func (g *Gossip) Starts(node string) (count int) {
 	g.members.mu.Lock()
 	defer g.members.mu.Unlock()
@@ -26,7 +26,8 @@ func (g *Gossip) Starts(node string) (count int) {
 	return count
 }
 
-// The newest live incarnation wins, regardless of the order of join and leave events.
+// A node is reported with the address of its most recently started live process, regardless of the order of
+// join and leave events.
 func TestNewestStartCounts(t *testing.T) {
 	first, second := memberlistNode(incarnationName("n", 100), `{"a":"first:1"}`, 1), memberlistNode(incarnationName("n", 200), `{"a":"second:1"}`, 2)
 	for _, c := range []struct {

@@ -25,7 +25,7 @@ type transport struct {
 	streams   chan net.Conn
 	ctx       context.Context // canceled by Shutdown
 	cancel    context.CancelFunc
-	wg        sync.WaitGroup // packetLoop and streamLoop
+	wg        sync.WaitGroup // waits for the packetLoop and streamLoop goroutines
 }
 
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
@@ -47,7 +47,9 @@ func newTransport(m *mux.Mux, advertise netip.AddrPort) *transport {
 
 // packetLoop hands packets to memberlist until Shutdown.
 func (t *transport) packetLoop() {
-	_ = t.udp.SetReadDeadline(time.Time{}) // clear the deadline of an earlier Shutdown
+	// The UDP socket outlives a transport, so clear the read deadline that an earlier transport's Shutdown may
+	// have set.
+	_ = t.udp.SetReadDeadline(time.Time{})
 	buffer := make([]byte, 64<<10)
 	for t.ctx.Err() == nil {
 		n, from, err := t.udp.ReadFrom(buffer)
@@ -127,7 +129,8 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 // StreamCh implements [memberlist.Transport].
 func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
 
-// Shutdown implements [memberlist.Transport]: the port stays open.
+// Shutdown implements [memberlist.Transport]. It leaves the node's TCP and UDP sockets open, because the
+// mux owns them.
 func (t *transport) Shutdown() error {
 	t.cancel()
 	err := t.listener.Close()

@@ -23,8 +23,8 @@ var ErrOtherCluster = errors.New("the data dir belongs to another cluster")
 const (
 	fileName    = "identity.json"
 	fileVersion = 1
-	// witnessVersion is the file version of a witness. Older binaries must reject the file, because they would
-	// replicate every database to the witness.
+	// witnessVersion is the version of identity.json on a witness, a voter that stores no databases. It makes
+	// older binaries reject the file, because they would replicate every database to the witness.
 	witnessVersion = 2
 	maxFileSize    = 64 << 10
 )
@@ -52,7 +52,7 @@ func Load(dataDir string) (*Identity, error) {
 		return nil, err
 	}
 	id := &Identity{path: filepath.Join(dataDir, fileName), file: f}
-	if f.Node == "" { // no file yet: an existing one always has a node ID
+	if f.Node == "" { // The file does not exist yet: readFile rejects a file without a node ID.
 		if err := id.save("make identity", file{Version: fileVersion, Node: NewID(), Created: time.Now().UTC()}); err != nil {
 			return nil, err
 		}

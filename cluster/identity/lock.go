@@ -39,7 +39,7 @@ func Acquire(dataDir, description string) (*Lock, error) {
 		err = lockError(f, dataDir, err)
 		return nil, errors.Join(err, f.Close())
 	}
-	// Nothing depends on this text, so it is not synced.
+	// The text only appears in the error messages of other processes, so it is not fsynced.
 	text := fmt.Sprintf("pid %d: %s\n", os.Getpid(), strings.ReplaceAll(description, "\n", " "))
 	if err := errors.Join(f.Truncate(0), writeAt(f, text)); err != nil {
 		return nil, fmt.Errorf("lock data dir: %w", errors.Join(err, f.Close()))
@@ -47,8 +47,8 @@ func Acquire(dataDir, description string) (*Lock, error) {
 	return &Lock{file: f}, nil
 }
 
-// Release unlocks the data directory. Closing the file would not be enough, because a child process shares
-// the descriptor between fork and exec.
+// Release unlocks the data directory. It unlocks explicitly before closing the file, because a child
+// process between fork and exec shares the descriptor and would keep the lock held.
 func (l *Lock) Release() error {
 	if err := errors.Join(flock(l.file, unix.LOCK_UN), l.file.Close()); err != nil {
 		return fmt.Errorf("release data dir: %w", err)

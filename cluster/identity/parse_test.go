@@ -18,7 +18,7 @@ func FuzzParse(f *testing.F) {
 			t.Errorf("accepted %+v", got)
 		}
 		again, err := json.Marshal(got)
-		if err != nil { // the time cannot be encoded as JSON
+		if err != nil { // parse accepts some Created times that json.Marshal rejects; skip those inputs.
 			return
 		}
 		if back, err := parse(again); err != nil || !back.Created.Equal(got.Created) || back.Node != got.Node {

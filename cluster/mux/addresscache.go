@@ -15,8 +15,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// headStart is how long a node's given address is tried before its cached addresses are tried in parallel.
-// A lookup at a dead DNS server can take many seconds to fail.
+// headStart is how long Dial tries only the address that its caller passed, before it also tries the node's
+// cached addresses. It does not wait for that attempt to fail, because a lookup at a dead DNS server can
+// take many seconds.
 const headStart = 300 * time.Millisecond
 
 // addressCache records the addresses at which nodes were reached and from which they connected. It helps
@@ -116,7 +117,7 @@ func (m *Mux) dialWithFallback(ctx context.Context, id, hostport, alpn string) (
 		found <- conn
 	})
 	conn, err := m.dialNode(directCtx, id, hostport, alpn)
-	if fallback.Stop() { // the fallback has not started yet
+	if fallback.Stop() { // The direct attempt finished before the timer started dialing the cached addresses.
 		if err != nil {
 			conn = m.dialCached(ctx, id, hostport, alpn)
 		}

@@ -72,7 +72,7 @@ type Mux struct {
 	server    *tls.Config
 	pending   *pending
 	addresses *addressCache
-	wg        sync.WaitGroup // the accept loop, handshakes and handlers
+	wg        sync.WaitGroup // waits for the goroutines of the accept loop, handshakes and handlers
 	ctx       context.Context
 	cancel    context.CancelFunc
 
@@ -147,7 +147,7 @@ func (m *Mux) Close() error {
 	}
 	m.wg.Wait()
 	if errors.Is(err, net.ErrClosed) {
-		err = nil // already closed
+		err = nil // Calling Close twice is not an error.
 	}
 	return err
 }
@@ -260,7 +260,7 @@ func (m *Mux) handshake(ctx context.Context, tcp *net.TCPConn, conn *tls.Conn, d
 	// TCP_NODELAY is not set here, because Go enables it by default.
 	c, err := m.authenticate(ctx, tcp, conn, dialled)
 	if err != nil {
-		_ = tcp.Close() // report the handshake error instead
+		_ = tcp.Close() // The handshake error is returned, so ignore this one.
 		return nil, err
 	}
 	return c, nil
@@ -284,7 +284,8 @@ func (m *Mux) authenticate(ctx context.Context, tcp *net.TCPConn, conn *tls.Conn
 	if m.closed {
 		return nil, ErrClosed
 	}
-	if !m.config.Keyring.Accepts(c.keyID) { // the token may have been retired during the handshake
+	// A token rotation may have removed this token from the keyring during the handshake.
+	if !m.config.Keyring.Accepts(c.keyID) {
 		return nil, fmt.Errorf("accept connection: %w", secure.ErrKeyID)
 	}
 	m.conns[c] = struct{}{}

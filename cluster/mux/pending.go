@@ -11,7 +11,7 @@ type pending struct {
 	limit int
 
 	mu    sync.Mutex
-	conns *list.List // of net.Conn; guarded by mu
+	conns *list.List // the elements are net.Conn values; guarded by mu
 }
 
 func newPending(limit int) *pending {

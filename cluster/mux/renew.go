@@ -12,11 +12,12 @@ func (m *Mux) Outdated() map[string]int {
 	return counts
 }
 
-// CloseOutdated closes the outdated connections (see [Mux.Outdated]) of the given protocols.
+// CloseOutdated closes the connections of the given protocols that this node dialed with a token other than
+// its current one.
 func (m *Mux) CloseOutdated(protocols ...string) {
 	for _, c := range m.outdated() {
 		if slices.Contains(protocols, c.protocol) {
-			_ = c.Close() // its owner redials
+			_ = c.Close() // The code that uses the connection will redial with the current token.
 		}
 	}
 }

@@ -81,7 +81,8 @@ func (c *Client) roundTrip(ctx context.Context, address, method string, body []b
 		return nil, err
 	}
 	var response frame
-	// safe to retry: nothing was sent, or the call is restartable
+	// Retry if the connection is being replaced. That is safe: either the request was not sent, or it is a
+	// subscription, which may be repeated.
 	for retry := true; retry; retry = errors.Is(err, errRetired) {
 		link, cerr := peer.getLink(ctx)
 		if cerr != nil {

@@ -17,7 +17,7 @@ type link struct {
 	ctx   context.Context
 	fail  context.CancelCauseFunc // cancels ctx, which shuts the link down
 
-	active     context.Context // canceled when the link is retired
+	active     context.Context // canceled when the link stops accepting new calls because it is being replaced
 	deactivate context.CancelFunc
 
 	mu       sync.Mutex
@@ -45,7 +45,7 @@ func newLink(ctx context.Context, wg *sync.WaitGroup, conn net.Conn) *link {
 	wg.Go(func() { l.fail(l.writeLoop()) })
 	wg.Go(func() {
 		<-l.ctx.Done()
-		_ = conn.Close() // unblocks both loops
+		_ = conn.Close() // unblocks readLoop and writeLoop
 	})
 	return l
 }
@@ -99,8 +99,8 @@ func (l *link) call(ctx context.Context, request frame, part func(body []byte)) 
 	}
 }
 
-// callUntilRetired sends a request and waits for the response, but returns errRetired as soon as the link
-// is retired.
+// callUntilRetired sends a request and waits for the response, but returns errRetired as soon as the
+// connection is marked for replacement.
 func (l *link) callUntilRetired(ctx context.Context, request frame, part func(body []byte)) (frame, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -82,7 +82,8 @@ func (p *peer) connect(a *attempt) {
 	close(a.done)
 }
 
-// renew retires the current connection if it is outdated, so that the next call redials.
+// renew detaches the current connection if the outdated function returns true for it. The next call
+// redials, and the old connection closes once its pending calls complete.
 func (p *peer) renew(outdated func(net.Conn) bool) {
 	p.mu.Lock()
 	l := p.link

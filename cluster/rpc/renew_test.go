@@ -46,7 +46,8 @@ func TestRenew(t *testing.T) {
 	if err := <-slow; err != nil {
 		t.Errorf("the call that was under way: %v", err)
 	}
-	for dialled[0].(*mux.Conn).SetPeerTimeout(time.Second) == nil { // succeeds while the connection is open
+	// SetPeerTimeout fails once the connection is closed, so this loop waits for the close.
+	for dialled[0].(*mux.Conn).SetPeerTimeout(time.Second) == nil {
 		if ctx.Err() != nil {
 			t.Fatal("the old connection stays open")
 		}

@@ -303,7 +303,7 @@ func TestParts(t *testing.T) {
 		var got []string
 		part := func(body []byte) {
 			got = append(got, string(body))
-			goOn <- struct{}{} // the method must still be running to receive this
+			goOn <- struct{}{} // This send completes only if the method is still running when the part arrives.
 		}
 		var last any
 		err := a.client.CallParts(within(t, 60*time.Second), b.address(), "count", end, part, &last)
@@ -315,7 +315,7 @@ func TestParts(t *testing.T) {
 	if err := a.client.CallParts(within(t, 60*time.Second), b.address(), "greet", greeting{"hello"}, func([]byte) { t.Error("a part") }, &out); err != nil || out.Text == "" {
 		t.Errorf("a method that answers at once: %v, %v", out, err)
 	}
-	go func() { // drives the method for a plain Call, which discards the parts
+	go func() { // A plain Call discards the parts, so this goroutine lets the method continue after each one.
 		for range 3 {
 			goOn <- struct{}{}
 		}

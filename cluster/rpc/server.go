@@ -19,7 +19,7 @@ const (
 	// maxInFlight limits the concurrent requests per connection. At the limit, the server stops reading from
 	// the connection.
 	maxInFlight = 256
-	// maxTimeout caps the timeout of a request.
+	// maxTimeout caps the timeout of a request, and also applies to a request without one.
 	maxTimeout = time.Minute
 	// writeTimeout limits each write. The connection is closed if it expires.
 	writeTimeout = 5 * time.Second
@@ -129,11 +129,12 @@ func (c *serverConn) handle(ctx context.Context, request frame) {
 	}
 	response.body = body
 	if err := c.send(response); err != nil {
-		_ = c.conn.Close() // so that the caller does not wait for the lost response
+		_ = c.conn.Close() // Close the connection, so that the caller does not wait for a response that was never sent.
 	}
 }
 
-// call runs the method. It recovers from panics, because the primary's data path runs in the same process.
+// call runs the requested method. It turns a panic into an error, because a crash would also stop
+// replication, which runs in the same process.
 func (c *serverConn) call(ctx context.Context, request frame) (body []byte, err error) {
 	c.server.mu.RLock()
 	method := c.server.methods[request.name]

@@ -39,7 +39,7 @@ func newCA(key ed25519.PrivateKey, keyID string) (*x509.Certificate, error) {
 		NotAfter:              validTo,
 		IsCA:                  true,
 		BasicConstraintsValid: true,
-		MaxPathLenZero:        true, // nodes are not CAs
+		MaxPathLenZero:        true, // forbids intermediate CAs, so a node certificate cannot sign others
 		KeyUsage:              x509.KeyUsageCertSign,
 		SubjectKeyId:          subjectKeyID(key),
 	}

@@ -46,7 +46,8 @@ func (c *Credentials) ClientConfig(alpn string) *tls.Config {
 		RootCAs:      c.pool,
 		Certificates: []tls.Certificate{c.certificate},
 		NextProtos:   []string{alpn},
-		// Small initial records help browsers, but here they would only fragment a commit.
+		// By default crypto/tls starts with small records, which helps browsers but would only split a replicated
+		// commit into more pieces.
 		DynamicRecordSizingDisabled: true,
 	}
 }

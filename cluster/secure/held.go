@@ -23,8 +23,8 @@ const (
 // Held is a node's local token rotation state, apart from the token in use. The zero value means that there
 // has been no rotation.
 type Held struct {
-	// Serial is the number of the last rotation step that the node completed. The node ignores earlier steps
-	// that are replayed after a restart.
+	// Serial is the number of the last token rotation step that the node completed. It lets the node ignore
+	// earlier steps when the Raft log is replayed after a restart.
 	Serial uint64
 	// Accept lists the tokens with which peers may authenticate during a rotation. It may include the token in
 	// use.
@@ -90,10 +90,12 @@ func (h Held) withFormer(old, next Token) Held {
 	return h
 }
 
-// Take durably applies one rotation step to a data directory and returns the new state. If the token in use
-// changes, Take first records both tokens as accepted and then replaces the token file. It writes the final
-// list of accepted tokens and the serial last. After a crash in between, the node accepts both tokens and
-// repeats the step.
+// Take durably applies one token rotation step to a data directory: the node switches from the token old to
+// the token use, and also accepts the tokens in accept. It returns the new state.
+//
+// If the token in use changes, Take first records both tokens as accepted and then replaces the token file.
+// It writes the final list of accepted tokens and the step's serial number last. After a crash in between,
+// the node accepts both tokens and repeats the step.
 func (h Held) Take(dataDir string, old, use Token, accept []Token, serial uint64) (Held, error) {
 	if !old.Equal(use) {
 		both := h.withFormer(old, use)

@@ -97,23 +97,25 @@ func (k *Keyring) ServerConfig(protocols func() []string) *tls.Config {
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			c := k.current.Load().find(keyIDFromServerName(hello.ServerName))
 			if c == nil {
-				// Without a certificate, crypto/tls sends the "unrecognized name" alert, from which the client learns
-				// that its key was rejected.
+				// The client's token is not accepted. Return a configuration without a certificate, so that crypto/tls
+				// sends the "unrecognized name" alert and the client learns the reason.
 				return &tls.Config{MinVersion: tls.VersionTLS13}, nil
 			}
 			known := protocols()
 			if len(hello.SupportedProtos) == 0 || len(known) == 0 {
-				// crypto/tls would allow a handshake without a protocol.
+				// Reject the client here, because crypto/tls would complete the handshake without negotiating an ALPN
+				// protocol.
 				return nil, errors.New("accept client: no protocol in common")
 			}
 			return &tls.Config{
-				MinVersion:                  tls.VersionTLS13,
-				ClientAuth:                  tls.RequireAndVerifyClientCert,
-				ClientCAs:                   c.pool,
-				Certificates:                []tls.Certificate{c.certificate},
-				NextProtos:                  known,
-				SessionTicketsDisabled:      true,
-				DynamicRecordSizingDisabled: true, // small initial records would only fragment a commit
+				MinVersion:             tls.VersionTLS13,
+				ClientAuth:             tls.RequireAndVerifyClientCert,
+				ClientCAs:              c.pool,
+				Certificates:           []tls.Certificate{c.certificate},
+				NextProtos:             known,
+				SessionTicketsDisabled: true,
+				// Small initial TLS records would only split a replicated commit into more pieces.
+				DynamicRecordSizingDisabled: true,
 			}, nil
 		},
 	}

@@ -143,7 +143,8 @@ func TestTake(t *testing.T) {
 // If Take fails partway, either nothing has changed or the old token is still in use and both are accepted.
 func TestTakeFails(t *testing.T) {
 	old, next := secure.NewToken(), secure.NewToken()
-	inTheWay := func(dir, name string) { // creates a directory that makes the rename fail
+	// inTheWay puts a non-empty directory at a file's path, so that replacing the file fails.
+	inTheWay := func(dir, name string) {
 		if err := os.MkdirAll(filepath.Join(dir, name, "full"), 0o700); err != nil {
 			t.Fatal(err)
 		}

@@ -22,7 +22,7 @@ const (
 func (t Token) derive(info string, n int) []byte {
 	key, err := hkdf.Key(sha256.New, t.bytes(), nil, info, n)
 	if err != nil {
-		panic("secure: derive key: " + err.Error()) // only if n exceeds 255 hash lengths
+		panic("secure: derive key: " + err.Error()) // happens only if n exceeds HKDF's limit of 255 times the hash size
 	}
 	return key
 }

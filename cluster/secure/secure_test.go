@@ -55,7 +55,8 @@ func TestParseToken(t *testing.T) {
 			t.Errorf("%q is another token", text)
 		}
 	}
-	other := sample[:len(sample)-1] + "r" // same secret, but with the unused bits set
+	// decodes to the same secret as sample, but sets an unused bit of the last base32 character
+	other := sample[:len(sample)-1] + "r"
 	for _, text := range []string{
 		"", "lsn1-", "lsn2" + sample[4:], sample[5:], sample[:len(sample)-1], sample + "a",
 		strings.Replace(sample, "a", "1", 3), other, "lsn1-" + strings.Repeat("é", 26),

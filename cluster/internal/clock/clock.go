@@ -1,4 +1,5 @@
-// Package clock provides the lease clock. All code that grants, holds or waits for a lease must use it.
+// Package clock provides the monotonic clock on which leases are measured. All code that grants, holds or
+// waits for a lease must use it.
 package clock
 
 import (
