@@ -9,7 +9,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// A follower's status and metrics follow the primary's view of the archive, also while nothing is written.
+// A follower's status and metrics show the archive state that the primary sees, even while no commits are
+// made.
 func TestFollowerReportsArchiveState(t *testing.T) {
 	t.Parallel()
 	k := newTestArchive(t)

@@ -114,9 +114,10 @@ func (n *Node) notCreated(d *database.Database) bool {
 		!slices.Contains(n.cluster.State().Databases, d.Name)
 }
 
-// requiredDatabases returns the names of the databases that this node must serve to be ready: the cluster's
-// databases that it replicates, any others that it has opened and, on the primary, those configured
-// locally, even if they are not open yet.
+// requiredDatabases returns the names of the databases that this node must serve to be ready:
+//   - the cluster's databases that this node replicates
+//   - any other databases that this node has opened
+//   - on the primary, the locally configured databases, open or not, unless they were unregistered
 func (n *Node) requiredDatabases() map[string]bool {
 	required := n.databases.ClusterDatabases()
 	for _, d := range n.databases.All() {

@@ -50,7 +50,8 @@ func (k *testArchive) claim() {
 	dbtest.Must(k.t, owner.Claim(k.t.Context(), k.store, k.cluster, k.token.ArchiveKey()))
 }
 
-// addEpoch writes the manifest of an epoch that has no parent.
+// addEpoch writes the manifest that starts an epoch's directory in the archive. The manifest names no
+// preceding epoch.
 func (k *testArchive) addEpoch(name string, epoch walstream.Epoch) layout.Folder {
 	k.t.Helper()
 	f := layout.EpochFolder(name, epoch, true)
@@ -60,8 +61,8 @@ func (k *testArchive) addEpoch(name string, epoch walstream.Epoch) layout.Folder
 	return f
 }
 
-// addSnapshot archives a snapshot, at the given epoch and TXID, of a test database on which sql has been
-// run.
+// addSnapshot creates a test database, runs the given SQL on it, and archives it as a snapshot at the given
+// epoch and TXID.
 func (k *testArchive) addSnapshot(name string, epoch walstream.Epoch, txid walstream.TXID, sql string) walstream.Position {
 	k.t.Helper()
 	path := filepath.Join(k.t.TempDir(), "content.db")
@@ -148,7 +149,8 @@ func TestBootstrapFromArchive(t *testing.T) {
 	k.wantPrimary(cfg, "app", cfg.Databases[0].Path, "1 2").stop()
 }
 
-// The next start resumes a bootstrap that was interrupted at any step.
+// The next start completes a bootstrap that was interrupted during or after the restore, and removes the
+// temporary files.
 func TestBootstrapResumes(t *testing.T) {
 	t.Parallel()
 	for name, cut := range map[string]func(t *testing.T, cfg Config){

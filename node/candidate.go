@@ -24,8 +24,8 @@ import (
 const advanceConcurrency = 4
 
 // Positions implements [cluster.Data]. It first makes the node reject all further data from lower epochs.
-// It then syncs the log and returns each database's last durable position on the given timeline. Databases
-// without such a position are omitted.
+// It then flushes the log to disk and returns each database's last durable position that is part of line,
+// the cluster's history. Databases without such a position are omitted.
 func (n *Node) Positions(ctx context.Context, epoch uint64, line state.Line) (map[string]state.Position, error) {
 	n.shared.Gate.Promise(walstream.Epoch(epoch))
 	if err := n.shared.TXLog.Sync(ctx); err != nil {
@@ -45,15 +45,15 @@ func (n *Node) Positions(ctx context.Context, epoch uint64, line state.Line) (ma
 // Prepare does nothing. It remains for compatibility with programs that call it.
 func (n *Node) Prepare() {}
 
-// Advance implements [cluster.Data]. It brings the logs and database files to their target positions
-// without unfencing the files.
+// Advance implements [cluster.Data]. Before this node becomes primary, Advance brings each database's log
+// and file to the target position. It does not open the files for writes.
 func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Line,
 	targets map[string]promote.Target) (map[string]state.Position, error) {
 	maxprocs.Boost()
 	n.databases.Reclaim()
 	var mu sync.Mutex
 	starts, lost := map[string]state.Position{}, 0
-	group, advancing := errgroup.WithContext(ctx) // canceled by Wait, so the log sync below uses ctx
+	group, advancing := errgroup.WithContext(ctx) // Wait cancels the advancing context, so the log sync below uses ctx.
 	group.SetLimit(advanceConcurrency)
 	for name, target := range targets {
 		if target.Position.IsZero() {
@@ -97,21 +97,24 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 	haveTarget := n.shared.TXLog.Last(d.Name) == goal
 	soleVoter := n.cluster.SoleVoter()
 	if soleVoter && haveTarget && line.Newest() >= n.cluster.State().Recovered {
-		// No other node can have been primary, so whatever the application wrote in the meantime is captured on top
-		// of the log, and the file stays writable. This does not apply right after a recovery, when the sole voter
-		// used to be one of several and may have been a follower. If the file is missing, the database is refused
-		// until it exists.
+		// This node is the only voter, so no other node can have been primary. Anything that the application wrote
+		// while lsnode was down is therefore valid: it is appended to the log, and the file stays writable. A
+		// missing file is reported as refused until it exists.
+		//
+		// The condition excludes the first term after "lsnode recover", because this node may have been a follower
+		// until then.
 		return d.OpenIfExists(ctx)
 	}
-	// An open write transaction may keep this node from becoming primary, but must not leave the cluster
-	// without one. If another node has a replica, that node is allowed to lead instead.
+	// An application's open write transaction can keep this node from preparing the file, and so from becoming
+	// primary. That is acceptable only if another node can lead instead. noOtherReplica lets SettleCandidate
+	// detect that no other node has a replica.
 	var noOtherReplica func(context.Context) bool
 	if haveTarget {
 		noOtherReplica = func(ctx context.Context) bool { return !n.others.AnyHasReplica(ctx, d.Name) }
 	}
 	repair, err := d.SettleCandidate(ctx, line, catalog.FenceWait, noOtherReplica)
 	if errors.Is(err, dbfile.ErrAbsent) && soleVoter {
-		return nil // the database is refused until its file exists
+		return nil // the database is reported as refused until its file exists
 	}
 	if errors.Is(err, dbfile.ErrAbsent) {
 		repair, err = true, nil
@@ -136,9 +139,9 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 // errBeyondRepair means that a candidate cannot make its database file match its log.
 var errBeyondRepair = errors.New("its file differs from its log, and no other node that has answered can repair it")
 
-// fetchTarget fetches the transactions that a database lacks, trying each source that has the target
-// position until one succeeds. If repair is set, it repairs the file first, using this node's own log if
-// this node is the source.
+// fetchTarget fetches the transactions that a database lacks. It tries the nodes in target.From in order
+// until one succeeds. If repair is set, it first repairs the file from that node, or from the local log if
+// that node is this one.
 func (n *Node) fetchTarget(ctx context.Context, d *database.Database, epoch walstream.Epoch, line state.Line,
 	target promote.Target, repair bool) error {
 	err := errBeyondRepair
@@ -187,7 +190,8 @@ func (n *Node) CaughtUp(id string) bool {
 		return false
 	}
 	if id == n.cluster.Self() {
-		// With two voting hosts, the caller may be asking whether this node can continue as the sole voter.
+		// With at most two voting hosts, this node may be about to become the only voter. That requires its
+		// database files to be flushed to disk, which MayBeSole does.
 		return len(n.cluster.VotingHosts()) > 2 || n.confirmer.MayBeSole()
 	}
 	return n.heartbeats.CaughtUp(id)
@@ -208,8 +212,8 @@ func (n *Node) Expect(nodes []string) (release func()) {
 	return r.Barrier.Expect(r.Ctx, caughtUp)
 }
 
-// NoPromote implements [cluster.Data]. A node that cannot write to one of its disks does not campaign,
-// unless it is the sole voter.
+// NoPromote implements [cluster.Data]. It returns true if Config.NoPromote is set, or if this node cannot
+// write to one of its disks and is not the only voter.
 func (n *Node) NoPromote() bool {
 	return n.cfg.NoPromote || !n.cluster.SoleVoter() && n.disks.Err() != nil
 }

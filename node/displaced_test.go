@@ -21,7 +21,7 @@ var displacements = []struct {
 	{"removed", func(t *testing.T, path, _ string) bool { removeDatabase(t, path); return false }},
 	{"made anew", func(t *testing.T, path, _ string) bool {
 		removeDatabase(t, path)
-		// lsnode may restore the replica first, which is also acceptable.
+		// This fails if lsnode has already restored the database, which is also acceptable.
 		return dbtest.TrySQLite(path, "CREATE TABLE t(a); INSERT INTO t VALUES(900)") == ""
 	}},
 	{"moved over", func(t *testing.T, path, other string) bool { dbtest.Must(t, os.Rename(other, path)); return true }},
@@ -44,7 +44,8 @@ func TestDatabaseRecreatedRepeatedly(t *testing.T) {
 	dir := t.TempDir()
 	n1, path := startPrimary(t, dir)
 	for i := range 20 {
-		dbtest.Must(t, os.Remove(path)) // without lsnode, SQLite would have removed the WAL by now
+		// Remove only the main file: without lsnode, SQLite would have removed the WAL by now.
+		dbtest.Must(t, os.Remove(path))
 		mode := []string{"delete", "wal"}[i%2]
 		made := dbtest.TrySQLite(path, fmt.Sprintf("PRAGMA journal_mode=%s; CREATE TABLE u(a); INSERT INTO u VALUES(%d)", mode, i))
 		if made != mode {
@@ -53,7 +54,8 @@ func TestDatabaseRecreatedRepeatedly(t *testing.T) {
 		if got, want := dbtest.TrySQLite(path, "INSERT INTO u VALUES(-1); SELECT group_concat(a) FROM u"), fmt.Sprintf("%d,-1", i); got != want {
 			t.Fatalf("run %d has %q, not %q", i, got, want)
 		}
-		time.Sleep(time.Duration(i%4) * 100 * time.Millisecond) // vary which step lsnode has reached at the next deletion
+		// Vary the delay, so that the next deletion finds lsnode in different states.
+		time.Sleep(time.Duration(i%4) * 100 * time.Millisecond)
 	}
 	n2 := startNonvoter(t, dir, n1)
 	copied := filepath.Join(dir, "n2", "db", "app.db")
@@ -100,9 +102,9 @@ with open(sys.argv[1], 'r+b') as f:
     f.seek(at)
     f.write(sys.argv[3].encode())`
 
-// If a page of the primary's file is changed outside SQLite, the node detects it without an audit and
-// before any commit builds on it, even if readers still get the page from the WAL. Another node takes over
-// and the file is repaired.
+// If a page of the primary's file is changed outside SQLite, the node detects it without a periodic audit,
+// even if readers still get the page from the WAL. The node gives up the primary role, and every node ends
+// up with the correct page.
 func pageChanged(t *testing.T, w *trio) {
 	const read, copied = "BEGIN; SELECT count(*) FROM d;", "; PRAGMA wal_checkpoint(TRUNCATE)"
 	dbtest.SQLite(t, w.primary().path, "CREATE TABLE d(a)")

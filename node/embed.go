@@ -60,8 +60,8 @@ func Guard() {
 
 // Change describes a node's role, epoch and primary after one of them has changed.
 type Change struct {
-	// Role is [api.RolePrimary] only once every database is writable. Connections opened from then on can
-	// write. Connections opened earlier stay read-only, because SQLite caches that state.
+	// Role is [api.RolePrimary] only once the node has opened its databases for writes. Connections opened from
+	// then on can write. Connections opened earlier stay read-only, because SQLite caches that state.
 	Role    api.Role
 	Epoch   uint64 // highest epoch known to the node
 	Primary string // name of the primary; empty if unknown
@@ -110,7 +110,7 @@ func Start(ctx context.Context, cfg Config) (*Running, error) {
 			once.Do(func() { close(serving) })
 		})
 	}()
-	go r.watch() // exits when done is closed
+	go r.watch() // the goroutine exits when r.done is closed
 	var err error
 	select {
 	case <-serving:
@@ -123,9 +123,9 @@ func Start(ctx context.Context, cfg Config) (*Running, error) {
 	return nil, fmt.Errorf("start node %s: %w", cfg.Name, err)
 }
 
-// Stop stops the node and returns its exit error. A primary first tries to hand over so that no commit is
-// lost. Stop fences the databases, unless the node is the only voter; the error names any database that
-// could not be fenced.
+// Stop stops the node and returns its exit error. A primary first tries to hand its role to another node so
+// that no commit is lost. Unless the node is the only voter, Stop makes the databases read-only; the error
+// names any database for which that failed.
 func (r *Running) Stop() error {
 	r.stop()
 	<-r.done
@@ -175,7 +175,7 @@ func (n *Node) currentState() Change {
 	return Change{Role: n.roles.Reported(), Epoch: s.Epoch, Primary: s.Nodes[n.roles.Primary()].Name}
 }
 
-// Status returns the node's status, like GET /v1/status.
+// Status returns the node's status, like GET /v1/status, or the zero value if the node is not serving.
 func (r *Running) Status(ctx context.Context) api.Status {
 	if n := r.node.Load(); n != nil {
 		return n.Status(ctx)
@@ -184,8 +184,8 @@ func (r *Running) Status(ctx context.Context) api.Status {
 }
 
 // Sync waits until everything committed to the database before the call is durable on a quorum, so that no
-// failover can lose it, and returns its bookmark. It works only on the primary. Errors are those of
-// [api.Backend].
+// failover can lose it. It returns a bookmark for the last of those commits. It works only on the primary.
+// It returns the errors of [api.Backend], or [ErrStopped] if the node is not serving.
 func (r *Running) Sync(ctx context.Context, database string) (bookmark string, err error) {
 	n := r.node.Load()
 	if n == nil {
@@ -195,8 +195,9 @@ func (r *Running) Sync(ctx context.Context, database string) (bookmark string, e
 	return synced.Bookmark, err
 }
 
-// Wait blocks until the commit that bookmark identifies is visible in the local database. Errors are those
-// of [api.Backend], and [walstream.ErrBookmark].
+// Wait blocks until the commit that bookmark identifies is visible in the local database. It returns the
+// errors of [api.Backend], [walstream.ErrBookmark] for a malformed bookmark, or [ErrStopped] if the node is
+// not serving.
 func (r *Running) Wait(ctx context.Context, database, bookmark string) error {
 	pos, err := walstream.ParseBookmark(bookmark)
 	if err != nil {

@@ -16,16 +16,18 @@ import (
 // httpEndpoints manages the listener, access tokens and TLS certificate of the node's HTTP API, and
 // publishes the API's address in the data directory. It is safe for concurrent use.
 type httpEndpoints struct {
-	Config *config.Config // set before use
-	Logger *slog.Logger   // set before use
+	Config *config.Config // must be set before any method is called
+	Logger *slog.Logger   // must be set before any method is called
 	Access api.Access
 
 	// Listener opened early to learn the port if the configured port is 0; nil once serving starts.
 	anyPort net.Listener
 	cert    *api.Certificate // nil for plain HTTP
 
-	mu         sync.Mutex
-	published  api.Endpoint   // written to the data directory once it has an address; guarded by mu
+	mu sync.Mutex
+	// How local clients reach the API. It is written to the data directory once its Address is set. Guarded by
+	// mu.
+	published  api.Endpoint
 	tokenFiles httpTokenFiles // the token files in effect; guarded by mu
 }
 
@@ -95,8 +97,8 @@ func (h *httpEndpoints) loadTokens(files httpTokenFiles) error {
 	return nil
 }
 
-// publish applies change to the endpoint description and, once that has an address, writes it to the data
-// directory.
+// publish calls the given function to modify h.published. If the result differs and has an address, publish
+// writes it to the data directory, where local clients look up the API.
 func (h *httpEndpoints) publish(change func(*api.Endpoint)) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -111,8 +113,8 @@ func (h *httpEndpoints) publish(change func(*api.Endpoint)) error {
 	return nil
 }
 
-// reload reloads the certificate and loads the token files that next names. On error the accepted tokens
-// are unchanged.
+// reload reads the TLS certificate again and loads the token files of the new configuration. On error the
+// accepted tokens are unchanged.
 func (h *httpEndpoints) reload(next config.Config) error {
 	if h.cert != nil {
 		if err := h.cert.Reload(); err != nil {
@@ -218,7 +220,7 @@ func (h *httpEndpoints) browserAddress(advertised string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// Close closes the early listener if it was never used for serving.
+// Close closes the listener that listenAnyPort opened, unless it has been handed to the HTTP server.
 func (h *httpEndpoints) Close() error {
 	if h.anyPort == nil {
 		return nil

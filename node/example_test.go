@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	_ "github.com/mattn/go-sqlite3" // the library that the node has
+	_ "github.com/mattn/go-sqlite3" // the same SQLite library that the node uses
 
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
@@ -63,7 +63,8 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	if err := running.Wait(ctx, "app", bookmark); err != nil { // call Wait on the node that will read
+	// in a real application, call Wait on the node that will read
+	if err := running.Wait(ctx, "app", bookmark); err != nil {
 		log.Fatal(err)
 	}
 	var text string

@@ -11,10 +11,12 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Confirm implements [extension.Node]. It syncs the database and returns a bookmark. It fails if the
-// database was fenced after the time begun, because the caller's commit may have been lost in a failover
-// since. It still succeeds if this node handed over with every commit durable on a quorum and has not
-// become primary again.
+// Confirm implements [extension.Node]. It waits until the database's commits are durable on a quorum and
+// returns a bookmark. The begun argument is a timestamp from before the caller's commit.
+//
+// Confirm fails if the database was closed to writers after that time, because a failover may have lost the
+// commit. The exception is a handover that left every commit on a quorum: Confirm then succeeds, unless
+// this node has become primary again.
 func (n *Node) Confirm(ctx context.Context, name string, begun int64) (string, error) {
 	tick := time.NewTicker(databasePollInterval)
 	defer tick.Stop()

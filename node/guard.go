@@ -13,7 +13,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
-// errGuardFenced ends a term after the guard considered this node dead or hung and fenced its databases.
+// errGuardFenced ends this node's term as primary after the guard process considered the node dead or hung
+// and closed its databases to writers.
 var errGuardFenced = errors.New("the guard has closed the databases to writers: this node had not renewed its lease in time")
 
 // guardPollInterval is how often a primary checks whether its guard has fenced the databases.
@@ -65,8 +66,8 @@ func background(loops ...func(context.Context)) (end func()) {
 	}
 }
 
-// updateGuardVoters keeps the guard's list of voters up to date, so that the guard can notify them after
-// fencing.
+// updateGuardVoters keeps the guard's list of voters up to date, so that the guard can notify the voters
+// when it has closed the databases to writers.
 func (n *Node) updateGuardVoters(ctx context.Context) {
 	for {
 		changed := n.cluster.Changed()
@@ -81,8 +82,8 @@ func (n *Node) updateGuardVoters(ctx context.Context) {
 	}
 }
 
-// watchGuard blocks until the guard has fenced in this epoch and returns errGuardFenced. It returns nil if
-// ctx is done first.
+// watchGuard blocks until the guard has closed the databases to writers in the given epoch, and then
+// returns errGuardFenced. It returns nil if ctx is done first.
 func (n *Node) watchGuard(ctx context.Context, epoch uint64) error {
 	for !n.shared.Guard.Fenced(epoch) {
 		if !backoff.SleepAligned(ctx, guardPollInterval) {

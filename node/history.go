@@ -11,8 +11,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/status"
 )
 
-// announceTerm waits until the databases are writable and queues the promote hook. It then adds to the
-// term's failover record when the databases became writable and when the first commit occurred.
+// announceTerm waits until the databases are writable and queues the promote hook. It then adds two times
+// to the cluster's record of this failover: when the databases became writable, and when the first commit
+// occurred.
 func (n *Node) announceTerm(ctx context.Context, r *role.Session, stopped time.Time) {
 	began := time.Now()
 	if !n.databases.AwaitWritable(ctx) {
@@ -42,9 +43,9 @@ func (n *Node) recordOpened(ctx context.Context, o state.Opened) {
 	}
 }
 
-// reportQuarantined reports each local quarantine entry to the cluster, retrying until it succeeds. The
-// cluster adds the entry to the record of the failover that left those commits behind. It runs until ctx is
-// done.
+// reportQuarantined reports each entry of this node's quarantine to the cluster, retrying after failures,
+// until ctx is done. The cluster adds the entry to the record of the failover in which those commits were
+// lost.
 func (n *Node) reportQuarantined(ctx context.Context) error {
 	reported := map[string]bool{}
 	for {

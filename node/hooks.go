@@ -59,7 +59,8 @@ func (n *Node) startHooks() (end func()) { return background(n.hooks.Run, n.step
 // a hook that fails on every node would pass the primary role around forever.
 const stepDownCooldown = 10 * time.Minute
 
-// stepDownOnHookFailure hands over the primary role when the promote hook fails. It runs until ctx is done.
+// stepDownOnHookFailure tries to hand the primary role to another node when the promote hook fails, unless
+// it has done so within stepDownCooldown. It runs until ctx is done.
 func (n *Node) stepDownOnHookFailure(ctx context.Context) {
 	var lastStepDown time.Time
 	for {
@@ -93,7 +94,7 @@ func (n *Node) queuePromoteHook(epoch uint64) {
 	n.hooks.Enqueue(n.hookEvent(hook.Promote, n.cluster.Self(), epoch))
 }
 
-// queueDemoteHook queues the demote hook. The runner ignores it unless a promotion preceded it.
+// queueDemoteHook queues the demote hook. The hook runner ignores it unless a promote hook preceded it.
 func (n *Node) queueDemoteHook(epoch uint64) { n.hooks.Enqueue(n.hookEvent(hook.Demote, "", epoch)) }
 
 // queuePrimaryChangeHook queues the primary-change hook.

@@ -24,8 +24,8 @@ type founders struct {
 	nodes   []*Running
 }
 
-// startFounders starts one host per element of rows. Each host gets a copy of a database that contains the
-// row 1. If the host's element is not 1, it is inserted as a second row.
+// startFounders starts one host per element of rows. Each host gets a copy of a database that contains one
+// row with the value 1. An element other than 1 is inserted into that host's copy as a second row.
 func startFounders(t *testing.T, rows ...int) *founders {
 	if testing.Short() {
 		t.Skip("starts real nodes")
@@ -76,7 +76,7 @@ func (f *founders) start(i int) {
 
 func (f *founders) stop(i int) {
 	if f.nodes[i] != nil {
-		_ = f.nodes[i].Stop() // the last nodes cannot hand over
+		_ = f.nodes[i].Stop() // Ignore the error: the last nodes to stop have no node to hand over to.
 		f.nodes[i] = nil
 	}
 }

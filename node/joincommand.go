@@ -95,8 +95,8 @@ func (j joinCommandLine) clusterFlags() (words []string) {
 // their default paths.
 const maxShownDatabases = 8
 
-// nextFreeAddress returns the first free address among the 100 ports that follow the given one, other than
-// the reserved address. If none is free, it returns the host with port 0.
+// nextFreeAddress tries the 100 ports after the port of address, and returns the first address that is free
+// and differs from reserved. If there is none, it returns the host with port 0.
 func (j joinCommandLine) nextFreeAddress(address, reserved string) string {
 	host, port, _ := net.SplitHostPort(address)
 	first, err := strconv.Atoi(port)

@@ -54,7 +54,8 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 			return fmt.Errorf("register %s: %w", name, err)
 		}
 	}
-	defer n.initial.Prefer(name)() // the operator chose this file explicitly
+	// The operator named this file, so it wins over other hosts' files of the same database.
+	defer n.initial.Prefer(name)()
 	if err := n.registry.Register(name, path); err != nil {
 		return fmt.Errorf("register %s: %w", name, err)
 	}
@@ -78,10 +79,11 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 	return n.awaitCaptured(ctx, r, name, path)
 }
 
-// reregister registers a previously unregistered database. The database continues from its log, and adopts
-// the current file if applications could have written to it. reregister passes epoch 0 to AddDatabase on
-// purpose: if the database were recorded as starting in this epoch, the next primary would treat every
-// existing replica as diverged.
+// reregister registers a previously unregistered database. The database continues from its log. If
+// applications could have written to the file in the meantime, the file's current content is accepted.
+//
+// reregister passes epoch 0 to AddDatabase on purpose: if the database were recorded as starting in this
+// epoch, the next primary would treat every existing replica as diverged.
 func (n *Node) reregister(ctx context.Context, name string) error {
 	if d := n.databases.Peek(name); d != nil {
 		if err := d.AcceptCurrentFile(ctx); err != nil {
@@ -94,8 +96,9 @@ func (n *Node) reregister(ctx context.Context, name string) error {
 	return n.cluster.AddDatabase(ctx, name, 0)
 }
 
-// awaitCaptured blocks until a database is being captured. It returns an error if the database is refused
-// or has not been created, or if the term or ctx ends.
+// awaitCaptured blocks until this primary captures the database's commits for replication. It returns an
+// error if the file cannot be replicated or has not been created, if this node stops being primary, or if
+// ctx is done.
 func (n *Node) awaitCaptured(ctx context.Context, r *role.Session, name, path string) error {
 	tick := time.NewTicker(databasePollInterval)
 	defer tick.Stop()

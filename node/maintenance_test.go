@@ -61,8 +61,8 @@ func (w *trio) awaitOnAll(what, name string, is func(api.Database) bool) {
 	}
 }
 
-// A database can be registered, unregistered and registered again while all nodes are running. It is
-// writable on the primary only while it is registered or after it has been released.
+// A database can be registered, unregistered and registered again while all nodes are running. An
+// unregistered database is read-only until apply.Release turns it back into an ordinary SQLite file.
 func registerWhileRunning(t *testing.T, w *trio) {
 	primary := w.primary()
 	file := filepath.Join(w.dir, "more.db")
@@ -116,8 +116,8 @@ func registerWhileRunning(t *testing.T, w *trio) {
 	w.awaitOnAll("the next row", "more", func(db api.Database) bool { return db.TXID > before })
 	w.wantEqualRows(paths)
 
-	// The database can be registered again in a later term on another node, but not while an application still
-	// uses the released file.
+	// Another node that becomes primary can register the database again, but not while the former primary still
+	// has its released, writable file.
 	dbtest.Must(t, c.Unregister(ctx, "more", wait))
 	dbtest.Must(t, apply.Release(ctx, file))
 	_, err := c.Switchover(ctx, "", wait)
@@ -166,7 +166,7 @@ func reseedFollower(t *testing.T, w *trio) {
 	dbtest.SQLite(t, follower.path, "PRAGMA wal_checkpoint(PASSIVE)")
 	dbtest.Run(t, "python3", "-c", "import sys\nf=open(sys.argv[1],'r+b');f.seek(4096+4000);b=f.read(1);f.seek(4096+4000);f.write(bytes([b[0]^0x40]))", follower.path)
 	for range 2 { // the second reseed runs on an undamaged replica
-		// the node may already have repaired the damage itself
+		// Read the counter first, because the node may already have repaired the damage by itself.
 		before := follower.metric(`lsnode_repairs_total{database="app"}`)
 		dbtest.Must(t, c.Reseed(t.Context(), follower.cfg.Name, 30*time.Second))
 		if got := follower.metric(`lsnode_repairs_total{database="app"}`); got <= before {

@@ -44,8 +44,8 @@ func (n *Node) followerPositions() (all []metrics.Follower) {
 	return all
 }
 
-// leaseRemaining returns the number of seconds for which the lease still allows writes. A sole voter's
-// valid lease never expires.
+// leaseRemaining returns the number of seconds for which the lease still allows writes. It returns +Inf if
+// the lease is valid and this node is the only voter.
 func leaseRemaining(lease *cluster.Lease, sole func() bool) float64 {
 	switch {
 	case lease == nil || !lease.Valid():

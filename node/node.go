@@ -48,7 +48,7 @@ type Node struct {
 	stream     *replication.Link
 	follower   *replication.Follower
 	roles      *role.Roles // the node's current role
-	handedOver atomic.Bool // the last term ended in a handover with every commit on a quorum
+	handedOver atomic.Bool // This node's last term as primary ended in a handover that left every commit on a quorum.
 
 	dirty     *status.DirtySet
 	feeds     *cdc.Feeds
@@ -58,6 +58,6 @@ type Node struct {
 	archives *archiving.Archives
 	others   *replication.Peers
 	initial  *initial.Files
-	vote     *voter.Archive // the archive in its role as a voter
+	vote     *voter.Archive // lets the archive act as the third voter of a two-host cluster
 
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// captureTimeout limits the wait for a newly created database to be captured.
+// captureTimeout limits how long SyncBookmark waits for replication of a newly created database to start.
 const captureTimeout = 30 * time.Second
 
 // onceHost adapts a Node to [once.Host].
@@ -80,8 +80,8 @@ func (h onceHost) refusalReason(db string) string {
 	return ""
 }
 
-// SyncBookmark syncs a database and returns its bookmark, or "" if the database does not exist. It waits
-// for a newly created database to be captured.
+// SyncBookmark waits until a database's commits are durable on a quorum and returns a bookmark, or "" if
+// the database does not exist. For a newly created database it first waits for replication to start.
 func (h onceHost) SyncBookmark(ctx context.Context, db string) (string, error) {
 	wait, cancel := context.WithTimeout(ctx, captureTimeout)
 	defer cancel()
@@ -99,7 +99,7 @@ func (h onceHost) SyncBookmark(ctx context.Context, db string) (string, error) {
 		if path, named := h.registry.Lookup(db); !named {
 			return "", nil
 		} else if st, statErr := os.Stat(path); errors.Is(statErr, os.ErrNotExist) || statErr == nil && st.Size() == 0 {
-			return "", nil // opening a missing database only to read it creates an empty file
+			return "", nil // An empty file counts as missing, because merely opening a missing database creates one.
 		}
 		if !backoff.Sleep(wait, catalog.WritablePollInterval) {
 			return "", err

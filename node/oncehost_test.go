@@ -14,8 +14,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// A command runs once even if there are more databases than a task can store bookmarks for, and one file is
-// not a database. Another host proceeds only after its replicas have the command's changes.
+// A run-once command runs only once, even if there are more than state.MaxTaskDatabases databases and one
+// file is not a database. Another host is told that the command is done only after its replicas have the
+// command's changes.
 func TestOnceForManyTenants(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), DBDir: filepath.Join(dir, "db1"), AuditInterval: -1, Timing: "wan"}
@@ -63,11 +64,12 @@ func TestOnceForManyTenants(t *testing.T) {
 		_, err := at(first).EndOnce(t.Context(), api.OnceEnd{ID: ask.ID, Attempt: step.Attempt}, dbtest.Soon)
 		return err
 	})
-	if !errors.Is(err, io.EOF) { // the stream closes once the caller has reported the result
+	if !errors.Is(err, io.EOF) { // Once ends with io.EOF after EndOnce has reported the command's result.
 		t.Fatal(err)
 	}
 	dbtest.Must(t, at(replica).Once(t.Context(), ask, func(step api.OnceStep) error {
-		if step.Step != api.OnceWaiting { // the replica waits until it learns that the command has run
+		// Ignore "waiting" steps, which the replica sends until it learns that the command has run.
+		if step.Step != api.OnceWaiting {
 			told = append(told, step.Step)
 		}
 		return nil

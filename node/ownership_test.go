@@ -15,7 +15,7 @@ import (
 // directory.
 func TestRunSuggestsChown(t *testing.T) {
 	const env = "TEST_DATA_DIR_OF_ROOT"
-	if dir := os.Getenv(env); dir != "" { // the child process
+	if dir := os.Getenv(env); dir != "" { // true in the child process that this test starts as another user
 		err := Run(t.Context(), Config{Name: "n1", DataDir: dir, Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0"})
 		if err == nil || !strings.Contains(err.Error(), "chown -R ") || !strings.HasSuffix(err.Error(), dir) {
 			t.Fatalf("run: %v", err)

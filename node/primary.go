@@ -24,8 +24,8 @@ import (
 const (
 	// handoverTimeout limits how long writers are blocked for a switchover.
 	handoverTimeout = 5 * time.Second
-	// flushInterval is how often a primary flushes its checksum tables to disk, so that a restart has little of
-	// the log to replay.
+	// flushInterval is how often a primary writes each database's page checksums to disk, so that a restart has
+	// little of the log to replay.
 	flushInterval = 30 * time.Second
 )
 
@@ -34,7 +34,7 @@ func (n *Node) Reign(ctx context.Context, r cluster.Reign) error { return n.RunP
 
 // RunPrimary implements [cluster.Data].
 func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error) {
-	defer n.queueDemoteHook(r.Epoch) // runs after the databases are fenced
+	defer n.queueDemoteHook(r.Epoch) // Deferred first, so that it runs after the databases are closed to writers.
 	maxprocs.Boost()                 // Raise GOMAXPROCS, because all databases start at the same time.
 	publisher, done, err := n.stream.Publisher()
 	if err != nil {
@@ -80,7 +80,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 	if current.Archiver, err = n.archives.NewArchiver(current); err != nil {
 		n.log.Error("this node archives nothing in this term", "epoch", r.Epoch, "error", err)
 	}
-	n.shared.Guard.Await(ctx) // wait for the guard before any database becomes writable
+	n.shared.Guard.Await(ctx) // Wait for the guard process to be ready before any database becomes writable.
 	ctx, end := context.WithCancel(ctx)
 	defer end()
 	current.End = func(why error) {
@@ -122,8 +122,8 @@ func (n *Node) compareFiles(ctx context.Context, d *database.Database) error {
 		Blocking: len(n.cluster.State().Databases) == 0}
 }
 
-// watchDisks ends the term, by returning the disk error, if this node cannot write to one of its disks and
-// another node can take over.
+// watchDisks returns the disk error if this node cannot write to one of its disks and another node can take
+// over. The error ends this node's term as primary. watchDisks returns nil when ctx is done.
 func (n *Node) watchDisks(ctx context.Context, abandon func(context.Context) bool) error {
 	for {
 		if err := n.disks.Err(); err != nil && abandon != nil && abandon(ctx) {
@@ -182,7 +182,7 @@ func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
 		}
 		delete(vacant, name)
 		path, _ := n.registry.Lookup(name)
-		// the old file is back; it is not a new database
+		// This is the formerly replicated file, moved back into place, and not a new database.
 		if _, released := apply.Ordinary(ctx, path, n.cfg.Embedded); released {
 			continue
 		}
@@ -200,7 +200,8 @@ func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
 // errOldReplicas explains why a recreated file is not registered automatically.
 var errOldReplicas = errors.New("other nodes have copies of that one, or don't answer")
 
-// endTerm fences all databases, unless this node is the sole voter and so no other node can become primary.
+// endTerm closes all databases to writers at the end of this node's term as primary. It does nothing if
+// this node is the only voter, because no other node can then become primary.
 func (n *Node) endTerm() error {
 	if n.cluster.SoleVoter() {
 		return nil
@@ -212,7 +213,7 @@ func (n *Node) endTerm() error {
 	return n.databases.Fence(ctx)
 }
 
-// flushTables flushes the checksum tables to disk every flushInterval until ctx is done.
+// flushTables writes each database's page checksums to disk every flushInterval until ctx is done.
 func (n *Node) flushTables(ctx context.Context) {
 	for backoff.SleepAligned(ctx, flushInterval) {
 		for _, d := range n.databases.All() {
@@ -223,8 +224,8 @@ func (n *Node) flushTables(ctx context.Context) {
 	}
 }
 
-// Handover implements [cluster.Data]. It blocks writers on all databases, ships the remaining commits,
-// waits until they are durable on the target, and then fences the databases.
+// Handover implements [cluster.Data]. It blocks writers on all databases, sends the remaining commits,
+// waits until the target node has them on disk, and then makes the databases read-only.
 func (n *Node) Handover(ctx context.Context, target string) (err error) {
 	resumeProxies := n.proxies.Halt(ctx)
 	n.app.Halt(ctx)
@@ -243,7 +244,7 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 	n.sql.Drain(ctx)
 	h := database.NewHandover()
 	defer func() {
-		if err != nil { // the handover failed, so the term continues
+		if err != nil { // the handover failed, so this node stays primary: let writers continue
 			undoErr := h.Undo(r.Valid)
 			r.HandingOver.Store(false)
 			if undoErr != nil {
@@ -262,12 +263,13 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 	if err := h.Fence(ctx, true); err != nil {
 		return err
 	}
-	n.handedOver.Store(len(n.cluster.Voters()) <= 3) // with more voters, this node and the target are not a quorum
+	// This node and the target now have every commit. Two nodes are a quorum only among at most three voters.
+	n.handedOver.Store(len(n.cluster.Voters()) <= 3)
 	return nil
 }
 
-// checkFenced returns an error that names each database that could not be fenced before this node stopped.
-// It returns nil on a sole voter, whose databases stay writable.
+// checkFenced returns an error that names each database that could not be closed to writers before this
+// node stopped. It returns nil if this node is the only voter, whose databases stay writable.
 func (n *Node) checkFenced() error {
 	if n.cluster.SoleVoter() {
 		return nil

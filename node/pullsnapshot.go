@@ -7,7 +7,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// pullSnapshot opens a snapshot from which another node is seeded or repaired.
+// pullSnapshot opens a snapshot of a database, which another node reads to create or repair its replica.
 func (n *Node) pullSnapshot(ctx context.Context, name string) (*pull.Snapshot, error) {
 	d := n.databases.Known(name)
 	if d == nil {

@@ -12,8 +12,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A database that is registered again in a later term continues its timeline. A replica whose last position
-// is in the first term therefore does not count as diverged in a third term.
+// A database is unregistered in the primary's first term and registered again in its second. In the third
+// term, a position from the first term is still part of the cluster's history, so a replica at that
+// position has not diverged.
 func TestRegisteredAgainContinuesLine(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -31,8 +31,8 @@ func (n *Node) RotateToken(ctx context.Context, r api.Rotate) (api.Rotated, erro
 	return api.Rotated{KeyID: keyID, Left: n.leftBehind(keyID)}, nil
 }
 
-// leftBehind returns the names of the members that missed the rotation to keyID. The operator must give
-// them the new token manually.
+// leftBehind returns the names of the members that missed the rotation to the cluster token identified by
+// keyID. The operator must give them the new token manually.
 func (n *Node) leftBehind(keyID string) (names []string) {
 	s := n.cluster.State()
 	if s.Tokens == nil || s.Tokens.KeyID != keyID {

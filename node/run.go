@@ -45,10 +45,13 @@ import (
 // Run runs a node until ctx is done. It resumes from the data directory, bootstraps a new cluster, or joins
 // the cluster of its peers.
 //
-// On shutdown a primary first hands over so that no commit is lost. Run then returns nil with every
-// database fenced, unless this node is the only voter. It also returns nil after this node has left or been
-// removed from the cluster. If the application ([Config.Exec]) exits with a non-zero status, on its own or
-// when it is stopped, the error wraps a [*child.Ended].
+// On shutdown a primary first tries to hand its role to another node so that no commit is lost. The
+// databases are left read-only, unless this node is the only voter. Run returns an error if a database
+// could not be made read-only, or if the last commits may not have reached a quorum or the archive.
+//
+// Run returns nil after a clean shutdown, and after this node has left or been removed from the cluster. If
+// the application ([Config.Exec]) exits with a non-zero status, on its own or when it is stopped, the error
+// wraps a [*child.Ended].
 //
 // One process may run several nodes, but they must not share a data directory or a database file.
 func Run(ctx context.Context, cfg Config) error {
@@ -80,8 +83,8 @@ func run(ctx context.Context, cfg Config, onServing func(*Node)) (err error) {
 	}
 }
 
-// runMember runs the node for as long as it remains the same cluster member. It copies reloaded settings
-// back into cfg for the next call.
+// runMember opens and runs one Node, until it stops or the cluster drops it. It copies reloaded settings
+// back into cfg, so that they still apply if the node joins again.
 func runMember(ctx context.Context, cfg *Config, onServing func(*Node)) (err error) {
 	n, err := open(ctx, *cfg)
 	if err != nil {
@@ -135,14 +138,15 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.cluster, err = cluster.Open(ctx, cluster.Config{
 		Archive: voting,
 		ArchivedRecovery: func(ctx context.Context) (cluster.ArchivedRecovery, error) {
-			return n.archives.ArchivedRecovery(ctx) // called only during cluster.Run, after n.archives is set
+			// n.archives is still nil here, but it is set before cluster.Run calls this function.
+			return n.archives.ArchivedRecovery(ctx)
 		},
 		DataDir: cfg.DataDir, Name: cfg.Name, Listen: cfg.Listen, Advertise: cfg.Advertise, HTTPAddr: n.http.advertisedURL(),
 		Token: ready.Token, Peers: cfg.Peers, Timing: ready.Timing, Nonvoter: cfg.Nonvoter, Witness: cfg.Witness,
 		Priority: cfg.Priority, NoPromote: cfg.NoPromote, Version: cfg.Version, Logger: cfg.Logger,
 		LeaseTiming: func(epoch uint64, deadline time.Duration, timing lease.Timing) {
 			n.shared.Guard.LeaseTiming(epoch, deadline, timing)
-		}, // called only during cluster.Run, after the guard is set
+		}, // The guard is not set up yet, but it is before cluster.Run calls this function.
 		Observe: n.onRoleChange, Rekeyed: n.tokensChanged,
 		CloseIdle: func() { n.proxies.CloseIdle(); n.sql.CloseIdle() }, Restartable: []string{role.ProtocolNATS},
 	})
@@ -221,7 +225,9 @@ func (n *Node) enterCluster(ctx context.Context) (err error) {
 			}()
 		}
 		peers, bootstrap := n.cluster.RejoinPeers(), false
-		if peers != nil { // a rejoining node may have been a sole voter, which leaves its databases unfenced
+		// A rejoining node may have been the only voter, whose databases stay writable. Close them to writers
+		// first.
+		if peers != nil {
 			closing, cancel := context.WithTimeout(ctx, catalog.FenceWait)
 			if err := n.databases.Fence(closing); err != nil {
 				n.log.Warn("close databases to writers before joining anew", "error", err)
@@ -256,7 +262,8 @@ func (n *Node) enterCluster(ctx context.Context) (err error) {
 	if err := n.databases.CountQuarantined(); err != nil {
 		return err
 	}
-	// Keep rejecting the epochs that this node promised to reject before it restarted.
+	// Before it restarted, this node may have promised a candidate to reject data from lower epochs. Keep that
+	// promise.
 	n.shared.Gate.Promise(walstream.Epoch(n.cluster.Promised()))
 	return n.registerHandlers()
 }
@@ -352,7 +359,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 		if n.cfg.Exec != "" {
 			n.proxies.StopWrites(runCtx)
 		}
-		_ = stopApp() // the second call below returns the error
+		_ = stopApp() // stopApp is called again at the end of serve, which returns its error
 		handoverErr <- n.handOverBeforeStop()
 		stopProxies()
 		proxiesDone.Wait()
@@ -369,7 +376,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 // not run them.
 func (n *Node) startDatabaseTasks(ctx context.Context, group *errgroup.Group) {
 	if sockets := extension.NewSockets(n, n.databases, n.log); n.cfg.Extension {
-		sockets.Reconcile(ctx) // open the sockets before the application starts
+		sockets.Reconcile(ctx) // create the sockets for the SQLite extension before the application starts
 		group.Go(func() error { return sockets.Run(ctx) })
 	} else {
 		sockets.RemoveAll()
@@ -400,7 +407,7 @@ func (n *Node) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), catalog.FenceWait)
 	defer cancel()
 	fence := n.stopStarted.Load() != nil && !n.cluster.SoleVoter()
-	n.initial.Close() // must come first: closing the cluster waits for pending requests
+	n.initial.Close() // Cancel file comparisons first, because closing the cluster waits for the requests that run them.
 	if n.cluster != nil {
 		errs = append(errs, n.cluster.Close())
 	}

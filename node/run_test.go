@@ -44,7 +44,7 @@ func startWith(t *testing.T, cfg Config) *testNode {
 	if testing.Short() {
 		t.Skip("starts real nodes")
 	}
-	dbtest.Must(t, durable.Remove(filepath.Join(cfg.DataDir, "http.json"))) // left by an earlier run
+	dbtest.Must(t, durable.Remove(filepath.Join(cfg.DataDir, "http.json"))) // remove the address file of an earlier run
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	r := &testNode{t: t}
@@ -185,7 +185,7 @@ func TestMetricsAreCounted(t *testing.T) {
 		{n2, `lsnode_sync_seconds_count{database="app"}`, 0, 0},
 		{n2, `lsnode_wal_checkpoints_total{database="app"}`, 1, 100},
 		{n2, `lsnode_wal_checkpoint_seconds_total{database="app"}`, 1e-6, 60},
-		{n2, `lsnode_follower_txid{database="app",follower="n2"}`, -1, -1}, // only the primary exports this
+		{n2, `lsnode_follower_txid{database="app",follower="n2"}`, -1, -1}, // only the primary exports this metric
 	} {
 		var got float64
 		want.n.waitFor(want.sample, func() bool {

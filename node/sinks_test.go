@@ -19,7 +19,7 @@ import (
 type testWebhook struct {
 	mu     sync.Mutex
 	bodies []string // guarded by mu
-	status int      // guarded by mu
+	status int      // HTTP status to respond with; guarded by mu
 }
 
 func (i *testWebhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/node/sql"
 )
 
-// During a rolling upgrade, a write sent to a newer node fails with an error saying that the primary is too
-// old. It does not wait for another primary.
+// If the primary runs an earlier version without the SQL protocol, a write sent to a follower fails with an
+// error that says so.
 func TestSQLAtOlderPrimary(t *testing.T) {
 	dir := t.TempDir()
 	n1, _ := startPrimary(t, dir)

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// stepDownBudget limits how long a graceful shutdown tries to hand over.
+	// stepDownBudget limits how long a graceful shutdown tries to hand the primary role to another node.
 	stepDownBudget = 8 * time.Second
 	// unreachableTimeout is how long a shutdown tries to hand over if no other voter responds. It is short
 	// because all nodes may be stopping together.
@@ -27,8 +27,8 @@ const (
 	shutdownBudget = 24 * time.Second
 )
 
-// hookTimeLeft returns the time available to the hooks, which run last during shutdown: the rest of
-// shutdownBudget, but at least one second and at most stepDownBudget.
+// hookTimeLeft returns the time available to the hooks, which run last during shutdown. That is the unused
+// part of shutdownBudget, but at least one second and at most stepDownBudget.
 func (n *Node) hookTimeLeft() time.Duration {
 	left := shutdownBudget
 	if began := n.stopStarted.Load(); began != nil {
@@ -37,7 +37,8 @@ func (n *Node) hookTimeLeft() time.Duration {
 	return min(max(left, time.Second), stepDownBudget)
 }
 
-// handoverTimeLeft returns the rest of stepDownBudget, or zero if the node is not shutting down.
+// handoverTimeLeft returns stepDownBudget minus the time since shutdown started, which may be negative. It
+// returns zero if the node is not shutting down.
 func (n *Node) handoverTimeLeft() time.Duration {
 	if began := n.stopStarted.Load(); began != nil {
 		return stepDownBudget - time.Since(*began)
@@ -45,8 +46,8 @@ func (n *Node) handoverTimeLeft() time.Duration {
 	return 0
 }
 
-// fenceTimeout returns how long to wait for open write transactions at the end of a term. It shrinks when a
-// shutdown has used most of its budget, to leave time for the remaining steps.
+// fenceTimeout returns how long to wait for open write transactions when closing the databases to writers.
+// The result is smaller late in a shutdown, to leave part of shutdownBudget for the remaining steps.
 func (n *Node) fenceTimeout() time.Duration {
 	began := n.stopStarted.Load()
 	if began == nil {
@@ -56,8 +57,9 @@ func (n *Node) fenceTimeout() time.Duration {
 }
 
 // handOverBeforeStop tries to make another node primary before this one stops. If that fails or failover is
-// paused, it replicates and archives the remaining commits and fences the databases. A sole voter only
-// archives them. It returns an error if some commits may not have reached a quorum or the archive.
+// paused, it replicates and archives the remaining commits and closes the databases to writers. If this
+// node is the only voter, it just archives the commits. It returns an error if some commits may not have
+// reached a quorum or the archive.
 func (n *Node) handOverBeforeStop() error {
 	if n.cluster.Role() != cluster.RolePrimary {
 		return nil
@@ -74,7 +76,8 @@ func (n *Node) handOverBeforeStop() error {
 	n.log.Warn("stopping without having handed over: the others elect a primary when the lease has ended", "error", cause)
 	tailErr, err := n.fenceWithoutHandover()
 	if err != nil {
-		n.log.Warn("close the databases before the end", "error", err) // fencing is retried when the term ends
+		// endTerm tries again to close the databases to writers
+		n.log.Warn("close the databases before the end", "error", err)
 		if tailErr == nil && n.cluster.Role() == cluster.RolePrimary {
 			tailErr = fmt.Errorf("it is not known whether the others have the last commits: %w", err)
 		}
@@ -102,8 +105,9 @@ func (n *Node) handOverToAny() error {
 	}
 }
 
-// fenceWithoutHandover captures the last commits, sends them to the reachable nodes and the archive, and
-// fences all databases. tailErr describes commits that did not reach a quorum or the archive.
+// fenceWithoutHandover captures the last commits and sends them to the other nodes. If they reach a quorum,
+// it also archives them. It then closes all databases to writers. tailErr describes commits that did not
+// reach a quorum or the archive.
 func (n *Node) fenceWithoutHandover() (tailErr, err error) {
 	r := n.roles.Session()
 	if r == nil {

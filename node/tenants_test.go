@@ -59,7 +59,8 @@ func openFilesUnder(t *testing.T, dir string) map[string]int {
 	return all
 }
 
-// An idle database uses three file descriptors in its own directory and none in the node's state directory.
+// An idle database holds three file descriptors in the database directory and none in the node's state
+// directory.
 func TestOpenFilesAtRest(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), DBDir: filepath.Join(dir, "db"), AuditInterval: -1}

@@ -252,8 +252,8 @@ func (b *browser) visit(turn int) {
 	}
 }
 
-// Clients of any node's proxy see their own writes and never see rows disappear, across switchovers and a
-// primary's shutdown. Requests may wait, but none fails.
+// Clients of any node's proxy never see the row count decrease, across switchovers and a primary's
+// shutdown. No request fails, except with status 502 if a primary lost its lease unexpectedly.
 func proxiesThroughSwitchover(t *testing.T, w *trio) {
 	var (
 		wg   sync.WaitGroup

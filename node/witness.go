@@ -63,14 +63,14 @@ func (n *Node) eventRole(r cluster.Role) string {
 	return string(r)
 }
 
-// checkEnoughReplicas returns an error if a sync cannot succeed because too few of the voters that store
-// databases are responding to form a quorum. have lists the voters that already have the commit. It returns
-// nil if the sync may still succeed.
+// checkEnoughReplicas returns an error if a commit cannot reach a quorum in a cluster with a witness. A
+// witness votes but stores no data, so the primary can keep its lease while too few of the other voters
+// respond. The have argument lists the voters that already have the commit.
 func (n *Node) checkEnoughReplicas(silent func(id string) bool, have, voters []string) error {
 	s := n.cluster.State()
 	keepers := s.Keepers(voters)
 	if len(keepers) == len(voters) {
-		return nil // all voters store databases, so losing a quorum soon ends the term anyway
+		return nil // There is no witness, so a primary that loses its quorum soon loses its lease anyway.
 	}
 	var unreachable []string
 	for _, id := range keepers {
