@@ -14,8 +14,9 @@ func (c *Cluster) SetArchiveVotes(ctx context.Context, wanted bool) error {
 	return c.Propose(ctx, state.Command{SetArchiveVote: &state.SetArchiveVote{Wanted: wanted}})
 }
 
-// Held returns the commits that the archive voter holds, while this node is the Raft leader. The targets
-// passed to [Data.Advance] may name the archive voter as their source.
+// Held returns the commits that are stored in the archive voter's record. The result is meaningful only
+// while this node is the Raft leader. A candidate needs it when a target passed to [Data.Advance] names the
+// archive voter as the source of missing commits.
 func (c *Cluster) Held() archivevoter.Held { return c.archive.Held() }
 
 // ArchiveVote returns the current status of the archive voter.
@@ -24,9 +25,10 @@ func (c *Cluster) ArchiveVote() ArchiveVote {
 	return c.archive.Status(err == nil && t.archive.Holds())
 }
 
-// AwaitArchive blocks until this primary needs the archive voter for its syncs and the store is ready for
-// another write. The voter is needed when no other host responds, or when the urgent context is done. The
-// caller cancels that context if a host responds but does not accept the shipped commits.
+// AwaitArchive blocks until this primary needs the archive as a voter to acknowledge commits, and the
+// object store is ready for another write. The archive is needed when no other host responds, or when the
+// context named urgent is done. The caller cancels that context if a host responds but does not accept the
+// shipped commits. AwaitArchive fails if this node is not primary or cannot use the archive voter.
 func (c *Cluster) AwaitArchive(ctx, urgent context.Context) error {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -35,9 +37,10 @@ func (c *Cluster) AwaitArchive(ctx, urgent context.Context) error {
 	return t.archive.AwaitNeeded(ctx, urgent)
 }
 
-// HoldInArchive writes the commits that [Archive.Held] returns to the archive voter's record, and renews
-// the lease in the same write. It skips the write if the enough callback returns true for the commits
-// already there. It returns the commits in the record. Every later primary will have them.
+// HoldInArchive stores the commits that [Archive.Held] returns in the archive voter's record, and renews
+// the lease in the same write. It skips the write if the record already has this primary's lease and the
+// callback named enough accepts the commits in it. It returns the commits in the record. Every later
+// primary will have them.
 func (c *Cluster) HoldInArchive(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error) {
 	t, err := c.currentTerm()
 	if err != nil {

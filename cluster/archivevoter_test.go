@@ -15,7 +15,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// memArchive is an in-memory [cluster.Archive]. It stores complete logs in the voter's record.
+// memArchive is an in-memory [cluster.Archive]. When it acts as a voter, it stores each database's whole
+// log, not only the newest commits.
 type memArchive struct {
 	store       *store.Memory
 	place       string // identifies the store
@@ -164,8 +165,9 @@ func TestArchiveVotes(t *testing.T) {
 // because one primary may have started the removal and the next one finished it.
 func removed(err error) bool { return err == nil || errors.Is(err, cluster.ErrUnknownNode) }
 
-// TestArchiveMakesRoom checks that a third host replaces the archive as voter until it is removed, that a
-// deleted record is replaced by a new voter, and that removing the second host leaves a sole voter.
+// TestArchiveMakesRoom checks that the archive stops voting when a third host joins, and votes again when
+// that host is removed. If the archive voter's record is deleted, a new one is created. Removing the second
+// host leaves a sole voter.
 func TestArchiveMakesRoom(t *testing.T) {
 	t.Parallel()
 	w, st := startTwoWithArchive(t)

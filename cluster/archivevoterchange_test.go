@@ -123,7 +123,7 @@ func TestCopyOfArchiveHasNoVote(t *testing.T) {
 	copy := store.NewMemory(nil)
 	copyAll(t, st, copy)
 	other.kill()
-	w.checkAcked(w.primary()) // acknowledged with the archive's vote
+	w.checkAcked(w.primary()) // with the other host down, these commits are acknowledged by the original archive
 	p.kill()
 	other.moveTo(copy, "second")
 	other.start()
@@ -221,7 +221,7 @@ func TestArchiveVoteAfterUpgrade(t *testing.T) {
 	refused(second)
 	first.kill()
 	first.start()
-	refused(first) // also right after a restart, before the node has loaded the member list
+	refused(first) // The request must also fail right after a restart, before the node has loaded the member list.
 	second.kill()
 	second.start()
 	w.eventually("the archive is wanted", func() bool { return first.c.SetArchiveVotes(timeoutCtx(t), true) == nil })

@@ -25,27 +25,29 @@ type candidate struct {
 	data     Data
 	epoch    uint64
 	raftTerm uint64     // the Raft term in which this node is the leader
-	timeline state.Line // the timeline when the candidacy was committed
+	timeline state.Line // the history of primaries as it was when this node became the candidate
 	voters   []string
 	previous state.Primary // the previous primary
 
-	record state.Failover // filled in as the promotion proceeds
+	record state.Failover // the entry for the failover history; filled in step by step
 	// selfFenced is closed once this node has reported its own positions, which implies that its databases
 	// reject writes.
 	selfFenced chan struct{}
 	chosen     bool      // the previous primary chose this node in a switchover
-	stopped    time.Time // when writes stopped; zero if unknown
+	stopped    time.Time // when writes stopped on the previous primary; zero if unknown
 }
 
-// beginCandidacy commits a candidacy, which assigns the next epoch. Afterwards the local state contains all
-// earlier terms, and no other term can be committed before this one.
+// beginCandidacy records in Raft that this node wants to become primary, which assigns it the next epoch.
+// Afterwards the local state contains the promotions of all earlier primaries, and no candidate with a
+// lower epoch can be promoted.
 func (c *Cluster) beginCandidacy(ctx context.Context, data Data) (*candidate, error) {
 	// A host that was suspended may still believe that it is the leader.
 	if err := c.Raft.VerifyLeader(ctx); err != nil {
 		return nil, fmt.Errorf("stand for primary: %w", err)
 	}
-	// Read the Raft term before committing the candidacy. The value may then be lower than the term of the
-	// commit, which only makes the lease invalid. It is never higher.
+	// The lease is valid only while Raft stays in the term that is read here. Read it before committing the
+	// candidacy, so that it cannot be the term of a later election. If it is already outdated, the lease is
+	// merely invalid.
 	term := c.Raft.Status().Term
 	elected, was := time.Now(), c.State().Primary
 	epoch, err := c.Apply(ctx, state.Command{Candidacy: &state.Candidacy{Node: c.Self(), Floor: c.floor()}})
@@ -55,7 +57,7 @@ func (c *Cluster) beginCandidacy(ctx context.Context, data Data) (*candidate, er
 	c.Confirm(member.Progress{Epoch: epoch})
 	d := &candidate{c: c, data: data, epoch: epoch, raftTerm: term, timeline: c.State().Line(), voters: c.Voters(),
 		selfFenced: make(chan struct{})}
-	// a promotion was applied while the candidacy was being committed
+	// Another node's promotion may have been applied while the candidacy was being committed.
 	if now := c.State().Primary; now.Epoch > was.Epoch {
 		was = now
 	}
@@ -66,9 +68,10 @@ func (c *Cluster) beginCandidacy(ctx context.Context, data Data) (*candidate, er
 	return d, nil
 }
 
-// plan collects the voters' positions and returns the position from which each database continues. If
-// another node is a better candidate, plan transfers leadership and returns errHandedOver. The result
-// answered is true if a quorum responded, in which case no primary of a lower epoch can write any more.
+// plan collects the voters' log positions and returns the position from which each database continues. If
+// another node is a better candidate, plan transfers Raft leadership to it and returns errHandedOver. If
+// that transfer fails, plan chooses again without that node. The boolean result is true if a quorum
+// responded, in which case no primary of a lower epoch can write any more.
 func (d *candidate) plan(ctx context.Context) (targets map[string]promote.Target, answered bool, err error) {
 	answers, err := d.collectPositions(ctx)
 	if err != nil {
@@ -99,18 +102,20 @@ func (d *candidate) plan(ctx context.Context) (targets map[string]promote.Target
 	}
 }
 
-// handOverBackoff is how long a node is excluded from hand-overs after it received one and did not become
-// primary.
+// handOverBackoff is how long a candidate avoids transferring Raft leadership again to a node that did not
+// become primary after the last attempt.
 const handOverBackoff = time.Minute
 
-// handOver records when, and in which epoch, a candidacy was handed over.
+// handOver records when, and in which epoch, this node tried to make another node the candidate by
+// transferring Raft leadership to it.
 type handOver struct {
 	at    time.Time
 	epoch uint64
 }
 
-// failedHandOvers returns the nodes that received a candidacy from this node within handOverBackoff and
-// have not become primary since. Such a node may be unable to, for example because of a damaged file.
+// failedHandOvers returns the nodes to which this node tried to transfer Raft leadership within the last
+// handOverBackoff, and that have not become primary since. Such a node may be unable to become primary, for
+// example because of a damaged file.
 func (c *Cluster) failedHandOvers() (nodes []string) {
 	terms := c.State().History
 	for id, h := range c.handOvers {
@@ -143,7 +148,7 @@ func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, err
 		pending = slices.DeleteFunc(slices.Clone(d.voters), archivevoter.Is)
 		grace   <-chan time.Time
 		asked   = time.Now()
-		// Use the configured interval, so that a raised timing level does not lengthen the grace period.
+		// Use the configured renewal interval, because adaptive timing may have lengthened the current one.
 		gracePeriod = d.c.config.Timing.Renewal / 2
 		timeout     = time.After(d.c.Patience())
 	)
@@ -223,8 +228,8 @@ func (d *candidate) requestPositions(ctx context.Context, node string) (promote.
 	case archivevoter.Is(node):
 		return d.c.archive.Ask(ctx, node, d.raftTerm, d.epoch, d.selfFenced)
 	}
-	// A voter blocks the request until its promise expires. The timeout allows for that, and lets the caller
-	// retry if the response is lost.
+	// A voter delays its response until the last lease that it granted has expired. The timeout allows for that
+	// delay, and lets the caller retry if the response is lost.
 	ctx, cancel := context.WithTimeout(ctx, 2*d.c.Timing().Lease+2*time.Second)
 	defer cancel()
 	var answer positionResponse
@@ -261,8 +266,10 @@ type positionResponse struct {
 	Recovery *state.Recovery `json:"recovery,omitempty"`
 }
 
-// answerPosition handles a position request on a voter. It waits until its promises to earlier primaries
-// have expired. It then durably promises to reject lower epochs, and only afterwards reads the positions.
+// answerPosition returns this voter's database positions to a candidate. It first waits until the leases
+// that it granted to earlier primaries have expired or were given up. It then durably promises to reject
+// lower epochs, and only afterwards reads the positions. The alone flag skips the wait, and is set when
+// this node is the only voter.
 func (c *Cluster) answerPosition(ctx context.Context, r positionRequest, alone bool) (promote.Answer, error) {
 	data := c.currentData()
 	if data == nil {

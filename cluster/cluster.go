@@ -29,10 +29,11 @@ type Cluster struct {
 	lock     *identity.Lock
 	identity *identity.Identity // used only by the goroutine that calls Open, Bootstrap, Join and Found
 
-	rejoinPeers []string // set by Open; non-nil if a recovery dropped this node and it must rejoin
+	rejoinPeers []string // addresses to rejoin through if "lsnode recover" excluded this node; otherwise nil
 	contacts    *succession.Contacts
-	handOvers   map[string]handOver // the last hand-over to each node, by ID; used only by Run's goroutine
-	delayed     delays
+	// the last attempt to make each other node the candidate, by ID; used only by Run's goroutine
+	handOvers map[string]handOver
+	delayed   delays
 
 	// Open sets these fields after reading the data directory. They do not change afterwards.
 	*member.Member                // connections, Raft and the replicated state
@@ -125,7 +126,7 @@ func Open(ctx context.Context, config Config) (_ *Cluster, err error) {
 // create is true.
 func (c *Cluster) start(ctx context.Context, create bool) error {
 	if c.Raft != nil {
-		return nil // already started by Found
+		return nil // Cluster.Found has already called start
 	}
 	keys, err := c.Keys.Load(create)
 	if err != nil {
@@ -135,17 +136,17 @@ func (c *Cluster) start(ctx context.Context, create bool) error {
 		return err
 	}
 	c.archive.Speak()
-	if err := c.voter.StoreRecord(c.Timing().Lease); err != nil { // Run retries the write
+	if err := c.voter.StoreRecord(c.Timing().Lease); err != nil { // Only log a failure, because Run retries the write.
 		c.logger.Warn("record the configured lease", "error", err)
 	}
 	c.registerHandlers()
 	c.Serve()
 	if c.Fresh() {
-		c.joining.TakePart() // a new node has no copy running elsewhere, so it may vote at once
+		c.joining.TakePart() // A new node skips the check for another process with its ID, and may vote immediately.
 		return nil
 	}
 	if c.joining.Greet(ctx); c.Removal() != nil {
-		return nil // Run reports the removal
+		return nil // this node cannot continue as a member; Run returns the reason
 	}
 	c.joining.TakePart()
 	return c.OpenGossip(ctx)
@@ -174,8 +175,9 @@ func (c *Cluster) Role() Role {
 	return c.role
 }
 
-// Promised returns the highest epoch whose position request this node has granted. The node must not accept
-// or acknowledge anything from a lower epoch. The value survives a restart.
+// Promised returns the highest epoch of any candidate to which this node has agreed to report its database
+// positions. The node must not accept or acknowledge anything from a lower epoch. The value survives a
+// restart.
 func (c *Cluster) Promised() uint64 { return c.voter.Promised() }
 
 // Heard records that the primary with the given ID was just heard from.
@@ -227,14 +229,15 @@ func (c *Cluster) currentTerm() (*primary, error) {
 	return c.current, nil
 }
 
-// setRole is the only function that changes the role. It announces the role by gossip. If the role is new,
-// or is follower again, it also logs the change and calls Config.Observe.
+// setRole is the only function that changes the role. It announces the role by gossip. It also logs the
+// change and calls Config.Observe, unless the role is unchanged and is not RoleFollower.
 func (c *Cluster) setRole(role Role, epoch uint64, reason string) {
 	c.mu.Lock()
 	old := c.role
 	c.role = role
 	c.mu.Unlock()
-	if role != old || role == RoleFollower { // follower to follower means a new primary
+	// A follower that stays a follower may have a new primary, so report that too.
+	if role != old || role == RoleFollower {
 		c.logger.Info("role", "role", role, "was", old, "epoch", epoch, "reason", reason)
 		if c.config.Observe != nil {
 			c.config.Observe(RoleChange{Role: role, Was: old, Epoch: epoch, Reason: reason})

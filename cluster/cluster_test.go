@@ -42,7 +42,8 @@ type node struct {
 	configure func(*cluster.Config) // adjusts the configuration at each start
 	origin    cluster.Origin        // passed to Bootstrap
 	log       logtest.Log
-	// referee, if set, replaces the shared referee while this node forms a separate cluster.
+	// referee checks that there is only one writer. It is set only while this node forms a separate cluster;
+	// otherwise the node uses the testCluster's.
 	referee *referee
 	archive *memArchive // nil if it has no archive that can vote
 
@@ -101,7 +102,8 @@ func (w *testCluster) add(name string, change func(*cluster.Config)) *node {
 	return n
 }
 
-// start opens the node and, if it is new, bootstraps or joins.
+// start opens and runs the node. A new node first joins the given peers, or bootstraps a cluster if there
+// are none.
 func (n *node) start(peers ...string) {
 	n.w.t.Helper()
 	if err := n.tryStart(peers...); err != nil {
@@ -157,7 +159,8 @@ func (n *node) kill() {
 	n.stop()
 }
 
-// stop is like kill, but the application stops as well.
+// stop closes the node's network without notice and waits for Run to return. Unlike kill, it does not leave
+// the simulated application writing.
 func (n *node) stop() {
 	if n.c == nil {
 		return
@@ -248,8 +251,8 @@ func (w *testCluster) primary() *node {
 	return found
 }
 
-// checkAcked checks that the primary n has every acknowledged commit in its log. If n is no longer primary
-// it does nothing, because the referee checks each new primary.
+// checkAcked checks that the primary n has every acknowledged commit in its log. It does nothing if n is no
+// longer primary, because referee.enter runs the same check on each new primary.
 func (w *testCluster) checkAcked(n *node) {
 	w.t.Helper()
 	w.referee.mu.Lock()

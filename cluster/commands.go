@@ -55,9 +55,10 @@ func (c *Cluster) RecordQuarantined(ctx context.Context, q state.Quarantined) er
 	return c.Propose(ctx, state.Command{Quarantined: &q})
 }
 
-// BeginTask records the start of an attempt at a task in this node's term. The change is committed on
-// return. The error wraps state.ErrTaskBusy if another attempt or task conflicts. BeginTask fails if a
-// reachable member runs a version without tasks, because the command would stop that member.
+// BeginTask records that this primary starts an attempt at a task, which is a command that runs once per
+// cluster. The change is committed on return. The error wraps state.ErrTaskBusy if the task is running, has
+// already succeeded, or conflicts with another running task. BeginTask also fails if a reachable member
+// runs a version without tasks, because that member would exit on reading the Raft log entry.
 func (c *Cluster) BeginTask(ctx context.Context, t state.Task) error {
 	if err := c.AllKnow(ctx, methodTasks, "can't keep what has run once"); err != nil {
 		return fmt.Errorf("begin task %s: %w", t.ID, err)
@@ -73,8 +74,8 @@ func (c *Cluster) EndTask(ctx context.Context, e state.EndTask) error {
 }
 
 // NoteSent records how far this primary has delivered changed rows to sinks. On return the change is
-// committed and applied locally. A node of an older version would stop at the command, so every member must
-// confirm support before the first such record.
+// committed and applied locally. A node of an older version would exit on reading the Raft log entry, so
+// the first such call fails unless every member confirms support.
 func (c *Cluster) NoteSent(ctx context.Context, sent state.Sent) error {
 	if len(c.State().Sent) == 0 {
 		if err := c.EachKnows(ctx, methodSent); err != nil {

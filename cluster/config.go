@@ -49,12 +49,13 @@ type Config struct {
 	Resolver discover.Resolver
 	// Timing sets the failover timing. The default, [TimingAuto], adapts; other values are fixed.
 	Timing Timing
-	// TimingQuiet is how long renewals must stay fast before automatic timing drops one level. Default 30
-	// minutes.
+	// TimingQuiet is how long lease renewals must stay fast before automatic timing switches to the next
+	// shorter lease. Default 30 minutes.
 	TimingQuiet time.Duration
 	// Nonvoter makes the node a read replica that does not vote. Default false.
 	Nonvoter bool
-	// Priority breaks ties in a promotion. The higher value wins. Default 0.
+	// Priority decides which of several equally up-to-date nodes becomes primary. The higher value wins.
+	// Default 0.
 	Priority int
 	// NoPromote advertises that this node declines to be primary. It should agree with [Data.NoPromote].
 	// Default false.
@@ -74,8 +75,8 @@ type Config struct {
 	// Archive lets the node's archive be the third voter of a two-host cluster. If it is nil, the archive
 	// cannot vote.
 	Archive Archive
-	// ArchivedRecovery reads from the archive whether a recovery on another node has replaced
-	// this cluster. It is called only within Run. Default none.
+	// ArchivedRecovery, if set, returns the last run of "lsnode recover" that the archive records. This node
+	// uses it to detect that the cluster has continued without it. It is called only within Run.
 	ArchivedRecovery func(context.Context) (ArchivedRecovery, error)
 	// Observe, if set, is called in order after each change of this node's role. It must not block.
 	Observe func(RoleChange)

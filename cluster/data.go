@@ -51,10 +51,10 @@ type Data interface {
 	// durable on it, and it keeps up with the shipped commits. The member may be this node.
 	CaughtUp(node string) bool
 
-	// Expect helps the given nodes to become CaughtUp. Until release is called, each sync on the primary also
-	// waits for those of the nodes that keep up with replication. Without this, under continuous syncs, a node
-	// outside the quorum would almost never have every acknowledged commit. The release function may be called
-	// more than once.
+	// Expect helps the given nodes to catch up, so that CaughtUp becomes true for them. Until release is
+	// called, each sync on the primary waits not only for a quorum, but also for every given node that keeps up
+	// with replication. Otherwise, under continuous syncs, a node outside the quorum would almost never have
+	// every acknowledged commit. The release function may be called more than once.
 	Expect(nodes []string) (release func())
 
 	// NoPromote reports whether this node currently declines to be primary.
@@ -71,7 +71,7 @@ type DiskData interface {
 // PrimaryTerm describes a primary's term in one epoch.
 type PrimaryTerm struct {
 	Epoch uint64
-	Line  state.Line // the timeline, including this term
+	Line  state.Line // the history of primaries and their start positions, including this term
 	// Start holds each database's position at the start of the term. A database that is missing has not started
 	// in this term; [Cluster.AddDatabase] starts it empty.
 	Start map[string]state.Position

@@ -22,7 +22,7 @@ import (
 // acknowledged. All nodes of a test share it.
 type referee struct {
 	t  *testing.T
-	wg sync.WaitGroup // counts applications that outlive their killed node
+	wg sync.WaitGroup // waits for simulated applications that keep writing after their node was killed
 
 	mu     sync.Mutex
 	open   string                      // name of the node that may write; guarded by mu
@@ -38,8 +38,8 @@ func newReferee(t *testing.T) *referee {
 		deadlines: map[uint64]time.Duration{}}
 }
 
-// guard models the guard process, which fences the primary of an epoch at the last deadline that the primary
-// published, even if the primary is stalled.
+// guard records the write deadline that the primary of an epoch has published. Once that deadline has
+// passed, the referee treats the primary as unable to write, as the guard process would ensure.
 func (r *referee) guard(epoch uint64, deadline time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -106,7 +106,7 @@ func (r *referee) ackedCount(db string) int {
 type disk struct {
 	mu     sync.Mutex
 	logs   map[string][]state.Position // commit positions in order, by database; guarded by mu
-	newest uint64                      // epoch of the newest term followed; guarded by mu
+	newest uint64                      // highest epoch in any timeline passed to Follow; guarded by mu
 }
 
 func newDisk() *disk { return &disk{logs: map[string][]state.Position{}} }
@@ -134,11 +134,11 @@ type memData struct {
 	mu         sync.Mutex
 	promised   uint64          // commits of lower epochs are rejected; guarded by mu
 	caughtUp   map[string]bool // whether each member accepted the last commit; guarded by mu
-	noPromote  bool            // guarded by mu
+	noPromote  bool            // returned by NoPromote; guarded by mu
 	full       bool            // a disk is full; guarded by mu
 	advanced   int             // number of Advance calls; guarded by mu
 	onAdvance  func()          // called by Advance if set; guarded by mu
-	zombie     bool            // the application outlives lsnode, so RunPrimary cannot fence; guarded by mu
+	zombie     bool            // simulates a crash after which the application can still write; guarded by mu
 	advanceErr error           // returned by Advance; guarded by mu
 	onCaughtUp func(string)    // called before CaughtUp returns true; guarded by mu
 	late       map[string]int  // how many more CaughtUp calls return false, by member; guarded by mu
@@ -332,8 +332,9 @@ func (m *memData) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) error {
 	return m.fence(r)
 }
 
-// fence closes the databases to writers at the end of a term. If zombie is set, it fails unless this node
-// is the sole voter or has handed over. The application may then write until the lease expires.
+// fence simulates closing the databases to writers at the end of a term. It fails if a crash is being
+// simulated (m.zombie), unless this node is the sole voter or has completed a switchover. After a failure
+// the node counts as writing until its lease expires.
 func (m *memData) fence(r cluster.PrimaryTerm) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

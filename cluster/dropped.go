@@ -21,7 +21,8 @@ import (
 // archive.
 type ArchivedRecovery = joining.ArchivedRecovery
 
-// errRecoveredVoter means that a voter has left this node's cluster through a recovery.
+// errRecoveredVoter means that "lsnode recover" was run, and the voter that responded now belongs to the
+// recovered cluster, which excludes this node.
 var errRecoveredVoter = errors.New("it belongs to a cluster that was recovered without this node")
 
 // CheckRecovery ends this node's term as primary if a recovery on another node has replaced its cluster. The
@@ -36,8 +37,9 @@ func (c *Cluster) CheckRecovery(ctx context.Context) {
 // the recovered cluster yet.
 func (c *Cluster) MissedRecovery() bool { return c.joining.Missed() }
 
-// rejectDropped returns the response to a position request from a candidate that does not continue from this
-// node's last recovery. For any other candidate it returns nil, nil.
+// rejectDropped rejects the position request of a candidate that was left out of this cluster's last
+// quorum-loss recovery. It returns either the response to send or an error. For any other candidate it
+// returns nil, nil.
 func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionResponse, error) {
 	last := c.State().LastRecovery()
 	switch {
@@ -51,8 +53,8 @@ func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionRespon
 		// until this cluster's primary notifies it of the recovery.
 		return &positionResponse{Promised: r.Epoch + 1}, nil
 	}
-	// The candidate still campaigns after joining.NoticeTime, so its cluster is probably alive. Return a plain
-	// error, which lets its failover proceed without this voter.
+	// This candidate was excluded by a recovery but still campaigns after joining.NoticeTime, so its own
+	// cluster is probably alive. Return a plain error, which lets its failover proceed without this voter.
 	return nil, fmt.Errorf("answer position in epoch %d: %w", r.Epoch, member.ErrDropped)
 }
 
@@ -87,8 +89,9 @@ type delays struct {
 // delay holds the times of the first and the latest attempt in a series of election attempts.
 type delay struct{ first, last time.Time }
 
-// within records an attempt that involves a node, and reports whether the present series of attempts is
-// younger than [joining.NoticeTime]. A pause of that length starts a new series.
+// within records an election attempt that involves the given node. It reports whether less than
+// [joining.NoticeTime] has passed since the first such attempt. After a longer gap between two attempts,
+// the later one counts as the first.
 func (d *delays) within(node string, now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -29,7 +29,7 @@ func splitByRecovery(t *testing.T, change func(*cluster.Config)) (w *testCluster
 	}
 	recovered, old = w.nodes[2], w.nodes[:2]
 	recovered.recover()
-	w.referee = newReferee(t) // a recovery may lose acknowledged commits
+	w.referee = newReferee(t) // Forget the commits acknowledged so far, because a recovery may lose them.
 	recovered.start()
 	w.primary()
 	return w, recovered, old
@@ -46,7 +46,8 @@ func (n *node) recover() {
 	}
 }
 
-// rejoin waits until each node has learned that it was dropped, and starts it again, as package node does.
+// rejoin waits until each node in old has learned that the recovery excluded it. It then restarts those
+// nodes so that they join the recovered node, and waits for three voters.
 func rejoin(w *testCluster, recovered *node, old []*node) {
 	w.t.Helper()
 	for _, n := range old {
@@ -59,8 +60,8 @@ func rejoin(w *testCluster, recovered *node, old []*node) {
 	w.awaitVoters(3)
 }
 
-// neverPrimary fails the test if a node in old has become primary since startTogether returned the counts
-// in before.
+// neverPrimary fails the test if a node in old has been primary more often than its count in the slice
+// named before, which comes from startTogether.
 func neverPrimary(t *testing.T, old []*node, before []int) {
 	t.Helper()
 	for i, n := range old {

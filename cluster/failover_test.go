@@ -48,7 +48,7 @@ func TestRunReportsFailedFence(t *testing.T) {
 	n.data.mu.Unlock()
 	n.cancel()
 	err := <-n.done
-	n.done <- nil // for the cleanup
+	n.done <- nil // refill the channel, because node.stop also receives from it
 	if err == nil {
 		t.Error("Run returned nil")
 	}
@@ -124,13 +124,13 @@ func TestReelectedGoesOn(t *testing.T) {
 	other, epoch := w.others(old)[0], old.c.State().Primary.Epoch
 	closed := make(chan struct{})
 	closes := sync.OnceFunc(func() { close(closed) })
-	defer closes() // otherwise the node cannot stop
+	defer closes() // Unblock onTermEnd even if the test fails, or the node could not stop.
 	old.data.mu.Lock()
 	old.data.onTermEnd = func() { <-closed }
 	old.data.mu.Unlock()
 	for _, next := range []*node{other, old} {
 		w.eventually(next.name+" leads", func() bool {
-			for _, n := range w.others(next) { // the third node may have been elected meanwhile
+			for _, n := range w.others(next) { // Send the request from whichever other node is the Raft leader now.
 				if n.c.Leader() == n.id {
 					// Ignore the error: the node may be campaigning already.
 					_ = n.c.Call(timeoutCtx(t), next.id, "cluster.campaign", struct{}{}, nil)
@@ -175,8 +175,8 @@ func TestBrokenNodeHandsOver(t *testing.T) {
 	w.checkAcked(next)
 }
 
-// TestSourceLeads checks that a candidate hands over to the node named in a SourceError. Otherwise the
-// other nodes would keep failing in turn.
+// TestSourceLeads checks that candidates whose Advance fails with a SourceError transfer leadership to the
+// node named in that error more often than to each other.
 func TestSourceLeads(t *testing.T) {
 	t.Parallel()
 	w := startThreeLAN(t)
@@ -241,8 +241,8 @@ func TestAbstainingNodeIsNotPrimary(t *testing.T) {
 	w.checkAcked(next)
 }
 
-// TestPreferredButBroken checks that the candidacy is not handed back endlessly to a high-priority node
-// that cannot advance its databases.
+// TestPreferredButBroken checks that a high-priority node that cannot bring its databases up to date is
+// tried at most four times before another node becomes primary.
 func TestPreferredButBroken(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t)

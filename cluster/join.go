@@ -78,7 +78,8 @@ func (c *Cluster) Join(ctx context.Context, peers []string) error {
 // Otherwise it returns nil.
 func (c *Cluster) RejoinPeers() []string { return c.rejoinPeers }
 
-// LivedThrough reports whether this node's cluster has been alive since before the given time.
+// LivedThrough reports whether this node's cluster has had a primary from the given time until now, apart
+// from interruptions of up to a minute.
 func (c *Cluster) LivedThrough(at time.Time) bool { return c.joining.LivedThrough(at) }
 
 // Origin describes the earlier cluster that a new cluster continues. The zero value creates an entirely new

@@ -35,7 +35,7 @@ func TestJoinFixedTiming(t *testing.T) {
 	auto.start(second.c.Address())
 	w.awaitVoters(3)
 	w.eventually("n3 has recorded the longer lease", func() bool {
-		text, _ := os.ReadFile(filepath.Join(auto.dir, "promise.json")) // it may not exist yet
+		text, _ := os.ReadFile(filepath.Join(auto.dir, "promise.json")) // ignore the error: the file may not exist yet
 		return strings.Contains(string(text), `"lease":4000000000`)
 	})
 
@@ -48,7 +48,8 @@ func TestJoinFixedTiming(t *testing.T) {
 	}
 }
 
-// A member may restart with a shorter lease than the cluster's, as in a rolling change.
+// A member may restart with a shorter lease than the cluster's, as happens when --timing is changed on one
+// node at a time.
 func TestRestartWithShorterTiming(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t)

@@ -18,8 +18,8 @@ type lastPrimaryWait struct {
 	cancel     context.CancelFunc
 }
 
-// Awaits returns the last primary's ID if this node is a candidate that is waiting for commits which only
-// that node may have. Otherwise it returns "".
+// Awaits returns the previous primary's ID if this node is a candidate that waits without a timeout for
+// that node, which may be the only one with the newest commits. Otherwise it returns "".
 func (c *Cluster) Awaits() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -29,7 +29,8 @@ func (c *Cluster) Awaits() string {
 	return c.awaited.node
 }
 
-// stopAwaiting ends a local candidate's wait for a node that an operator is removing.
+// stopAwaiting lets this node's election proceed if it is waiting for the given node, the previous primary,
+// to report its positions. It is called when an operator removes that node.
 func (c *Cluster) stopAwaiting(node string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

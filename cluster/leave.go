@@ -98,7 +98,9 @@ func (c *Cluster) removeMember(ctx context.Context, r member.IDRequest) (member.
 	}
 	term, err := c.currentTerm()
 	if err != nil {
-		c.stopAwaiting(r.ID) // the caller retries until there is a primary
+		// This node is not primary yet, and its election may be waiting for the node to be removed. End that wait.
+		// The caller retries the removal.
+		c.stopAwaiting(r.ID)
 		return member.Empty{}, err
 	}
 	if err := term.voters.Remove(ctx, r.ID); err != nil {

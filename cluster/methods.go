@@ -12,12 +12,12 @@ import (
 const (
 	methodRenew      = "cluster.renew"      // primary to current and potential voters: renew the lease
 	methodPosition   = "cluster.position"   // candidate to every voter: report positions
-	methodPrepare    = "cluster.prepare"    // primary to the target of a switchover
-	methodRemove     = "cluster.remove"     // to the leader; other nodes forward it
-	methodSwitchover = "cluster.switchover" // to the leader; other nodes forward it
+	methodPrepare    = "cluster.prepare"    // sent by the primary to a switchover target: prepare to become Raft leader
+	methodRemove     = "cluster.remove"     // removes a member; other nodes forward it to the leader
+	methodSwitchover = "cluster.switchover" // requests a switchover; other nodes forward it to the leader
 	methodTasks      = "cluster.tasks"      // succeeds if the node's version supports task commands
 	methodSent       = "cluster.sent"       // succeeds if the node's version supports state.Sent
-	methodRemoved    = "cluster.removed"    // leader to a removed node
+	methodRemoved    = "cluster.removed"    // sent by the leader to notify a node that it was removed
 )
 
 // registerHandlers registers all of this node's RPC handlers.
@@ -49,7 +49,8 @@ func (c *Cluster) registerVoterHandlers() {
 				return renewResponse{}, err
 			}
 			c.contacts.Hear(from, time.Now())
-			// Candidates renew too. Count the sender as followed only if it has been promoted.
+			// A candidate sends renewals even before its promotion. Record contact with the current primary only if the
+			// sender has been promoted in this epoch.
 			if was := c.State().Primary; was.Node == from && was.Epoch == r.Epoch {
 				c.contacts.Follow(was)
 			}

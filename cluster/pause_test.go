@@ -36,7 +36,7 @@ func TestPause(t *testing.T) {
 	heir.kill()
 	w.eventually("another node leads", func() bool {
 		for _, n := range w.others(heir) {
-			// The leader discovers the pause only after its candidacy, which uses up an epoch.
+			// The new Raft leader takes a new epoch before it notices that failover is paused, and then stays fenced.
 			if n.c.Leader() == n.id && n.c.Role() == cluster.RoleFenced && n.c.State().Epoch > before {
 				return true
 			}

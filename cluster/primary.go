@@ -46,7 +46,7 @@ type primary struct {
 	voters       *reconfig.Voters
 	finish       context.CancelCauseFunc  // ends the term
 	stopRenewing context.CancelFunc       // stops renewing the lease
-	archive      *reconfig.ArchiveSession // the term's use of the archive voter
+	archive      *reconfig.ArchiveSession // renews the lease in the archive when the archive is needed as a voter
 }
 
 // switchRequest asks the primary to hand over to another node.
@@ -64,7 +64,8 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 	ctx, finish := context.WithCancelCause(ctx)
 	t.voters.Within(ctx)
 	t.finish = finish
-	// RunPrimary gets its own context, which the goroutine below cancels after ctx.
+	// RunPrimary gets a separate context. The goroutine below cancels it once ctx is done and, on a sole voter,
+	// no membership change is in progress.
 	dataCtx, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	var switched *switchRequest
 	var wg sync.WaitGroup
@@ -166,8 +167,9 @@ func (t *primary) GoBeyond(ctx context.Context, epoch uint64) error {
 	return member.ErrNoPrimary
 }
 
-// GoBeyond ends this node's term as primary, if it has one, and makes the next term's epoch exceed the
-// given one. It is used when a node reached that epoch outside this cluster. It always returns an error.
+// GoBeyond ends this node's term as primary and makes the next term's epoch exceed the given one. It is
+// used when a node reached that epoch outside this cluster. If this node is not primary, GoBeyond does
+// nothing. It always returns an error, which is ErrNoPrimary unless the Raft commit failed.
 func (c *Cluster) GoBeyond(ctx context.Context, epoch uint64) error {
 	t, err := c.currentTerm()
 	if err != nil {

@@ -23,7 +23,8 @@ func TestRecoveredBesideAMajority(t *testing.T) {
 	if err := errors.Join(r.GoOnAlone(0), r.Close()); err != nil {
 		t.Fatal(err)
 	}
-	alone.referee = newReferee(t) // for a while there are two clusters
+	// The recovered node briefly writes as a separate cluster, so it needs its own single-writer check.
+	alone.referee = newReferee(t)
 	alone.start()
 	w.eventually("it hears of the others", func() bool {
 		select {

@@ -2,8 +2,8 @@ package cluster_test
 
 import "testing"
 
-// A node follows a leader that its own state lists as dropped, if that leader has rejoined. A new node is in
-// this position after it has installed the recovery's snapshot.
+// A new node follows a leader that was excluded by a quorum-loss recovery and has since rejoined. The new
+// node first installs the recovery's Raft snapshot, which still lists that leader as excluded.
 func TestNewNodeFollowsRejoinedLeader(t *testing.T) {
 	t.Parallel()
 	w, recovered, old := splitByRecovery(t, nil)

@@ -25,7 +25,8 @@ type renewResponse struct {
 	Lease time.Duration `json:"lease"` // the granted duration; zero from older binaries, which grant all or refuse
 }
 
-// errReplica is returned for a read replica, whose promise would not count toward a quorum.
+// errReplica is returned instead of sending a lease renewal to a non-voting read replica, whose response
+// would not count toward a quorum.
 var errReplica = errors.New("no promise is asked of a read replica")
 
 // openVoter loads this node's stored voter state and creates its timing controller.
@@ -33,8 +34,8 @@ func (c *Cluster) openVoter() (err error) {
 	if c.voter, err = promise.OpenVoter(c.config.DataDir, c.config.Timing.Timing); err != nil {
 		return err
 	}
-	// Until the replicated state or a renewal provides the timing level, the lease duration stored on disk is
-	// the best estimate.
+	// Automatic timing does not know the cluster's lease duration until the replicated state is loaded or a
+	// renewal arrives. Start from the duration stored on disk.
 	c.AdoptLease(c.voter.Record())
 	c.adaptive = adaptive.New(c.Member, adaptive.Config{Timing: c.config.Timing, Quiet: c.config.TimingQuiet,
 		Voter: c.voter, Logger: c.logger})

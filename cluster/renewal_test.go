@@ -7,9 +7,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// A voter grants no longer a lease than its timing setting and its stored maximum allow. It shortens the
-// lease for a primary that accepts this, and rejects the request of an older binary, which would assume the
-// full duration.
+// A voter never grants a longer lease than its timing setting and the maximum stored on disk allow. If a
+// primary requests more, the voter grants a shorter lease. It rejects the same request from an older
+// binary, which would assume the full duration.
 func TestGrant(t *testing.T) {
 	short, long := lease.LevelLAN.Timing().Lease, lease.LevelWAN.Timing().Lease
 	for _, test := range []struct {

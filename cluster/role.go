@@ -24,7 +24,7 @@ type Role string
 const (
 	RoleFenced    Role = "fenced"    // no primary to follow, or not running yet
 	RoleFollower  Role = "follower"  // follows a primary
-	RoleCandidate Role = "candidate" // the Raft leader, not promoted yet
+	RoleCandidate Role = "candidate" // the Raft leader before its promotion, or a sole voter that awaits its election
 	RolePrimary   Role = "primary"   // may write while its lease is valid
 )
 
@@ -36,15 +36,17 @@ type RoleChange struct {
 	Reason    string // human-readable
 }
 
-// Run runs this node's roles, one at a time, until ctx is done, the node is removed ([ErrRemoved],
-// [ErrDropped]), or it meets state that only a newer version can read ([ErrUpgrade]). On return the node
-// has given up its role and its lease. Its databases are fenced, unless it is the sole voter or fencing
-// failed, in which case Run returns that error. Run must be called only once.
+// Run runs this node's roles, one at a time, until ctx is done or the node cannot continue as a member
+// ([ErrRemoved], [ErrDropped], [ErrTwin], [ErrUpgrade]). On return the node has given up its role and its
+// lease. Its databases reject writes, unless it is the sole voter or fencing failed. Run returns the
+// fencing error if it has none of the errors above to return. Run must be called only once.
 func (c *Cluster) Run(ctx context.Context, data Data) error {
 	if c.Fresh() {
 		return errors.New("run cluster: the data dir belongs to no cluster yet: bootstrap or join first")
 	}
-	if why := c.Removal(); why != nil { // detected by Open; the node must not announce itself
+	// Open may already have found that this node cannot be a member. Return before the node announces itself to
+	// the leader.
+	if why := c.Removal(); why != nil {
 		return why
 	}
 	ctx, stop := context.WithCancelCause(ctx)
@@ -144,7 +146,7 @@ func (c *Cluster) followerTerm() FollowerTerm {
 	}
 	t := FollowerTerm{Epoch: s.Primary.Epoch, Primary: s.Primary.Node, Line: s.Line()}
 	if t.Primary == c.Self() {
-		t.Primary = "" // this node's own term has ended
+		t.Primary = "" // the last primary was this node, so there is no node to follow
 	}
 	return t
 }
@@ -185,7 +187,9 @@ func (c *Cluster) lead(ctx context.Context, data Data) error {
 	if err != nil {
 		return c.ignoreIfCanceled(ctx, err)
 	}
-	if !c.State().MayBePrimary(c.Self()) { // committing the candidacy brought the state up to date
+	// Check for paused failover only now, because committing the candidacy has brought the local state up to
+	// date.
+	if !c.State().MayBePrimary(c.Self()) {
 		return c.leadWhilePaused(ctx, d.epoch)
 	}
 	c.setRole(RoleCandidate, d.epoch, "elected by Raft")
@@ -242,7 +246,7 @@ func (c *Cluster) serveTerm(ctx context.Context, d *candidate, t *primary, targe
 		t.archive.Release(ctx)
 	}
 	if err == nil && errors.Is(cause, errResigned) {
-		return cause // makes Run back off
+		return cause // return an error, so that Run pauses before the next attempt
 	}
 	return err
 }
@@ -280,15 +284,17 @@ func (c *Cluster) promote(ctx context.Context, d *candidate, k *promise.Keeper,
 }
 
 // afterTerm runs when this node's term as primary has ended. If err is nil, it notifies the voters that the
-// databases are closed to writers. It then transfers Raft leadership to the switchover target or, with the
-// exceptions below, to any other voter.
+// databases are closed to writers. It then transfers Raft leadership to the switchover target, if there is
+// one. Otherwise it transfers leadership to any other voter, unless this node was re-elected meanwhile or a
+// quorum-loss recovery has replaced this cluster.
 func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchRequest, err error) error {
 	target := ""
 	if switched != nil {
 		target = switched.target
 	}
 	if err != nil {
-		// Fencing failed, so send no notice. All voters, including this node, wait for the lease to expire.
+		// The databases may still be writable, so do not tell the voters that writes have stopped. All voters,
+		// including this node, wait for the lease to expire.
 		c.voter.Deposed()
 	} else {
 		last := succession.TermEnd{Reason: state.CauseFenced}
@@ -354,7 +360,7 @@ func (c *Cluster) awaitLeadershipLoss(ctx context.Context) error {
 	timer := time.NewTimer(c.Timing().Raft)
 	defer timer.Stop()
 	select {
-	case <-ctx.Done(): // leadership is gone
+	case <-ctx.Done(): // leadership was lost, or the node is stopping
 	case <-timer.C:
 	}
 	return nil

@@ -17,8 +17,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// autoConfirmArchive confirms the archive's step of every rotation phase in the background, until the test
-// ends.
+// autoConfirmArchive stands in for the archiver during token rotations. Until the test ends, it confirms
+// every phase that waits for the archive.
 func (w *testCluster) autoConfirmArchive() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -324,8 +324,8 @@ func TestLeftBehind(t *testing.T) {
 	w.eventually("it follows", func() bool { return away.c.Role() == cluster.RoleFollower && !away.c.Refused() })
 }
 
-// confirmArchive confirms the archive's step of every rotation phase. In the phase given by held, it first
-// waits until release is closed.
+// confirmArchive stands in for the archiver, and confirms every token rotation phase that waits for the
+// archive. In the phase given by held, it first waits until release is closed.
 func confirmArchive(ctx context.Context, c *cluster.Cluster, held state.RotationPhase, release <-chan struct{}) {
 	for ; ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
 		r := c.State().Rotation()

@@ -17,9 +17,9 @@ type successorSearch struct {
 	full    map[string]bool // whether a disk is full, by ID, for each voter that was queried
 }
 
-// survey asks each reachable voting host, once per search, whether a disk is full. A host that does not
-// respond is assumed to have free space. If such a host is chosen although its disk is full, it passes the
-// candidacy on.
+// survey asks each reachable voting host, once per search, whether it has a full disk. A host that does not
+// respond is assumed to have free space. If such a host is chosen although its disk is full, it repeats the
+// check as candidate and can transfer leadership to another node.
 func (s *successorSearch) survey(ctx context.Context) {
 	c := s.term.c
 	var pending []string

@@ -44,7 +44,7 @@ func (c *Cluster) requestSwitchover(ctx context.Context, to string,
 		}
 		target = n.ID
 	}
-	// The request is sent only once: a retry could reach the next leader, which may be the target.
+	// Do not retry the switchover request: a retry could reach the next leader, which may be the target.
 	before := c.State().Primary
 	if before.Node == target && target != "" {
 		return nil
@@ -61,8 +61,9 @@ func (c *Cluster) requestSwitchover(ctx context.Context, to string,
 	return c.awaitSuccessor(ctx, before.Epoch, target)
 }
 
-// promotedMeanwhile reports whether a switchover failed with err only because another change of primary has
-// promoted the same target. The local state can lag behind that change, so it waits briefly for the state.
+// promotedMeanwhile reports whether the target of a failed switchover has become primary anyway, through a
+// concurrent switchover or failover. It waits a limited time for the local state to show that. It returns
+// false immediately if err is a permanent error other than ErrIsPrimary, or is ErrUnreachable.
 func (c *Cluster) promotedMeanwhile(ctx context.Context, target string, err error) bool {
 	wait := c.Timing().Lease + preferredWait // a change of primary may be in progress
 	switch {

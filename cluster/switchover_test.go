@@ -30,7 +30,8 @@ func TestSwitchover(t *testing.T) {
 			t.Fatalf("round %d: %v", round, err)
 		}
 		t.Logf("round %d: %s to %s within %v", round, old.name, to, time.Since(began))
-		// On a busy machine a failover may follow immediately, so search the history.
+		// On a busy machine a failover may follow immediately, so look for the target among all new primaries, not
+		// only the current one.
 		history := asked.c.State().History
 		if !slices.ContainsFunc(history[before:], func(r state.Term) bool { return r.Node != old.id && (to == "" || r.Node == target.id) }) {
 			t.Errorf("round %d: terms are %v, want %q after %s", round, history, to, old.name)

@@ -24,9 +24,11 @@ func newStallable(t *testing.T, quiet time.Duration) *stallable {
 	configure := func(c *cluster.Config) {
 		c.TimingQuiet = quiet
 		c.LeaseTiming = func(epoch uint64, deadline time.Duration, timing lease.Timing) {
-			w.referee.guard(epoch, deadline) // a stalled node cannot fence itself
+			// A stalled node cannot stop its own writes, so simulate the guard process, which enforces the deadline.
+			w.referee.guard(epoch, deadline)
 			w.margin.Store(max(w.margin.Load(), int64(timing.Margin)))
-			time.Sleep(time.Duration(w.stall.Swap(0))) // stalls renewals, because the caller holds the keeper's lock
+			// Sleeping here delays lease renewals, because this callback runs with the promise.Keeper locked.
+			time.Sleep(time.Duration(w.stall.Swap(0)))
 		}
 	}
 	first := w.add("n1", configure)
@@ -38,14 +40,15 @@ func newStallable(t *testing.T, quiet time.Duration) *stallable {
 	return w
 }
 
-// changed reports whether all nodes know of a change of level with the given cause.
+// changed reports whether all nodes know of a change of timing level with the given cause.
 func (w *stallable) changed(cause state.TimingCause) bool {
 	return !slices.ContainsFunc(w.nodes, func(n *node) bool {
 		return !slices.ContainsFunc(n.c.State().TimingChanges, func(c state.TimingChange) bool { return c.Cause == cause })
 	})
 }
 
-// stallUntil stalls the primary at lan level, once per interval, until the level has changed for the given cause.
+// stallUntil blocks the primary's lease renewals for the given length once per interval, as long as the
+// timing level is lan. It returns when all nodes know of a change of level with the given cause.
 func (w *stallable) stallUntil(cause state.TimingCause, length, interval time.Duration) {
 	var last time.Time
 	w.eventually("a change of level because of "+string(cause), func() bool {

@@ -6,8 +6,8 @@ import (
 )
 
 // TransferPrimary is like [Cluster.Switchover], but also works on a primary that is the only voter, as in a
-// cluster of two hosts. The target then becomes a voter for the switchover, and afterwards makes this node
-// a non-voter.
+// cluster of two hosts. In that case it first makes the target a voter. The new primary later demotes this
+// node, so that there is one voter again.
 func (c *Cluster) TransferPrimary(ctx context.Context, id string) error {
 	if !c.SoleVoter() {
 		return c.Switchover(ctx, id)

@@ -121,8 +121,9 @@ func TestWitnessStandsBy(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// TestLastPrimaryIsAwaited simulates a power failure after one of two hosts wrote with only the witness's
-// support. The other host must wait for it, across any number of restarts, until an operator removes it.
+// TestLastPrimaryIsAwaited simulates a power failure while the primary writes with only the witness to
+// renew its lease. The other host lacks those commits. Even after a restart, it must wait until that
+// primary returns or an operator removes it.
 func TestLastPrimaryIsAwaited(t *testing.T) {
 	t.Parallel()
 	w, first, second, witness := startTwoWithWitness(t, cluster.TimingLAN())

@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	methodSetting = "cluster.timing"  // leader to every member: its timing setting
-	methodStalled = "cluster.stalled" // deposed primary to the leader
+	methodSetting = "cluster.timing"  // sent by the leader to request a member's timing setting
+	methodStalled = "cluster.stalled" // sent to the leader by a former primary whose lease renewals were late
 )
 
 // Config holds the dependencies of a [Controller].
 type Config struct {
 	Timing member.Timing // this node's configured timing, before any adaptation
-	Quiet  time.Duration // how long renewals must stay fast before the level drops
+	Quiet  time.Duration // how long renewals must stay fast before the lease is shortened
 	Voter  *promise.Voter
 	Logger *slog.Logger
 }
@@ -29,11 +29,11 @@ type Controller struct {
 	member  *member.Member
 	config  Config
 	started time.Duration
-	stalls  chan stall // holds at most one unreported stall
+	stalls  chan stall // queues at most one report of late renewals for the leader
 
-	mu          sync.Mutex         // held while the leader decides on a change
+	mu          sync.Mutex         // held while the leader decides on a change of timing level
 	settings    map[string]setting // the last response of each member, by ID; guarded by mu
-	lastWarning string             // why the level could not change, as last logged; guarded by mu
+	lastWarning string             // the last logged reason why the timing level could not change; guarded by mu
 }
 
 // New returns a member's controller. The uptime that it reports counts from this call.
@@ -50,7 +50,8 @@ func (c *Controller) RegisterHandlers() {
 	member.AnswerAtLeader(c.member, methodStalled, c.raiseAfter)
 }
 
-// Run applies the cluster's level to this node and reports this node's stalls, until ctx ends.
+// Run applies the cluster's timing level to this node until ctx is done. It also notifies the leader when
+// this node has lost the primary role while lease renewals were late.
 func (c *Controller) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -62,7 +63,9 @@ func (c *Controller) Run(ctx context.Context) {
 		changed := c.member.Changed()
 		if timing := c.member.Timing(); timing != applied {
 			applied = timing
-			c.config.Voter.Limit(timing.Lease) // have the longer lease stored on disk before the first renewal needs it
+			// Limit's side effect is to have a longer lease duration stored on disk, ideally before a renewal requests
+			// it.
+			c.config.Voter.Limit(timing.Lease)
 			if err := c.member.RetimeRaft(); err != nil {
 				c.config.Logger.Error("apply timing level", "timing", timing.Level(), "error", err)
 			}

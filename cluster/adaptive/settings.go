@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// setting is a member's configured timing. It is polled and not replicated, because an older leader would drop it
-// from the member's record.
+// setting is a member's configured timing. The leader requests it by RPC. It is not part of the replicated
+// state, because a leader of an older version would discard the unknown field.
 type setting struct {
 	Auto   bool          `json:"auto"`
 	Lease  time.Duration `json:"lease"`
@@ -84,14 +84,17 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	}
 	level := lease.LevelOf(settings[explicit.ID].Lease)
 	switch {
-	case unknown != nil && !recorded: // the unknown member may run an older binary, unless a change is already recorded
+	// A member that has never responded may run a binary without timing levels. That is ruled out once the
+	// state records a change of level.
+	case unknown != nil && !recorded:
 		return nil, unknown
 	case explicit.ID != "" && (!recorded && !anyAuto || newest.Fixed && newest.Level == level):
 		return nil, nil
 	case explicit.ID != "":
 		return &state.TimingChange{Level: level, Fixed: true, Cause: state.TimingSetting,
 			Reason: fmt.Sprintf("%s runs with --timing %s", explicit.Name, level)}, nil
-	case newest.Fixed && unknown != nil: // the unknown member may be the one with the explicit setting
+	// The timing level is fixed by some member's --timing, and that may be the member that has not responded.
+	case newest.Fixed && unknown != nil:
 		return nil, unknown
 	case newest.Fixed:
 		return &state.TimingChange{Level: newest.Level, Cause: state.TimingSetting,
@@ -100,8 +103,8 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	return wanted, nil
 }
 
-// changeLocked commits the change that [decide] returns. The from argument is the level at which the wanted
-// change was chosen. If the level has changed since, that change is dropped.
+// changeLocked commits the change of timing level that [decide] returns, if any. The wanted change was
+// chosen while the cluster was at the level named from, and is ignored if the level has changed since.
 func (c *Controller) changeLocked(ctx context.Context, from lease.Level, wanted *state.TimingChange) error {
 	s := c.member.State()
 	was := c.level()

@@ -18,7 +18,7 @@ import (
 // memory, so a crash does not raise the timing level.
 type stall struct {
 	Name  string        `json:"name"`  // the node's name
-	Level lease.Level   `json:"level"` // the level during the stall
+	Level lease.Level   `json:"level"` // the timing level while the renewal was late
 	Delay time.Duration `json:"delay"` // how late the renewal was when the term ended
 	Age   time.Duration `json:"age"`   // time since the stall began, when the report was sent
 	began time.Duration
@@ -34,7 +34,7 @@ func (c *Controller) Deposed(delay time.Duration) {
 	}
 	select {
 	case c.stalls <- stall{Name: c.member.Name(), Level: level, Delay: delay, began: clock.Now() - delay}:
-	default: // an earlier report is still waiting
+	default: // drop this report, because an earlier one is still queued
 	}
 }
 
@@ -58,7 +58,9 @@ func (c *Controller) report(ctx context.Context, s stall) {
 		changed := c.member.Raft.Changed()
 		s.Age = clock.Now() - s.began
 		_, err := member.Attempt(ctx, c.member, methodStalled, s, c.raiseAfter)
-		if !member.Retryable(err) || rpc.Code(err) == rpc.CodeUnknownMethod { // an older leader has no levels
+		// Stop on success or a permanent error. An unknown method is permanent here: the leader is too old for
+		// timing levels.
+		if !member.Retryable(err) || rpc.Code(err) == rpc.CodeUnknownMethod {
 			c.config.Logger.Debug("reported a stall to the leader", "delay", s.Delay, "error", err)
 			return
 		}
@@ -66,8 +68,9 @@ func (c *Controller) report(ctx context.Context, s stall) {
 	}
 }
 
-// raiseAfter handles a stall report at the leader. A repeated report changes nothing, because the new level is
-// derived from the level at the time of the stall.
+// raiseAfter runs on the leader when a former primary reports late lease renewals. It raises the timing
+// level, unless the level is already high enough or a quorum of voters was down at the time. A repeated
+// report changes nothing, because the new level is derived from the level in the report.
 func (c *Controller) raiseAfter(ctx context.Context, s stall) (member.Empty, error) {
 	if err := c.member.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return member.Empty{}, err

@@ -21,7 +21,8 @@ const (
 	pollInterval = 15 * time.Second
 )
 
-// Term adapts the level to the renewals of one primary's term. It is safe for concurrent use.
+// Term adjusts the timing level to the lease renewal delays that one primary observes during its term. It
+// is safe for concurrent use.
 type Term struct {
 	c *Controller
 
@@ -29,7 +30,8 @@ type Term struct {
 	adapter *lease.Adapter // guarded by mu
 }
 
-// NewTerm starts observing a term.
+// NewTerm returns a Term that collects lease renewal delays from now on. Call it each time this node is
+// about to become primary.
 func (c *Controller) NewTerm() *Term {
 	return &Term{c: c, adapter: lease.NewAdapter(clock.Now(), c.config.Quiet)}
 }
@@ -41,12 +43,13 @@ func (t *Term) Observe(delay time.Duration) {
 	t.adapter.Observe(clock.Now(), t.c.member.Timing().Level(), delay)
 }
 
-// Run changes the level when the renewals or the members' settings call for it, until ctx ends.
+// Run changes the timing level when the lease renewal delays or the members' settings call for it, until
+// ctx is done.
 func (t *Term) Run(ctx context.Context) {
 	var (
-		polled   []string // the members at the last poll
+		polled   []string // IDs of the members when their timing settings were last requested
 		nextPoll time.Duration
-		refused  bool // the last poll did not lead to the change that was wanted
+		refused  bool // the last attempt to change the timing level had no effect
 	)
 	for {
 		select {
@@ -70,7 +73,8 @@ func (t *Term) Run(ctx context.Context) {
 	}
 }
 
-// wanted returns the current level and the change that the renewals call for, or nil.
+// wanted returns the current timing level, and the change that the lease renewal delays call for. The
+// change is nil if none is needed or the timing is fixed.
 func (t *Term) wanted() (lease.Level, *state.TimingChange) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

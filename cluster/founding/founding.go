@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	MethodMeet = "cluster.meet" // any node to any node: report node and cluster ID
-	methodVote = "cluster.vote" // node that wants to bootstrap to the others: request a vote
+	MethodMeet = "cluster.meet" // requests a node's ID, its cluster ID and the cluster size that it expects
+	methodVote = "cluster.vote" // requests a node's vote for the sender to bootstrap the cluster
 )
 
 // voteFile, in the data directory, records which node this node voted for to bootstrap the cluster. The
@@ -119,8 +119,8 @@ func (g *Founding) Run(ctx context.Context, peers []string) (begin bool, err err
 	}
 }
 
-// round polls each peer once, and requests votes if this node may campaign. The result begin means that
-// this node has won, and joined that a peer already belongs to a cluster.
+// round polls each peer once, and requests votes if mayCampaign allows it. The first result is true if this
+// node has won and should bootstrap the cluster. The second is true if a peer already belongs to a cluster.
 func (f *founder) round(ctx context.Context, peers []string) (begin, joined bool, err error) {
 	addresses, err := discover.Expand(ctx, f.config.Resolver, peers)
 	if err != nil {

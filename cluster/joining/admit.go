@@ -105,8 +105,8 @@ func (j *Joining) admitWitness(ctx context.Context, r nodeRequest) (joinResponse
 		if rpc.Code(err) == rpc.CodeUnknownMethod {
 			return errOldMember("node " + n.Name)
 		}
-		// Ignore unreachable members. That is safe, because a witness never acknowledges a commit, so even an older
-		// primary cannot count it as a replica.
+		// Ignore unreachable members, although they may run a version without witnesses. That is safe: a witness
+		// never acknowledges a commit, so even an older primary cannot count it as a replica.
 		return nil
 	})
 	if err != nil {

@@ -31,8 +31,9 @@ const (
 	warnInterval   = time.Minute     // time between warnings while the recovered cluster is unreachable
 )
 
-// NoticeTime is how long the primary of a recovered cluster may need to notify a dropped node that has just
-// started. It matters if one of the two runs a version without [Joining.AwaitCurrent].
+// NoticeTime is how long the primary of a recovered cluster may need to notify a node that the recovery
+// excluded, counted from that node's start. Elections are delayed for up to this long if one of the two
+// nodes runs a version that does not check for a recovery before an election.
 const NoticeTime = member.StartTogether + 3*droppedInterval
 
 // ArchivedRecovery is a quorum-loss recovery that was run on another node of this cluster and is recorded
@@ -54,15 +55,17 @@ func (j *Joining) handleRecovery(context.Context, string, member.Empty) (recover
 		Address: j.member.Address()}, nil
 }
 
-// Interrupted reports whether this node has been without a primary for longer than a failover takes, or
-// since it started. Only then can it have missed a legitimate recovery.
+// Interrupted reports whether this node has not heard from the primary for longer than a failover takes, or
+// not at all since it started. Only then can an operator have had reason to run "lsnode recover" on another
+// node.
 func (j *Joining) Interrupted() bool {
 	return time.Since(j.primaries.Heard(j.member.State())) > j.member.Timing().Lease+2*state.ClocksDiffer
 }
 
-// AwaitCurrent blocks a candidate for as long as a recovery on another node is known to have replaced its
-// cluster. The local state must be up to date. In an ordinary failover it returns immediately, without a
-// request to the archive or to another node.
+// AwaitCurrent keeps a candidate from becoming primary of an obsolete cluster. It blocks for as long as a
+// quorum-loss recovery on another node is known to have replaced this cluster. The local state must be up
+// to date. In an ordinary failover it returns immediately, without a request to the archive or to another
+// node.
 func (j *Joining) AwaitCurrent(ctx context.Context) error {
 	s := j.member.State()
 	if s.Primary.Node == "" || len(s.Nodes)+len(s.Dropped) < 2 || !j.Interrupted() && !j.Replaced() {
@@ -95,7 +98,8 @@ func (j *Joining) Missed() bool {
 		return false
 	}
 	s := j.member.State()
-	missed, err := recovery.LoadMissed(j.config.DataDir) // a candidate logs the error
+	// A read error is ignored here. CheckRecovery logs it when it needs the file.
+	missed, err := recovery.LoadMissed(j.config.DataDir)
 	return j.Replaced() || err == nil && s.DroppedBy(missed, j.primaries.Heard(s), time.Now())
 }
 
@@ -141,8 +145,8 @@ func (j *Joining) CheckRecovery(ctx context.Context) (replaced bool) {
 	return true
 }
 
-// shareMissed passes the archive's recovery on to the other members. Any of them may be the next candidate,
-// or the node that the operator recovers.
+// shareMissed notifies the other members of a quorum-loss recovery that this node found in the archive. Any
+// of them may be the next candidate, or the node on which the operator runs "lsnode recover" next.
 func (j *Joining) shareMissed(ctx context.Context, r state.Recovery) {
 	j.eachOtherMember(ctx, func(ctx context.Context, n state.Node) {
 		if err := j.member.CallAddress(ctx, member.At(n), methodMissed, r, nil); err != nil {
@@ -179,8 +183,8 @@ func (j *Joining) eachOtherMember(ctx context.Context, ask func(context.Context,
 	wg.Wait()
 }
 
-// archivedRecovery returns the recovery that the archive records. If the archive is unreachable, it returns
-// the result of the last check, which survives a restart.
+// archivedRecovery returns the quorum-loss recovery that the archive records. If the archive is
+// unreachable, it returns the recovery that an earlier check saved in the data directory, if any.
 func (j *Joining) archivedRecovery(ctx context.Context) ArchivedRecovery {
 	if j.config.ArchivedRecovery == nil {
 		return ArchivedRecovery{}
@@ -247,14 +251,16 @@ func (j *Joining) droppedBy(ctx context.Context, r state.Recovery) bool {
 			lived.Store(true)
 		}
 	})
-	// After a cancellation, the lack of responses is no evidence.
+	// If ctx was canceled, a member may have had no chance to report that the cluster stayed alive, so return
+	// false.
 	return !lived.Load() && ctx.Err() == nil
 }
 
-// sawPrimaryThrough reports whether a member of this node's cluster knows that it had a primary during a
-// recovery.
+// sawPrimaryThrough asks member n whether this node's cluster had a primary at the time of recovery r. It
+// returns false if n does not respond, cannot know, or has joined the recovered cluster.
 func (j *Joining) sawPrimaryThrough(ctx context.Context, n state.Node, r state.Recovery) bool {
-	// A member that has joined the recovered cluster would respond for that cluster.
+	// Ignore a member that has already joined the recovered cluster, because its response would describe that
+	// cluster and not this one.
 	var theirs recoveryResponse
 	if j.member.CallAddress(ctx, member.At(n), methodRecovery, member.Empty{}, &theirs) == nil &&
 		theirs.Recovery.Epoch > j.member.State().Recovered {

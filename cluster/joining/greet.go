@@ -48,13 +48,13 @@ func (j *Joining) Greet(ctx context.Context) {
 func (j *Joining) handleGreet(ctx context.Context, r nodeRequest) error {
 	known, ok := j.member.State().Nodes[r.Node.ID]
 	if !ok {
-		return nil // the leader reports removals
+		return nil // An unknown node is not a duplicate. If it was removed, it learns that from the leader.
 	}
 	return j.checkNoClone(ctx, known, r)
 }
 
-// AwaitGreeted blocks until this node may vote and grant leases, which is after the startup check for a
-// copy of its identity. It fails if the node is removed or ctx is done first.
+// AwaitGreeted blocks until this node may vote and grant leases, which is after [Joining.Greet] has checked
+// that no other process uses this node's ID. It fails if the node is removed or ctx is done first.
 func (j *Joining) AwaitGreeted(ctx context.Context) error {
 	select {
 	case <-j.greeted:
@@ -67,7 +67,8 @@ func (j *Joining) AwaitGreeted(ctx context.Context) error {
 }
 
 // checkNoClone pings a member's last known address, and returns [member.ErrTwin] if the process there is
-// not the one that sent r.
+// not the one that sent r. It returns nil if nothing responds there, or if either process is too old to
+// send a process ID.
 func (j *Joining) checkNoClone(ctx context.Context, known state.Node, r nodeRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, j.member.Timing().Lease+time.Second)
 	defer cancel()

@@ -103,7 +103,8 @@ type nodeRequest struct {
 	KnowsArchiveVote bool `json:"knowsArchiveVote,omitempty"`
 	// KnowsTimingLevels is set by a joining node whose binary can read changes of the timing level.
 	KnowsTimingLevels bool `json:"knowsTimingLevels,omitempty"`
-	// FixedLease is the lease of a joining node's explicit timing. It is zero if the node adopts the cluster's.
+	// FixedLease is the lease duration that the joining node's --timing sets. It is zero if the node uses
+	// automatic timing.
 	FixedLease time.Duration `json:"fixedLease,omitempty"`
 }
 

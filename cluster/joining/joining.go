@@ -17,25 +17,29 @@ import (
 )
 
 const (
-	methodGreet        = "cluster.greet"        // starting member to the others: is another process using its identity?
+	methodGreet        = "cluster.greet"        // sent at startup to ask whether another process uses the sender's ID
 	methodKnowsWitness = "cluster.knowsWitness" // succeeds if the node's version supports witnesses
-	methodLived        = "cluster.lived"        // to a dropped node or a member: was its cluster alive at a given time?
-	methodDropped      = "cluster.dropped"      // recovered primary to a dropped node: it must rejoin
-	methodRecovery     = "cluster.recovery"     // candidate to any node: report the last recovery
-	methodMissed       = "cluster.missed"       // candidate to the members: the archive records a recovery
-	methodJoin         = "cluster.join"         // this and the following go to the leader; other nodes forward them
-	methodJoinWitness  = "cluster.joinWitness"  // separate, so that older versions do not admit a witness as a replica
-	methodAnnounce     = "cluster.announce"     //
-	methodForget       = "cluster.forget"       // from a node that was recovered by mistake: remove it
+	methodLived        = "cluster.lived"        // asks whether the receiver's cluster had a primary at a given time
+	methodDropped      = "cluster.dropped"      // sent by a recovered cluster's primary to make an excluded node rejoin
+	// requests the last quorum-loss recovery that the receiver's state records
+	methodRecovery = "cluster.recovery"
+	// notifies a member of a quorum-loss recovery that was found in the archive
+	methodMissed = "cluster.missed"
+	// Requests admission to the cluster. Other nodes forward this method and the three below to the leader.
+	methodJoin        = "cluster.join"
+	methodJoinWitness = "cluster.joinWitness" // separate, so that older versions do not admit a witness as a replica
+	methodAnnounce    = "cluster.announce"    //
+	// sent by a node on which "lsnode recover" was run by mistake, to have itself removed
+	methodForget = "cluster.forget"
 )
 
 // Config holds this node's identity and the dependencies of a [Joining].
 type Config struct {
 	DataDir   string
-	Node      state.Node // this node's entry, without its address
+	Node      state.Node // this node's entry for the replicated state, without its address
 	Identity  *identity.Identity
 	Keys      *rotation.Keys
-	Promised  func() uint64 // returns the highest epoch that this node has promised
+	Promised  func() uint64 // returns the epoch below which this node rejects all primaries
 	Opened    time.Time
 	Primaries Primaries
 	Timing    member.Timing
@@ -51,8 +55,8 @@ type Config struct {
 type Primaries interface {
 	// Current returns this node's term if it is primary, and otherwise [member.ErrNoPrimary].
 	Current() (Primary, error)
-	// Heard returns when the state's primary was last heard from, or the zero time if it has not been since
-	// this node started.
+	// Heard returns when this node last heard from the primary that s names, or the zero time if it has not
+	// since it started.
 	Heard(s *state.State) time.Time
 }
 
@@ -74,7 +78,7 @@ type Joining struct {
 	member    *member.Member
 	config    Config
 	primaries Primaries
-	greeted   chan struct{} // closed once this node may vote and promise
+	greeted   chan struct{} // closed once this node may vote in Raft and grant leases
 	refused   atomic.Bool   // other nodes reject this node's token
 	replaced  atomic.Bool   // a recovery on another node has replaced this cluster
 	missedMu  sync.Mutex    // serializes calls of recovery.SaveMissed

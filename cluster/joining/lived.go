@@ -21,14 +21,16 @@ type livedRequest struct {
 }
 
 type livedResponse struct {
-	Lived   bool `json:"lived"`   // the cluster was alive at that time, or the node cannot know yet
+	// the cluster had a primary at the requested time, or the node has just started and cannot know
+	Lived   bool `json:"lived"`
 	Primary bool `json:"primary"` // the cluster has a primary now
 }
 
 // maxPrimarySilence is how long a cluster still counts as alive without contact from its primary.
 const maxPrimarySilence = time.Minute
 
-// LivedThrough reports whether this node's cluster has been alive since before the given time.
+// LivedThrough reports whether this node's cluster has had a primary from the given time until now, apart
+// from interruptions of up to a minute.
 func (j *Joining) LivedThrough(at time.Time) bool {
 	if at.IsZero() {
 		return false
@@ -38,8 +40,9 @@ func (j *Joining) LivedThrough(at time.Time) bool {
 	return time.Since(heard) < maxPrimarySilence && s.LivedThrough(at, heard)
 }
 
-// handleLived handles a [livedRequest]. A node that has just started and has not heard from a primary
-// cannot know yet, and responds with Lived set to be safe.
+// handleLived reports whether this node's cluster had a primary at the requested time. A node that has just
+// started and has not heard from a primary cannot know yet. It responds with Lived set, so that no node
+// abandons a cluster that may be alive.
 func (j *Joining) handleLived(r livedRequest) livedResponse {
 	if r.At.IsZero() {
 		return livedResponse{}

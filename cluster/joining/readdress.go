@@ -10,8 +10,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// handleAnnounce runs on the leader. It checks that the node is still a member and not a clone, updates its
-// entry and its Raft address, and returns the leader's progress.
+// handleAnnounce runs on the leader when a node announces its address and settings. It checks that the node
+// is still a member and that no other process uses its ID. It then updates the node in the replicated state
+// and in the Raft configuration, and returns the leader's current epochs.
 func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (member.Progress, error) {
 	if err := j.member.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return member.Progress{}, err
@@ -19,7 +20,8 @@ func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (member.Pro
 	current := j.member.State()
 	known, ok := current.Nodes[r.Node.ID]
 	if j.member.Dropped(r.Node.ID) {
-		// the recovery may have been a mistake, and then the leader must rejoin instead
+		// A recovery excluded the announcing node. If the excluded nodes still had a primary at that time, the
+		// recovery was a mistake and this leader must rejoin them, so return a retryable error.
 		if lived, _ := j.droppedNodesLived(ctx, current); lived {
 			return member.Progress{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrNoPrimary)
 		}
@@ -57,7 +59,7 @@ func (j *Joining) updateRaftAddress(ctx context.Context, to state.Node) error {
 		if err != nil {
 			return err
 		}
-		if m.Voter { // only the address changes, so the quorum does not
+		if m.Voter { // For an existing voter, AddVoter only updates the address, so the quorum is unchanged.
 			return j.member.Raft.AddVoter(ctx, m.ID, address, since)
 		}
 		return j.member.Raft.AddNonvoter(ctx, m.ID, address, since)

@@ -44,7 +44,8 @@ type droppedRequest struct {
 // TellDropped runs on the primary and periodically notifies the nodes that a recovery dropped, until ctx is
 // done. If their cluster stayed alive during the recovery, it makes this node rejoin them instead.
 func (j *Joining) TellDropped(ctx context.Context) {
-	// Allow for clock skew, so that a cluster that stayed alive has heard from its primary after the recovery.
+	// Right after a recovery, wait for twice the tolerated clock skew. If the old cluster is still alive, its
+	// nodes will by then have heard from their primary at a time that is clearly after the recovery.
 	select {
 	case <-time.After(min(2*state.ClocksDiffer-time.Since(j.member.State().RecoveredAt), 2*state.ClocksDiffer)):
 	case <-ctx.Done():

@@ -8,7 +8,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// fixedLease returns this node's lease if its timing is set explicitly, and zero if it adopts the cluster's.
+// fixedLease returns this node's lease duration if its timing is set explicitly, and zero if it uses
+// automatic timing.
 func (j *Joining) fixedLease() time.Duration {
 	if j.config.Timing.Auto {
 		return 0
