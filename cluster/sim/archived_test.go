@@ -13,22 +13,24 @@ import (
 )
 
 // archiveWorld simulates an archive and the successive clusters that own it, called lives: the original
-// cluster, plus one for each bootstrap from the archive. cluster.json is real. The rest of the archive is
-// modelled as one list of positions per epoch.
+// cluster, plus one for each bootstrap from the archive. The ownership file, cluster.json, is handled by
+// production code. The rest of the archive is modelled as one list of positions per epoch.
 type archiveWorld struct {
-	ctx      context.Context
-	rules    lifeRules
-	rand     *rand.Rand
-	store    *store.Memory
-	key      []byte               // archive key of the newest cluster's token, which the operator holds
+	ctx   context.Context
+	rules lifeRules
+	rand  *rand.Rand
+	store *store.Memory
+	// key that proves ownership of the archive, from the newest cluster's token; bootstraps use it
+	key      []byte
 	dirs     map[uint64]*epochDir // archived data, by epoch
 	lives    []*life              // all clusters that have started
 	youngest *life                // the last cluster to claim the archive; it may not have started yet
 	restores []*bootstrap         // bootstraps in progress
 
-	terms       map[uint64]*life                  // the cluster that had a primary in each epoch
-	before      map[state.Position]state.Position // maps each commit to its predecessor
-	epochRanges map[uint64]bool                   // epoch ranges already assigned; see newNodeID
+	terms  map[uint64]*life                  // the cluster that had a primary in each epoch
+	before map[state.Position]state.Position // maps each commit to its predecessor
+	// start of the epoch range that state.Beyond gives each node ID so far; keeps the ranges distinct
+	epochRanges map[uint64]bool
 
 	counts    lifeCounts
 	violation string
@@ -53,7 +55,8 @@ func newArchiveWorld(ctx context.Context, seed uint64, r lifeRules) *archiveWorl
 	return a
 }
 
-// run runs the schedule to its end, or until a violation.
+// run executes random steps until the simulation ends or an invariant is violated. It returns the
+// violation, or "".
 func (a *archiveWorld) run() string {
 	for range 120 {
 		l := a.lives[a.rand.IntN(len(a.lives))]
@@ -92,8 +95,8 @@ func (a *archiveWorld) tracef(format string, args ...any) {
 	a.trace = append(a.trace, fmt.Sprintf(format, args...))
 }
 
-// checkOwnership verifies that l owns the archive, as its primary does before writing there. A successful
-// result is cached for a few calls.
+// checkOwnership claims the archive for cluster l, as its primary does before writing there. It reports a
+// violation unless exactly the newest cluster succeeds. A success is cached for a few calls.
 func (a *archiveWorld) checkOwnership(l *life) error {
 	var members []owner.Member
 	for _, id := range l.members() {

@@ -13,8 +13,8 @@ import (
 func (n *node) archiveVoter() bool { return n.w.archiveNode.has(n.i) }
 
 // nextVoterChange returns the node that gains or loses its vote next, or n.i for no change. That is
-// normally the randomly picked node. But the archive is added only alongside exactly two voting hosts, and
-// is removed when there are more or fewer.
+// normally the randomly picked node. The archive voter is the exception: it is added only if exactly two
+// hosts vote, and is removed first whenever that number differs.
 func (n *node) nextVoterChange(voters set, picked int) int {
 	two := (voters &^ n.w.archiveNode).size() == 2
 	switch {
@@ -35,17 +35,19 @@ func (s set) only() (i int) {
 	return i
 }
 
-// shipsTo reports whether the primary ships to a node this time. It ships to the archive only half of the
-// time, which models the other host being down or slow.
+// shipsTo reports whether the primary sends its log to a node this time. Hosts always get it. The archive
+// voter gets it half of the time, because in production it is used only while the other host is down or
+// slow.
 func (n *node) shipsTo(to int) bool { return !n.w.archiveNode.has(to) || n.w.chance(0.5) }
 
-// enrol resets the archive to an empty record with a new identity if it is about to become a voter. For
-// other nodes it does nothing.
+// enrol gives the archive voter an empty log and a new identity if it is about to gain its vote. For other
+// nodes it does nothing.
 func (w *world) enrol(voters set, node int, epoch uint64) {
 	if n := w.nodes[node]; n.archiveVoter() && !voters.has(node) {
 		n.wipe()
 		n.promised = epoch
-		// backdate its start, because a new voter has no earlier lease to wait for
+		// Backdate the voter's start to skip its startup wait: a new voter has granted no lease that must expire
+		// first.
 		n.voter = lease.NewVoter(timing, epoch, n.clock()-timing.Lease)
 	}
 }
@@ -95,8 +97,8 @@ func TestNoViolationWithArchive(t *testing.T) {
 	}
 }
 
-// TestEachRuleWithArchive checks that disabling any one rule on voter changes with the archive leads to a
-// violation.
+// TestEachRuleWithArchive disables, one at a time, the safety rules for changing voters in a cluster with
+// an archive voter, and expects an invariant violation each time.
 func TestEachRuleWithArchive(t *testing.T) {
 	for name, c := range map[string]struct {
 		nodes int
@@ -123,7 +125,7 @@ func TestEachRuleWithArchive(t *testing.T) {
 	}
 }
 
-// withArchive makes the last node the archive, initially without a vote.
+// withArchive makes the last node play the archive voter, initially without a vote.
 func (w *world) withArchive() {
 	last := len(w.nodes) - 1
 	w.archiveNode = set(0).toggle(last)

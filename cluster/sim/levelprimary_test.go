@@ -9,9 +9,9 @@ import (
 
 // levelPrimary is the state of a [levelNode] as candidate and primary.
 type levelPrimary struct {
-	epoch    uint64 // epoch of the current candidacy or term, or 0
+	epoch    uint64 // epoch in which this node is a candidate or the primary, or 0
 	answered set
-	holder   *lease.Holder // nil before the promotion
+	holder   *lease.Holder // tracks the primary's lease; nil until the candidate is promoted
 	open     bool
 }
 
@@ -22,10 +22,11 @@ type levelArchive struct {
 	promised uint64
 }
 
-// archiveVoterIndex is the archive's position among the voters of two hosts.
+// archiveVoterIndex is the archive voter's node index in a two-host cluster, where the hosts are 0 and 1.
 const archiveVoterIndex = 2
 
-// campaign commits a candidacy and requests the voters' positions.
+// campaign makes this node a candidate for primary in a new epoch and asks every voter to accept it. It
+// does nothing if the node is down or already promoted.
 func (n *levelNode) campaign() {
 	if !n.up || n.holder != nil {
 		return
@@ -43,7 +44,8 @@ func (n *levelNode) campaign() {
 	}
 }
 
-// collect counts an answer, and promotes the candidate once it has a quorum that includes itself.
+// collect records that a voter has accepted this candidate. It promotes the candidate once a quorum that
+// includes the candidate itself has accepted, unless a newer candidacy exists.
 func (n *levelNode) collect(epoch uint64, voter int) {
 	if n.epoch != epoch || n.w.epoch != epoch || n.holder != nil {
 		return
@@ -90,7 +92,7 @@ func (n *levelNode) renew(epoch uint64) {
 	n.after(asked.Renewal, func() { n.renew(epoch) })
 }
 
-// credit handles a voter's response to a renewal.
+// credit extends the primary's lease by the duration that a voter granted in response to a renewal.
 func (n *levelNode) credit(epoch uint64, voter int, sent time.Duration, asked lease.Timing, granted time.Duration) {
 	if n.epoch != epoch {
 		return
@@ -108,8 +110,9 @@ func (n *levelNode) credit(epoch uint64, voter int, sent time.Duration, asked le
 	n.publish()
 }
 
-// publish opens the databases once the lease is held, and passes the deadline to the guard. The guard may take a
-// quarter of the margin beyond the deadline to fence.
+// publish opens the databases for writes once the lease is held, and updates the time until which
+// applications can write. That time is a quarter of the lease's safety margin after the lease deadline,
+// because the guard process may need that long to stop writers.
 func (n *levelNode) publish() {
 	if !n.holder.Valid(n.clock()) || !n.open && n.voter.Promised() > n.epoch {
 		return
@@ -150,7 +153,8 @@ func (n *levelNode) endTerm() {
 	n.voter.Deposed(now)
 }
 
-// archiveTiming returns the timing that this host applies to claims in the store.
+// archiveTiming returns the duration and safety margin that this host assumes for a lease granted by the
+// archive voter.
 func (n *levelNode) archiveTiming() archivevoter.Timing {
 	if t := n.level.Timing(); n.w.without.archiveFollows {
 		return archivevoter.Timing{Lease: t.Lease, Margin: t.Margin}
@@ -178,8 +182,8 @@ func (n *levelNode) renewArchive(epoch uint64) {
 }
 
 // askArchive polls the store until the other host's lease claim has expired, and then counts the archive's
-// vote. The version and since arguments are the record version that the candidate last saw, and when it
-// first saw it.
+// vote. The candidate has seen the archive voter's object unchanged at the given version from the time
+// since.
 func (n *levelNode) askArchive(epoch uint64, version int, since time.Duration) {
 	a := n.w.archive
 	if n.w.epoch != epoch {

@@ -13,25 +13,33 @@ import (
 // levelRules lists the safety rules of adaptive timing. Each true field disables one, with the effect
 // described next to it. A voter's record is the maximum lease duration that it has stored on disk.
 type levelRules struct {
-	unstated       bool // a voter promises its own level's lease, whatever duration the renewal states
-	creditCurrent  bool // the primary assumes its current level's lease, not the one it requested
+	unstated       bool // a voter waits only for its own timing level's lease duration, even if it granted a longer one
+	creditCurrent  bool // the primary counts a grant with its current timing level's duration, not the one it requested
 	creditAsked    bool // the primary assumes the requested lease, although the voter granted less
-	creditMargin   bool // the primary always subtracts the lowest level's margin
-	grantEarly     bool // a voter grants a longer lease while its new maximum is still being stored
-	grantUnstored  bool // a voter grants a longer lease although storing its new maximum failed
-	grantLowering  bool // a voter still grants the longer lease while a lower maximum is being stored
+	creditMargin   bool // the primary always uses the shortest lease's safety margin, even for a longer lease
+	grantEarly     bool // a voter grants a longer lease before that duration is stored on disk
+	grantUnstored  bool // a voter grants a longer lease although storing that duration on disk failed
+	grantLowering  bool // a voter still grants long leases while it is writing a shorter maximum duration to disk
 	settingUnsaved bool // a lease duration set with --timing is not stored on disk
-	shortStartWait bool // a restarted voter waits for its configured lease, not for the recorded one
-	shortDeposed   bool // a deposed primary waits for its configured lease, not for the recorded one
-	askUnrecorded  bool // a primary requests a longer lease than its own stored maximum
-	lowerPromised  bool // a voter lowers its stored maximum before its longer grants have expired
-	lowerStarting  bool // a voter lowers its stored maximum before its startup wait has ended
-	guardMargin    bool // the guard uses the margin of the node's level, not the one that belongs to the deadline
-	archiveFollows bool // each host applies its own level to the archive voter
-	oldStarts      bool // an older binary starts although the stored maximum exceeds its lease
+	// a restarted voter waits only for its configured lease duration, not for the maximum stored on disk
+	shortStartWait bool
+	// a deposed primary waits only for its configured lease duration, not for the maximum stored on disk
+	shortDeposed  bool
+	askUnrecorded bool // a primary requests a longer lease than the maximum duration stored on its own disk
+	// a voter lowers the maximum lease duration on disk before the longer leases that it granted have expired
+	lowerPromised bool
+	// a restarted voter lowers the maximum lease duration on disk while earlier leases may still be valid
+	lowerStarting bool
+	// the guard uses the safety margin of the node's current timing level, not that of the lease it enforces
+	guardMargin bool
+	// each host times the archive voter's lease by its own timing level, instead of using fixed values
+	archiveFollows bool
+	// an older binary starts although the voter may have granted a longer lease than that binary waits for
+	oldStarts bool
 }
 
-// levelCounts are totals that show whether the schedules reach the situations that the rules are for.
+// levelCounts counts events across simulation runs, so that the test can check that the risky situations
+// really occur.
 type levelCounts struct {
 	terms, longTerms, raised, lowered, failedWrites, crashedWrites, shortened, disagreed, refusedStarts int
 }
@@ -46,7 +54,7 @@ type levelWorld struct {
 	hosts   []*levelNode
 	voters  set
 	archive *levelArchive // the archive voter; nil unless there are exactly two hosts
-	level   lease.Level   // the level in the replicated state
+	level   lease.Level   // the cluster's timing level, which hosts learn of late or never
 	epoch   uint64        // epoch of the newest candidacy
 	term    uint64        // epoch of the newest promotion
 	totals  *levelCounts
@@ -62,7 +70,8 @@ func newLevelWorld(seed uint64, hosts int, without levelRules, totals *levelCoun
 	w.loss = []float64{0, 0.05, 0.2}[w.rand.IntN(3)]
 	w.faultInterval = []time.Duration{300 * ms, 1000 * ms, 3000 * ms}[w.rand.IntN(3)]
 	for i := range hosts {
-		// Clocks run 4% fast or slow, which is nearly all that the margins allow.
+		// Clocks run exactly, or 4% fast or slow, which is nearly all the drift that the lease's safety margin
+		// allows.
 		w.hosts = append(w.hosts, &levelNode{w: w, i: i, offset: w.between(time.Minute, time.Hour),
 			rate: []float64{0.96, 1, 1.04}[w.rand.IntN(3)]})
 	}
@@ -72,7 +81,7 @@ func newLevelWorld(seed uint64, hosts int, without levelRules, totals *levelCoun
 	return w
 }
 
-// run runs the schedule and returns the first violation, or "".
+// run runs the simulation and returns the first invariant violation, or "".
 func (w *levelWorld) run() string {
 	for _, n := range w.hosts {
 		n.start()
@@ -140,7 +149,7 @@ func (w *levelWorld) fault() {
 		n.diskFails = w.chance(0.5)
 	case 3:
 		w.isolatePrimaries()
-	case 4: // as when the primary's network fails and the other hosts reboot
+	case 4: // The primary loses its network and, at the same time, the other hosts reboot.
 		w.isolatePrimaries()
 		for _, other := range w.hosts {
 			if !other.open {
@@ -175,8 +184,8 @@ func (w *levelWorld) isolatePrimaries() {
 	}
 }
 
-// checkOneWriter reports a violation if n and another host may both write. It is called whenever n
-// publishes a write deadline.
+// checkOneWriter reports a violation if n and another host may both write. It is called whenever n updates
+// the time until which its applications can write.
 func (w *levelWorld) checkOneWriter(n *levelNode) {
 	for _, other := range w.hosts {
 		if other != n && other.mayWrite() && n.mayWrite() {
@@ -207,7 +216,8 @@ func TestLevelsKeepOneWriter(t *testing.T) {
 	}
 }
 
-// TestEachLevelRuleIsNeeded removes each rule once and expects a violation.
+// TestEachLevelRuleIsNeeded disables each safety rule in levelRules in turn and expects an invariant
+// violation.
 func TestEachLevelRuleIsNeeded(t *testing.T) {
 	for name, c := range map[string]struct {
 		hosts   int

@@ -23,11 +23,11 @@ type levelNode struct {
 	up         bool
 	generation int
 	setting    levelSetting
-	level      lease.Level // the level in force here, which may not be the replicated one
+	level      lease.Level // the timing level that this node uses, which may differ from the cluster's
 	voter      *lease.Voter
-	stored     time.Duration // the maximum lease known to be on disk; zero if unknown
-	writing    *levelRecord  // the value being written to disk, or nil
-	waitEnd    time.Duration // when the startup wait ends
+	stored     time.Duration // the maximum lease duration known to be on disk; zero during a write or after a failed one
+	writing    *levelRecord  // the maximum lease duration that is being written to disk, or nil
+	waitEnd    time.Duration // when all leases that this voter may have granted before its last start have expired
 	heldLong   time.Duration // expiry of the last grant that was longer than the configured lease
 	levelPrimary
 
@@ -39,14 +39,14 @@ type levelNode struct {
 // levelRecord is the content of a voter's file: the longest lease that the voter may have granted.
 type levelRecord struct {
 	lease  time.Duration
-	raised bool // the lease is above the configured one, so the file has a version that older binaries refuse
+	raised bool // the duration exceeds the configured one, so the file has a version that older binaries reject
 }
 
 // levelSetting is how an operator started a node. The zero value is --timing auto.
 type levelSetting struct {
 	fixed bool
 	base  lease.Level
-	old   bool // an older binary with --timing lan, which stores no maximum and refuses longer leases
+	old   bool // an older binary with --timing lan, which stores no lease duration on disk and rejects longer leases
 }
 
 func (n *levelNode) clock() time.Duration { return n.offset + time.Duration(float64(n.w.now)*n.rate) }
@@ -74,7 +74,8 @@ func (n *levelNode) call(to *levelNode, handle func()) {
 	})
 }
 
-// chooseSetting usually returns auto. The other settings stand for rolling changes and downgrades.
+// chooseSetting picks a random --timing setting for a starting node, usually auto. The others model an
+// operator who changes the flag or downgrades lsnode on one node at a time.
 func (n *levelNode) chooseSetting() levelSetting {
 	switch n.w.rand.IntN(12) {
 	case 0:
@@ -139,7 +140,8 @@ func (n *levelNode) learnLevel() {
 	}
 }
 
-// maintainRecord stores the voter's maximum lease whenever it has to change, one write at a time.
+// maintainRecord periodically writes to disk the longest lease duration that the voter may grant, if that
+// value has to change. Only one write runs at a time.
 func (n *levelNode) maintainRecord() {
 	again := func() { n.after(n.w.between(0, 200*ms), n.maintainRecord) }
 	before, next := n.voter.Record(), n.nextRecord()
@@ -169,7 +171,8 @@ func (n *levelNode) maintainRecord() {
 	})
 }
 
-// finishWrite reports the result of a write to the voter.
+// finishWrite completes a disk write that changes the voter's maximum lease duration from before to next.
+// The voter adopts next only if the write succeeded, unless that safety rule is disabled.
 func (n *levelNode) finishWrite(before, next time.Duration) {
 	switch {
 	case n.diskFails:
@@ -189,8 +192,8 @@ func (n *levelNode) finishWrite(before, next time.Duration) {
 	n.voter.Recorded(next)
 }
 
-// nextRecord returns the maximum lease to store. With lowerPromised or lowerStarting set, it lowers the
-// value too early.
+// nextRecord returns the maximum lease duration to store on disk. With lowerPromised or lowerStarting set,
+// it deliberately lowers the value too early.
 func (n *levelNode) nextRecord() time.Duration {
 	now, floor := n.clock(), n.level.Timing().Lease
 	next := n.voter.NextRecord(now, floor)
@@ -229,7 +232,8 @@ func (n *levelNode) grant(epoch uint64, asked time.Duration, acceptsShorter bool
 	return granted
 }
 
-// answer handles a candidate's position request, and calls respond once the voter no longer has to wait.
+// answer handles a request from a candidate for primary. It calls respond once any lease that this voter
+// has granted is over, unless the voter rejects the candidate or a newer one exists.
 func (n *levelNode) answer(epoch, term uint64, respond func()) {
 	d := n.voter.Ask(n.clock(), epoch, term)
 	if d.Wait > 0 && epoch == n.w.epoch {

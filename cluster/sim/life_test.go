@@ -11,15 +11,16 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// life is one incarnation of a cluster, starting at a bootstrap. A failover is a single event here, because
-// other tests cover elections, leases and Raft.
+// life is one cluster, from its first start or its bootstrap from the archive onward. A failover is
+// modelled as a single event, because other tests cover elections, leases and Raft.
 type life struct {
 	number int
 	state  *state.State
 	logs   map[string][]state.Position // each member's log, by ID; all members vote
-	acked  []state.Position            // history up to the last acknowledged sync
-	key    []byte                      // archive key of this cluster's token
-	hidden bool                        // a bootstrapping node cannot reach any member
+	acked  []state.Position            // the log up to the last commit that a quorum had, which no failover may lose
+	key    []byte                      // key derived from this cluster's token, which proves ownership of the archive
+	// this cluster is unreachable for a node that is about to bootstrap from the archive
+	hidden bool
 
 	ownershipTTL    int            // countdown of calls until archive ownership is checked again
 	recordedMembers []owner.Member // members last recorded in the archive
@@ -56,8 +57,9 @@ func (l *life) apply(c state.Command) {
 
 func (l *life) members() []string { return slices.Sorted(maps.Keys(l.logs)) }
 
-// newNodeID returns a random node ID. About one pair of IDs in several thousand maps to the same epoch
-// range in state.Beyond; the simulation avoids such collisions.
+// newNodeID returns a random node ID. state.Beyond derives a recovered or restored cluster's epoch range
+// from the node ID, and about one pair of IDs in several thousand gets the same range. newNodeID skips such
+// IDs.
 func (a *archiveWorld) newNodeID() string {
 	for {
 		id := fmt.Sprintf("n%08x", a.rand.Uint32())
@@ -145,7 +147,7 @@ func (a *archiveWorld) write(l *life) {
 func (a *archiveWorld) recover(l *life) {
 	members := l.members()
 	if len(members) == 1 {
-		return // a single member is already a quorum
+		return // A single member is already a quorum, so there is nothing to recover from.
 	}
 	self := members[a.rand.IntN(len(members))]
 	next, err := l.state.Recover(self, l.state.Epoch)

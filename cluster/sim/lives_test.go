@@ -9,9 +9,9 @@ import (
 // field disables one.
 type lifeRules struct {
 	noFloor    bool // the ownership check does not distinguish an old cluster from its successor
-	newest     bool // a cluster is identified by its newest term instead of its oldest
-	sameEpochs bool // nodes that continue from the same epoch get the same epoch range
-	anyProof   bool // a superseded cluster may update the archive's proof of ownership
+	newest     bool // a cluster claims the archive with its current epoch instead of the epoch in which it began
+	sameEpochs bool // nodes that recover or restore from the same epoch get the same new epochs
+	anyProof   bool // a cluster that a newer one has replaced may still change the archive's ownership key
 }
 
 type lifeCounts struct{ begun, outlived, living, overtaken, failovers, recovered, joined, seeded, rotated int }
@@ -49,7 +49,8 @@ func TestOneArchiveOneLife(t *testing.T) {
 	}
 }
 
-// TestEachLifeRuleIsNeeded checks that disabling any one rule leads to a violation.
+// TestEachLifeRuleIsNeeded disables each safety rule in lifeRules in turn and expects an invariant
+// violation.
 func TestEachLifeRuleIsNeeded(t *testing.T) {
 	for name, r := range map[string]lifeRules{
 		"the archive has a floor":              {noFloor: true},

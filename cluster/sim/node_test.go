@@ -13,12 +13,13 @@ import (
 
 const db = "app"
 
-// node is a minimal model of package cluster and a node's data path around the real lease and promotion
-// logic. This file covers all roles; primary_test.go covers candidates and primaries.
+// node is a simulated lsnode instance. It runs the production lease and promotion logic, and models Raft,
+// the log and replication. This file has the behavior of every node; primary_test.go adds that of
+// candidates and primaries.
 type node struct {
 	w        *world
 	i        int
-	netIndex int // index in the network; equals i except for a clone
+	netIndex int // index into world.cut; equals i except for a node started from a cloned disk
 	raft     raft
 
 	// Persistent state.
@@ -30,18 +31,21 @@ type node struct {
 	// Volatile state.
 	up           bool
 	participates bool // the node may vote and grant leases
-	rejected     bool // permanently rejected as a duplicate instance
+	rejected     bool // the node was stopped for good because another running node has the same ID
 	generation   int  // incremented at each start
 	offset       time.Duration
 	rate         float64
 	voter        *lease.Voter
-	floor        uint64 // highest promised epoch that a rejecting voter has reported
-	// confirmed means that the node has learned of a replicated state that was current after its last start. It
-	// must not truncate its log based on an older state.
+	// highest epoch reported by a voter that rejected this node's candidacy; the next candidacy must exceed it
+	floor uint64
+	// confirmed means that a leader has told this node, since its last start, how far the replicated state has
+	// advanced. Until then the node's state may be stale, and it must not truncate its log based on it.
 	confirmed bool
-	minState  [2]uint64 // epoch counter and primary epoch that the local state must reach to be current
-	settling  uint64    // epoch of the newest primary that this node has started to follow
-	settled   uint64    // epoch of the primary to whose timeline the log was truncated
+	// minState holds the values that State.Epoch and State.Primary.Epoch must reach before this node's copy of
+	// the replicated state counts as current.
+	minState [2]uint64
+	settling uint64 // epoch of the newest primary that this node has started to follow
+	settled  uint64 // epoch of the primary for which this node has finished discarding diverged log entries
 
 	primary
 	// writableUntil is the time, on the node's clock, until which the application can write to a database that
@@ -165,7 +169,8 @@ func lookup(log []state.Position) state.Lookup {
 	}
 }
 
-// onLine returns the prefix of log that is on the timeline.
+// onLine returns log without its diverged tail: the entries that a failover has excluded from the cluster's
+// timeline.
 func onLine(line state.Line, log []state.Position) []state.Position {
 	if len(log) == 0 {
 		return nil
@@ -174,8 +179,8 @@ func onLine(line state.Line, log []state.Position) []state.Position {
 	return log[:slices.Index(log, cut)+1]
 }
 
-// announce retries until a leader has returned the current replicated state. The leader commits an entry
-// before it responds, which proves that its state is current.
+// announce asks the Raft leader how far the replicated state has advanced, and retries until it gets a
+// response. The leader commits an entry before it responds, which proves that its state is current.
 func (n *node) announce() {
 	if n.confirmed {
 		return
@@ -210,16 +215,16 @@ func (n *node) announce() {
 	n.after(300*ms, n.announce)
 }
 
-// following returns the current primary and whether this node may follow it. That requires a sufficiently
-// recent state, a primary other than this node, and no candidacy or term of its own.
+// following returns the current primary and whether this node may follow it. The node's copy of the
+// replicated state must be current, and the node must not be a candidate or the primary itself.
 func (n *node) following() (state.Primary, bool) {
 	s := n.state()
 	current := n.confirmed && s.Epoch >= n.minState[0] && s.Primary.Epoch >= n.minState[1]
 	return s.Primary, current && n.leading == 0 && s.Primary.Epoch != 0 && s.Primary.Node != id(n.i)
 }
 
-// stateChanged starts following a new primary. After a random delay it truncates the log to the timeline as
-// it was at the time of the call.
+// stateChanged starts following a new primary, if there is one. After a random delay it discards the log
+// entries that are not on the timeline, using the timeline from the time of the call.
 func (n *node) stateChanged() {
 	p, ok := n.following()
 	if !ok || n.settling == p.Epoch {
@@ -244,14 +249,15 @@ func (n *node) truncateLog(log []state.Position) {
 	n.log, n.durable = log, min(n.durable, len(log))
 }
 
-// handlePositionRequest is the voter's side of a position request. It defers the response for as long as
-// the voter has to wait.
+// handlePositionRequest handles a candidate's request for this voter's log position. It defers the response
+// until any lease that the voter has granted is over, and rejects a candidate with an outdated epoch.
 func (n *node) handlePositionRequest(to *node, epoch uint64, line state.Line) {
 	if !n.participates {
 		return
 	}
 	if to == n && n.soleVoter() {
-		n.voter.Fenced(line.Newest()) // no other node can hold a lease, so skip the wait
+		// This node is the only voter, so no other node can hold a lease and there is nothing to wait for.
+		n.voter.Fenced(line.Newest())
 	}
 	d := n.voter.Ask(n.clock(), epoch, line.Newest())
 	if d.Wait > 0 {
@@ -264,7 +270,7 @@ func (n *node) handlePositionRequest(to *node, epoch uint64, line state.Line) {
 		return
 	}
 	n.checkCloneVote("promise")
-	// Sync the log after making the promise, and persist both before responding.
+	// The voter has promised to reject lower epochs. Make that promise and the log durable before responding.
 	n.after(n.w.between(0, 5*ms), func() {
 		n.promised, n.durable = max(n.promised, epoch), len(n.log)
 		if n.voter.Promised() != epoch {
@@ -281,7 +287,8 @@ func (n *node) handlePositionRequest(to *node, epoch uint64, line state.Line) {
 		}
 		n.w.tracef(n, "answers epoch %d of %s: %v", epoch, id(to.i), a.Positions[db])
 		n.w.send(n, to, func(c *node) { c.handlePositionResponse(epoch, a, log) })
-		if n.w.chance(0.03) { // crash just after responding, to test that the promise survives
+		// Sometimes crash just after responding, to test that the promised epoch survives a restart.
+		if n.w.chance(0.03) {
 			n.after(n.w.between(0, 20*ms), func() {
 				n.crash()
 				n.w.after(n.w.between(0, 50*ms), n.start)
@@ -295,8 +302,9 @@ func (n *node) mayAccept(epoch uint64) bool {
 	return epoch >= n.voter.Promised() || n.w.rules.acceptLower
 }
 
-// accept handles a log, or a prefix of it, that the primary of epoch has shipped. A node that has not yet
-// truncated its log for this term only reports its position.
+// accept appends the new entries from a log, or a prefix of it, that the primary of epoch has sent. A node
+// that has not yet discarded its diverged entries for this primary appends nothing and only reports its
+// position.
 func (n *node) accept(from *node, epoch uint64, log []state.Position) {
 	p, ok := n.following()
 	if !ok || p.Epoch != epoch || p.Node != id(from.i) || !n.mayAccept(epoch) || n.witness() {
@@ -307,7 +315,8 @@ func (n *node) accept(from *node, epoch uint64, log []state.Position) {
 	case n.settled != epoch:
 	case at >= 0 || last.IsZero():
 		n.log = append(n.log[:len(n.log):len(n.log)], log[at+1:]...)
-	case last.Compare(log[len(log)-1]) < 0: // the log has diverged: repair it
+	// This node's log has diverged from the primary's. Replace everything after the common prefix.
+	case last.Compare(log[len(log)-1]) < 0:
 		same := 0
 		for same < len(n.log) && n.log[same] == log[same] {
 			same++

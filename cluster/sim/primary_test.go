@@ -13,20 +13,20 @@ import (
 // primary is a node's state as candidate and primary.
 type primary struct {
 	leading         int    // the Raft term in which this node leads, or 0
-	epoch           uint64 // epoch of the current candidacy or term
+	epoch           uint64 // epoch in which this node is a candidate or the primary
 	line            state.Line
-	candidacyVoters set // voters at the time of the candidacy
+	candidacyVoters set // the voters when this node became a candidate
 	answers         []promote.Answer
-	logs            map[string][]state.Position // logs received with the position responses, by node
+	logs            map[string][]state.Position // each voter's log as sent to this candidate, by node ID
 	planned         bool
 	holder          *lease.Holder
-	initialVoters   set  // voters at the start of the term
+	initialVoters   set  // the voters when this node began to acquire the lease
 	open            bool // The primary has opened its database for writes.
 
-	// State that decides when a sync is acknowledged.
-	base     state.Position         // position at which the term started
+	// The next fields decide when a commit is acknowledged as safe from failover.
+	base     state.Position         // log position from which this primary started
 	known    map[int]state.Position // each node's durable position, in any epoch
-	acked    state.Position         // the newest position acknowledged to a sync
+	acked    state.Position         // the newest position acknowledged as durable on a quorum
 	changing bool                   // a voter change is in progress
 }
 
@@ -45,8 +45,9 @@ func (n *node) leadershipLost(term int) {
 	}
 }
 
-// stepDown ends a candidacy or term. It closes the database to writers and, if a promotion was planned,
-// notifies the voters. A sole voter's database stays writable.
+// stepDown ends this node's role as candidate or primary and closes the database to writers. If the node
+// had begun to acquire the lease, it tells the voters that it has stopped writing. A sole voter's database
+// stays writable.
 func (n *node) stepDown() {
 	epoch, wasPlanned := n.epoch, n.planned
 	n.w.tracef(n, "steps down in epoch %d", epoch)
@@ -130,7 +131,7 @@ func (n *node) refused(epoch, promised uint64) {
 	}
 }
 
-// requestPositions asks all voters for their positions, and retries until a promotion is planned or the
+// requestPositions asks all voters for their log positions, and retries until enough have responded or the
 // candidacy ends.
 func (n *node) requestPositions(epoch uint64) {
 	if n.epoch != epoch || n.planned {
@@ -144,8 +145,8 @@ func (n *node) requestPositions(epoch uint64) {
 	n.after(250*ms, func() { n.requestPositions(epoch) })
 }
 
-// handlePositionResponse records a voter's position, and plans the promotion once there are enough
-// responses.
+// handlePositionResponse records a voter's log position. Once there are enough responses, it continues the
+// promotion from the best position, or hands leadership to a node that is further ahead.
 func (n *node) handlePositionResponse(epoch uint64, a promote.Answer, log []state.Position) {
 	if n.epoch != epoch || n.planned {
 		return
@@ -217,8 +218,8 @@ func (n *node) leaseHeld() bool {
 	return n.holder.Valid(n.clock())
 }
 
-// superseded reports whether a later Raft term has started. The newest configuration may then come from
-// another leader, and its voters must not count for this term.
+// superseded reports whether a later Raft term has started. The newest Raft configuration may then come
+// from another leader, so this primary must not count its voters toward a quorum.
 func (n *node) superseded() bool { return n.raft.term != n.leading && !n.w.rules.laterVoters }
 
 func (n *node) refresh() {
@@ -260,8 +261,8 @@ func (n *node) renew(epoch uint64) {
 	n.after(timing.Renewal, func() { n.renew(epoch) })
 }
 
-// fenceAndStepDown steps down after the lease is lost, once fencing has finished. No writes happen in the
-// meantime, but acknowledgements still count toward syncs.
+// fenceAndStepDown steps down after the lease is lost, with a delay that models closing the database to
+// writers. No writes happen during the delay, but earlier commits can still be acknowledged.
 func (n *node) fenceAndStepDown() {
 	d, term := n.w.fenceDelay(), n.leading
 	if d == 0 {
@@ -282,9 +283,9 @@ func (n *node) promises(epoch uint64) bool {
 	return true
 }
 
-// serve opens the database for writes once the lease is held and the database is initialized. If no
-// responding voter had any of its data, the database must be initialized in this term first, or its
-// positions would not be on the timeline.
+// serve opens the database for writes once the lease is held. If no responding voter had data for the
+// database, serve first registers it in the replicated state as starting in this epoch. Otherwise its new
+// commits would not count as part of the cluster's timeline.
 func (n *node) serve(epoch uint64) {
 	if n.epoch != epoch || n.open {
 		return
@@ -325,7 +326,8 @@ func (n *node) initDatabase(epoch uint64) {
 	n.after(300*ms, func() { n.initDatabase(epoch) })
 }
 
-// awaitDatabaseInit calls serve once this node has applied the database's initialization.
+// awaitDatabaseInit calls serve once this node has applied the AddDatabase command that initDatabase
+// proposed.
 func (n *node) awaitDatabaseInit(epoch uint64) {
 	if n.epoch != epoch || n.open {
 		return
@@ -347,7 +349,8 @@ func (n *node) runApplication(epoch uint64) {
 	})
 }
 
-// write logs a position and ships it.
+// write appends a commit with position p to the log, sends it to the other nodes, and makes it durable
+// after a random delay.
 func (n *node) write(p state.Position) {
 	n.log = append(n.log, p)
 	upTo := len(n.log)
@@ -412,8 +415,8 @@ func (n *node) handleAck(node int, epoch uint64, p state.Position) {
 	}
 }
 
-// holders returns the nodes known to have q on disk. A position from another epoch proves nothing and does
-// not count.
+// holders returns the nodes known to have position q on disk. A node whose last durable position is from
+// another epoch does not count, because its log may have diverged.
 func (n *node) holders(q state.Position) set {
 	var have set
 	for i, p := range n.known {
@@ -424,7 +427,8 @@ func (n *node) holders(q state.Position) set {
 	return have
 }
 
-// acknowledge completes the syncs up to position q.
+// acknowledge marks this primary's commits up to position q as acknowledged. Every later primary must have
+// them.
 func (n *node) acknowledge(q state.Position) {
 	for _, p := range slices.Backward(n.log) {
 		if p.Compare(n.acked) <= 0 || uint64(p.Epoch) != n.epoch && !n.w.rules.olderEpochs {
@@ -454,8 +458,8 @@ func (n *node) changeVoters(epoch uint64) {
 	})
 }
 
-// toggle requests that a node gain or lose its vote. The requester may stop waiting before the change is
-// committed.
+// toggle asks Raft to add or remove a node's vote, if mayChange allows it. The primary may stop waiting
+// before the change is committed.
 func (n *node) toggle(epoch uint64, node int) {
 	voters, index := n.voters()
 	if !n.mayChange(voters, node) {

@@ -122,8 +122,8 @@ func (n *node) campaign() {
 	n.checkElected(term)
 }
 
-// newTerm moves to a new Raft term with no known leader. If the node was the leader, its primary role
-// learns of that only after a random delay.
+// newTerm moves to a new Raft term with no known leader. If the node was the leader, it keeps acting as
+// candidate or primary for a random delay, which models a late notification.
 func (n *node) newTerm(term int) {
 	r := &n.raft
 	if r.leader {
@@ -251,7 +251,8 @@ func (n *node) advanceCommit() {
 	n.applyPendingChange()
 }
 
-// apply applies committed entries. A follower sometimes defers part of them.
+// apply applies committed entries to the replicated state. A follower sometimes postpones the remaining
+// entries, which models a slow node.
 func (n *node) apply() {
 	r := &n.raft
 	for r.applied < r.commitIndex {

@@ -7,23 +7,27 @@ import (
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
 )
 
-// recoveryRules keep the hosts that a recovery dropped from replacing the recovered cluster. Each true field
-// removes one rule.
+// recoveryRules lists the safety rules that apply after "lsnode recover" has made one host the only member.
+// They keep the removed hosts from replacing the recovered cluster when they return. Each true field
+// disables one rule.
 type recoveryRules struct {
 	noPeerCheck    bool // a candidate does not learn of a recovery from the recovered node
 	noArchiveCheck bool // a candidate does not learn of a recovery from the archive
-	epochDecides   bool // the side with the higher epoch may always claim the archive
-	refusalStays   bool // the archive refuses a recovered cluster even after all other hosts have joined it
-	ignoreLived    bool // a cluster gives way to a recovery even if it had a primary all the time
-	forgetMissed   bool // a second recovery ignores the epoch of the first, which only the archive reported
+	// of the old and the recovered cluster, the one with the higher epoch may always claim the archive
+	epochDecides bool
+	// once refused, a recovered cluster can never claim the archive, even after all other hosts join it
+	refusalStays bool
+	ignoreLived  bool // the old cluster yields to a recovered host even if it kept running and had a primary throughout
+	forgetMissed bool // a second recovery may reuse the epochs of a first one that it knows only from the archive
 }
 
-// recoveryCounts show that the schedules reach the situations of interest.
+// recoveryCounts counts events across simulation runs, so that the test can check that the risky situations
+// really occur.
 type recoveryCounts struct{ dropped, waited, unaware, yielded, refused, again int }
 
-// TestDroppedHostsReturn recovers one host, rightly or by mistake, and lets the others return together
-// while the recovered host and the archive come and go. Exactly one cluster must remain, and it must own
-// the archive.
+// TestDroppedHostsReturn runs "lsnode recover" on one host, either while the others are down or by mistake
+// while they still run. The others then return together, while the recovered host and the archive fail and
+// come back at random. Exactly one cluster must remain, and it must own the archive.
 func TestDroppedHostsReturn(t *testing.T) {
 	t.Parallel()
 	var total recoveryCounts
@@ -40,7 +44,8 @@ func TestDroppedHostsReturn(t *testing.T) {
 	}
 }
 
-// TestEachRecoveryRuleIsNeeded shows that the model finds a violation without any one of the rules.
+// TestEachRecoveryRuleIsNeeded disables each safety rule in recoveryRules in turn and expects an invariant
+// violation.
 func TestEachRecoveryRuleIsNeeded(t *testing.T) {
 	for name, c := range map[string]struct {
 		found uint64 // the first seed that shows the violation

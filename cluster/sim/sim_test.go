@@ -12,8 +12,8 @@ import (
 // long reports whether LSNODE_LONG=1 enables the long tests.
 func long() bool { return os.Getenv("LSNODE_LONG") == "1" }
 
-// schedules returns the number of schedules to run: normal, a quarter of that with -short, or 250 times as many
-// with LSNODE_LONG=1.
+// schedules returns how many seeds to simulate. That is the normal argument, a quarter of it with -short,
+// or 250 times as many with LSNODE_LONG=1.
 func schedules(normal int) int {
 	switch {
 	case long():
@@ -24,13 +24,13 @@ func schedules(normal int) int {
 	return normal
 }
 
-// search is the maximum number of schedules to run in search of a violation.
+// search is the maximum number of seeds to simulate when looking for an invariant violation.
 const search = 390_000
 
 const length = 10 * time.Second
 
-// TestNoViolation checks that no schedule violates an invariant, and that the schedules make enough
-// progress to be meaningful.
+// TestNoViolation checks that no simulation run violates an invariant, and that the runs elect enough
+// primaries and acknowledge enough commits to be meaningful.
 func TestNoViolation(t *testing.T) {
 	for _, c := range []struct {
 		nodes   int
@@ -89,7 +89,8 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		"a witness is no copy":                           {3, false, 0, rules{witnessCounts: true}},
 		"a witness comes once the others have caught up": {5, true, 352, rules{witnessAtOnce: true}},
 		"a sync waits for a majority of copies":          {4, true, 77, rules{fewCopies: true}},
-		// Figure 8 of the Raft paper. Either rule alone prevents it, so both are disabled.
+		// This reproduces the lost commit of figure 8 in the Raft paper. Either of the two safety rules prevents it
+		// alone, so both are disabled.
 		"only the epoch's own positions are counted, or only what is on the line competes": {3, false, 746, rules{olderEpochs: true, noLine: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -105,9 +106,9 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
-// TestEitherSuffices checks that acknowledged commits survive if only one of two rules is disabled. One
-// rule is that a sync counts only positions of the current epoch, as in Raft. The other is that a candidate
-// considers only positions on the timeline.
+// TestEitherSuffices checks that two safety rules are redundant: acknowledged commits survive if only one
+// of them is disabled. One rule is that a primary acknowledges only commits of its own epoch, as in Raft.
+// The other is that a candidate ignores log entries that an earlier failover discarded.
 func TestEitherSuffices(t *testing.T) {
 	for name, r := range map[string]rules{"line": {olderEpochs: true}, "epoch": {noLine: true}} {
 		t.Run(name, func(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// split models a cluster that "lsnode recover" has split in two: the recovered host, and the old hosts, which
-// are still a quorum of the old configuration. An election is one event. The replicated state, the decisions
-// of package state and the archive's cluster.json are real.
+// split models a cluster that "lsnode recover" has split in two: the recovered host, and the old hosts,
+// which are still a quorum of the old configuration. An election is modelled as one event. The replicated
+// state and the archive's ownership file, cluster.json, are handled by production code.
 type split struct {
 	ctx    context.Context
 	rules  recoveryRules
@@ -23,18 +23,18 @@ type split struct {
 	store  *store.Memory
 	counts *recoveryCounts
 
-	old, recovered *side // each is nil once it has joined the other side or is permanently lost
+	old, recovered *side // the two clusters; each is nil once it has joined the other or is permanently lost
 	mistake        bool  // the recovery was a mistake: the old hosts have had a primary throughout
 	linked         bool  // the two sides can reach each other
 	archiveUp      bool
-	newest         *side // the side that wrote the archive's highest epoch, which a restore uses
+	newest         *side // the cluster that wrote the archive's highest epoch, whose data a restore would use
 	newestEpoch    uint64
 
 	violation string
 	trace     []string
 }
 
-// side is one of the two clusters.
+// side is one of the two clusters that exist after a recovery: the old hosts or the recovered host.
 type side struct {
 	name    string
 	host    string // the host that becomes primary
@@ -42,11 +42,12 @@ type side struct {
 	up      bool
 	primary bool
 	heard   time.Time      // last contact with its primary; zero after a restart
-	missed  state.Recovery // a recovery known only from the archive
-	// released means that the side runs an older release, which never checks for a recovery and adopts any
-	// promised epoch.
+	missed  state.Recovery // a recovery that this cluster has learned of only by reading the archive
+	// released means that this cluster runs an older release of lsnode. It never checks whether another host
+	// was recovered, and simply continues above any higher epoch that a voter reports.
 	released bool
-	// epochOnly means that the side claims the archive based on its epoch alone, as older releases do.
+	// epochOnly means that this cluster may take over the archive whenever its epoch is higher, as older
+	// releases do.
 	epochOnly bool
 }
 
@@ -68,14 +69,15 @@ func newSplit(ctx context.Context, seed uint64, r recoveryRules, counts *recover
 		s.advanceTime()
 	}
 	s.recovered = s.recover("recovered", s.old, hosts[0], 0)
-	// The old hosts can be upgraded between an election and their next write to the archive.
+	// Choose separately whether elections and archive writes behave as in older releases, because the old hosts
+	// can be upgraded between the two.
 	s.old.released = s.rand.IntN(3) == 0
 	s.old.epochOnly = s.old.released && s.rand.IntN(2) == 0
 	s.recovered.released = s.old.released && s.rand.IntN(2) == 0
 	return s
 }
 
-// run returns the first violation of a schedule, or "".
+// run executes random steps, heals the cluster, and returns the first invariant violation, or "".
 func (s *split) run() string {
 	for i := 0; i < 25 && s.old != nil && s.recovered != nil && s.violation == ""; i++ {
 		s.advanceTime()
@@ -101,7 +103,8 @@ func (s *split) run() string {
 	return s.violation
 }
 
-// heal upgrades and connects all hosts. One cluster must remain, and it must own the archive.
+// heal upgrades and reconnects all hosts, and then checks that the one remaining cluster has a primary and
+// owns the archive.
 func (s *split) heal() {
 	s.advanceTime()
 	s.linked, s.archiveUp = true, true
@@ -126,7 +129,9 @@ func (s *split) heal() {
 	}
 }
 
-// elect starts a side's hosts together, or fails over. It mirrors joining.AwaitCurrent and the position request.
+// elect tries to elect a primary in cluster x, as after a restart or failover. Old hosts that learn of the
+// recovery join the recovered host or wait for it instead. This models joining.AwaitCurrent and a
+// candidate's requests to the voters.
 func (s *split) elect(x *side) {
 	x.up, x.primary = true, false
 	var floor uint64
@@ -137,7 +142,8 @@ func (s *split) elect(x *side) {
 			if reachable {
 				floor = r.state.Epoch
 			}
-		case x.released && reachable && !s.mistake: // the election stalls until the recovered primary drops the old hosts
+		// No primary is elected. The old hosts stall until the recovered primary tells them that they were removed.
+		case x.released && reachable && !s.mistake:
 			return
 		case !x.released && reachable && s.droppedBy(x, r.state.LastRecovery()):
 			s.counts.dropped++
@@ -158,8 +164,8 @@ func (s *split) elect(x *side) {
 	s.promote(x, floor)
 }
 
-// waitsForArchived reports whether a side must not elect a primary because the archive records a recovery.
-// If the archive is down, the last result applies.
+// waitsForArchived reports whether cluster x must not elect a primary because the archive records a
+// recovery that removed its hosts. If the archive is down, it uses what x last read there.
 func (s *split) waitsForArchived(x *side) bool {
 	if s.rules.noArchiveCheck {
 		return false
@@ -184,7 +190,8 @@ func (s *split) droppedBy(x *side, r state.Recovery) bool {
 	return x.state.DroppedBy(r, x.heard, s.now)
 }
 
-// tellDropped mirrors joining.TellDropped: the old hosts join the recovered primary, or it joins them.
+// tellDropped models joining.TellDropped, in which the recovered primary contacts the hosts that the
+// recovery removed. They join it, unless they had a primary throughout; then it joins them.
 func (s *split) tellDropped() {
 	switch old, r := s.old, s.recovered; {
 	case !s.linked || !r.primary:
@@ -196,8 +203,8 @@ func (s *split) tellDropped() {
 	}
 }
 
-// merge makes the hosts of one side join the other. The remaining side first raises its epoch above that of
-// the joining hosts, if necessary.
+// merge makes the hosts of one cluster join the other. The remaining cluster first raises its epoch above
+// that of the joining hosts, if necessary.
 func (s *split) merge(from, to *side) {
 	s.tracef("the %s side joins the %s side", from.name, to.name)
 	if from == s.old && s.mistake {
@@ -245,7 +252,7 @@ func (s *split) recover(name string, from *side, host string, floor uint64) *sid
 	return &side{name: name, host: host, state: next}
 }
 
-// archive lets a side's primary write to the archive, if cluster.json allows it.
+// archive lets the primary of cluster x write to the archive, if the ownership file cluster.json allows it.
 func (s *split) archive(x *side) {
 	if !x.primary || !s.archiveUp {
 		return
@@ -271,13 +278,15 @@ func (s *split) archive(x *side) {
 	}
 }
 
-// recoveryOf returns the recovery information that a side passes when it claims the archive.
+// recoveryOf returns the recovery information that cluster x passes when it claims the archive.
 func (s *split) recoveryOf(x *side) owner.Recovery {
 	return owner.Recovery{
 		Epoch: x.state.Recovered, At: x.state.RecoveredAt,
 		Lived: func(at time.Time) bool { return x.state.LivedThrough(at, x.heard) },
 		Joined: func(names []string, since time.Time) bool {
-			if since.IsZero() { // the caller is checking whether a refusal has ended
+			// A zero time means that package owner is checking whether a cluster that it refused earlier may now claim
+			// the archive.
+			if since.IsZero() {
 				return !s.rules.refusalStays && x.state.HasJoined(names, since)
 			}
 			return s.rules.epochDecides || x.epochOnly || x.state.HasJoined(names, since)
@@ -301,7 +310,8 @@ func (s *split) promote(x *side, floor uint64) {
 	s.tracef("the %s side has a primary in epoch %d", x.name, x.state.Epoch)
 }
 
-// crash stops all hosts of a side. After that, the old hosts can no longer show that they had a primary.
+// crash stops all hosts of cluster x. If those are the old hosts, the recovery no longer counts as a
+// mistake, because they cannot prove that they had a primary throughout.
 func (s *split) crash(x *side) {
 	s.tracef("the %s side stops", x.name)
 	x.up, x.primary, x.heard = false, false, time.Time{}

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// twins describes a node whose disk, including its promises and Raft vote, was cloned while it ran. The
-// clone runs too, so one identity has two instances.
+// twins describes a node whose disk, including its Raft vote and promised epoch, was cloned while it ran.
+// The clone runs too, so two instances have the same node ID.
 type twins struct {
 	copy *node
 	home *node // the instance, original or clone, at the address that the other nodes know
@@ -40,8 +40,8 @@ func (n *node) reaches(m *node) bool {
 	return m.up && !n.w.cut[n.netIndex][m.netIndex] && !n.w.cut[m.netIndex][n.netIndex]
 }
 
-// instance returns the instance of node i that n reaches. It prefers the member's known address, and falls
-// back to the other instance.
+// instance returns the instance of node i, original or clone, that n can reach. It prefers the one at the
+// address that the cluster knows.
 func (n *node) instance(i int) *node {
 	t := n.w.twins
 	if t == nil || t.copy.i != i {
@@ -55,13 +55,14 @@ func (n *node) instance(i int) *node {
 	return t.home
 }
 
-// seesDuplicate reports whether n reaches another instance of requester at the member's known address.
+// seesDuplicate reports whether n can reach a different instance with the requester's node ID, at the
+// address that the cluster knows for that ID.
 func (n *node) seesDuplicate(requester *node) bool {
 	t := n.w.twins
 	return t != nil && !n.w.rules.noDuplicateCheck && t.home.i == requester.i && t.home != requester && n.reaches(t.home)
 }
 
-// refuse permanently stops a duplicate instance.
+// refuse permanently stops this node because another running instance has the same ID.
 func (n *node) refuse() {
 	if n.up {
 		n.w.tracef(n, "is refused: it has another body")
@@ -71,8 +72,8 @@ func (n *node) refuse() {
 	}
 }
 
-// checkDuplicates asks all other nodes whether they see another instance of n before n participates. The
-// model assumes that reachable nodes respond in time.
+// checkDuplicates runs at startup, before n may vote. It asks all other nodes whether they can reach
+// another instance with n's ID, and stops n if so. The model assumes that reachable nodes respond in time.
 func (n *node) checkDuplicates() {
 	n.participates = n.w.twins == nil || n.w.rules.participateEarly
 	if n.participates {
@@ -102,7 +103,8 @@ func (n *node) checkDuplicates() {
 	}
 }
 
-// watchLeader makes the node announce itself again whenever it has not heard from a leader for a long time.
+// watchLeader makes the node contact the leader again, as at startup, whenever it has not heard from one
+// for a long time. The leader then checks it for a duplicate instance.
 func (n *node) watchLeader() {
 	n.after(300*ms, func() {
 		if n.confirmed && !n.raft.leader && n.w.now-n.raft.heard > 5*raftTimeout {
@@ -147,8 +149,9 @@ func newTwinWorld(seed uint64, watched bool, r rules) *world {
 	return w
 }
 
-// observedFaults cuts random links once the clone exists, except those of an observer node. The observer
-// and the original stay up. The third node crashes at random, and elections are forced.
+// observedFaults injects faults while node 1 can always reach both the original node and its clone. Once
+// the clone exists, it cuts random links that do not involve node 1. It also crashes node 2 and forces
+// elections at random.
 func (w *world) observedFaults() {
 	witness, other := w.nodes[1], w.nodes[2]
 	if w.twins != nil && w.cut == [len(ids)][len(ids)]bool{} {
@@ -215,8 +218,9 @@ func TestSecondBodyIsRefused(t *testing.T) {
 	}
 }
 
-// TestTwoBodiesAcrossAPartition demonstrates a documented limitation. If no node reaches both instances,
-// the member votes and promises twice, and each side of the partition has a quorum.
+// TestTwoBodiesAcrossAPartition demonstrates a documented limitation. If a partition separates a node from
+// its clone, each votes on its own side, so both sides can have a quorum. The test expects runs with two
+// writers, a lost acknowledged commit, and conflicting Raft commits.
 func TestTwoBodiesAcrossAPartition(t *testing.T) {
 	t.Parallel()
 	missing := []string{"may write at", "without the acknowledged", "Raft has committed two entries"}

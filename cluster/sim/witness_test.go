@@ -22,9 +22,10 @@ func (w *world) enoughReplicas(have, voters set) bool {
 	return have.majority(voters)
 }
 
-// mayVote reports whether voters is a safe configuration, given the nodes that have caught up.
+// mayVote reports whether enough of the given voters have caught up for every quorum to include a host with
+// all acknowledged commits.
 func (w *world) mayVote(caughtUp, voters set) bool {
-	voters &^= w.archiveNode // any quorum with the archive also includes a host
+	voters &^= w.archiveNode // Leave out the archive voter, because any quorum that includes it also includes a host.
 	return (caughtUp & voters).size() >= state.Caught(voters.size(), (w.witnesses&voters).size())
 }
 

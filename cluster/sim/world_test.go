@@ -13,38 +13,40 @@ import (
 // rules lists the protocol's safety rules. Each true field disables one, with the effect described next to
 // it.
 type rules struct {
-	noHold           bool // a voter acknowledges a renewal but still responds to candidates at once
-	noStartWait      bool // a restarted voter responds to candidates without waiting
-	noMargin         bool // the primary writes until the very end of the lease
-	countFromReply   bool // the lease counts from the response instead of the request
-	fencedTooEarly   bool // the voters are told that writes have stopped before the database is closed
-	forgetPromise    bool // the promised epoch is lost in a crash
-	acceptLower      bool // data from an epoch below the promised one is accepted
-	anyAnswer        bool // the candidate's own response is enough for promotion
-	ownPosition      bool // the candidate continues from its own position
-	unsyncedAck      bool // a follower acknowledges before its fsync
-	unsyncedOwn      bool // the primary counts itself before its fsync
-	olderEpochs      bool // a sync counts positions of earlier epochs as well
-	noCut            bool // voters report log tails that are off the timeline
-	noLine           bool // positions compete by epoch and TXID alone, as in Raft, ignoring the timeline
-	anyCandidacy     bool // an old candidacy can be promoted
-	unconfirmed      bool // a node truncates its log based on a history that is still being replayed
-	syncStart        bool // a sync keeps counting the voters that the term started with
-	leaseStart       bool // the lease keeps counting the voters that the term started with
-	leaseLate        bool // the lease counts new voters only after the change request returns
+	noHold bool // a voter grants a lease but accepts a new candidate without waiting for that lease to expire
+	// a restarted voter accepts candidates without waiting for the leases that it granted earlier to expire
+	noStartWait    bool
+	noMargin       bool // the primary writes until the very end of the lease, with no margin for clock drift
+	countFromReply bool // the lease is measured from a renewal's response instead of from when the request was sent
+	fencedTooEarly bool // the voters are told that writes have stopped before the database is closed
+	forgetPromise  bool // a crash makes a voter forget its promise to reject lower epochs
+	acceptLower    bool // a voter accepts commits from an epoch that it has promised to reject
+	anyAnswer      bool // a candidate is promoted without responses from a quorum
+	ownPosition    bool // a new primary continues from its own log position even if a voter is further ahead
+	unsyncedAck    bool // a follower acknowledges before its fsync
+	unsyncedOwn    bool // the primary counts itself toward a commit's quorum before its own fsync
+	olderEpochs    bool // a primary also acknowledges commits from earlier epochs by counting their replicas
+	noCut          bool // voters report log entries to a candidate although an earlier failover discarded them
+	// a candidate compares logs by epoch and TXID alone, as in Raft, ignoring what earlier failovers discarded
+	noLine           bool
+	anyCandidacy     bool // a candidate can be promoted although a newer candidacy exists
+	unconfirmed      bool // a restarted node truncates its log based on a replicated state that may be stale
+	syncStart        bool // commits are acknowledged by a quorum of the primary's initial voters, ignoring later changes
+	leaseStart       bool // the lease is granted by a quorum of the primary's initial voters, ignoring later changes
+	leaseLate        bool // the lease uses a changed voter set only after the request for the change has returned
 	anyVoter         bool // voters are added and removed regardless of who has caught up
-	unguarded        bool // a voter change is not tied to the configuration that it was checked against
-	laterVoters      bool // a term counts voters that a later leader has configured
+	unguarded        bool // a voter change is applied even if the configuration has changed since it was checked
+	laterVoters      bool // a deposed primary counts voters that a later Raft leader has configured
 	anyTerm          bool // a voter change may be applied in a later Raft term
-	noDuplicateCheck bool // no node checks for a duplicate instance
-	participateEarly bool // a node participates before checking for a duplicate of itself
-	witnessCounts    bool // a witness counts as a replica
+	noDuplicateCheck bool // no node checks whether two running instances have the same node ID
+	participateEarly bool // a starting node votes before it has checked that no other instance has its ID
+	witnessCounts    bool // a witness counts toward a commit's quorum although it stores no data
 	witnessAtOnce    bool // a witness becomes a voter before the others have caught up
 	archiveAtOnce    bool // the archive becomes a voter before the hosts have caught up
 	recordFirst      bool // the archive voter's record is deleted before its vote is removed
 	sameHost         bool // a replacement host is mistaken for its predecessor
-	// With a witness, a sync waits for fewer replicas than a majority: just enough to intersect every quorum of
-	// the newest voters.
+	// fewCopies makes a primary in a cluster with a witness acknowledge a commit before a majority has it. The
+	// primary waits only for enough replicas to intersect every quorum of the current voters.
 	fewCopies bool
 }
 
@@ -106,7 +108,7 @@ type world struct {
 	rules          rules
 	changes        bool // whether the voters change during the run
 	rand           *rand.Rand
-	now            time.Duration // true time
+	now            time.Duration // simulated global time; each node's clock drifts from it
 	events         queue
 	seq            int
 	nodes          []*node
@@ -114,8 +116,8 @@ type world struct {
 	loss           float64
 	changeInterval time.Duration // maximum time between voter changes
 	faultInterval  time.Duration // maximum time between faults
-	partial        float64       // probability that a pull is interrupted
-	deaf           *deafness     // drops Raft messages only; may be nil
+	partial        float64       // probability that a follower receives only a prefix of the primary's log
+	deaf           *deafness     // makes one node at a time miss its Raft messages; may be nil
 	closing        *rand.Rand    // random source for how long closing a database takes; nil means no delay
 	twins          *twins        // nil unless a node was cloned
 	// witnesses vote but store no databases.
@@ -129,7 +131,8 @@ type world struct {
 	states    []*state.State
 	results   []result
 	// reinitialized means that the database was started from scratch after the newest candidacy. The promotion
-	// may then fail legitimately, because the positions that the voters reported are no longer on the timeline.
+	// of that candidate may then fail without being a violation, because the log positions that the voters
+	// reported belong to the discarded database.
 	reinitialized bool
 
 	acked     map[state.Position]bool
@@ -146,7 +149,7 @@ func (w *world) tracef(n *node, format string, args ...any) {
 	}
 }
 
-// counts holds statistics that show whether the schedules make enough progress.
+// counts counts events in a simulation run, so that tests can check that the runs make enough progress.
 type counts struct{ terms, acked, changed, repaired, handovers, staleCandidacies, refused, replaced int }
 
 func (c *counts) add(d counts) {

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// held encodes transactions for the voter's record. The record stores only their end position; the
-// transactions themselves are kept in w.contents.
+// held returns the value that represents the given transactions in the archive voter's record. It contains
+// only their end position; the transactions themselves are kept in w.contents.
 func (w *world) held(data []txn) archivevoter.Held {
 	if len(data) == 0 {
 		return archivevoter.Held{}
@@ -24,7 +24,8 @@ func (w *world) contentsOf(r archivevoter.Record) []txn {
 	return w.contents[uint64(r.Held["app"].End().Checksum)]
 }
 
-// askArchive sends the current phase's request to the archive voter, as one update of its record.
+// askArchive sends the archive voter the request that fits the host's phase: a vote request, a request for
+// its position, or a leader's write.
 func (h *host) askArchive(now time.Duration) {
 	if h.busy || now < h.archiveNext {
 		return
@@ -102,8 +103,9 @@ func (h *host) applyTermRule(r *archivevoter.Record) *archivevoter.Record {
 	return &free
 }
 
-// write replicates the leader's Raft log to the archive voter's record. From the promotion on it also
-// renews the lease claim, and as primary it includes the synced transactions.
+// write replicates the leader's Raft log to the archive voter's record. Once the host has proposed its
+// promotion, the write also renews its lease claim. Once it is primary, the write also includes its durable
+// transactions.
 func (h *host) write(now time.Duration, seen func(archivevoter.Verdict, bool, archivevoter.Record) bool) {
 	rules := &h.w.rules
 	term, epoch, log, was, attempt := h.term, h.epoch, h.log, h.phase, h.attempt
@@ -151,7 +153,8 @@ func (h *host) write(now time.Duration, seen func(archivevoter.Verdict, bool, ar
 	})
 }
 
-// writeUnconditionally stores data without checking who holds the record. Only rules.bareData uses it.
+// writeUnconditionally stores transactions in the archive voter's record without checking its term or
+// version. It is deliberately unsafe and used only with rules.bareData.
 func (h *host) writeUnconditionally(data []txn, attempt int) {
 	h.request(func() outcome {
 		if ahead(data, h.w.contentsOf(h.w.store.record)) {
@@ -180,7 +183,8 @@ func (h *host) lift() {
 	},
 		func(v archivevoter.Verdict, ok bool, r archivevoter.Record, _ time.Duration) {
 			term := max(own, r.Raft.Term) + 1
-			// Before voting for the archive, the host checks its term and log again.
+			// The host's term and log may have changed during the request, so check them again before voting for the
+			// archive voter.
 			if !ok || v != archivevoter.Write || h.term >= term || atLeastAsNew(h.log, r.Raft.Entries) && !h.w.rules.blindCopy {
 				return
 			}

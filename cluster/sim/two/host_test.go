@@ -21,18 +21,18 @@ func entry(term uint64, kind byte, host int, epoch uint64) archivevoter.Entry {
 
 func epochOf(e archivevoter.Entry) uint64 { return uint64(e.Data[2])<<8 | uint64(e.Data[3]) }
 
-// txn is a transaction or an epoch record. Transaction i is at index i-1 of a log. Independently created
-// transactions have different IDs.
+// txn is a transaction, or the marker that a new primary logs at the start of its epoch. Transaction i is
+// at index i-1 of a log. Independently created transactions have different IDs.
 type txn struct{ epoch, id uint64 }
 
 type phase int
 
 const (
 	follower   phase = iota
-	preVoting        // asking whether it could win an election
+	preVoting        // asking the other voters whether this host could win a Raft election
 	voting           //
-	proposing        // Raft leader whose candidacy is not yet committed
-	collecting       // collecting positions
+	proposing        // Raft leader, waiting for its candidacy for primary to be committed
+	collecting       // candidate for primary, waiting for the voters' log positions
 	promoting        // waiting for the promotion to commit and the lease to be granted
 	leading          //
 )
@@ -59,9 +59,9 @@ type host struct {
 	data           []txn
 	synced         int
 
-	// The guard's state, which outlives the process.
+	// State of the guard process, which survives a crash of lsnode.
 	open     bool
-	deadline time.Duration // the lease deadline published to the guard
+	deadline time.Duration // the time at which the guard closes the databases to writers unless the lease is renewed
 
 	// Volatile state.
 	voter          *lease.Voter
@@ -82,7 +82,7 @@ type host struct {
 	archiveMatch   int
 	best           []txn
 	mayHoldClaim   bool          // the archive voter's record may still hold this host's lease claim
-	archiveSent    time.Duration // when the last leader write to the record was sent
+	archiveSent    time.Duration // when this host, as leader, last sent a write of the archive voter's record
 	archiveNext    time.Duration // earliest time for the next request to the archive
 	peerDurable    int           // number of transactions durable on the other host in this epoch
 	archiveDurable int
@@ -94,7 +94,7 @@ type host struct {
 	reg         register
 	claimed     time.Duration
 	rival       archivevoter.Rival
-	sent        string // ID of this host's last write
+	sent        string // ID of this host's last write of the archive voter's record
 }
 
 func (h *host) clock() time.Duration { return time.Duration(float64(h.w.now)*h.rate) + h.off }
@@ -122,7 +122,7 @@ func (h *host) after(d time.Duration, do func()) {
 
 func (h *host) start() {
 	*h = host{
-		// the databases start closed to writers
+		// The open field stays false, because a starting host closes its databases to writers.
 		w: h.w, id: h.id, rate: h.rate, off: h.off, skew: h.skew, up: true, generation: h.generation + 1,
 		term: h.term, voteTerm: h.voteTerm, vote: h.vote, log: h.log, promised: h.promised, data: h.data, synced: h.synced,
 	}
@@ -179,7 +179,9 @@ func (h *host) hearFenced(epoch uint64) {
 	if epoch > h.voter.FencedUpTo() {
 		h.voter.Fenced(epoch)
 		if h.phase == follower {
-			h.lastBeat = h.clock() - hosts.Lease // campaign without further delay
+			// The primary has stopped writing. Backdate its last heartbeat, so that this host campaigns without
+			// waiting.
+			h.lastBeat = h.clock() - hosts.Lease
 		}
 	}
 }
@@ -211,8 +213,8 @@ func (h *host) newest() uint64 {
 	return 0
 }
 
-// handlePositionRequest reports whether the host may respond to a position request, and records the promise
-// if so.
+// handlePositionRequest reports whether the host may give its log position to a candidate for primary. If
+// so, it records the host's promise to reject lower epochs.
 func (h *host) handlePositionRequest(epoch, term uint64) bool {
 	if h.phase == collecting && h.clock() < h.ready || !h.voter.Ask(h.clock(), epoch, term).Answer {
 		return false
@@ -264,10 +266,10 @@ func (h *host) stepDown(why string) {
 	}
 	closing := w.between(0, 40*ms)
 	if w.chance(0.1) {
-		closing = w.between(40*ms, 1500*ms) // blocked by an application's transaction
+		closing = w.between(40*ms, 1500*ms) // Sometimes an application's open transaction delays closing the databases.
 	}
 	h.after(closing, func() {
-		if w.chance(0.1) { // closing fails, so the guard does it at the lease deadline
+		if w.chance(0.1) { // Sometimes closing the databases fails. The guard then closes them at the lease deadline.
 			if w.rules.shortWait {
 				h.voter = lease.NewVoter(hosts, h.promised, h.clock()-time.Hour)
 			} else {
@@ -347,7 +349,7 @@ func (h *host) tick() {
 	} else if h.mayHoldClaim && h.phase == leading && h.holder.Fresh(name(1-h.id), now) {
 		h.release(h.epoch)
 	}
-	timeout := 700 * ms // extended below while an election waits for the archive
+	timeout := 700 * ms // how long a phase may take before the host gives up; extended below for the slower cases
 	if h.phase >= proposing {
 		timeout = 6000 * ms
 	}
@@ -359,7 +361,8 @@ func (h *host) tick() {
 	}
 }
 
-// renewSelf renews the lease with this host's own voter, under the same rules as with any other.
+// renewSelf asks this host's own voter to renew the lease. That voter applies the same rules as to a remote
+// primary.
 func (h *host) renewSelf() {
 	if h.voter.Renew(h.clock(), h.epoch, hosts.Lease) {
 		h.holder.Answered(name(h.id), h.clock())

@@ -7,7 +7,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// register is the store's only object, with the writer's wall-clock time of the last write.
+// register is the store's only object: the archive voter's record, its version, and the writer's wall-clock
+// time of the last write.
 type register struct {
 	version int
 	record  archivevoter.Record
@@ -40,7 +41,7 @@ func (w *world) delay() time.Duration {
 	case w.slow && w.calmAt == 0:
 		return w.between(300*ms, 1200*ms)
 	case w.chance(0.02) && w.calmAt == 0:
-		return w.between(200*ms, 6000*ms) // may arrive long after the request timed out
+		return w.between(200*ms, 6000*ms) // Such a slow request may reach the store long after the caller has timed out.
 	case w.chance(0.1):
 		return w.between(20*ms, 150*ms)
 	}
@@ -71,7 +72,9 @@ func (h *host) request(exec func() outcome, then func(outcome)) {
 	w.after(w.delay(), func() {
 		o := exec()
 		if w.chance(0.02) && w.calmAt == 0 {
-			o = exec() // the client library retried, so the caller sees the second result
+			// Model a retry inside the store's client library: the request runs twice and the caller sees the second
+			// result.
+			o = exec()
 		}
 		if w.cut[1+h.id] || w.chance(w.loss) {
 			return
@@ -111,7 +114,8 @@ func (h *host) updateRecord(decide func(*archivevoter.Record) (*archivevoter.Rec
 					return
 				}
 				h.observe(got, got.record.Write == h.sent)
-				if mark != "" && got.record.Write == mark { // the write succeeded although it was not confirmed
+				// The record has this host's write ID, so the unconfirmed write succeeded.
+				if mark != "" && got.record.Write == mark {
 					end(archivevoter.Write, true, old, first)
 					return
 				}
@@ -154,7 +158,7 @@ func (h *host) updateRecord(decide func(*archivevoter.Record) (*archivevoter.Rec
 	step(8, "", 0, archivevoter.Record{})
 }
 
-// observe caches the record, and tracks how long its claim has been unchanged.
+// observe caches the archive voter's record, and notes the time if its lease claim has changed.
 func (h *host) observe(r register, own bool) {
 	h.rival.See(&r.record, own, h.clock(), timing)
 	if h.reg.version == 0 || h.reg.record.Lease != r.record.Lease {

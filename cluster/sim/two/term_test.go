@@ -29,7 +29,7 @@ func (h *host) elect() {
 	h.w.tracef("host %d stands in term %d", h.id, h.term)
 }
 
-// lead makes the host Raft leader and appends its candidacy.
+// lead makes the host the Raft leader and appends the log entry that makes it a candidate for primary.
 func (h *host) lead() {
 	h.phase, h.phaseAt = proposing, h.clock()
 	h.attempt++
@@ -45,7 +45,8 @@ func (h *host) append(kind byte, epoch uint64) {
 	h.log = append(slices.Clip(h.log), e)
 }
 
-// advance takes the current phase's next step once two of the three voters have responded.
+// advance moves the election, promotion or acknowledgement of commits one step forward, if two of the three
+// voters have responded.
 func (h *host) advance() {
 	if h.phase >= proposing {
 		n := max(h.peerMatch, h.archiveMatch)
@@ -132,7 +133,8 @@ func (h *host) becomePrimary() {
 	h.data = append(slices.Clip(h.data), txn{h.epoch, always - h.epoch})
 }
 
-// askPeer sends the current phase's request to the other host.
+// askPeer sends the other host the requests that fit this host's phase: a vote request, a request for its
+// log position, or a leader's heartbeat.
 func (h *host) askPeer() {
 	term, attempt, epoch, sent, log := h.term, h.attempt, h.epoch, h.clock(), h.log
 	answer := func(p *host, do func()) {
@@ -243,7 +245,7 @@ func (h *host) accept(epoch uint64, data []txn) (durable int) {
 		same++
 	}
 	h.data, h.synced = data, min(h.synced, same)
-	if h.w.chance(0.3) { // otherwise the next tick syncs it
+	if h.w.chance(0.3) { // Sometimes fsync immediately. Otherwise the next tick makes the transactions durable.
 		h.synced = len(data)
 		return len(data)
 	}
@@ -263,8 +265,8 @@ func (w *world) commitTo(h *host, n int) {
 	}
 }
 
-// checkNewPrimary verifies that a new primary has a higher epoch than its predecessors and every
-// acknowledged transaction.
+// checkNewPrimary verifies that a new primary has every acknowledged transaction, and that its epoch is
+// higher than those of all earlier primaries.
 func (w *world) checkNewPrimary(h *host) {
 	w.tracef("host %d is primary in epoch %d from %d transactions, by the archive: %v", h.id, h.epoch, len(h.data), h.viaArchive)
 	if _, there := w.terms[h.epoch]; there || h.epoch <= w.newest {

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// schedules returns the number of schedules to run: normal, a tenth of that with -short, or 100 times as many
-// with LSNODE_LONG=1.
+// schedules returns how many seeds to simulate. That is the normal argument, a tenth of it with -short, or
+// 100 times as many with LSNODE_LONG=1.
 func schedules(normal int) uint64 {
 	switch {
 	case os.Getenv("LSNODE_LONG") == "1":
@@ -17,10 +17,10 @@ func schedules(normal int) uint64 {
 	return uint64(normal)
 }
 
-// search is the maximum number of schedules to run in search of a violation.
+// search is the maximum number of seeds to simulate when looking for an invariant violation.
 const search = 40_000
 
-// No schedule violates an invariant, and writes resume once two of the three voters can communicate.
+// No simulation run violates an invariant, and writes resume once two of the three voters can communicate.
 func TestNoViolation(t *testing.T) {
 	var total counts
 	n := schedules(1500)
@@ -41,7 +41,7 @@ func TestNoViolation(t *testing.T) {
 	}
 }
 
-// Disabling any one of these rules leads to a violation.
+// Disabling any one of the safety rules listed below makes some simulation run violate an invariant.
 func TestEachRuleIsNeeded(t *testing.T) {
 	for name, c := range map[string]struct {
 		found uint64 // the first seed that shows the violation
@@ -73,9 +73,9 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
-// These three rules are a second line of defense, so disabling one causes no violation. The lease also
-// depends on the primary's own grant. That has the short host-to-host duration, and expires before the
-// other host can be promoted by mistake.
+// Disabling any one of the three safety rules below causes no violation, because they are only a second
+// line of defense. A primary also needs a lease grant from its own voter. That grant is much shorter than
+// the archive's, and expires before the other host can be promoted by mistake.
 func TestSecondLine(t *testing.T) {
 	for name, r := range map[string]rules{
 		"nobody's written time counts":                   {storeClock: true},

@@ -12,25 +12,25 @@ import (
 
 // rules lists the protocol's rules. Each true field disables one, with the effect described next to it.
 type rules struct {
-	noCAS      bool // writes are unconditional
+	noCAS      bool // writes of the archive voter's record are unconditional instead of compare-and-swap
 	countLost  bool // a write that timed out counts as successful
-	localYes   bool // a host assumes the archive's consent without writing the record
-	noTerm     bool // the record's term and vote are ignored
+	localYes   bool // a host assumes the archive voter's consent without writing to the store
+	noTerm     bool // the Raft term and vote in the archive voter's record are ignored
 	noLogCheck bool // the archive votes for a candidate with any log
-	blindCopy  bool // a host copies the record's log although its own may be newer
-	noWait     bool // a host does not wait for the other host's claim to expire
-	storeClock bool // a claim's age is computed from its writer's wall clock
-	replyTime  bool // the lease counts from the response instead of the request
-	countFreed bool // the lease counts a claim that was released
+	blindCopy  bool // a host adopts the archive voter's Raft log although its own may be newer
+	noWait     bool // a host does not wait for the other host's lease claim in the archive to expire
+	storeClock bool // a lease claim's age is computed from its writer's wall clock instead of the observer's own clock
+	replyTime  bool // the lease is measured from the store's response instead of from when the write was sent
+	countFreed bool // a primary still relies on its lease claim in the archive after releasing it
 	openFreed  bool // a lease claim is released while the databases are still writable
 	askEarly   bool // a new candidacy clears a lease claim while the databases are still writable
 	shortWait  bool // a host that failed to close its databases responds to candidates at once
-	bareData   bool // a sync counts data that was written without checking the record
-	forgetData bool // a promoted host continues from its own position
-	dropEarly  bool // releasing a claim also deletes the record's data
-	anyOne     bool // the candidate's own response is enough for promotion
+	bareData   bool // commits are acknowledged after a write to the archive that does not check the voter's term
+	forgetData bool // a new primary continues from its own log position even if a voter is further ahead
+	dropEarly  bool // releasing a lease claim also deletes the commits that the archive voter stores
+	anyOne     bool // a candidate is promoted without a response from any other voter
 	noBackoff  bool // a host does not back off during the other host's election
-	wildClocks bool // clocks differ by more than the margin allows
+	wildClocks bool // clock rates differ by more than the lease's safety margin allows
 }
 
 const (
@@ -41,7 +41,7 @@ const (
 
 var (
 	hosts = lease.Timing{Renewal: renewal, Lease: 600 * ms, Margin: 100 * ms}
-	// shorter than in production, to keep schedules short
+	// The archive voter's lease is shorter than in production, to keep simulation runs short.
 	timing = archivevoter.Timing{Renewal: 800 * ms, Lease: 3000 * ms, Margin: 500 * ms}
 )
 
@@ -69,7 +69,7 @@ func (q *queue) Pop() any {
 type world struct {
 	rules    rules
 	rand     *rand.Rand
-	now      time.Duration // true time
+	now      time.Duration // simulated global time; each host's clock drifts from it
 	events   queue
 	seq      int
 	hosts    [2]*host
@@ -84,10 +84,10 @@ type world struct {
 	txns     uint64
 
 	committed []archivevoter.Entry
-	acked     []txn // transactions acknowledged by a sync
+	acked     []txn // transactions acknowledged as durable on a quorum, which every later primary must have
 	terms     map[uint64]int
-	newest    uint64 // epoch of the newest term
-	began     []txn  // the log that the newest term started with
+	newest    uint64 // epoch of the newest primary
+	began     []txn  // the transactions that the newest primary started with
 	lastAck   time.Duration
 	counts    counts
 	violation string
@@ -121,8 +121,8 @@ func (w *world) tracef(format string, args ...any) {
 	}
 }
 
-// ending is the state of the final, fault-free part of a schedule. In each ending, at least two of the
-// three voters can communicate.
+// ending selects which hosts and links work during the last part of a simulation run, when no new faults
+// occur. In each ending, at least two of the three voters can communicate.
 type ending int
 
 const (
@@ -153,7 +153,7 @@ func newWorld(seed uint64, r rules) *world {
 	return w
 }
 
-// run runs the schedule to its end, or to a violation.
+// run runs the simulation to its end or to the first invariant violation, and returns that violation or "".
 func (w *world) run() string {
 	trouble := w.between(3*time.Second, 11*time.Second)
 	end := ending(w.rand.IntN(int(endings)))
