@@ -57,7 +57,7 @@ func (c *Consensus) header(to raft.ServerID) (raft.RPCHeader, raft.ServerAddress
 		Addr: c.transport.EncodePeer(self, own)}, address, err
 }
 
-// Unhurried(true) raises the election timeout to at least archiveElectionTimeout, and Unhurried(false)
+// Unhurried raises the election timeout to at least archiveElectionTimeout if on is true, and otherwise
 // restores it. The archive voter needs the extra time: its vote takes a read and a write in the store, and
 // does not count if it arrives after the timeout.
 func (c *Consensus) Unhurried(on bool) error {
