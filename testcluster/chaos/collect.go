@@ -46,7 +46,8 @@ func (s *scenario) collect(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// exceptions reads from the history file the intervals in which a fault exempts a node from some checks.
+// exceptions reads the history file and returns the periods in which some checks do not apply to a node
+// because of an injected fault.
 func (s *scenario) exceptions() ([]history.Exception, error) {
 	h, err := history.Read(filepath.Join(s.dir, historyName))
 	if err != nil {
@@ -82,8 +83,8 @@ func (s *scenario) collectReads(n *testcluster.Node, database, client, failed st
 	return err
 }
 
-// collectCopies records a database's commits and the rows that each node holds in its replica, in
-// quarantine and in replaced files.
+// collectCopies adds a database's attempted commits to the history. It also adds the rows that each node
+// has in its replica, in quarantine, and in files that it renamed to make room for the replica.
 func (s *scenario) collectCopies(ctx context.Context, database string, digests map[*testcluster.Node]app.Digest) error {
 	notes, crcs, err := s.recordedCommits(database)
 	if err != nil {
@@ -153,7 +154,7 @@ func (s *scenario) collectQuarantined(ctx context.Context, n *testcluster.Node, 
 		}
 		rows, err := oracle.Rows(ctx, filepath.Join(filepath.Dir(path), e.File))
 		if err != nil {
-			continue // unreadable: commits found only here will be reported as missing
+			continue // Skip an unreadable file. Commits that only it contains will be reported as missing.
 		}
 		c := history.Copy{Node: n.Name, Database: database, Entry: e.ID, Commits: e.Logged + e.Uncaptured, Exact: e.Exact}
 		c.SetRows(rows, crcs)

@@ -51,8 +51,8 @@ func (a *injector) fillDisk(n *testcluster.Node) error {
 			for _, d := range s.Databases {
 				reported = reported || strings.Contains(d.Error, "no space left")
 			}
-			// If the application runs out of space first, it stops committing and the node has no write that could
-			// fail. After 10 s, accept a status that shows the disk as full.
+			// If the application runs out of space before lsnode does, it stops committing. lsnode then has nothing to
+			// write and gets no error. So after 10 s, also accept a status that shows under 1 MiB free.
 			for _, d := range s.Disks {
 				reported = reported || d.FreeBytes < 1<<20 && time.Until(end) < 10*time.Second
 			}
@@ -157,7 +157,7 @@ func (a *injector) wipeFollower() error {
 // bulkBytes is a total database size at which seeding a replica takes noticeable time.
 const bulkBytes = 40 << 20
 
-// withBulk makes the databases large.
+// withBulk grows the databases to bulkBytes in total.
 func (u *setup) withBulk(Options) { u.bytes = bulkBytes / int64(len(u.Databases)) }
 
 // killWhileSeeding kills a node repeatedly while it receives its initial replica.

@@ -20,18 +20,20 @@ import (
 // displacement is a fault that removes or replaces a database's files without going through SQLite. The
 // content of a replacement file must never be replicated.
 type displacement struct {
-	description  string
-	idle         bool // stop the host's applications first
-	down         bool // stop the applications and lsnode first
-	busy         bool // applications keep their connections open
-	followerOnly bool // Never applied on the primary, where the application would commit to the replacement file.
+	description string
+	idle        bool // stop the host's applications before changing the files
+	down        bool // stop the applications and lsnode before changing the files
+	busy        bool // never stop the applications, so that their connections stay open
+	// Apply this fault only to followers. On the primary, the application would commit to the replacement file.
+	followerOnly bool
 	// mixed is true if SQLite may read a mixture of the old file and its replacement. That happens when the
 	// replacement is combined with the old WAL, or when an application has one file open and writes to the WAL
-	// of the other. Commits made to the replacement then need not be recoverable.
+	// of the other. The checker then tolerates the loss of commits made to the replacement.
 	mixed bool
-	// The fault overwrites the existing file. A follower then continues to use the old WAL with it.
+	// inPlace is true if the fault overwrites the content of the existing file. A follower then combines the
+	// new content with its old WAL.
 	inPlace bool
-	prepare func(*injector, *displacementTarget) error // creates the replacement; nil if there is none
+	prepare func(*injector, *displacementTarget) error // creates the replacement file; nil if none is needed
 	do      func(*injector, displacementTarget) error
 }
 
@@ -65,7 +67,8 @@ var (
 	walRemoved = displacement{description: "left with an index whose WAL was removed", busy: true, mixed: true,
 		do: func(_ *injector, d displacementTarget) error { return removeSuffixed(d.path, "-wal") }}
 	fileCopiedSlowly = displacement{description: "overwritten slowly, as by scp", busy: true, mixed: true, prepare: (*injector).makeDivergedBackup,
-		do: func(_ *injector, d displacementTarget) error { // SQLite deletes the WAL when it opens the empty file
+		// The redirection empties the database file. When sqlite3 opens the empty file, it deletes the WAL.
+		do: func(_ *injector, d displacementTarget) error {
 			return command("sh", "-c", `{ sqlite3 "$1" .tables >&2; sleep 1.2; cat "$2"; } >"$1"`, "sh", d.path, d.replacement)
 		}}
 	fileRecreated = displacement{description: "removed and made anew by an application", do: func(a *injector, d displacementTarget) error {
@@ -73,7 +76,8 @@ var (
 		if err == nil {
 			err = app.Prepare(d.path, a.Accounts)
 		}
-		if app.IsReadonly(err) || app.IsBusy(err) || app.IsCantOpen(err) { // the node restored the file first
+		// lsnode recreated the file before the application could
+		if app.IsReadonly(err) || app.IsBusy(err) || app.IsCantOpen(err) {
 			return nil
 		}
 		return errors.Join(err, a.writeForeignCommits(d, d.path))
@@ -97,7 +101,8 @@ var (
 		do: func(_ *injector, d displacementTarget) error { return removeDatabase(d.path) }}
 	dataGone = displacement{description: "there at a start, the data dir is gone", down: true,
 		do: func(a *injector, d displacementTarget) error {
-			if !slices.Contains(d.node.Args, "--replace") { // lsnode's error message tells an operator to add this flag.
+			// Without its data directory, lsnode rejects the existing file and asks the operator for this flag.
+			if !slices.Contains(d.node.Args, "--replace") {
 				d.node.Args = append(d.node.Args, "--replace")
 			}
 			// Rename the directory: lsnode no longer sees it, but the checker can still count its quarantined commits.
@@ -180,12 +185,15 @@ func displaceOnce(hows []displacement) func(*injector) error {
 			}
 			err = a.awaitTakeover(old, at)
 		}
-		// Until the node next checks the file, the old WAL can make it look like a valid replica.
+		// Give the node time to notice the changed file. Until it does, the old WAL can make the file look like a
+		// valid replica.
 		if err == nil && how.mixed {
 			err = a.pause(3*time.Second, 3*time.Second)
 		}
 		if err == nil && (how.down || how.mixed) {
-			err = a.awaitStarted(d.node) // Finding the row is not enough: the node may still have to replace this file.
+			// The file may contain the awaited row even though the node still has to replace it, so also wait until the
+			// node serves all databases.
+			err = a.awaitStarted(d.node)
 		}
 		if err == nil {
 			err = a.awaitCommit(row, d.path)
@@ -237,8 +245,8 @@ func (a *injector) displaceNow(how *displacement, d displacementTarget, role str
 	return at, nil
 }
 
-// makeBackup copies the primary's database and WAL under the write lock. The shell's .backup is unsuitable:
-// it restarts after every commit and never finishes under heavy writes.
+// makeBackup copies the primary's database and WAL under the write lock. The sqlite3 shell's .backup
+// command is unsuitable: it restarts after every commit and never finishes under heavy writes.
 func (a *injector) makeBackup(d *displacementTarget) error {
 	path := d.primary.DB(d.name)
 	d.replacement = filepath.Join(a.dir, fmt.Sprintf("backup-%s-%d.db", d.name, app.Clock()))
@@ -288,9 +296,9 @@ func (a *injector) writeForeignCommits(d displacementTarget, path string) error 
 	return err
 }
 
-// awaitMarkerCommit waits for a new commit to reach every node, and returns the key of its row. No existing
-// backup has that row, so the row distinguishes a replica from a backup. If a commit does not reach all
-// nodes, as after a failover, awaitMarkerCommit tries a later one.
+// awaitMarkerCommit waits for a new commit to reach every node, and returns the key of the row that the
+// commit added. Earlier backups lack that row, so it distinguishes a replica from a backup. If a commit
+// does not reach all nodes, as after a failover, awaitMarkerCommit tries a later one.
 func (a *injector) awaitMarkerCommit(d displacementTarget) (row oracle.Key, err error) {
 	path := a.Nodes[0].DB(d.name)
 	before, err := newestCommit(path)
@@ -305,7 +313,7 @@ func (a *injector) awaitMarkerCommit(d displacementTarget) (row oracle.Key, err 
 	return row, err
 }
 
-// reachesAllNodes reports whether all nodes have a commit within five seconds.
+// reachesAllNodes reports whether the given row appears on all nodes within five seconds.
 func (a *injector) reachesAllNodes(database string, row oracle.Key) bool {
 	began := time.Now()
 	for _, n := range a.Nodes {
@@ -318,7 +326,7 @@ func (a *injector) reachesAllNodes(database string, row oracle.Key) bool {
 	return true
 }
 
-// awaitCommit waits until the database at path contains a commit.
+// awaitCommit waits until the database at path contains the given row.
 func (a *injector) awaitCommit(row oracle.Key, path string) error {
 	for !hasCommit(path, row) {
 		if err := a.pause(20*time.Millisecond, 20*time.Millisecond); err != nil {
@@ -341,7 +349,8 @@ func (a *injector) awaitStarted(n *testcluster.Node) error {
 	}
 }
 
-// awaitShipped waits until the next node in the cluster has the latest commit of the database at d.path.
+// awaitShipped waits until the latest commit at d.path has been replicated to one other node, the one after
+// d.node in a.Nodes.
 func (a *injector) awaitShipped(d displacementTarget) error {
 	row, err := newestCommit(d.path)
 	if err != nil {

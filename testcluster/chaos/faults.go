@@ -14,7 +14,7 @@ import (
 
 // fault describes one kind of failure that can be injected into a cluster.
 type fault struct {
-	section     string // If set, starts a section in the documentation with this heading.
+	section     string // If set, this fault starts a new section of docs/tested.md, with this heading.
 	name        string
 	description string                // human-readable description
 	prepare     func(*setup, Options) // adjusts the cluster's setup; nil for the default
@@ -149,9 +149,10 @@ var faults = []fault{
 // injector holds the state of one injection of a fault.
 type injector struct {
 	*scenario
-	ctx            context.Context
-	rng            *rand.Rand
-	openExceptions []history.Exception // Exemptions from the read checks. They end when the cluster has recovered.
+	ctx context.Context
+	rng *rand.Rand
+	// Periods in which a node's readers are not checked. They end when the cluster has recovered.
+	openExceptions []history.Exception
 }
 
 // pause sleeps for a random duration within the given bounds, or until the context is done.
@@ -178,14 +179,16 @@ func (a *injector) recordFault(what string, n *testcluster.Node, takeover bool) 
 	return f.At
 }
 
-// recordException exempts node n from the write checks, the read checks or both. The exemption covers the
-// period from the given time until now.
+// recordException records that some checks do not apply to node n, from the given time until now. If writes
+// is true, n may accept writes although it is not primary. If reads is true, its replica may be missing,
+// stall or revert to an older state.
 func (a *injector) recordException(n *testcluster.Node, from int64, writes, reads bool, why string) {
 	a.file.Exception(history.Exception{Node: n.Name, From: from, Until: app.Clock(), Writes: writes, Reads: reads,
 		Why: why})
 }
 
-// exceptReads exempts a node from the read checks until the cluster has recovered.
+// exceptReads allows n's replica to be missing, stall or revert to an older state, from the given time
+// until the cluster has recovered.
 func (a *injector) exceptReads(n *testcluster.Node, from int64, why string) {
 	a.openExceptions = append(a.openExceptions, history.Exception{Node: n.Name, From: from, Reads: true, Why: why})
 }
@@ -217,7 +220,7 @@ func (a *injector) follower() (*testcluster.Node, error) {
 	return a.Nodes[i%len(a.Nodes)], nil
 }
 
-// otherHosts returns the host numbers of all nodes except n.
+// otherHosts returns the numbers that identify the hosts of all nodes except n in the virtual network.
 func (a *injector) otherHosts(n *testcluster.Node) (all []int) {
 	for _, m := range a.Nodes {
 		if m != n {

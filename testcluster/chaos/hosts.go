@@ -23,7 +23,7 @@ func (u *setup) withIdleDatabases(Options) {
 	}
 }
 
-// withSpare adds a host without a node to the network.
+// withSpare adds an extra host to the virtual network. No node runs on it initially.
 func (u *setup) withSpare(Options) { u.Spare = 1 }
 
 // terminateSeveral sends SIGTERM to two or more nodes concurrently, as when several hosts reboot.
@@ -70,8 +70,9 @@ func (a *injector) readdress() error {
 	return starts.Wait()
 }
 
-// clone copies a follower's host and runs the clone alongside the original, possibly while the primary is
-// killed. The clone must never become primary. Its data is not checked afterwards.
+// clone copies a follower's files to a spare host and runs that copy alongside the original. Half of the
+// time it also kills the primary. The copy must never become primary, and its data is not checked
+// afterwards.
 func (a *injector) clone() (err error) {
 	n, err := a.follower()
 	if err != nil {

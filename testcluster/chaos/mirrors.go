@@ -49,8 +49,9 @@ func (m *mirrors) end() {
 	m.wg.Wait()
 }
 
-// collectMirrors lets the mirrors catch up, then compares them with the primary's database and with each
-// other. The writers must have stopped.
+// collectMirrors lets the change stream consumers catch up, and compares their rows with the primary's
+// database and their events with each other. It records any difference in the history. The writers must
+// have stopped.
 func (s *scenario) collectMirrors(ctx context.Context) error {
 	s.mirrors.end()
 	for name, pair := range s.mirrors.byDatabase {

@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// isolatePrimary calls cut on the primary's host, and heals the network shortly after another node has
-// taken over.
+// isolatePrimary disconnects the primary by passing its host number to the callback cut. It restores the
+// network shortly after another node has taken over.
 func (a *injector) isolatePrimary(what string, cut func(host int) error) error {
 	old, err := a.primary()
 	if err != nil {

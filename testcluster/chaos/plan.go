@@ -29,7 +29,7 @@ type Plan struct {
 	Fault    string
 }
 
-// String returns the plan's name in the syntax of the -only flag.
+// String returns "WORKLOAD/FAULT", as accepted by the -only flag of chaos/run.
 func (p Plan) String() string { return p.Workload + "/" + p.Fault }
 
 // Description describes a fault or a workload for the documentation.
@@ -39,7 +39,7 @@ type Description struct {
 	Does string
 }
 
-// Faults describes all faults, in the order of the table.
+// Faults describes all faults, in the order in which they are defined.
 func Faults() (all []Description) {
 	for _, f := range faults {
 		all = append(all, Description{f.section, f.name, f.description})

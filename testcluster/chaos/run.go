@@ -137,7 +137,7 @@ func newScenario(o Options, p Plan, dir string) (*scenario, fault, error) {
 	for _, n := range s.Nodes {
 		run.Nodes = append(run.Nodes, n.Name)
 		if work.sendsSQL() {
-			n.HTTP = "0.0.0.0:7480" // applications on other hosts connect too
+			n.HTTP = "0.0.0.0:7480" // listen on all interfaces, because writers on other hosts send SQL to this node
 		}
 	}
 	for i, service := range up.services {

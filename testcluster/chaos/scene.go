@@ -31,8 +31,8 @@ type scenario struct {
 	standby  *standby // nil if no replica follows the archive
 	watched  *watch
 	mirrors  *mirrors
-	// Readers of a database that lsnode does not manage, by SQLite client. They provide a baseline for read
-	// delays.
+	// baselineReaders read a database that lsnode does not manage, to measure the read delays that the machine
+	// itself causes. The key is the kind of client: "go", "shell" or "python".
 	baselineReaders map[string]*app.Child
 	baselineWriter  *app.Child // writer of the database that baselineReaders read
 	writerFlags     []string   // extra flags for the writers
@@ -41,10 +41,10 @@ type scenario struct {
 // host holds the applications that run alongside one node.
 type host struct {
 	writers    []*app.Child          // in the order of the databases
-	unrecorded []*app.Child          // applications whose commits are not recorded
-	probers    map[string]*app.Child // by database
+	unrecorded []*app.Child          // applications that keep no commit log, such as the checkpointer
+	probers    map[string]*app.Child // applications that record when the node accepts writes, by database
 	readers    map[string]*app.Child // by database
-	strays     int                   // number of writers that strayWrite has started
+	strays     int                   // number of writers that the stray-write fault has started on this host
 }
 
 // setup holds the settings that a fault may adjust before the cluster is created.
@@ -86,7 +86,7 @@ func (s *scenario) sendsSQL(worker int64) bool {
 	return k < len(s.work.writers) && s.work.writers[k].sendsSQL
 }
 
-// library returns the path of lsnode.so.
+// library returns the path of lsnode.so, the SQLite extension that some writers load.
 func (s *scenario) library() string   { return filepath.Join(s.dir, "lsnode.so") }
 func (s *scenario) tokenFile() string { return filepath.Join(s.dir, "cluster.token") }
 
@@ -231,8 +231,8 @@ func (s *scenario) startBaseline() (err error) {
 	return nil
 }
 
-// firstWriters returns the first writer on each node. A commit by that writer shows that its node has
-// become primary.
+// firstWriters returns, for each node, the first entry in its list of writers. That writer commits to the
+// local file, so a commit shows that its node accepts writes.
 func (s *scenario) firstWriters() map[*testcluster.Node]*app.Child {
 	all := map[*testcluster.Node]*app.Child{}
 	for n, h := range s.hosts {
@@ -241,8 +241,9 @@ func (s *scenario) firstWriters() map[*testcluster.Node]*app.Child {
 	return all
 }
 
-// awaitWrites waits until a writer on any node makes new commits. On a busy machine a guard may have killed
-// its node, so every five seconds it restarts exited nodes and waits for the cluster to settle.
+// awaitWrites waits until a writer on any node makes new commits. After every five seconds without one,
+// awaitWrites restarts nodes that have exited and waits for the cluster to settle. That is needed because a
+// guard may kill its node on a busy machine.
 func (s *scenario) awaitWrites(ctx context.Context) error {
 	since := app.Clock()
 	for {
@@ -306,8 +307,8 @@ func (s *scenario) resumeWriters(n *testcluster.Node) {
 	}
 }
 
-// awaitFenced waits until a node rejects writes to every database, as seen by a new rejection in each
-// prober's report. It then returns the current [app.Clock] time.
+// awaitFenced waits until a node rejects writes to every database, that is, until the prober of each
+// database reports another rejected test write. It then returns the current [app.Clock] time.
 func (s *scenario) awaitFenced(ctx context.Context, n *testcluster.Node) (int64, error) {
 	for name, p := range s.hosts[n].probers {
 		before := p.Last().Refused
@@ -346,7 +347,8 @@ func lastLine(text string) string {
 	return lines[len(lines)-1]
 }
 
-// stopWriters stops all writers. It records a problem for each that had already exited or found an error.
+// stopWriters stops all writers. It records a problem in the history for each writer that failed or exited
+// abnormally.
 func (s *scenario) stopWriters() {
 	for n, h := range s.hosts {
 		for _, c := range append(h.writers, h.unrecorded...) {
@@ -358,8 +360,9 @@ func (s *scenario) stopWriters() {
 	}
 }
 
-// stopObservers stops the probers and readers. It returns the errors of the readers, by node and then by
-// database. The errors of the baseline readers are stored under a nil node, by SQLite client.
+// stopObservers stops the probers and readers, and returns the readers' errors by node and then by
+// database. The errors of s.baselineReaders, which belong to no node, are under the key nil and then by
+// kind of client.
 func (s *scenario) stopObservers() map[*testcluster.Node]map[string]string {
 	readErrors := map[*testcluster.Node]map[string]string{nil: {}}
 	for client, c := range s.baselineReaders {

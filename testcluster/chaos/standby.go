@@ -22,8 +22,9 @@ type standby struct {
 	reader   *app.Child
 }
 
-// startStandby starts the standby, if there is an archive on the nodes' network, and waits until its file
-// exists. "lsnode restore" exits while the archive is empty, so it is restarted until then.
+// startStandby starts a replica that follows the archive, and waits until its file exists. "lsnode restore"
+// exits while the archive is empty, so startStandby keeps restarting it. It does nothing unless the cluster
+// archives to an S3 server in the nodes' virtual network.
 func (s *scenario) startStandby(ctx context.Context) (err error) {
 	if s.store == nil || s.store.onLoopback {
 		return nil
@@ -67,8 +68,8 @@ func await(ctx context.Context, holds func() bool) bool {
 	return true
 }
 
-// finishStandby waits until the standby has the same rows as the first node, then stops it and its reader.
-// The writers must have stopped.
+// finishStandby waits until the replica that follows the archive, if any, has the same rows as the first
+// node. It then stops that replica and its reader. The writers must have stopped.
 func (s *scenario) finishStandby(ctx context.Context) error {
 	if s.standby == nil {
 		return nil

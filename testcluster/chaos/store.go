@@ -25,7 +25,7 @@ type store struct {
 	service    int               // index in scenario.services
 	address    string            // listen address
 	onLoopback bool              // The server listens on the test machine's loopback, not in the nodes' virtual network.
-	proxies    []*s3server.Proxy // one per node, in node order; only if onLoopback
+	proxies    []*s3server.Proxy // fault-injecting proxies, one per node in node order; only if onLoopback
 }
 
 // url returns the archive URL of a database, or of the whole archive if database is empty.
@@ -137,8 +137,9 @@ func (s *scenario) awaitArchived(ctx context.Context, database string) error {
 }
 
 // compareAndRestore waits until all replicas of a database are equal and returns their digests. If there is
-// an archive, it also restores the database, and starts over if the checksum has changed in the meantime.
-// That can happen without writes: a failover on a busy machine increments a counter in the first page.
+// an archive, it also restores the database, and starts over if the replicas' checksum changed during the
+// restore. The checksum can change without application writes: an unplanned failover increments a counter
+// in the first page.
 func (s *scenario) compareAndRestore(ctx context.Context, database string) (map[*testcluster.Node]app.Digest, error) {
 	for {
 		found, err := s.CompareDatabase(ctx, database)

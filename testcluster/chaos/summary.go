@@ -18,9 +18,11 @@ type Row struct {
 	Commits int    `json:"commits"`
 	Synced  int    `json:"synced"`
 	Lost    int    `json:"lost"` // successful commits that are missing from the final replicas
-	// Lost commits that were made while a fault exempted their node from rejecting writes.
-	Excepted    int             `json:"excepted"`
-	AtLeast     int             `json:"at_least"` // quarantine entries whose commit count is a lower bound
+	// Excepted counts the lost commits that were made while an injected fault kept lsnode from blocking writes
+	// on their node.
+	Excepted int `json:"excepted"`
+	// quarantine entries that report only a lower bound for their number of commits
+	AtLeast     int             `json:"at_least"`
 	Restarts    int             `json:"restarts"`
 	Unwritten   time.Duration   `json:"unwritten"`
 	Reads       int             `json:"reads"`

@@ -52,7 +52,7 @@ type nodeObserver struct {
 	node        *testcluster.Node
 	file        *history.File
 	at          int64             // when the last successful status request was sent
-	epochs      map[string]uint64 // by database
+	epochs      map[string]uint64 // last reported epoch, by database
 	quarantined map[string]int64  // number of quarantined commits, by database
 	promoted    uint64
 }

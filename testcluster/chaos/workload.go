@@ -8,7 +8,7 @@ type workload struct {
 	description string // human-readable description
 	databases   []string
 	writers     []writer // started for each database
-	unrecorded  []writer // also started for each database, but their commits are not recorded
+	unrecorded  []writer // also started for each database, but they keep no commit log for the checker
 }
 
 // writer configures one writing application.

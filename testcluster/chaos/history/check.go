@@ -10,13 +10,15 @@ import (
 )
 
 const (
-	// MaxReadGap limits the time between two results of a reader. It is added to the longest gap that the
-	// baseline readers, which use SQLite without lsnode, saw at about the same time.
+	// MaxReadGap limits the time between two consecutive results of a reader. To allow for a slow machine, the
+	// limit is raised by the longest such gap that readers of a database without lsnode saw at about the same
+	// time.
 	MaxReadGap = time.Second
 	// maxCrowdedGap replaces MaxReadGap on a busy machine, where the scheduler may delay one reader but not
 	// another.
 	maxCrowdedGap = 20 * time.Second
-	// baselineWindow is how far before and after a reader's gap to search for gaps of the baseline readers.
+	// baselineWindow is how close in time two pauses must be for the checker to compare them: a pause of a
+	// replica's reader, and a pause of a reader that runs without lsnode.
 	baselineWindow = 5 * time.Second
 	// slack is the tolerated difference between the times at which a status poll and a reader observe the same
 	// change.
@@ -281,21 +283,22 @@ func (c *checker) checkReads(r Reads) {
 	}
 }
 
-// epochs lists a replica's epoch changes and quarantines. Each entry excuses one case in which a reader saw
-// the data revert to an older state, and is removed once used.
+// epochs lists the times at which a replica changed epoch or quarantined commits. Each entry justifies one
+// case in which a reader saw the data revert to an older state, and is removed once used.
 type epochs []Epoch
 
-// consumeChange reports whether the replica may have changed epoch or discarded quarantined commits in the
-// given period. If so, it removes that entry, so that the entry excuses only one revert.
+// consumeChange reports whether e has an entry that explains why a reader saw the data revert in the given
+// period: an epoch change or quarantined commits. If so, it removes that entry, so that it cannot explain a
+// second revert.
 func (e *epochs) consumeChange(from, until int64) bool {
 	return e.consume(from, until, false) || e.consume(from, until, true)
 }
 
 // consume removes one entry that matches the given period, and reports whether there was one.
 //
-// If kept is true, it looks for a quarantine. That may be up to maxDiscardDelay older, because the replica
-// discards the commits only once there is a primary to repair from. If kept is false, it looks for an epoch
-// change, and also removes a matching quarantine.
+// If kept is true, the entry must record quarantined commits. It may precede the period by up to
+// maxDiscardDelay, because the replica discards those commits only once there is a primary to repair from.
+// If kept is false, the entry must record an epoch change, and a matching quarantine entry is removed too.
 func (e *epochs) consume(from, until int64, kept bool) bool {
 	late := slack
 	if kept {
@@ -314,7 +317,8 @@ func (e *epochs) consume(from, until int64, kept bool) bool {
 	return true
 }
 
-// baselineGap returns the longest gap of any baseline reader within baselineWindow of the given period.
+// baselineGap returns the longest time between two reads of any reader that ran without lsnode. It
+// considers only gaps within baselineWindow of the given period.
 func (c *checker) baselineGap(from, until int64) (longest time.Duration) {
 	for _, r := range c.Reads {
 		for i := 1; i < len(r.Looks) && r.Node == ""; i++ {
@@ -327,8 +331,9 @@ func (c *checker) baselineGap(from, until int64) (longest time.Duration) {
 	return longest
 }
 
-// epochsOf returns a replica's epoch changes and quarantines. On a busy machine polling can miss epochs, so
-// a jump of n epochs counts as n changes, up to maxMissedEpochs.
+// epochsOf returns the records of a replica's epoch changes and quarantined commits. Status polling can
+// miss epochs on a busy machine, so a record that jumps by n epochs is returned n times, but at most
+// maxMissedEpochs times.
 func (c *checker) epochsOf(node, database string) (all epochs) {
 	last := uint64(0)
 	for _, e := range c.Epochs {

@@ -35,13 +35,14 @@ type Fault struct {
 	At      int64  `json:"at"`
 }
 
-// Exception is a period in which some checks do not apply to a node, because the fault removed a
-// precondition of lsnode's guarantees.
+// Exception is a period in which some checks do not apply to a node, because lsnode cannot keep its
+// guarantees under the injected fault. For example, nothing can block writes while both lsnode and its
+// guard are dead.
 type Exception struct {
 	Node   string `json:"node"`
 	From   int64  `json:"from"`
 	Until  int64  `json:"until"`
-	Writes bool   `json:"writes,omitempty"` // the node need not reject writes
+	Writes bool   `json:"writes,omitempty"` // The node may accept writes although it is not primary.
 	Reads  bool   `json:"reads,omitempty"`  // The replica may be missing, stall, or revert to an older state.
 	Why    string `json:"why"`
 }
@@ -62,8 +63,9 @@ type Displacement struct {
 
 // Epoch records that a node's replica entered an epoch between the times After and By.
 //
-// If Kept is set, the record means that the replica quarantined commits, possibly without changing epoch.
-// That happens when a node is elected but is deposed before it becomes primary for the database.
+// If Kept is set, the record instead means that the replica quarantined commits in that period. A replica
+// can do so without changing epoch, when its node is elected but deposed before it becomes primary for the
+// database.
 type Epoch struct {
 	Node     string `json:"node"`
 	Database string `json:"database"`
@@ -99,7 +101,8 @@ type Commit struct {
 	Sent bool `json:"sent,omitempty"`
 }
 
-// Window is a period in which a prober could repeatedly begin write transactions on a node.
+// Window is a period in which a node accepted writes, as shown by an unbroken series of successful test
+// writes.
 type Window struct {
 	Node     string `json:"node"`
 	Database string `json:"database"`
@@ -122,7 +125,8 @@ type Reads struct {
 type Copy struct {
 	Node     string `json:"node"`
 	Database string `json:"database"`
-	// Rows of the register table, as ranges: writer ID, first and last sequence number.
+	// Rows lists the rows of the table "register", to which every commit adds one row. Each element is a range:
+	// writer ID, first sequence number, last sequence number.
 	Rows     [][3]int64 `json:"rows"`
 	Wrong    [][2]int64 `json:"wrong,omitempty"` // writer ID and sequence number of each row with the wrong content
 	Checksum string     `json:"checksum,omitempty"`
@@ -130,14 +134,15 @@ type Copy struct {
 
 	Restored bool `json:"restored,omitempty"` // the file was restored from the archive
 
-	Entry   string `json:"entry,omitempty"` // quarantine entry ID, or name of the replaced file
+	// Quarantine entry ID, or name of the replaced file. Empty for a replica or a restored database.
+	Entry   string `json:"entry,omitempty"`
 	Commits int64  `json:"commits"`         // commit count reported by the quarantine entry
 	Exact   bool   `json:"exact,omitempty"` // Commits is exact, not a lower bound
 }
 
 // Healed records that the cluster recovered automatically after a fault.
 type Healed struct {
-	Took time.Duration `json:"took"` // measured from the end of the fault
+	Took time.Duration `json:"took"` // time from the end of the fault until recovery
 }
 
 // History is the record of one run, and the only input of [Check] and [Measure].

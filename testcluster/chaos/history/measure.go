@@ -15,15 +15,17 @@ type Figures struct {
 	Synced     int `json:"synced"`   // commits with an acknowledged sync
 	Doubtful   int `json:"doubtful"` // commits whose outcome the application never learned
 	Lost       int `json:"lost"`     // successful commits missing from the cluster, normally quarantined
-	// Lost commits that were made while a fault exempted their node from rejecting writes.
+	// Excepted counts the lost commits that were made while an injected fault kept lsnode from blocking writes
+	// on their node.
 	Excepted int `json:"excepted"`
-	AtLeast  int `json:"at_least"` // quarantine entries whose commit count is a lower bound
+	AtLeast  int `json:"at_least"` // quarantine entries that report only a lower bound for their number of commits
 	Restarts int `json:"restarts"` // restarts of nodes that exited on their own
 	// For each fault that required a failover, the time until the first commit on another node.
-	Failovers   []time.Duration `json:"failovers"`
-	Unwritten   time.Duration   `json:"unwritten"`   // longest period without a commit
-	Reads       int             `json:"reads"`       // number of reads by all readers except the baseline readers
-	LongestRead time.Duration   `json:"longest_gap"` // longest gap between two results of a reader
+	Failovers []time.Duration `json:"failovers"`
+	Unwritten time.Duration   `json:"unwritten"` // longest period without a commit
+	// number of reads, excluding those of the database that runs without lsnode
+	Reads       int           `json:"reads"`
+	LongestRead time.Duration `json:"longest_gap"` // longest gap between two results of a reader
 	// Longest gap between two results of a baseline reader, which runs without lsnode.
 	LongestBare time.Duration `json:"bare_gap"`
 	Healed      time.Duration `json:"healed"` // longest time from the end of a fault to recovery
@@ -116,8 +118,8 @@ func (h *History) readsExcepted(r Reads, from, until int64) bool {
 	})
 }
 
-// excepted returns 1 if a commit was made while a fault exempted its node from rejecting writes, and 0
-// otherwise.
+// excepted returns 1 if c was committed during an [Exception] that allowed its node to accept writes
+// without being primary, and 0 otherwise.
 func (h *History) excepted(c Commit) int {
 	for _, x := range h.Exceptions {
 		if x.Writes && x.Node == c.Node && x.From <= c.Note.Done && c.Note.Done <= x.Until {

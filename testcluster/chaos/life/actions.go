@@ -14,7 +14,7 @@ type action struct {
 	name        string
 	description string // human-readable description
 	do          func(*life, context.Context) error
-	can         func(*life) bool // precondition; nil if the action is always possible
+	can         func(*life) bool // Reports whether the action is possible now. If nil, it always is.
 	// skipIn names the cluster configuration, if any, in which lsnode does not support this action yet. There
 	// the action is chosen only if the -only flag names it.
 	skipIn string
@@ -108,7 +108,7 @@ var actions = []action{
 		do: (*life).testArchive, can: withArchive},
 	{name: "archive-away", description: "the archive is away for a while, and perhaps another node becomes primary",
 		do: (*life).archiveOutage, can: withArchive},
-	// Clock jumps.
+	// Actions that change a host's wall clock.
 	{name: "clock", description: "a host's clock is set wrong, or right",
 		do: (*life).skewClock, can: func(*life) bool { return canSetClock }, skipIn: archived},
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// pollInterval is how often to check conditions that produce no event.
+// pollInterval is the pause between attempts when polling the nodes for a condition.
 const pollInterval = 25 * time.Millisecond
 
 // client returns an API client for a node.
@@ -173,12 +173,13 @@ func sameElements(a, b []string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
 
-// maxRestoreLag is how much older than requested a point-in-time restore may be, because each segment
-// covers a period of commits.
+// maxRestoreLag is how much older than the requested time a restored state may be. The archive stores
+// commits in batches (segments), so a restore cannot stop at every commit.
 const maxRestoreLag = 3 * time.Second
 
-// checkRestores restores the latest state of a database and checks its rows. If a suitable earlier state
-// was recorded, it then restores that by timestamp to the same file and checks it too.
+// checkRestores restores the latest state of a database from the archive and checks its rows. If an earlier
+// check recorded a suitable state, checkRestores also restores to that state's timestamp and checks those
+// rows.
 func (l *life) checkRestores(ctx context.Context, b *ledger) error {
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {

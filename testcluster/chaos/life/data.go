@@ -21,8 +21,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// pickLedger returns the ledger of a random database. It favors the first database, which is written
-// continuously.
+// pickLedger picks a random database and returns its ledger, the record of its expected commits. It favors
+// the first database, which is written continuously.
 func (l *life) pickLedger() *ledger {
 	if l.rng.IntN(2) == 0 {
 		return l.ledgers[0]
@@ -156,8 +156,8 @@ func (l *life) registerAgain(ctx context.Context) error {
 	return nil
 }
 
-// once runs the same migration through "lsnode once" on all hosts, and checks that every node has its row
-// exactly once.
+// once runs the same migration, which inserts one row, through "lsnode once" on all running hosts. It
+// checks that each of them then has exactly one such row.
 func (l *life) once(ctx context.Context) error {
 	l.migrations++
 	id := fmt.Sprintf("release-%d", l.migrations)
@@ -270,8 +270,9 @@ func (l *life) restoreBackup(ctx context.Context) error {
 	return l.recordRollback(b, moment{from: math.MaxInt64, until: math.MaxInt64 / 2, rows: rows}, from, 0)
 }
 
-// recordRollback updates the expected commits in b after a rollback to the earlier state m. The rollback
-// ran from the time in since until now.
+// recordRollback updates the expected commits in b after a rollback to the earlier state m. The argument
+// since is the time at which the rollback started. Commits that completed less than maxLag before m may or
+// may not have survived.
 func (l *life) recordRollback(b *ledger, m moment, since int64, maxLag time.Duration) error {
 	until := app.Clock()
 	_, notes, err := l.recordedCommits(b)
@@ -321,7 +322,8 @@ func (l *life) reapplyEntry(ctx context.Context, n *testcluster.Node, b *ledger,
 	if err != nil {
 		return err
 	}
-	// The entry may bring back commits that were rolled back, so stop requiring their absence.
+	// Reapplying the quarantine entry may bring back commits that were rolled back, so stop requiring their
+	// absence.
 	for k, f := range b.fates {
 		if f == fateRolledBack {
 			b.fates[k] = fateOptional

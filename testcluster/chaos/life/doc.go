@@ -2,21 +2,29 @@
 // write. One such scenario run is called a life.
 //
 //	seed ─▶ action ─▶ checks ─▶ action ─▶ checks ─▶ … ─▶ all replicas are equal
-//	                  ├─ writes succeed, every node is ready, status is accurate
-//	                  ├─ synced commits are on every node, others there or in quarantine
-//	                  ├─ at random: the archive restores the latest and an earlier state
-//	                  └─ no log keeps repeating a warning or error
 //
-// A seed reproduces a life's plan, but not process scheduling. The text form of a life is its setting
-// followed by its actions, each with the seed for its own choices: "archive:switchover.3,kill.9". A failure
-// prints this form, which can be shortened by hand and run again.
+// After each action, the package checks that:
+//
+//   - writes succeed, and every running node is ready and reports an accurate status;
+//   - every commit that an earlier check found replicated is still on every running node, unless it was
+//     rolled back on purpose;
+//   - every other successful commit is on all running nodes, in quarantine, or in the files of a lost or
+//     stopped host, unless an action such as a rollback may have discarded it;
+//   - the archive, if there is one, restores the latest state and an earlier one (checked a third of the
+//     time);
+//   - no node keeps logging the same warning or error.
+//
+// A seed reproduces a life's plan, but not process scheduling. A life that fails is printed as text such as
+// "archive:switchover.3,kill.9", which can be shortened by hand and passed to the -life flag. The word
+// before the colon is the cluster configuration: "archive" with an archive, "bare" without one. The actions
+// follow, each with the seed for its own random choices.
 //
 // Package chaos injects one kind of failure at a time under load. This package instead follows the manual's
-// procedures, so that each action starts from the state that the previous ones left behind.
+// procedures, and each action starts from the state that the previous ones left behind.
 //
 //	go run ./testcluster/chaos/life/run [-seed N] [-lives N] [-acts N] [-parallel N] [-life TEXT] [-only NAMES]
 //
 // To add an action, write a function and add an entry to the actions table. The function need not wait for
-// the cluster to recover, because the checks do. If it discards commits on purpose, it must record that in
-// the database's ledger.
+// the cluster to recover, because the checks do. If it discards commits on purpose, it must update the
+// database's ledger, which lists the commits that the checks expect to find.
 package life

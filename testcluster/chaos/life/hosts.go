@@ -43,7 +43,7 @@ func (l *life) newName() string { return fmt.Sprintf("n%d", l.hostsCreated+1) }
 func (l *life) join(context.Context) error { return l.newHost(l.newName()) }
 
 // loseHost kills a host permanently and moves its files to the lostHosts directory. Later checks search
-// them for missing commits.
+// those files for commits that the cluster lacks.
 func (l *life) loseHost(n *testcluster.Node) error {
 	n.Crash()
 	l.writers[n].Kill()

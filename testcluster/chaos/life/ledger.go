@@ -12,15 +12,16 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// fate specifies where later checks expect to find a commit. The zero value means that the commit is not
-// classified yet: if it succeeded, it must be in the cluster or in quarantine.
+// fate specifies whether later checks expect a commit in the replicas. The zero value means that the commit
+// is not classified yet. If such a commit succeeded, it must be in the cluster, in quarantine, or on a lost
+// or stopped host.
 type fate int
 
 const (
 	fateRequired   fate = iota + 1 // synced and seen in the cluster: must be present
 	fateOptional                   // may be present or not, e.g. quarantined or concurrent with a rollback
 	fateRolledBack                 // removed by a rollback: must be absent
-	fateOffline                    // Missing from the cluster; may be only on the member that is down.
+	fateOffline                    // Missing from the running nodes; it may exist only on the member that is down.
 )
 
 // ledger tracks the expected state of one database's commits.
@@ -34,15 +35,15 @@ type ledger struct {
 
 func newLedger(name string) *ledger { return &ledger{name: name, fates: map[oracle.Key]fate{}} }
 
-// moment is a state of a database that a check observed, and that a restore or rollback can target. It
-// includes the commits completed before m.from, and none begun after m.until. The field "at" is the
-// wall-clock time of m.until.
+// moment is a state of a database that a check observed, and that a restore or rollback can target. The
+// check requested a sync between the times m.from and m.until. The state includes the commits completed
+// before m.from, and none begun after m.until. m.at is m.until as wall-clock time.
 type moment struct {
 	from, until int64 // times from [app.Clock]
 	at          time.Time
-	rows        map[oracle.Key]bool // rows present when the database was read shortly afterwards
-	// A rollback happened just before, so a restore to this time may return the state from before that
-	// rollback.
+	rows        map[oracle.Key]bool // rows that the primary had shortly after the sync
+	// ambiguous is set if a rollback ended shortly before this state was observed. A restore to this state's
+	// timestamp may then return the data from before the rollback.
 	ambiguous bool
 }
 
@@ -144,9 +145,10 @@ func (l *life) checkLedger(ctx context.Context, b *ledger) error {
 	return nil
 }
 
-// accountForMissing checks the successful commits that are not classified yet and are missing from rows.
-// Each must be in quarantine, on a lost host, or on the member that is down. It records the new expectation
-// in b.fates.
+// accountForMissing looks for successful commits that are missing from rows. It considers only those that
+// completed before the given time and have no entry in b.fates. Each must be in quarantine, on a lost host,
+// or on the member that is down. If so, they are marked in b.fates as no longer required; otherwise
+// accountForMissing returns an error.
 func (l *life) accountForMissing(ctx context.Context, b *ledger, record *oracle.Record, notes map[oracle.Key]oracle.Note,
 	rows map[oracle.Key]uint32, before int64) error {
 	var missing []oracle.Key

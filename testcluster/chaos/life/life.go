@@ -50,8 +50,10 @@ type life struct {
 	plan    Plan
 	dir     string
 	setting string
-	rng     *rand.Rand // Chooses the next action. During an action, it is replaced by a generator with that step's seed.
-	token   string     // path of the cluster token file
+	// rng chooses the next action. While an action runs, rng is replaced by a generator with that action's own
+	// seed.
+	rng   *rand.Rand
+	token string // path of the cluster token file
 
 	writers      map[*testcluster.Node]*app.Child
 	workers      int64 // number of writers started so far
@@ -65,13 +67,13 @@ type life struct {
 	registered   int                   // number of additional databases created so far
 	paused       bool
 	away         *testcluster.Node    // the member that is down, if any
-	logs         map[string]*logWatch // by path
+	logs         map[string]*logWatch // warnings seen in each node's log, by log file path
 	notes        []string             // unexpected events that are not failures
 }
 
 // Result is the outcome of one scenario run.
 type Result struct {
-	Life    string // The setting and the steps attempted, in the syntax of [ParseLife].
+	Life    string // The cluster configuration and the actions attempted, in the syntax of [ParseLife].
 	Seed    uint64
 	Dir     string // directory of the run's files, if they were kept
 	Acts    int
@@ -79,7 +81,7 @@ type Result struct {
 	Took    time.Duration
 	Notes   []string // unexpected events that are not failures
 	Fault   error    // the reason for the failure; nil if the run passed
-	Logs    string   // ends of the nodes' logs, if the run failed
+	Logs    string   // last lines of the nodes' logs, if the run failed
 }
 
 // Run executes one scenario. On failure, Result.Fault describes the error and Result.Life lists the actions

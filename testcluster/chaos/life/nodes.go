@@ -36,7 +36,7 @@ func (l *life) killNode(ctx context.Context) error {
 	return l.start(n)
 }
 
-// kill kills a node and, half of the time, its guard.
+// kill kills a node's lsnode process. Half of the time it also kills the node's guard process.
 func (l *life) kill(n *testcluster.Node) {
 	if l.rng.IntN(2) == 0 {
 		n.Crash()

@@ -22,7 +22,7 @@ type Plan struct {
 	Seed    uint64
 	Setting string   // The cluster configuration, "bare" or "archive". If empty, it is chosen at random.
 	Acts    int      // number of random actions, if Steps is empty
-	Only    []string // actions to choose from; empty means all that the setting supports
+	Only    []string // Names of the actions to choose from. If empty, all that the cluster configuration supports.
 	Steps   []Step   // if not empty, the exact steps to run
 }
 
@@ -42,8 +42,8 @@ func Acts() (all []Act) {
 }
 
 // Plans returns one plan for each scenario run. The arguments lives and acts are the number of runs and the
-// number of actions per run. Any further arguments name the actions to choose from. The first plan uses
-// seed itself.
+// number of actions per run. Any further arguments name the actions to choose from. The first plan has the
+// given seed, and the other plans' seeds are derived from it.
 func Plans(seed uint64, lives, acts int, only ...string) (plans []Plan) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range lives {

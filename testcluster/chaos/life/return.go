@@ -16,9 +16,11 @@ import (
 )
 
 // returnTogether kills all nodes but one, runs "lsnode recover" on the survivor, and then restarts the
-// others together. They form a quorum of the old cluster, but none of them may become primary: they must
-// rejoin the survivor. With an archive, the survivor may be down when they start, so that they can learn of
-// the recovery only from the archive.
+// killed nodes together. Those nodes form a quorum of the old cluster, but none of them may become primary:
+// they must rejoin the survivor.
+//
+// If there is an archive, half of the time the survivor is down when they start. They can then learn of the
+// recovery only from the archive.
 func (l *life) returnTogether(ctx context.Context) error {
 	survivor, err := l.pickNode(ctx)
 	if err != nil {
@@ -82,8 +84,8 @@ func (l *life) recoverAlone(ctx context.Context, n *testcluster.Node) error {
 	return err
 }
 
-// startAfterElection waits until one of the old nodes reports the role "candidate" or "primary". Up to six
-// seconds later, it starts the recovered node.
+// startAfterElection waits until one of the old nodes, which were down during "lsnode recover", reports the
+// role "candidate" or "primary". Up to six seconds later, it starts the recovered node.
 func (l *life) startAfterElection(ctx context.Context, recovered *testcluster.Node, old []*testcluster.Node) error {
 	elected := func(n *testcluster.Node) bool {
 		s, err := n.Status(ctx)
@@ -100,9 +102,9 @@ func (l *life) startAfterElection(ctx context.Context, recovered *testcluster.No
 	return l.start(recovered)
 }
 
-// checkNeverPrimary returns an error if n became primary although the cluster was recovered without it. It
-// checks only the events that are newer than the given ones, up to the node's next stop, after which it
-// rejoins.
+// checkNeverPrimary returns an error if n became primary although "lsnode recover" had removed it from the
+// cluster. It searches n's event log from the end of the given earlier events to n's next stop. Later
+// events are ignored, because n then rejoins the cluster.
 func checkNeverPrimary(n *testcluster.Node, before []events.Event) error {
 	all, err := recordedEvents(n)
 	for _, e := range all {

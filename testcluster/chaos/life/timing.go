@@ -12,19 +12,20 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// maxStalls is how often raiseTiming stalls the primary's host before it gives up.
+// maxStalls is how many times raiseTiming stalls the primary's host before it gives up.
 const maxStalls = 4
 
-// canRaiseTiming reports whether the nodes adapt their timeouts automatically, and whether another node can
-// take over from the primary. All members must be running, because the timing level changes only after each
-// has confirmed that it supports levels.
+// canRaiseTiming reports whether the nodes adapt their timeouts automatically and another node can take
+// over from the primary. All members must also be running, because the cluster changes its timeouts only
+// after every member has confirmed that it supports such a change.
 func canRaiseTiming(l *life) bool {
 	return l.opts.Timing == "" && canLoseNode(l)
 }
 
-// raiseTiming stalls the primary's host for longer than the lease until the cluster raises its timing level. It then
-// checks that every node reports the longer lease and has the change in its history. If the level is already the
-// highest, it is lowered first.
+// raiseTiming makes the cluster raise its timing level, that is, switch to longer timeouts. To do so it
+// stalls the primary's host for longer than the lease, up to maxStalls times. It then checks that every
+// node reports the longer lease and lists the change in its history. If the level is already the highest,
+// raiseTiming lowers it first.
 func (l *life) raiseTiming(ctx context.Context) error {
 	before, err := l.timing(ctx)
 	if err != nil {

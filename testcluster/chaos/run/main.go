@@ -23,7 +23,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// serveNATS is the first argument that makes this program run as a NATS server.
+// serveNATS, passed as the first command-line argument, makes this program run as a NATS server.
 const serveNATS = "serve-nats"
 
 func main() {

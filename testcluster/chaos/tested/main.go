@@ -3,8 +3,9 @@
 //
 //	go run ./testcluster/chaos/tested [FILE…]
 //
-// Each FILE is either the summary.json of chaos runs or the output of life/run. Their combined results
-// replace the stored figures. Without arguments, the page is regenerated from the stored figures.
+// Each FILE is either a summary.json written by chaos/run or the output of chaos/life/run. Their combined
+// results replace those stored in figures.json. Without arguments, the page is regenerated from
+// figures.json.
 package main
 
 import (
@@ -20,7 +21,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/chaos/life"
 )
 
-// Paths of the stored figures and the generated page, relative to the module root.
+// Paths of the stored test results and the generated page, relative to the module root.
 const (
 	figuresPath = "testcluster/chaos/tested/figures.json"
 	pagePath    = "docs/tested.md"
@@ -34,8 +35,8 @@ func main() {
 	}
 }
 
-// run generates the page in the module at root. If files are given, it first replaces the stored figures
-// with their results.
+// run generates docs/tested.md in the module at root. If files are given, it first overwrites figures.json
+// with the results in those files.
 func run(root string, files []string) error {
 	path := filepath.Join(root, figuresPath)
 	if len(files) > 0 {
