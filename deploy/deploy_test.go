@@ -33,7 +33,8 @@ func runTool(t *testing.T, dir, stdin string, argv ...string) string {
 	return stdout.String()
 }
 
-// buildOnce returns a function that builds a package on its first call and returns the binary's path.
+// buildOnce returns a function that builds pkg on its first call only. Every call returns the binary's
+// path.
 func buildOnce(module, pkg string) func() (string, error) {
 	return sync.OnceValues(func() (string, error) { return program.Build(context.Background(), module, pkg) })
 }
@@ -144,7 +145,8 @@ func TestUnit(t *testing.T) {
 	}
 }
 
-// Each document in the manifest is valid for its kind, and the lsnode flags that it uses exist.
+// Each YAML document in kubernetes.yaml is valid for its Kubernetes kind, and lsnode has every flag that
+// the file uses.
 func TestKubernetes(t *testing.T) {
 	kinds := check(t, "", "kubernetes", "kubernetes.yaml")
 	if want := "v1 Service\npolicy/v1 PodDisruptionBudget\napps/v1 StatefulSet\n"; kinds != want {

@@ -175,7 +175,8 @@ func TestHosts(t *testing.T) {
 	}
 }
 
-// verifyUnit checks the unit and a host's drop-ins with systemd-analyze, if that is installed.
+// verifyUnit checks lsnode.service together with the systemd drop-in files (*.conf) among files. It does
+// nothing if systemd-analyze is not installed.
 func (h *hosts) verifyUnit(files map[string]string) {
 	h.t.Helper()
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
@@ -216,7 +217,8 @@ func TestHostsInterrupted(t *testing.T) {
 		for _, host := range names {
 			runTool(t, h.dir, "", "unshare", "--user", "--map-root-user", "rm", "-r", host)
 		}
-		if _, err := h.run(call, h.argv...); err != nil { // no error means that hosts.sh retried the call itself
+		// hosts.sh may retry the failed SSH call itself; otherwise run it again
+		if _, err := h.run(call, h.argv...); err != nil {
 			h.mustRun(h.argv...)
 		}
 		tokens := []string{}

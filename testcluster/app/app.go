@@ -35,7 +35,8 @@ func Main(args []string, out, errs io.Writer) int {
 	if err := r.flagSet.Parse(args[1:]); err != nil {
 		return 2
 	}
-	// The first report signals to the launcher that the signal handler is installed.
+	// Launcher.Start waits for this first report, so that it returns only after the signal handler is
+	// installed.
 	err := r.out.Encode(r.report)
 	if err == nil {
 		err = r.supervise(ctx, apps[args[0]])

@@ -125,7 +125,8 @@ func TestKilledWriterGoesOn(t *testing.T) {
 	}
 }
 
-// The reader and the oracle detect each kind of corruption that they are meant to catch.
+// The reader detects wrong balances, partial transactions and reverted data. Comparing the database with
+// the commit log detects missing, unexpected and altered rows.
 func TestDamageIsSeen(t *testing.T) {
 	for name, damage := range map[string]string{
 		"money":   "UPDATE account SET balance=balance+1 WHERE id=1",
@@ -199,7 +200,8 @@ func TestReadonlyIsToldApart(t *testing.T) {
 	}
 }
 
-// fence sets the write version (header byte 18) of a database that no process has open.
+// fence sets the write version (header byte 18) of a database that no process has open. A value above 2
+// makes the database read-only.
 func fence(t *testing.T, db string, mark byte) {
 	t.Helper()
 	f, err := os.OpenFile(db, os.O_RDWR, 0)
@@ -386,7 +388,8 @@ func TestDigest(t *testing.T) {
 	if inWAL.Checksum != inFile.Checksum || inWAL.Content != inFile.Content || inWAL.PageCount != inFile.PageCount {
 		t.Errorf("in the WAL %+v, in the file %+v", inWAL, inFile)
 	}
-	raw, err := exec.Command("cat", db).Output() // closing the file in this process would release SQLite's locks
+	// Read the file with cat, because closing it in this process would release SQLite's locks.
+	raw, err := exec.Command("cat", db).Output()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -66,7 +66,9 @@ func (r *run) newWriter() (*writer, error) {
 		w.remote = far
 	}
 	if r.url != "" || r.extension != "" {
-		w.ack = func() error { return nil } // these commits return only once they are durable on a quorum
+		// A commit sent to the cluster or made with lsnode.so returns only once it is durable on a quorum, so there
+		// is nothing to wait for.
+		w.ack = func() error { return nil }
 	}
 	if r.oracle != "" {
 		log, err := oracle.OpenLog(r.oracle, r.worker)
@@ -154,16 +156,16 @@ func (w *writer) prepared(query string) (_ *sql.Stmt, err error) {
 	return w.stmts[query], err
 }
 
-// commit runs one transaction, which calls change and inserts row seq into the register table. If there is
-// an oracle log, commit records the attempt there, and then the outcome if it is known. Use [IsReadonly]
-// and [IsBusy] to recognize retryable errors.
+// commit runs one transaction, which calls the callback change and inserts row seq into the table
+// "register". If the writer keeps a commit log (w.log), commit records the attempt there, and then the
+// outcome if it is known. Use [IsReadonly] and [IsBusy] to recognize retryable errors.
 func (w *writer) commit(seq int64, payload []byte, change func() error) error {
 	crc := oracle.Sum(payload)
 	if err := w.exec("BEGIN IMMEDIATE"); err != nil {
 		return err
 	}
 	// On a connection that has already seen the database as read-only, BEGIN IMMEDIATE succeeds as a read
-	// transaction. So attempt a write before logging the intent.
+	// transaction. Only a write returns the read-only error, so write before logging the commit attempt.
 	if err := change(); err != nil {
 		return errors.Join(err, w.exec("ROLLBACK"))
 	}
@@ -188,8 +190,8 @@ func (w *writer) commit(seq int64, payload []byte, change func() error) error {
 	return w.committed(seq)
 }
 
-// committed records a successful commit in the oracle log. If w.ack is set, it then waits for the sync and
-// records that too. Without a log it does nothing.
+// committed records a successful commit in w.log. If w.ack is set, it then waits until the commit is
+// durable on a quorum and, on success, records that too. It does nothing if w.log is nil.
 func (w *writer) committed(seq int64) error {
 	if w.log == nil {
 		return nil
@@ -204,8 +206,8 @@ func (w *writer) committed(seq int64) error {
 	return w.log.Synced(seq, Clock())
 }
 
-// abort rolls back the transaction. If the rollback succeeds, it marks commit seq as aborted in the oracle
-// log, if any.
+// abort rolls back the transaction. If the rollback succeeds, it marks commit seq as aborted in the
+// writer's commit log, if there is one.
 func (w *writer) abort(seq int64) error {
 	if err := w.exec("ROLLBACK"); err != nil {
 		return fmt.Errorf("roll back: %w", err)
@@ -279,7 +281,8 @@ func (r *run) write(ctx context.Context, step func(w *writer, seq int64) error) 
 	start, tries, refused := time.Now(), int64(0), int64(0)
 	end := start.Add(r.stopAfter)
 	for ctx.Err() == nil && (r.count == 0 || r.report.Count < r.count) && (r.stopAfter == 0 || time.Now().Before(end)) {
-		if r.report.Refused > refused { // restart pacing so that rejected writes cause no catch-up burst
+		// Restart the rate limiter after a rejected write, or the writer would later commit in a burst to catch up.
+		if r.report.Refused > refused {
 			start, tries, refused = time.Now(), 0, r.report.Refused
 		}
 		r.pace(ctx, start, tries)

@@ -108,9 +108,10 @@ func IsBusy(err error) bool {
 // isDisk reports whether err indicates a full disk or an I/O error.
 func isDisk(err error) bool { return isCode(err, sqlite3.ErrFull) || isCode(err, sqlite3.ErrIoErr) }
 
-// isMissing reports whether err means that the database does not exist yet: the file is absent, or it is
-// lsnode's empty placeholder for a replica. A connection that is still open on the placeholder gets
-// SQLITE_NOTADB once the replica is installed.
+// isMissing reports whether err can mean that the replica does not exist yet: the file is absent, cannot be
+// opened, lacks a table or is not a database. The last two occur with the empty placeholder file that
+// lsnode creates before it installs a replica. A connection that is still open on the placeholder then gets
+// SQLITE_NOTADB.
 func isMissing(err error) bool {
 	return errors.Is(err, os.ErrNotExist) || isCode(err, sqlite3.ErrCantOpen) || isCode(err, sqlite3.ErrNotADB) ||
 		isCode(err, sqlite3.ErrError) && strings.Contains(err.Error(), "no such table")

@@ -159,7 +159,7 @@ func (d *Digest) sumPages(main, wal *os.File, frames map[uint32]int64) error {
 	page := make([]byte, 4+d.PageSize)
 	for no := uint32(1); no <= d.PageCount; no++ {
 		if int64(no-1)*int64(d.PageSize) == 1<<30 {
-			continue // skip the lock-byte page
+			continue // skip SQLite's lock-byte page at offset 1 GiB, which holds no data
 		}
 		binary.BigEndian.PutUint32(page, no)
 		from, at := main, int64(no-1)*int64(d.PageSize)

@@ -36,10 +36,9 @@ func enablePreciseSleep() error {
 	return nil
 }
 
-// runInsert commits one row per transaction, at the configured rate or at full speed. The report's Values
-// holds the latency of each transaction. If a commit was due before the previous one finished, its latency
-// is measured from the time it was due. Attempts that fail despite the 5 s busy timeout are counted in
-// Busy.
+// runInsert commits one row per transaction, at the configured rate or at full speed. [Report.Values] holds
+// the latency of each transaction. If the writer is behind schedule, latency is measured from the
+// transaction's scheduled start. [Report.Busy] counts attempts that fail despite the 5 s busy timeout.
 func runInsert(ctx context.Context, r *run) (err error) {
 	c, err := r.loadTable()
 	if err != nil {

@@ -21,21 +21,23 @@ const EnvName = "LSNODE_TESTCLUSTER_APP"
 // Report describes an application's progress. The application prints it as one line of JSON at startup,
 // periodically, and when it exits.
 type Report struct {
-	App      string `json:"app"`
-	Done     bool   `json:"done,omitempty"`     // set in the final report
-	Count    int64  `json:"count"`              // commits, reads, probes or checkpoints that succeeded
-	Seq      int64  `json:"seq,omitempty"`      // highest sequence number written; for readers, the sum over all writers
-	First    int64  `json:"first,omitempty"`    // [Clock] time of the first success since the last rejection
-	Last     int64  `json:"last,omitempty"`     // [Clock] time of the latest success
-	Refused  int64  `json:"refused,omitempty"`  // attempts rejected, usually as read-only
-	Failed   int64  `json:"failed,omitempty"`   // attempts that failed, usually with a disk error
-	Restarts int64  `json:"restarts,omitempty"` // restarts of a supervised application
-	Synced   int64  `json:"synced,omitempty"`   // commits whose sync was acknowledged
-	Busy     int64  `json:"busy,omitempty"`     // attempts that failed with "busy" or "locked"
-	Unseen   int64  `json:"unseen,omitempty"`   // lsnode_exec commits that were not visible locally on return
-	Slowest  int64  `json:"slowest,omitempty"`  // duration of the slowest success, in nanoseconds
-	Slow     int64  `json:"slow,omitempty"`     // successes that took longer than --limit
-	Error    string `json:"error,omitempty"`    // the error or failed check that ended the run
+	App   string `json:"app"`
+	Done  bool   `json:"done,omitempty"` // set in the final report
+	Count int64  `json:"count"`          // commits, reads, probes or checkpoints that succeeded
+	// Highest sequence number written. A reader reports the sum of all writers' highest numbers.
+	Seq      int64 `json:"seq,omitempty"`
+	First    int64 `json:"first,omitempty"`    // [Clock] time of the first success since the last rejection
+	Last     int64 `json:"last,omitempty"`     // [Clock] time of the latest success
+	Refused  int64 `json:"refused,omitempty"`  // attempts rejected, usually as read-only
+	Failed   int64 `json:"failed,omitempty"`   // attempts that failed, usually with a disk error
+	Restarts int64 `json:"restarts,omitempty"` // restarts of a supervised application
+	Synced   int64 `json:"synced,omitempty"`   // commits confirmed as durable on a quorum
+	Busy     int64 `json:"busy,omitempty"`     // attempts that failed with "busy" or "locked"
+	// commits made through lsnode_exec that were not yet visible locally when it returned
+	Unseen  int64  `json:"unseen,omitempty"`
+	Slowest int64  `json:"slowest,omitempty"` // duration of the slowest success, in nanoseconds
+	Slow    int64  `json:"slow,omitempty"`    // successes that took longer than --limit
+	Error   string `json:"error,omitempty"`   // the error or failed check that ended the run
 	// Values holds the samples of a benchmark workload, in nanoseconds. Each workload documents their meaning.
 	Values []int64 `json:"values,omitempty"`
 }

@@ -6,7 +6,7 @@ import (
 	"os"
 )
 
-// growStep is the maximum payload of a transaction that grows the database to its initial size.
+// growStep limits the payload of each transaction that grows the database to the --grow-to size.
 const growStep = 32 << 20
 
 // runMixed commits a mix of transfers, inserts, repeated updates, deletes, schema changes and large
@@ -32,8 +32,8 @@ func runMixed(ctx context.Context, r *run) error {
 // mixed commits one transaction, whose kind depends on seq and on the random generator. Occasionally it
 // runs VACUUM first.
 func (w *writer) mixed(seq int64) error {
-	// With --grow-to the database may exceed a gigabyte, so vacuum it only once: each VACUUM writes, ships and
-	// applies the whole database.
+	// With --grow-to the database may exceed a gigabyte, so vacuum it only once: each VACUUM rewrites and
+	// replicates the whole database.
 	if seq%700 == 350 && (w.maxSize == 0 || !w.vacuumed) {
 		w.vacuumed = true
 		if err := w.exec("VACUUM"); err != nil {

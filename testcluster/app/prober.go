@@ -21,8 +21,8 @@ func Clock() int64 {
 	return t.Nano()
 }
 
-// probeBusy is the prober's busy timeout. It is short because waiting for another writer reveals nothing
-// about lsnode.
+// probeBusy is the SQLite busy timeout for test writes. It is short because waiting for another writer
+// reveals nothing about lsnode.
 const probeBusy = 20 * time.Millisecond
 
 // runProber continuously attempts a write that changes nothing, on both a long-lived and a fresh
@@ -69,7 +69,8 @@ type prober struct {
 	longLived *Conn
 }
 
-// round probes once on a fresh connection and once on the long-lived one, and returns the lines to record.
+// round attempts a write on a fresh connection and then on the long-lived one. If the long-lived connection
+// is not open, round only opens it. It returns the lines to append to the --intervals file.
 func (p *prober) round() (note string, err error) {
 	fresh, err := Open(p.db, Settings{Busy: probeBusy})
 	if err != nil {
@@ -96,7 +97,8 @@ func (p *prober) round() (note string, err error) {
 	return note + second, nil
 }
 
-// probe attempts one write and returns the line to record, or "" if the result is inconclusive.
+// probe attempts one write and rolls it back. It returns the line to append to the --intervals file, or ""
+// if the database was busy or missing.
 func (r *run) probe(c *Conn) (note string, err error) {
 	from := Clock()
 	err = c.Exec("BEGIN IMMEDIATE")

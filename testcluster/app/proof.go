@@ -18,8 +18,8 @@ CREATE TABLE IF NOT EXISTS pair(a INTEGER, b TEXT, v, PRIMARY KEY(b, a)) WITHOUT
 CREATE TABLE IF NOT EXISTS trail(v);
 CREATE TRIGGER IF NOT EXISTS parent_trail AFTER UPDATE ON parent BEGIN INSERT INTO trail(v) VALUES(old.id); END`
 
-// runProof changes rows in all the ways that the change log must distinguish. Each transaction adds a
-// register row and stores the checksums of the test tables in [oracle.ProofTable].
+// runProof makes random row and schema changes to test change data capture. Each transaction also stores
+// the checksums of the test tables in [oracle.ProofTable] and adds a row to the table "register".
 func runProof(ctx context.Context, r *run) error {
 	return r.write(ctx, func(w *writer, seq int64) error {
 		if err := w.exec("PRAGMA foreign_keys=ON"); err != nil {

@@ -32,7 +32,8 @@ func parseBankState(line string) (l bankState, err error) {
 	return l, nil
 }
 
-// check returns an error if the snapshot violates one of the bank's invariants.
+// check returns an error if the balances do not add up to the expected total, or if the tables "register"
+// and "last" disagree on a writer's latest sequence number.
 func (l bankState) check() error {
 	switch {
 	case l.sum != l.total:
@@ -98,8 +99,8 @@ func (r *run) missing(err error) bool {
 	return err != nil && (isMissing(err) || os.IsNotExist(gone))
 }
 
-// readFrom creates a client and reads with it until the run ends or an error occurs. Reads are numbered,
-// starting at n; it returns the number of the next read.
+// readFrom creates a client and reads with it until the run ends or an error occurs. The argument n is the
+// number of reads so far, and readFrom returns the updated number.
 func (r *run) readFrom(ctx context.Context, start time.Time, n int64, notes io.Writer) (at int64, err error) {
 	c, err := newClient(r.client, r.db)
 	if err != nil {
@@ -183,7 +184,7 @@ func (r *run) waitForTables(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		// A connection to a placeholder gets SQLITE_NOTADB once the replica is installed.
+		// A connection to lsnode's empty placeholder file gets SQLITE_NOTADB once the real replica is installed.
 		if !isMissing(err) && !isCode(err, sqlite3.ErrNotADB) && !strings.Contains(err.Error(), "no such table") {
 			return fmt.Errorf("wait for tables: %w", err)
 		}

@@ -61,8 +61,8 @@ func newStream(addresses, tokenFile, db string) (*stream, error) {
 	return s, nil
 }
 
-// exec runs a statement and returns a [*remoteError] if the request or the statement fails. ROLLBACK always
-// reports success, because a transaction never takes effect unless its COMMIT is sent.
+// exec runs a statement and returns a [*remoteError] if the request or the statement fails. For ROLLBACK it
+// ignores failures, because a transaction never takes effect unless its COMMIT is sent.
 func (s *stream) exec(query string, args ...any) error {
 	if strings.HasPrefix(query, "BEGIN") {
 		s.baton = "" // abandon any transaction that is still open
@@ -100,7 +100,8 @@ func (s *stream) exec(query string, args ...any) error {
 	return nil
 }
 
-// send sends a pipeline to the next node, skipping nodes that it cannot connect to.
+// send sends an encoded Hrana request to the next node in turn, skipping nodes that it cannot connect to.
+// It returns the response body.
 func (s *stream) send(pipeline []byte) (body []byte, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), sqlTimeout)
 	defer cancel()
@@ -114,8 +115,8 @@ func (s *stream) send(pipeline []byte) (body []byte, err error) {
 	return nil, &api.Error{Message: err.Error()}
 }
 
-// runExec adds register rows through lsnode_exec, which works whether the local node is the primary or a
-// follower.
+// runExec adds rows to the table "register" through the SQL function lsnode_exec, which works whether the
+// local node is the primary or a follower.
 func runExec(ctx context.Context, r *run) error {
 	return r.write(ctx, func(w *writer, seq int64) error { return w.execute(seq, w.payload(20+w.rng.IntN(200))) })
 }

@@ -91,8 +91,8 @@ func runWatch(ctx context.Context, r *run) (err error) {
 		if err := r.maybeReport(); err != nil {
 			return err
 		}
-		// A commit becomes visible shortly after the last write to the WAL, and occasionally that step is delayed.
-		// So keep polling for --linger after each wakeup.
+		// A commit becomes visible to readers only some time after its last write to the WAL. So keep polling for
+		// the --linger duration after each wakeup.
 		if now-changed < int64(r.linger) {
 			sleepUntil(now + int64(r.pause))
 			continue

@@ -19,7 +19,8 @@ type Page struct {
 }
 
 // runWeb serves a database of notes over HTTP, like a small web application that is unaware of other nodes.
-// POST adds note ?seq= for ?client=. Both POST and GET respond with a [Page].
+// A POST adds a note, with the query parameters "client" and "seq" as its author and number. Both POST and
+// GET respond with a [Page].
 func runWeb(ctx context.Context, r *run) error {
 	listener, err := net.Listen("tcp", r.listen)
 	if err != nil {

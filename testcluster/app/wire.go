@@ -21,8 +21,8 @@ import (
 
 const wirePage = 4096
 
-// runMark overwrites a page with increasing numbers at the configured rate. Its report has the same form as
-// runStamp's.
+// runMark overwrites a page of the --db file with increasing numbers at the configured rate.
+// [Report.Values] holds the [Clock] time of each write.
 func runMark(ctx context.Context, r *run) error {
 	f, err := os.OpenFile(r.db, os.O_WRONLY, 0)
 	if err != nil {
@@ -46,7 +46,8 @@ func runMark(ctx context.Context, r *run) error {
 	return nil
 }
 
-// runSpot records when each number written by runMark becomes visible, as runWatch does for runStamp.
+// runSpot watches the --db file for the numbers that runMark writes. [Report.Values] holds the [Clock] time
+// at which each number was first seen.
 func runSpot(ctx context.Context, r *run) error {
 	return r.eachMark(ctx, func(page []byte) error {
 		now, seq := Clock(), int64(binary.LittleEndian.Uint64(page))
@@ -57,7 +58,8 @@ func runSpot(ctx context.Context, r *run) error {
 	})
 }
 
-// runCarry sends each page that runMark writes to runLand over TCP.
+// runCarry watches the --db file and sends its page over TCP, to runLand, whenever the number in the page
+// changes.
 func runCarry(ctx context.Context, r *run) (err error) {
 	conn, err := net.Dial("tcp", r.url)
 	if err != nil {

@@ -96,8 +96,8 @@ func waitVisible(ctx context.Context, n *testcluster.Node, row int64) error {
 	}
 }
 
-// peakLimit is the target for a follower's peak memory, in MB. It does not depend on the size of the load,
-// and is well below the size of the default load.
+// peakLimit is the target for a follower's peak memory during a bulk insert, in MB. It is below the default
+// amount of data inserted, and does not grow with that amount.
 const peakLimit = 160
 
 // addPeaks reports the peak memory use of the followers and of the primary.

@@ -28,7 +28,7 @@ func (b *bench) changes(ctx context.Context) error {
 		return nil
 	}
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body) // lsnode retries a delivery that breaks off.
+		_, _ = io.Copy(io.Discard, r.Body) // Ignore read errors: lsnode retries an interrupted webhook delivery.
 	}))
 	defer receiver.Close()
 	hook := "hook=" + receiver.URL + "#secret=whsec_" + base64.StdEncoding.EncodeToString(make([]byte, 32))
@@ -89,7 +89,8 @@ func (b *bench) changeLogCost(ctx context.Context, size int, hook string) (err e
 	return errors.Join(b.rates(all), b.cpuUsage(all, primaries))
 }
 
-// cpuUsage reports the CPU use of each contender's primary at 1,000 commits per second.
+// cpuUsage reports the CPU use of the primary in each configuration at 1,000 commits per second. pids[i] is
+// the primary's process for all[i].
 func (b *bench) cpuUsage(all []contender, pids []int) error {
 	shares := make([][]float64, len(all))
 	err := b.rounds(len(all), func(_, i int) error {

@@ -37,9 +37,9 @@ func (g *group) record(n *testcluster.Node) string {
 	return filepath.Join(filepath.Dir(n.LogFile), "commits")
 }
 
-// retry is how long an application waits after a rejected write. It contributes to every measured gap. At
-// one millisecond, the applications on two followers would use a third of a small machine's CPU, and that
-// contention would dominate the gap.
+// retry is how long a writer waits after a rejected write, so it adds to every measured failover time. It
+// cannot be much shorter: at one millisecond, the writers on two followers would use a third of a small
+// machine's CPU and slow the failover down.
 const retry = 5 * time.Millisecond
 
 func (g *group) start(n *testcluster.Node) (err error) {
@@ -170,7 +170,7 @@ func (f failure) once(ctx context.Context, g *group) (int64, error) {
 	return first - failed, nil
 }
 
-// switchover measures the gap in writes over repeated switchovers.
+// switchover measures how long no commit succeeds during a switchover, over b.Handovers switchovers.
 func (b *bench) switchover(ctx context.Context) error {
 	g, err := b.group(ctx, testcluster.Options{}, "cluster")
 	if err != nil {

@@ -16,7 +16,8 @@ import (
 const (
 	// idleAfter is how long to wait for startup work to finish before measuring.
 	idleAfter = 20 * time.Second
-	// idleTime is how long idle processes are measured. It covers periodic work, which runs every minute.
+	// idleTime is how long idle processes are measured. It is long enough to include work that runs once a
+	// minute.
 	idleTime = time.Minute
 )
 

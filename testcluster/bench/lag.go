@@ -59,7 +59,8 @@ func (b *bench) lag(ctx context.Context) error {
 
 func lagAims(p50, p99 float64) []aim { return []aim{atMost("p50", p50), atMost("p99", p99)} }
 
-// warm creates the stamp table, commits 200 rows and waits until every node has them.
+// warm prepares a lag measurement: it creates the table "stamp", commits 200 rows and waits until every
+// node has them.
 func (b *bench) warm(ctx context.Context, c *testcluster.Cluster) error {
 	if _, err := b.runApp("stamp", "--db", c.Nodes[0].DB(testcluster.DatabaseName), "--count", "200"); err != nil {
 		return err
@@ -112,8 +113,8 @@ func collectLags(ctx context.Context, watch *app.Child, done app.Report) ([]int6
 	return lags(done, seen)
 }
 
-// lags returns the time between commit and first sighting for each row. A row seen before its COMMIT
-// returned has a lag of zero.
+// lags returns, for each row, the nanoseconds from its commit until the watcher first saw it. A row seen
+// before its COMMIT returned has a lag of zero.
 func lags(committed, seen app.Report) ([]int64, error) {
 	n := len(committed.Values)
 	if seen.Seq != committed.Seq || len(seen.Values) < n {

@@ -111,7 +111,7 @@ func (b *bench) litestreamReplicate(ctx context.Context, replica, db string) (st
 	if err != nil {
 		return nil, err
 	}
-	// Litestream stages its LTX files in a directory next to the database.
+	// Replication has started once Litestream has written an LTX file to its directory next to the database.
 	err = s.until(ctx, "Litestream", func() bool {
 		found, err := filepath.Glob(filepath.Join(filepath.Dir(db), "."+filepath.Base(db)+"-litestream", "ltx", "0", "*"))
 		return err == nil && len(found) > 0

@@ -114,7 +114,8 @@ func parseSettings(args []string) (settings, error) {
 	return s, nil
 }
 
-// selectParts returns the parts named in a comma-separated list, in that order, or every part for "all".
+// selectParts returns the benchmarks named in a comma-separated list, in that order, or every benchmark for
+// "all".
 func selectParts(list string) ([]part, error) {
 	if list == "all" {
 		return parts, nil

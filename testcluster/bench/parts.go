@@ -119,9 +119,9 @@ func (b *bench) rounds(n int, measure func(round, i int) error) error {
 // shortRoundsFactor is the factor by which shortRounds multiplies the number of rounds.
 const shortRoundsFactor = 4
 
-// shortRounds is like rounds but runs shortRoundsFactor times as many. Use it to measure differences of a
-// few percent: the machine's speed varies by more than that from second to second, so they show only over
-// many rounds.
+// shortRounds is like [bench.rounds] but runs shortRoundsFactor times as many rounds. Use it to measure
+// differences of a few percent. The machine's speed varies by more than that from second to second, so such
+// differences show only over many rounds.
 func (b *bench) shortRounds(n int, measure func(round, i int) error) error {
 	return b.manyRounds(shortRoundsFactor*b.Rounds, n, measure)
 }

@@ -12,7 +12,7 @@ import (
 type contender struct {
 	name string
 	db   string
-	aims []aim // targets for this contender's result divided by the first contender's
+	aims []aim // Targets for the ratio of this configuration's result to the first configuration's.
 }
 
 // rate measures commits per second at full speed with bare SQLite, with several lsnode configurations, and
@@ -61,7 +61,7 @@ func (b *bench) rate(ctx context.Context) error {
 	return b.rates(all)
 }
 
-// rates measures each contender's commit rate relative to the first contender's.
+// rates measures the commit rate of each configuration, and reports it as a ratio to the rate of all[0].
 func (b *bench) rates(all []contender) error {
 	rates := make([][]float64, len(all))
 	err := b.rounds(len(all), func(round, i int) error {
@@ -114,8 +114,9 @@ func (b *bench) latency(ctx context.Context) error {
 	return b.saturated([]string{bare, firstDB(c)})
 }
 
-// paced measures commit latency at 1,000 commits per second, and compares the median of each contender with
-// that of all[0], bare SQLite. For all[1], lsnode, it also reports the tail latency.
+// paced measures commit latency at 1,000 commits per second. It compares each configuration's median with
+// that of all[0], which must be bare SQLite. It also reports the tail latency of all[1], which must be
+// lsnode.
 func (b *bench) paced(all []contender) error {
 	p50, p99 := make([][]float64, len(all)), make([][]float64, len(all))
 	var samples []int64

@@ -60,7 +60,8 @@ func (b *bench) repair(ctx context.Context) error {
 	return nil
 }
 
-// repairOnce corrupts files[1] and returns the seconds that verify takes to repair it.
+// repairOnce corrupts the follower's database, files[1], and returns the seconds that "lsnode verify" takes
+// to repair it.
 func repairOnce(ctx context.Context, c *testcluster.Cluster, files []string, rng *rand.Rand) (float64, error) {
 	damaged, err := damage(files[1], rng)
 	if err != nil {
@@ -70,7 +71,7 @@ func repairOnce(ctx context.Context, c *testcluster.Cluster, files []string, rng
 		return 0, err
 	}
 	begun := time.Now()
-	// verify exits with an error if it finds damage, even if it repairs it.
+	// "lsnode verify" exits with an error if it finds damage, even after repairing it, so rely on its output.
 	out, err := c.Nodes[0].Run(ctx, "verify", "--deep", "--json", testcluster.DatabaseName)
 	took := time.Since(begun).Seconds()
 	var results []struct {

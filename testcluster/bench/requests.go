@@ -130,7 +130,8 @@ func (b *bench) countRequests(ctx context.Context, all [2]archivedDB) error {
 	return nil
 }
 
-// requestsFigure returns a figure of request counts by method.
+// requestsFigure returns a benchmark result with the number of S3 requests by method. POST requests count
+// as PUT.
 func requestsFigure(name string, counts map[string]s3server.Count) figure {
 	f := figure{Name: name, Unit: "requests", Values: values{"PUT": float64(writes(counts).Requests), "LIST": 0, "GET": 0,
 		"HEAD": 0, "DELETE": 0}, Count: 1}
@@ -140,7 +141,7 @@ func requestsFigure(name string, counts map[string]s3server.Count) figure {
 	return f
 }
 
-// uploadFigure returns a figure of the megabytes uploaded.
+// uploadFigure returns a benchmark result with the megabytes uploaded to S3.
 func uploadFigure(name string, counts map[string]s3server.Count) figure {
 	return medianFigure(name, "MB", []float64{float64(writes(counts).In) / mega})
 }

@@ -141,7 +141,8 @@ func each[T any](all []T, f func(T) float64) []float64 {
 	return out
 }
 
-// ratioFigure returns a figure with the median, minimum and maximum of the per-round ratios of[i]/by[i].
+// ratioFigure returns a benchmark result with the median, minimum and maximum of the per-round ratios
+// of[i]/by[i].
 func ratioFigure(name string, of, by []float64, aims ...aim) figure {
 	r := ratios(of, by)
 	if len(r) == 0 {
@@ -153,7 +154,7 @@ func ratioFigure(name string, of, by []float64, aims ...aim) figure {
 	}
 }
 
-// medianFigure returns a figure with the median, minimum and maximum of rounds.
+// medianFigure returns a benchmark result with the median, minimum and maximum of the per-round values.
 func medianFigure(name, unit string, rounds []float64, aims ...aim) figure {
 	if len(rounds) == 0 {
 		return figure{Name: name, Unit: unit, Aims: aims, Values: values{}}

@@ -59,7 +59,8 @@ func (r *rqlite) findLeader(ctx context.Context, addresses []string) error {
 		for _, address := range addresses {
 			body := strings.NewReader(`[["CREATE TABLE IF NOT EXISTS load(id INTEGER PRIMARY KEY, payload BLOB)"]]`)
 			text, ok := readResponse(http.Post("http://"+address+"/db/execute", "application/json", body))
-			if ok && !strings.Contains(text, `"error"`) { // rqlite also returns status 200 with an error while starting
+			// while starting, rqlite may report an error in a response with status 200
+			if ok && !strings.Contains(text, `"error"`) {
 				r.url = "http://" + address
 				return true
 			}

@@ -14,7 +14,7 @@ import (
 // loadResult holds the replication lags and resource use measured during one run under load.
 type loadResult struct {
 	lags               []int64
-	primary, followers float64 // CPU use of the primary and of all followers together, in percent of a core.
+	primary, followers float64 // CPU use in percent of a core: that of the primary, and the sum over all followers.
 	memory             float64 // the primary's memory, in MB
 }
 

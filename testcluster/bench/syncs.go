@@ -63,8 +63,8 @@ func (b *bench) syncs(ctx context.Context) error {
 	return nil
 }
 
-// compareSyncs measures each writer with the given number of clients and adds the figures. aim is the lowest
-// acceptable ratio of lsnode's rate to rqlite's.
+// compareSyncs measures the rate and latency of each writer with the given number of clients, and reports
+// the results. The argument aim is the lowest acceptable ratio of lsnode's rate to rqlite's.
 func (b *bench) compareSyncs(writers []syncWriter, clients int, aim float64) error {
 	rates, p50 := make([][]float64, len(writers)), make([][]float64, len(writers))
 	err := b.rounds(len(writers), func(round, i int) error {

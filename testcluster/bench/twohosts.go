@@ -180,7 +180,7 @@ func (b *bench) countStore(ctx context.Context, p *pair, hosts string) error {
 	}
 	for _, rate := range []int{0, requestsRate} {
 		if rate > 0 {
-			// Use a new worker number, because the rows of earlier workers already exist.
+			// Use a new writer ID, because the database already has rows with the earlier IDs.
 			child, err := b.apps.Start("bank", "--db", primary.DB(testcluster.DatabaseName), "--worker",
 				fmt.Sprint(time.Now().Unix()), "--rate", fmt.Sprint(rate))
 			if err != nil {
@@ -192,7 +192,7 @@ func (b *bench) countStore(ctx context.Context, p *pair, hosts string) error {
 				return err
 			}
 		}
-		select { // let the compaction that follows 30 s after an upload finish
+		select { // Do not count the archive compaction that runs 30 s after an upload.
 		case <-time.After(min(b.Span, 40*time.Second)):
 		case <-ctx.Done():
 			return ctx.Err()

@@ -60,7 +60,7 @@ func Open(ctx context.Context, address string) (*Page, error) {
 	return p, nil
 }
 
-// call wraps a DevTools protocol command in an action.
+// call wraps a DevTools protocol command in a chromedp action.
 func call[P, R any](command cdp.Command[P, R], params P) chromedp.Action[chromedp.Void] {
 	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
 		_, err := cdp.Call(ctx, t, command, params)
@@ -86,7 +86,8 @@ func (p *Page) watch(event any) {
 	case *runtime.EventExceptionThrown:
 		what = "exception: " + e.ExceptionDetails.Text
 	case *log.EventEntryAdded:
-		// Ignore other sources, which also log expected failures such as a 401 for a wrong token.
+		// Record only security and script errors. Other log sources include expected failures, such as a 401 for a
+		// wrong token.
 		if e.Entry.Source == log.EntrySourceSecurity || e.Entry.Source == log.EntrySourceJavascript {
 			what = "error: " + e.Entry.Text
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/lsnode/lsnode/node/web"
 )
 
-// scripted is a fake node whose overview the test sets.
+// scripted is a fake node that reports whichever cluster overview the test has stored in it.
 type scripted struct {
 	fakeNode
 	overview atomic.Pointer[api.Overview]
@@ -38,8 +38,8 @@ func healthy() *api.Overview {
 	}
 }
 
-// The headline has state "ok" for a healthy cluster, and "warn" if any part is failing or its state is
-// unknown.
+// The page's summary line has state "ok" for a healthy cluster. It has state "warn" for problems such as a
+// failing archive, a full disk or a node that does not respond.
 func TestHeadlineNeedsEvidence(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// showFailoverCards is a script that hides all cards except nodes and failovers, and returns the resulting
-// height.
+// showFailoverCards is a script that hides all sections of the page except the lists of nodes and
+// failovers. It returns the resulting page height.
 const showFailoverCards = `(() => {
 	for (const s of document.querySelectorAll("section")) s.hidden ||= !s.querySelector("#nodes, #failovers");
 	document.querySelector("footer").hidden = true;

@@ -79,7 +79,7 @@ func newProject(t *testing.T, ctx context.Context, i images) *project {
 	return p
 }
 
-// compose runs the Compose tool on the file.
+// compose runs a Compose command on docker-compose.yml and returns its output. It fails the test on error.
 func (p *project) compose(args ...string) string {
 	p.t.Helper()
 	out, err := p.composeIn(p.ctx, args...)

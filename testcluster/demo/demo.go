@@ -27,8 +27,9 @@ type Options struct {
 // machine.
 const demoTimeout = 10 * time.Minute
 
-// App runs one of the demo's applications in the current process, which the demo has started for it. It
-// returns an error if the application fails; the details have then been printed to stderr.
+// App runs one of the demo's applications, such as the bank writer, in the current process. The demo starts
+// a child process for each application, and that process calls App. If the application fails, App returns
+// an error and the details are on stderr.
 func App(args []string) error {
 	if status := app.Main(args, os.Stdout, os.Stderr); status != 0 {
 		return fmt.Errorf("application ended with status %d", status)

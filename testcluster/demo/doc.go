@@ -9,7 +9,7 @@
 //	start ─▶ work ─▶ kill ─▶ takeover ─▶ work ─▶ rejoin ─▶ check ─▶ recoverFromArchive ─▶ check
 //	                        view: positions and lag, continuously ─▶ screen
 //
-// The demo verifies what it shows: the total balance in every snapshot that a reader saw, that no
-// successful commit was lost, and that pages and rows are equal on all nodes. If any check fails, Run
-// returns an error.
+// The demo verifies that the total balance is correct in every snapshot that a reader saw, that every
+// successful commit is on all nodes or in quarantine, and that pages and rows are equal on all nodes. If
+// any check fails, Run returns an error.
 package demo

@@ -14,7 +14,7 @@ import (
 
 const (
 	rate         = 200                    // commits per second of the bank application
-	workTime     = 5 * time.Second        // duration of each work phase
+	workTime     = 5 * time.Second        // how long the applications run undisturbed between the demo's steps
 	appKillDelay = 300 * time.Millisecond // how long the applications keep running after their node is killed
 )
 
@@ -27,7 +27,7 @@ type scenario struct {
 	screen  *screen
 	writers map[string]*app.Child // the bank application on each node, by node name
 	readers map[string]*app.Child
-	digest  app.Digest // digest of the database after the last work phase
+	digest  app.Digest // checksums of the final database, to compare with the one recovered from the archive
 }
 
 // run performs the demo's steps in order.

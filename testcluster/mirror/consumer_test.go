@@ -19,7 +19,7 @@ import (
 type consumer struct {
 	name     string
 	database string
-	filter   []string // nil selects all tables
+	filter   []string // tables to subscribe to; nil selects all
 
 	mu        sync.Mutex
 	tables    tables
@@ -70,8 +70,9 @@ func (c *consumer) apply(change api.Change) (e event) {
 // the database. The wait is needed because a snapshot may still be in progress.
 const quietLimit = 15 * time.Second
 
-// compare returns an error if the mirror differs from want or has received an invalid event. The result
-// final is true if waiting for more events cannot change the outcome.
+// compare returns an error if the mirror differs from want or has received an invalid event. It also
+// reports whether the caller should stop waiting for more events. That is so after a match or an invalid
+// event, or if the mirror has the last commit and no event has arrived for quietLimit.
 func (c *consumer) compare(want tables) (final bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -129,8 +130,8 @@ type sink struct {
 	delay     time.Duration // Delay before each response, so that new commits arrive while a snapshot is being sent.
 }
 
-// service is the webhook endpoint of all sinks. Like a JetStream stream that several sinks share, it has a single
-// set of message IDs for dropping duplicates.
+// service is the HTTP server that receives the webhooks of all sinks. It drops duplicates by message ID,
+// with one set of IDs for all sinks, as a JetStream stream shared by those sinks would.
 type service struct {
 	sinks []sink
 
@@ -142,8 +143,8 @@ type service struct {
 }
 
 // stall makes the service withhold its responses after the given number of further requests, until resume
-// is called. The service still applies the events. If the sender is interrupted meanwhile, the service has
-// therefore applied events that the sender has not recorded as delivered.
+// is called. The service still applies the events. This simulates events that were delivered although the
+// sending node never got the acknowledgment.
 func (s *service) stall(requests int) (resume func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

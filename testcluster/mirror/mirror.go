@@ -31,16 +31,18 @@ import (
 // Mirror consumes the change stream of one database. It is not safe for concurrent use.
 type Mirror struct {
 	Database     string
-	Moves        int               // number of times that Follow has moved on to the next node
-	Begins       int               // number of "begin" events, each of which starts a full snapshot
-	BeginReasons []string          // the reason given in each "begin" event
-	Events       map[string]uint32 // CRC-32 of each change event, by event ID. Snapshots and merged changes are excluded.
-	Proved       int               // number of times that a mirrored table matched the checksum stored by the writer
+	Moves        int      // number of times that Follow has moved on to the next node
+	Begins       int      // number of "begin" events, each of which starts a full snapshot
+	BeginReasons []string // the reason given in each "begin" event
+	// CRC-32 of each change event, by event ID. Events that belong to a snapshot or combine several commits are
+	// excluded.
+	Events map[string]uint32
+	Proved int // number of times that a mirrored table matched the checksum stored by the writer
 
 	lastID     string // ID of the last event, from which to resume
 	at         walstream.Position
 	inSnapshot bool                             // a snapshot is being received
-	rows       map[string]map[string]oracle.Row // by table and key
+	rows       map[string]map[string]oracle.Row // mirrored rows, by table and key
 	proofs     map[string]uint32                // table checksums stored by the writer
 	balances   map[string]int64                 // balance per account
 	sum        int64
@@ -73,7 +75,8 @@ func (m *Mirror) Follow(ctx context.Context, nodes []*testcluster.Node, first in
 	until func() walstream.Position) error {
 	for i := first; ctx.Err() == nil; i++ {
 		n := nodes[i%len(nodes)]
-		token, _ := os.ReadFile(filepath.Join(n.DataDir, api.TokenFile)) // without a token the node rejects the request
+		// If the file is unreadable, the node rejects the request and the loop tries the next node.
+		token, _ := os.ReadFile(filepath.Join(n.DataDir, api.TokenFile))
 		client := &api.Client{Address: n.HTTP, Token: strings.TrimSpace(string(token)),
 			HTTP: &http.Client{Transport: &http.Transport{DialContext: n.Dial, DisableKeepAlives: true}}}
 		since := m.lastID
@@ -95,8 +98,8 @@ func (m *Mirror) Follow(ctx context.Context, nodes []*testcluster.Node, first in
 		if errors.Is(err, errReached) {
 			return nil
 		}
-		// An ID with "-0." lies within changes that this node merged from several commits. Other nodes cannot
-		// resume there, so start over.
+		// An event ID that contains "-0." points into changes that this node merged from several commits. Other
+		// nodes cannot resume from such an ID, so restart the stream from the beginning.
 		if m.Moves++; strings.Contains(m.lastID, "-0.") {
 			m.lastID = ""
 		}
@@ -167,7 +170,8 @@ func (m *Mirror) Apply(c api.Change) error {
 	case "transaction":
 		return m.checkInvariants()
 	case "change":
-		// Skip changes merged from several commits ("-0."): their IDs are specific to one node.
+		// Remember the event for comparison with other mirrors, unless it is part of a snapshot or its ID contains
+		// "-0.". Such an ID marks changes merged from several commits, and is specific to one node.
 		if !m.inSnapshot && !strings.Contains(c.ID, "-0.") {
 			m.Events[c.ID] = crc32.ChecksumIEEE(c.Data)
 		}

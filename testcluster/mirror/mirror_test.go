@@ -7,7 +7,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/mirror"
 )
 
-// An event ID that is not a bookmark leaves the mirror's position unchanged.
+// Applying an event whose ID is not a bookmark (an encoded commit position) leaves the mirror's position
+// unchanged.
 func TestApplyWithoutBookmark(t *testing.T) {
 	for _, id := range []string{"", "start", "a-b"} {
 		m := mirror.New("app")

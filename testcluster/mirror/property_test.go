@@ -140,8 +140,9 @@ func newWorld(t *testing.T, seed uint64) *world {
 	return w
 }
 
-// emptyFirstDatabase waits until the sinks are set up, and then drops the tables that the cluster started with.
-// Sinks without from=start do not receive the rows of those tables.
+// emptyFirstDatabase waits until the webhook sinks are set up, and then drops the tables that the cluster
+// started with. Sinks without from=start never receive the existing rows of those tables, so they could not
+// match the database.
 func (w *world) emptyFirstDatabase() {
 	w.await("set up the sinks", func() error {
 		st, err := w.client(w.primary).Status(w.ctx)
@@ -214,8 +215,8 @@ func (w *world) run(t *testing.T, s step) {
 	}
 }
 
-// migrate applies a step's migration and then its disturbance, such as a failover. It stalls the webhook
-// responses first, so that the disturbance interrupts a delivery.
+// migrate applies a step's migration and then its cluster event, such as a failover, if it has one. In that
+// case it first stalls the webhook responses, so that the event can interrupt a delivery.
 func (w *world) migrate(d *database, t *table, s step) {
 	if s.disturb != nil {
 		resume := w.service.stall(w.rng.IntN(20))
@@ -227,12 +228,13 @@ func (w *world) migrate(d *database, t *table, s step) {
 	}
 }
 
-// readInto makes c start a snapshot on a random node, and disconnects after the given number of rows of the
-// table. If the consumer's filter excludes the table, it reads the whole snapshot.
+// readInto leaves c in the middle of a snapshot. It connects c to a random node and disconnects after the
+// given number of rows of the table. If c's filter excludes the table, c reads the whole snapshot.
 func (w *world) readInto(c *consumer, table string, rows int) {
 	node, bookmark := pick(w.rng, w.clients), w.sync(c.database)
 	w.await("start a snapshot", func() error {
-		// Wait until the node's change log has reached the bookmark: a stream that resumes there starts only then.
+		// Wait until the node's change log includes the synced commit. A stream that resumes from that commit's
+		// bookmark sends its first event only then.
 		err := node.Changes(w.ctx, c.database, bookmark, nil, func(api.Change) error { return errEnough })
 		if errors.Is(err, errEnough) {
 			err = c.read(w.ctx, node, func(kind string, e event) bool {
@@ -249,7 +251,8 @@ func (w *world) readInto(c *consumer, table string, rows int) {
 	})
 }
 
-// check updates the marker row and waits until every consumer of d has the same rows as the database.
+// check waits until every consumer of d, and each extra consumer, has the same rows as the database. It
+// first updates markerTable, to detect when a consumer has caught up.
 func (w *world) check(d *database, more ...*consumer) {
 	w.exec(d, []string{"UPDATE " + markerTable + " SET n = n + 1"})
 	want := w.read(d)
@@ -269,7 +272,7 @@ func (w *world) check(d *database, more ...*consumer) {
 
 // failover kills the primary while it replicates and delivers commits. The last writes may be lost.
 func (w *world) failover(d *database) {
-	w.sync(d.name) // the migration must survive, because the workload depends on it
+	w.sync(d.name) // the failover must not lose the migration, because later statements assume the new schema
 	w.exec(d, d.writes(5))
 	old := w.primary
 	old.Kill()

@@ -191,7 +191,8 @@ func (t tables) diff(want tables, filter []string) string {
 	return ""
 }
 
-// readTables reads all ordinary tables. SQLite itself decides which tables belong to a virtual table.
+// readTables reads all ordinary tables. It skips virtual tables and their shadow tables, as classified by
+// SQLite's pragma_table_list.
 func readTables(ctx context.Context, db *sql.DB) (tables, error) {
 	list, err := query(ctx, db, `SELECT name, wr FROM pragma_table_list
 		WHERE schema = 'main' AND type = 'table' AND name NOT LIKE 'sqlite_%'`)

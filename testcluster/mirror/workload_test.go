@@ -33,7 +33,7 @@ const (
 var keys = []string{integerKey, otherIntegerKey, textKey, parenthesesKey, withoutRowidKey, noKey,
 	", PRIMARY KEY(token))", ", PRIMARY KEY(code, id))", ", PRIMARY KEY(token DESC, code COLLATE NOCASE)) WITHOUT ROWID"}
 
-// setDefaultAction contains the word DEFAULT but declares no default value.
+// setDefaultAction is a column declaration that contains the word DEFAULT but declares no default value.
 const setDefaultAction = "INTEGER REFERENCES " + markerTable + "(id) ON DELETE SET DEFAULT ON UPDATE CASCADE"
 
 var (
@@ -167,8 +167,8 @@ func (s *schema) tuple(t *table, n int) string {
 	return text + ")"
 }
 
-// write returns a statement that changes a few rows of t. It leaves most rows alone, because their change
-// events could hide that a consumer had lost those rows.
+// write returns a statement that changes a few rows of t. It leaves most rows alone: a change event resends
+// its row, which would hide that a consumer had lost that row.
 func (s *schema) write(t *table) string {
 	n := 1 + s.rng.IntN(t.serial)
 	switch s.rng.IntN(5) {
@@ -202,7 +202,8 @@ func (s *schema) writes(commits int) (statements []string) {
 	return statements
 }
 
-// migration is a schema change that is applied to a table while snapshots are in the middle of that table.
+// migration is a schema change to a table. The test applies it while some consumers have received only part
+// of that table's snapshot.
 type migration struct {
 	name       string
 	table, key string // the table's name and key before the migration; random if empty

@@ -72,8 +72,8 @@ func (r *Record) Check(ctx context.Context, path string) (Found, error) {
 	return f, nil
 }
 
-// FindIn searches the database files in copies for the rows in want, and returns the keys that no file
-// contains with the recorded content.
+// FindIn searches the database files at the given paths for the wanted rows. It returns the keys of the
+// rows that no file contains with the recorded content.
 func (r *Record) FindIn(ctx context.Context, want []Key, copies []string) ([]Key, error) {
 	left := slices.Clone(want)
 	for _, path := range copies {

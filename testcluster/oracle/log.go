@@ -52,7 +52,7 @@ func (l *Log) Intend(seq int64, crc uint32, now int64) error {
 // Committed records that COMMIT returned successfully.
 func (l *Log) Committed(seq, now int64) error { return l.writeEntry("C %d %d\n", seq, now) }
 
-// Synced records that a sync requested after the commit was acknowledged.
+// Synced records that lsnode has confirmed commit seq as durable on a quorum.
 func (l *Log) Synced(seq, now int64) error { return l.writeEntry("S %d %d\n", seq, now) }
 
 // Aborted records that the transaction was rolled back.
@@ -69,7 +69,8 @@ func (l *Log) writeEntry(format string, args ...any) error {
 	return nil
 }
 
-// Key identifies a row of the register table.
+// Key identifies a row of the table "register", to which every test commit adds one row, by writer ID and
+// sequence number.
 type Key struct {
 	Worker, Seq int64
 }
@@ -99,7 +100,7 @@ type Note struct {
 	CRC       uint32
 	Committed bool  // COMMIT returned successfully
 	Aborted   bool  // The transaction was rolled back. If Committed is false too, the outcome is unknown.
-	Intended  int64 // time of the intent, on the writer's clock
+	Intended  int64 // time just before the commit attempt, on the writer's clock
 	Done      int64 // time at which COMMIT returned; 0 if not recorded
 	Synced    int64 // time at which a later sync was acknowledged; 0 if none
 }

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// newFixture returns the record parsed from notes and the path of a new database that contains rows.
+// newFixture parses notes as the text of a commit log. It returns the resulting record and the path of a
+// new database that contains the given rows.
 func newFixture(t *testing.T, notes string, rows map[Key]string) (*Record, string) {
 	t.Helper()
 	dir := t.TempDir()

@@ -35,6 +35,7 @@ func (r Row) Sum() (sum uint32) {
 	for column, value := range r {
 		sum += crc32.ChecksumIEEE(fmt.Append(nil, column, "=", value))
 	}
-	// Hash the sum again, or swapping values between rows would go undetected.
+	// Hash the sum again. Callers add up the row checksums, so swapping values between rows would otherwise go
+	// undetected.
 	return crc32.ChecksumIEEE(fmt.Append(nil, sum))
 }

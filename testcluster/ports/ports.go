@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Ports are chosen below Linux's ephemeral range, which starts at 32768. In that range, an outgoing
-// connection could take a port before the server first binds it or while the server is restarting.
+// Ports are chosen below Linux's ephemeral range, which starts at 32768. An outgoing connection could take
+// an ephemeral port before the server first binds it or while the server is restarting.
 const first, last = 10_000, 32_767
 
 // tries is the maximum number of random ports that Free tests.

@@ -105,7 +105,7 @@ func inputs(ctx context.Context, module, pkg string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	// For a binary from another module, go.mod is the only input, since it pins the versions.
+	// go.mod is always an input. If pkg comes from a dependency, it is the only one, since it pins the version.
 	paths := []string{filepath.Join(module, "go.mod")}
 	for line := range strings.Lines(out) {
 		if path := strings.TrimSuffix(line, "\n"); path != "" {

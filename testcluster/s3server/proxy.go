@@ -44,8 +44,8 @@ type Faults struct {
 	// client has given up, as can happen on a real network.
 	Until <-chan struct{}
 
-	// Answers lists errors to return, chosen at random, instead of forwarding a request. Rate is the
-	// probability of that, from 0 to 1. OnlyWrites exempts GET and HEAD requests.
+	// Answers lists error responses. With probability Rate, from 0 to 1, the proxy returns a random one of them
+	// instead of forwarding the request. If OnlyWrites is set, GET and HEAD requests never get such an error.
 	Answers    []Answer
 	Rate       float64
 	OnlyWrites bool
@@ -188,7 +188,7 @@ func (p *Proxy) handler() http.Handler {
 		Rewrite: func(r *httputil.ProxyRequest) {
 			host := r.In.Host
 			r.SetURL(p.target)
-			r.Out.Host = host // the signature covers the Host header
+			r.Out.Host = host // keep the client's Host header, because the request signature covers it
 			if f, _ := r.In.Context().Value(faultPlanKey{}).(faultPlan); f.Unconditional {
 				stripConditions(r.Out)
 			}

@@ -201,8 +201,8 @@ func (s *Server) terminate(signal syscall.Signal) error {
 	return nil
 }
 
-// supportsXattr reports whether dir supports extended attributes, in which the server stores metadata.
-// Without them it needs a sidecar directory.
+// supportsXattr reports whether dir supports extended attributes, in which the server stores object
+// metadata. Without them the server needs a separate metadata directory (--sidecar).
 func supportsXattr(dir string) bool {
 	return unix.Setxattr(dir, "user.lsnode", []byte("1"), 0) == nil
 }

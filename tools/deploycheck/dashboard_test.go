@@ -48,8 +48,8 @@ func exposed(t *testing.T) string {
 	return load
 }
 
-// Every dashboard expression returns a result for lsnode's metrics. Mismatched vector labels show up only
-// when an expression is evaluated on data.
+// Every dashboard expression returns a result when evaluated on sample lsnode metrics. This catches
+// operands whose labels do not match, which parsing alone cannot.
 func TestDashboard(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join("testdata", "grafana.json"))
 	if err != nil {

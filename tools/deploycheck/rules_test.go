@@ -59,8 +59,8 @@ func healthy() series {
 	return all
 }
 
-// with returns a copy of s with some samples replaced. Each key in changes is a prefix of series names, and
-// its value is the new samples for all matching series. It panics if a prefix matches nothing.
+// with returns a copy of s with some samples replaced. Each key in the argument is a prefix of series
+// names, and its value is the new samples for all matching series. It panics if a prefix matches nothing.
 func (s series) with(changes series) series {
 	out := maps.Clone(s)
 	for key, values := range changes {
@@ -77,7 +77,7 @@ func (s series) with(changes series) series {
 	return out
 }
 
-// alerts returns the alerts whose expressions match at the 30-minute mark.
+// alerts returns the names of the alerts whose expressions match 30 minutes into the samples in s.
 func alerts(t *testing.T, s series) []string {
 	t.Helper()
 	var load strings.Builder
@@ -110,7 +110,8 @@ func alerts(t *testing.T, s series) []string {
 	return firing
 }
 
-// Every alert fires on its condition, and none fires for a healthy cluster.
+// Each alert's expression matches the failure that it is meant to detect, and none matches a healthy
+// cluster.
 func TestAlerts(t *testing.T) {
 	tests := map[string]struct {
 		changes series

@@ -79,7 +79,7 @@ func fill(db *sql.DB, count int) error {
 		if err != nil {
 			return err
 		}
-		defer c.Close() // deferred so that each iteration opens a new connection
+		defer c.Close() // hold the connection until fill returns, so that the next iteration opens a new one
 		if err := c.QueryRowContext(context.Background(), "SELECT count(*) FROM item").Scan(new(int)); err != nil {
 			return err
 		}

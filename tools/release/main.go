@@ -32,7 +32,7 @@ type release struct {
 	version string    // the Git tag, such as v1.2.3
 	root    string    // repository root
 	dir     string    // output directory
-	commit  string    // empty if unknown
+	commit  string    // Git commit hash; empty if unknown
 	time    time.Time // modification time of all packaged files
 }
 
@@ -153,8 +153,8 @@ func (r *release) build(t target) (string, error) {
 	return filepath.Join(dir, "lsnode"), nil
 }
 
-// image adds the remaining files to the image's build context: this machine's CA certificates, and an empty
-// directory to copy wherever the image needs one.
+// image completes the container image's build context. It adds this machine's CA certificates, and an empty
+// directory that the Dockerfile can copy to create directories.
 func (r *release) image() error {
 	dir := filepath.Join(r.dir, "image")
 	return errors.Join(os.MkdirAll(filepath.Join(dir, "empty"), 0o755),

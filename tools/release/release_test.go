@@ -116,7 +116,7 @@ func TestPackage(t *testing.T) {
 		t.Skip("it takes root")
 	}
 	root := debian(t, "sqlite3,iproute2,procps")
-	t.Cleanup(func() { _ = os.RemoveAll(root) }) // The next test needs an unmodified Debian system.
+	t.Cleanup(func() { _ = os.RemoveAll(root) }) // This test modifies the cached Debian system, so remove it afterwards.
 	for name, version := range map[string]string{"old.deb": "v1.0.0", "new.deb": "v1.0.1"} {
 		found, err := filepath.Glob(filepath.Join(packaged(t, version), "lsnode_*.deb"))
 		if err != nil || len(found) != 1 {
@@ -129,7 +129,7 @@ func TestPackage(t *testing.T) {
 	if err := copyFile(filepath.Join("testdata", "install.sh"), filepath.Join(root, "install.sh")); err != nil {
 		t.Fatal(err)
 	}
-	// The PID namespace ensures that every process the script starts exits with it.
+	// The PID namespace ensures that all processes started by the script are killed when it exits.
 	t.Log(command(t, "unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc="+filepath.Join(root, "proc"), "chroot", root, "sh", "/install.sh"))
 }
 

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// forPackages adapts the staged files to distribution conventions: it compresses the man pages and points
-// the systemd unit at /usr/bin.
+// forPackages adapts the files in the directory stage for Debian and RPM packages: it compresses the man
+// pages and points the systemd unit at /usr/bin.
 func forPackages(stage string, at time.Time) error {
 	pages, err := filepath.Glob(filepath.Join(stage, "man", "*.1"))
 	if err != nil {

@@ -117,7 +117,8 @@ func visitOnce(ctx context.Context, url, text string) (err error) {
 	if err := chromedp.Do(ctx, chromedp.Navigate(url)); err != nil {
 		return fmt.Errorf("open the page: %w", err)
 	}
-	// Mark the form's page, so that any page without the mark can be recognized as the response.
+	// Append a marker text to the page before submitting its form. A loaded page without the marker is then the
+	// server's response.
 	const sentMark = "form-was-sent"
 	const submit = `document.forms.length ? (document.forms[0].elements[0].value = %q, document.body.append(%q),
 		document.forms[0].submit(), "") : "no form: " + document.body.innerText`
@@ -131,7 +132,7 @@ func visitOnce(ctx context.Context, url, text string) (err error) {
 		switch {
 		case ctx.Err() != nil:
 			return errors.New("write: no answer")
-		case err != nil: // navigation is in progress
+		case err != nil: // the browser may still be navigating, so try again
 		case strings.HasPrefix(shown, "complete") && strings.Contains(shown, text):
 			return nil
 		case strings.HasPrefix(shown, "complete") && !strings.Contains(shown, sentMark):
