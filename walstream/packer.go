@@ -21,9 +21,9 @@ type Packer struct {
 }
 
 const (
-	packMaxFailures = 16 // consecutive failures after which pages are skipped
+	packMaxFailures = 16 // consecutive failures after which Append stops trying to compress every page
 	packMinSavings  = 8  // compression must save at least 1/8 of the page
-	packSkip        = 15 // pages skipped after each further failure
+	packSkip        = 15 // number of pages then stored uncompressed before the next attempt
 )
 
 // Reset forgets earlier compression failures, so that Append tries to compress the next page.
@@ -53,9 +53,9 @@ func (p *Packer) Append(b []byte, no uint32, data []byte) []byte {
 	return b
 }
 
-// Unpack calls f for each page that a [Packer] appended to b. data is valid only during the call. Page
-// numbers must be ascending, greater than after, and at most count. Unpack returns the last page number. An
-// error either comes from f or wraps [ErrCorrupt].
+// Unpack calls f for each page that a [Packer] appended to b, and returns the last page number. The data
+// passed to f is valid only during that call. Page numbers must ascend and lie in the range after+1 to
+// count. An error either comes from f or wraps [ErrCorrupt].
 func Unpack(b []byte, pageSize, after, count uint32, f func(no uint32, data []byte) error) (uint32, error) {
 	r := Record{Header: Header{PageSize: pageSize, PageCount: count}, pages: b, maxNo: after}
 	if err := r.checkPages(); err != nil {

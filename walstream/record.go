@@ -86,7 +86,7 @@ func RecordDatabase(b []byte) uint32 { return binary.BigEndian.Uint32(b[12:]) }
 type Record struct {
 	Header      // Post.Checksum is zero in all parts but the last
 	Part   int  // index within the transaction, from 0
-	First  bool // Part is 0
+	First  bool // this is the transaction's first part (Part is 0)
 	Last   bool // this part completes the transaction
 	pages  []byte
 	minNo  uint32 // lowest and highest page number; 0 if there are no pages
@@ -162,7 +162,7 @@ func (r *Record) checkPages() error {
 	return nil
 }
 
-// AppendNumbers appends the record's page numbers to all and returns the extended slice.
+// AppendNumbers appends the record's page numbers to the given slice and returns the extended slice.
 func (r *Record) AppendNumbers(all []uint32) []uint32 {
 	for b := r.pages; len(b) > 0; {
 		all = append(all, binary.BigEndian.Uint32(b))

@@ -43,8 +43,9 @@ type Header struct {
 	Pre       Position  // position before the transaction; zero for KindBase
 	Post      Position  // position after the transaction, which may combine several commits
 	Place     Place
-	// Uncounted reports that the transaction may contain more commits than its TXIDs indicate. They were made
-	// while capture was not running, and were found by comparing page checksums.
+	// Uncounted reports that the transaction may contain more commits than its TXIDs indicate. This happens
+	// when capture could not read the commits from the WAL, for example after downtime, and found the changed
+	// pages by comparing checksums instead.
 	Uncounted bool
 }
 

@@ -22,8 +22,9 @@ type Stats struct {
 	Copying     time.Duration // total duration of the checkpoints
 	Restarts    uint64        // WAL restarts
 	Kept        uint64        // times that readers prevented a WAL restart
-	KeptSince   time.Time     // when readers began to prevent restarts; zero if they do not
-	Paused      time.Duration // total time that applying was paused for WAL restarts
+	// when readers began to prevent WAL restarts; zero if none was prevented since the last restart
+	KeptSince time.Time
+	Paused    time.Duration // total time that applying was paused for WAL restarts
 }
 
 // Stats returns the current statistics.
@@ -75,7 +76,7 @@ func (r *Replica) Run(ctx context.Context) error {
 		}
 		next = r.walFrames() + r.checkpointInterval()
 		switch {
-		case blocked || err != nil: // back off, because each attempt is costly
+		case blocked || err != nil: // Wait longer before the next checkpoint, because each failed attempt is costly.
 			next += r.walFrames() / 4
 			idle.Reset(r.c.IdleAfter)
 		case isIdle: // nothing to do until the next Apply
@@ -118,9 +119,9 @@ func (r *Replica) checkpoint(ctx context.Context, idle bool) (blocked bool, err 
 	if !r.Fenced() {
 		return false, nil
 	}
-	// Another database may have been copied over this file. If we wrote WAL pages or the fence mark into that
-	// database, it would look like a damaged replica and would not be quarantined. So leave the file alone
-	// until it has been verified, unless the WAL grows too long.
+	// Another database may have been copied over this file. Writing our WAL pages or the fence mark into it
+	// would make it look like a damaged replica, so the node would not save it in quarantine. Skip the
+	// checkpoint until the file has been verified, unless the WAL grows too long.
 	if touched, err := r.c.DB.StillTouched(); err != nil || (touched || r.needsFullVerify()) &&
 		r.walFrames() < 8*r.c.CheckpointFrames {
 		return true, err
@@ -131,8 +132,9 @@ func (r *Replica) checkpoint(ctx context.Context, idle bool) (blocked bool, err 
 		return false, err
 	}
 	restarted, pause := false, idle || r.walFrames() >= 4*r.c.CheckpointFrames
-	// If a reader lags by more frames than this, it is probably long-running, and a short pause would not help.
-	// The threshold grows with the length of the WAL.
+	// Try to restart the WAL only if readers kept few frames from being checkpointed. A reader that lags
+	// further is probably long-running, so briefly pausing Apply would not help. The threshold grows with the
+	// length of the WAL.
 	if behind <= max(r.c.CheckpointFrames, r.walFrames()/25) {
 		restarted, err = r.restart(ctx, pause)
 	}
@@ -160,15 +162,16 @@ func (r *Replica) copyConcurrently(ctx context.Context) (behind uint32, err erro
 	if err := r.copyFrames(ctx, end); err != nil {
 		return 0, err
 	}
-	// A partial checkpoint does not fsync. Sync now rather than later, while Apply is paused.
+	// A partial checkpoint does not fsync the database file. Sync it now, so that the later fsync, which blocks
+	// Apply, has less to write.
 	if err := r.syncMain(); err != nil {
 		return 0, err
 	}
 	return end - min(end, r.files.Index.Backfill()), nil
 }
 
-// copyFrames syncs the log and checkpoints the WAL up to frame end, as far as readers allow. It does
-// nothing if the files have been replaced, so as not to mix WAL pages into another database.
+// copyFrames syncs the transaction log and checkpoints the WAL up to frame end, as far as readers allow. It
+// does nothing if the files have been replaced, so as not to mix WAL pages into another database.
 func (r *Replica) copyFrames(ctx context.Context, end uint32) error {
 	if replaced, _ := r.c.DB.Replaced(); replaced { // the owner of the Replica detects and reports the replacement
 		return nil
@@ -209,14 +212,14 @@ func (r *Replica) restart(ctx context.Context, pause bool) (bool, error) {
 	wait, cancel := context.WithTimeout(ctx, r.pauseTimeout())
 	defer cancel()
 	if !pause {
-		cancel() // try only once
+		cancel() // with a canceled context, Restart tries once and does not wait for readers
 	}
 	return r.apply.w.Restart(wait, r.walSizeLimit())
 }
 
-// walSizeLimit returns the size in bytes to which the -wal file is truncated on restart. It leaves room for
-// the current workload, so that the file need not regrow each time, but reclaims the space used by one long
-// reader or large transaction.
+// walSizeLimit returns the size in bytes above which a restart truncates the -wal file to zero. The limit
+// leaves room for the current workload, so that the file need not regrow each time, but reclaims the space
+// used by one long reader or large transaction.
 func (r *Replica) walSizeLimit() int64 {
 	needed := sqlitefile.FrameOffset(r.apply.w.Header().MaxFrame+1, r.c.DB.PageSize())
 	return min(r.c.KeepWAL, max(r.c.KeepWAL/2, needed+needed/2))

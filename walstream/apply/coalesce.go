@@ -74,7 +74,7 @@ func (c *coalescer) read() error {
 			c.newest[p.No] = c.count
 			c.cachePage(p)
 		}
-		c.header.Post = t.Post // the checksum may be set only after the pages are read
+		c.header.Post = t.Post // Copy t.Post again, because the page iterator may have set its checksum only just now.
 	}
 	return nil
 }

@@ -92,7 +92,8 @@ func TestCoalesce(t *testing.T) {
 		{"epoch between", script(words("1a", "=1"), words("epoch"), words("1b", "=1")), "kind 1 1b =1 1/10-2/12"},
 		{"epoch first", script(words("epoch"), words("1b", "=1")), "kind 1 1b =1 1/10-2/11"},
 	} {
-		for _, memory := range []int{0, 512} { // with 0 all pages are cached; with 512 each pass loads one page
+		// memory limit: 0 (the default) caches all pages; 512 bytes loads one page per pass
+		for _, memory := range []int{0, 512} {
 			got, err := apply.Coalesce(seq(tt.in...), memory)
 			if err != nil {
 				t.Errorf("%s: %v", tt.name, err)
@@ -154,7 +155,8 @@ func TestCoalesceEqualsSteps(t *testing.T) {
 			size = uint32(rng.IntN(12) + 1)
 			var line []any
 			for no := uint32(1); no <= size; no++ {
-				if no > old || i == 0 || rng.IntN(3) == 0 { // every new page needs an image
+				// always write the pages by which the database grew, and others at random
+				if no > old || i == 0 || rng.IntN(3) == 0 {
 					c := byte('a' + rng.IntN(26))
 					line = append(line, fmt.Sprintf("%d%c", no, c))
 					state[no] = c

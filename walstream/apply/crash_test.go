@@ -169,9 +169,9 @@ func TestKilledApplier(t *testing.T) {
 	for i := range kills {
 		from, until := log.end(), (i+1)*steps/kills
 		p := role(t, "applier", path, name, strconv.Itoa(until))
-		if rng.IntN(4) == 0 { // kill it during or shortly after startup
+		if rng.IntN(4) == 0 { // kill the applier during or shortly after its startup
 			time.Sleep(time.Duration(rng.IntN(5000)) * time.Microsecond)
-		} else { // kill it while it applies transactions
+		} else { // kill the applier while it applies transactions
 			at := from + 1 + rng.IntN(until-from-1)
 			eventually(t, fmt.Sprintf("the applier is at transaction %d", at), func() bool { return log.end() >= at })
 		}

@@ -37,7 +37,7 @@ type CreateOptions struct {
 	// owner from the file that it replaces, or else gets 0644 and the process's group.
 	FileMode  os.FileMode
 	FileGroup int
-	// Table, if not nil, receives the page checksums and the position.
+	// Table, if not nil, is reset and then filled with the new replica's page checksums and position.
 	Table *pagesum.Table
 	// StatePath optionally names a state file. Before the replica appears at its path, its position is recorded
 	// there as if after a clean shutdown.
@@ -174,10 +174,12 @@ func replaceEmpty(name, path string) (err error) {
 	return errors.Join(err, os.Remove(name))
 }
 
-// replaceLocked replaces the locked empty file f on file systems without RENAME_EXCHANGE, such as NFS and
-// many FUSE file systems. It first turns f into a placeholder. Clients that have f open thus become
-// read-only before the replica appears, and a crash leaves a valid placeholder. One race remains: a file
-// moved to path between the check and the rename is lost.
+// replaceLocked moves the finished replica from name over f, the locked empty file at path. It is the
+// fallback for file systems without RENAME_EXCHANGE, such as NFS and many FUSE file systems.
+//
+// It first turns f into a placeholder (an empty read-only database). Clients that have f open thus become
+// read-only before the replica appears, and a crash leaves a valid placeholder. One race remains: if
+// another process moves a file to path just before the rename, that file is overwritten.
 func replaceLocked(f *os.File, name, path string) error {
 	locked, err := f.Stat()
 	if err != nil {
@@ -292,8 +294,8 @@ func writePages(ctx context.Context, f io.WriterAt, h *walstream.Header, pages w
 	return ctx.Err()
 }
 
-// recordNew flushes the checksum table and then writes the state file for the replica that is about to be
-// installed.
+// recordNew flushes the checksum table of a replica that is about to be moved into place. It then records
+// pos in the state file, unless statePath is empty.
 func recordNew(name string, pos walstream.Position, table *pagesum.Table, statePath string) (err error) {
 	if err := table.Flush(pos); err != nil {
 		return err

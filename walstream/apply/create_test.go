@@ -403,7 +403,7 @@ func TestCheckpointFullDisk(t *testing.T) {
 			}
 		}
 	})
-	c.mustApply(t, s.step(t, bigInsert)) // makes the WAL longer than the file
+	c.mustApply(t, s.step(t, bigInsert)) // grows the database, so the checkpoint will need more disk space
 	free := fillDisk(t, dir, 0)
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)

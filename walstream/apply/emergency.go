@@ -23,9 +23,11 @@ type EmergencyFence struct {
 	path     string
 	db       *sqlitedb.DB // nil if not open
 	w        *sqlitefile.Writer
-	lockHeld bool // the write lock is held directly, not through w
+	lockHeld bool // TryHold or Hold took the write lock, and the writer w has not taken it over
 
-	former  []*os.File        // -shm files of replaced databases that other processes still used; opened without locks
+	// -shm files of databases that were replaced at the path. Other processes may still write through them, so
+	// Fence must lock those processes out too.
+	former  []*os.File
 	lockout *sqlitedb.Lockout // keeps writers out if SQLite cannot open the file at the path; otherwise nil
 }
 
@@ -108,7 +110,9 @@ func (e *EmergencyFence) Fence(ctx context.Context) error {
 }
 
 func (e *EmergencyFence) fence(ctx context.Context) error {
-	if e.Stale() { // Revoke the old file's wal-index now, because open releases its write lock.
+	// The file at the path was replaced. Lock out the old file's clients now, because e.open will close that
+	// file and release its write lock.
+	if e.Stale() {
 		if err := revokeIndex(ctx, e.db.Shm()); err != nil {
 			return err
 		}
@@ -125,7 +129,7 @@ func (e *EmergencyFence) fence(ctx context.Context) error {
 		return err
 	}
 	if err == nil {
-		e.lockHeld = false // w now owns the lock, through the same descriptor
+		e.lockHeld = false // the writer e.w has taken over the write lock and will release it
 		err = e.db.Check()
 	}
 	if err != nil {
@@ -177,12 +181,12 @@ func (e *EmergencyFence) revokeFormer(ctx context.Context) error {
 	for len(e.former) > 0 {
 		shm := e.former[0]
 		if e.db != nil && sameFile(shm, e.db.Shm()) {
-			shm = e.db.Shm() // this descriptor may already hold the write lock
+			shm = e.db.Shm() // use the open database's descriptor, which may already hold the write lock
 		}
 		if err := revokeIndex(ctx, shm); err != nil {
 			return err
 		}
-		_ = e.former[0].Close() // shared memory: there is nothing to flush
+		_ = e.former[0].Close() // a close error is harmless, because a -shm file needs no flushing
 		e.former = e.former[1:]
 	}
 	return nil
@@ -195,7 +199,10 @@ func sameFile(a, b *os.File) bool {
 }
 
 // lockOut keeps writers out of a file that could not be opened as a database. cause is the error from that
-// attempt. lockOut only returns cause if the file is missing, not regular or exclusively locked, or if
+// attempt. If the lockout succeeds, the returned error wraps cause and [sqlitefile.ErrRevoked]. A
+// placeholder is already read-only, so lockOut returns nil for one.
+//
+// lockOut does nothing and returns cause if the file is missing, not regular or exclusively locked, or if
 // cause is not a [*sqlitedb.Refusal].
 func (e *EmergencyFence) lockOut(ctx context.Context, cause error) (err error) {
 	switch sqlitedb.Refused(cause) {

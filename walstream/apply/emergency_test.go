@@ -139,8 +139,8 @@ func TestEmergencyFenceOnFullDisk(t *testing.T) {
 	}
 }
 
-// Holding the lock blocks writers without a mark, and Release admits them again. Fence can take over a held
-// lock.
+// TryHold blocks writers without writing the fence mark, and Release admits them again. Fence succeeds
+// while Hold has the write lock.
 func TestEmergencyFenceHolds(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.db")
 	shell(path, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
@@ -183,7 +183,8 @@ func TestEmergencyFenceHolds(t *testing.T) {
 	}
 }
 
-// Fence notices that the held file was replaced and fences the new one. Close releases a held lock.
+// If the file is replaced after Hold, Fence fences the new file. Close releases the write lock that Hold
+// took.
 func TestEmergencyFenceHoldsReplacedFile(t *testing.T) {
 	dir := t.TempDir()
 	path, other := filepath.Join(dir, "a.db"), filepath.Join(dir, "b.db")

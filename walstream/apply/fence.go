@@ -44,7 +44,7 @@ func (r *Replica) fenceLocked(ctx context.Context, held *sqlitedb.WriteLock) err
 	if err != nil {
 		return r.revokeInsteadLocked(ctx, err)
 	}
-	// The mark matters most, so try to write it even if these steps fail.
+	// Writing the fence mark below matters most, so attempt it even if these two calls fail.
 	err = errors.Join(r.clearCleanFlagLocked(), r.c.DB.AdmitReaders())
 	if merr := r.markDurablyLocked(); merr != nil {
 		if err = errors.Join(err, fmt.Errorf("write mark: %w", merr)); !diskError(merr) {
@@ -73,7 +73,8 @@ func (r *Replica) clearCleanFlagLocked() error {
 		return nil
 	}
 	s := r.record.state.last
-	s.clean, s.file = false, r.c.DB.Identity() // record the current boot ID, which matters once the state is not clean
+	// Also record the current boot ID, by which the next start tells a process crash from a reboot.
+	s.clean, s.file = false, r.c.DB.Identity()
 	if s.end = (sqlitedb.Written{}); r.apply.doubt == DoubtAll {
 		s.end = unverified
 	}
@@ -130,12 +131,13 @@ func (r *Replica) releaseLocked() error {
 	return err
 }
 
-// markLocked sets the mark on page 1 in a separate transaction, if it is not already set.
+// markLocked commits page 1 with its write version (byte 18) set to mark, unless it already has that value.
 func (r *Replica) markLocked(mark byte) error {
 	return writeMark(r.apply.w, r.bufferLocked(), mark)
 }
 
-// writeMark commits page 1 with the given mark, unless the page already has it. buf must be one page long.
+// writeMark commits page 1 with its write version (byte 18) set to mark, unless it already has that value.
+// buf must be one page long.
 func writeMark(w *sqlitefile.Writer, buf []byte, mark byte) error {
 	if err := w.ReadPage(1, buf); err != nil {
 		return err
@@ -144,7 +146,8 @@ func writeMark(w *sqlitefile.Writer, buf []byte, mark byte) error {
 		return nil
 	}
 	if _, err := sqlitefile.ParseDBHeader(buf); err != nil {
-		// The file may still be being written. A copy of this invalid page in the WAL would hide its final header.
+		// Page 1 is invalid, perhaps because another program is still writing the file. Do not commit it: the copy
+		// in the WAL would hide the valid page 1 that the program writes later.
 		return err
 	}
 	sqlitefile.SetMark(buf, mark)
@@ -229,5 +232,6 @@ func (r *Replica) Retire() error {
 // Fenced reports whether this Replica holds the write lock. It never blocks.
 func (r *Replica) Fenced() bool { return r.fenced.Load() }
 
-// Mark returns the current mark on page 1, regardless of which process wrote it.
+// Mark returns the write version (byte 18 of page 1) as of the latest commit by any process. It shows
+// whether the database is fenced.
 func (r *Replica) Mark() (byte, error) { return sqlitefile.CurrentMark(r.files) }

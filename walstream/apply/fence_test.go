@@ -271,8 +271,8 @@ func TestReleaseEmptiesWAL(t *testing.T) {
 	}
 }
 
-// After Unfence, Apply is rejected until the content is settled or repaired, both in the same process and
-// after a restart.
+// After Unfence and another Fence, Apply returns ErrUnsettled, even after the Replica is reopened. Apply
+// works again after Repair.
 func TestUnfencedIsUnsettled(t *testing.T) {
 	s, first := newSource(t, 1024, "create table t(k integer primary key, v)")
 	path := create(t, t.TempDir(), first)
@@ -290,7 +290,7 @@ func TestUnfencedIsUnsettled(t *testing.T) {
 		if err := c.Apply(t.Context(), txn); !errors.Is(err, apply.ErrUnsettled) || c.Start() != want {
 			t.Fatalf("start %s: %v", c.Start(), err)
 		}
-		if err := c.Sync(t.Context()); err != nil { // records nothing
+		if err := c.Sync(t.Context()); err != nil { // records no position, because the content is unknown
 			t.Fatal(err)
 		}
 	}

@@ -275,7 +275,8 @@ func eventually(t testing.TB, what string, ok func() bool) {
 	}
 }
 
-// TestMain runs a subprocess role instead of the tests if APPLY_TEST_ROLE is set.
+// TestMain runs the tests. If APPLY_TEST_ROLE is set, the process is instead a helper that a test started,
+// such as a reader or an applier.
 func TestMain(m *testing.M) {
 	if role := os.Getenv("APPLY_TEST_ROLE"); role != "" {
 		os.Exit(runRole(role, os.Args[1:]))

@@ -34,7 +34,8 @@ func CreatePlaceholderLike(path string, old os.FileInfo) error {
 }
 
 func createPlaceholder(path string, own func(*os.File) error) error {
-	for _, suffix := range []string{"-wal", "-journal"} { // leave the remains of another database alone
+	// Create no placeholder next to a -wal or -journal file that another database left behind.
+	for _, suffix := range []string{"-wal", "-journal"} {
 		if _, err := os.Lstat(path + suffix); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

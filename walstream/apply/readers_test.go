@@ -238,7 +238,7 @@ func TestReaderWithoutRightsToIndex(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root can read as another user")
 	}
-	dir, err := os.MkdirTemp("", "readers-") // other users cannot enter t.TempDir
+	dir, err := os.MkdirTemp("", "readers-") // not t.TempDir, which other users cannot enter
 	if err != nil {
 		t.Fatal(err)
 	}

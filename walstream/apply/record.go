@@ -18,7 +18,8 @@ type Record struct {
 	Open     bool               // applications may have written to the file
 	Odd      bool               // as primary, this node found content in the file that no application had committed
 	Position walstream.Position // position of the content; zero if unknown, which makes the content unusable
-	Ended    bool               // the file was at Position when lsnode shut down cleanly
+	// the last shutdown was clean, and the file's size and modification time were recorded then
+	Ended bool
 }
 
 func (s *state) record(id sqlitedb.Identity) Record {
@@ -28,7 +29,7 @@ func (s *state) record(id sqlitedb.Identity) Record {
 	return Record{Mine: true, Open: s.maybeDirty, Odd: s.tainted, Position: s.position, Ended: s.end.Size > 0}
 }
 
-// Record returns the current record of the replica's file.
+// Record returns what the state file currently says about the replica's database file.
 func (r *Replica) Record() Record {
 	r.record.Lock()
 	defer r.record.Unlock()
@@ -56,8 +57,8 @@ func ignoreAbsent(err error) error {
 	return err
 }
 
-// ExpectWriters durably records that applications may soon write, so that a later Unfence need not wait for
-// an fsync. Recording a position afterwards clears the flag.
+// ExpectWriters durably notes in the state file that applications may soon write to the database, so that a
+// later Unfence need not wait for an fsync. The note is cleared when a position is next recorded.
 func (r *Replica) ExpectWriters() error {
 	r.record.Lock()
 	defer r.record.Unlock()
@@ -75,8 +76,9 @@ func (r *Replica) Suspect() error {
 	return r.invalidatePosition(func(s *state) { s.maybeDirty = true })
 }
 
-// NoteOdd records that the file has content that no application committed. It also resets the applied
-// position, so the file is not used as the database until its content is known again.
+// NoteOdd records in the state file that the database file has content that no application committed, for
+// example because a program wrote to it without SQLite. It also resets the applied position, so Apply fails
+// until Settle or Repair is called.
 func (r *Replica) NoteOdd() error {
 	return r.invalidatePosition(func(s *state) { s.maybeDirty, s.tainted = true, true })
 }
@@ -142,7 +144,8 @@ func markReleased(f *os.File) error {
 	return nil
 }
 
-// Released reports whether an operator has released the file since lsnode last managed it.
+// Released reports whether [Release] has made the file an ordinary writable database since lsnode last
+// managed it. It is always false on a file system without extended attributes.
 func (r *Replica) Released() bool {
 	_, err := unix.Fgetxattr(int(r.files.Main.Fd()), releasedAttr, nil)
 	return err == nil

@@ -20,7 +20,7 @@ var ErrInUse = errors.New("a process holds its write lock")
 // are reopened. The content of an unfenced database is not changed. The calling process must not have the
 // database open.
 func Release(ctx context.Context, path string) (err error) {
-	if IsPlaceholder(path) { // the replica was never created
+	if IsPlaceholder(path) { // The path holds only the empty read-only stand-in for a replica that was never created.
 		return RemovePlaceholder(path)
 	}
 	db, err := sqlitedb.Open(ctx, path, sqlitedb.Options{})
@@ -55,8 +55,8 @@ func Release(ctx context.Context, path string) (err error) {
 }
 
 // Ordinary reports whether the file at path is a database that applications can write to, rather than a
-// replica. released reports whether it is a former replica that was released. shared is as in
-// [sqlitedb.Options].
+// replica. The result released is true if [Release] made the file writable. Set shared if the application
+// uses the database in this process; see [sqlitedb.Options].
 func Ordinary(ctx context.Context, path string, shared bool) (ordinary, released bool) {
 	if st, err := os.Stat(path); err != nil || st.Size() == 0 || IsPlaceholder(path) {
 		return false, false
@@ -67,7 +67,7 @@ func Ordinary(ctx context.Context, path string, shared bool) (ordinary, released
 	if err != nil {
 		return sqlitedb.Refused(err) == sqlitedb.NotWAL, released
 	}
-	defer db.Close() // nothing was written
+	defer db.Close() // nothing was written, so a close error does not matter
 	mark, err := sqlitefile.CurrentMark(db.Files())
 	return err == nil && mark <= sqlitefile.MarkWAL, released
 }

@@ -51,9 +51,8 @@ func TestCreateLikeTheFileBefore(t *testing.T) {
 	}
 }
 
-// A database that was copied over the replica receives neither WAL pages nor the fence mark until it has
-// been verified, whether or not the overwrite has been noticed. Otherwise it would look like a damaged
-// replica.
+// If another database is copied over the replica, Run leaves that file unchanged, whether or not Distrust
+// was called. Writing WAL pages or the fence mark into it would make it look like a damaged replica.
 func TestWrittenOverIsLeftAlone(t *testing.T) {
 	for _, noticed := range []bool{false, true} {
 		s, first := newSource(t, 4096, "create table t(v)")

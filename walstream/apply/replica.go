@@ -64,9 +64,9 @@ type Config struct {
 	// counted. If readers have prevented restarts for a long time, the limit rises to a hundredth of that time,
 	// up to 40 times MaxPause. The default is 5 ms.
 	MaxPause time.Duration
-	// KeepWAL is the maximum size in bytes of the -wal file after a restart. If the WAL was much shorter than
-	// that, the file is truncated further, down to half of KeepWAL. The default is the size of
-	// 8*CheckpointFrames frames.
+	// KeepWAL is the maximum size in bytes of the -wal file after a WAL restart; a larger file is truncated to
+	// zero. If the WAL's frames took much less space than KeepWAL, the limit is lower, but at least half of
+	// KeepWAL. The default is the size of 8*CheckpointFrames frames.
 	KeepWAL int64
 
 	// Checkpointed, if set, is called with the result of each checkpoint attempt in Run. The WAL keeps growing
@@ -99,7 +99,8 @@ type Start int
 
 // The possible values of Start.
 const (
-	// StartUnknown means that no position is recorded for this file. It needs a scan or a repair.
+	// StartUnknown means that no position is recorded for this file. The caller must determine its position and
+	// call Settle, or call Repair.
 	StartUnknown Start = iota
 	// StartUnfenced means that the database was made writable at or after the recorded position, so
 	// applications may have written to it since. The log shows which of those writes were captured.
@@ -112,8 +113,9 @@ const (
 	// StartRebooted means that the host rebooted without a clean shutdown. The replica is at or after the
 	// recorded position and may be ahead of the log, so determine its position before applying anything.
 	StartRebooted
-	// StartTouched means that the file was modified after a clean shutdown, or that a required verification
-	// never happened. The caller must determine the replica's position before applying anything.
+	// StartTouched means that the file was modified after a clean shutdown, or that the previous run left it
+	// flagged as needing verification. The caller must determine the replica's position before applying
+	// anything.
 	StartTouched
 )
 
@@ -143,7 +145,7 @@ type Doubt int
 // The levels of Doubt.
 const (
 	DoubtNothing Doubt = iota
-	DoubtSome          // verify a sample, for example after a process died while writing
+	DoubtSome          // verify a sample of pages, for example after a process died while writing
 	DoubtAll           // verify every page
 )
 
@@ -165,20 +167,20 @@ type Replica struct {
 	start Start
 	kick  chan struct{} // wakes Run after an Apply or Fence
 
-	fenced atomic.Bool // reports whether w holds the write lock; readable without the apply mutex
+	fenced atomic.Bool // mirrors whether apply.w holds the write lock; readable without the apply mutex
 
 	apply struct {
 		sync.Mutex                     // held while writing frames; guards the fields below
 		w          *sqlitefile.Writer  // holds the write lock while fenced
 		lock       *sqlitedb.WriteLock // excludes other users of the write lock in this process
-		update     *pagesum.Update     // reused between transactions
+		update     *pagesum.Update     // buffer for a transaction's changes to the checksum table; reused
 		page1      []byte              // reused buffer for page 1; nil while idle
 		marked     bool                // the fence mark is durable on page 1; reset when the lock is released
-		clean      bool                // the state file records a clean shutdown; Fence clears it
+		clean      bool                // the state file says that the last shutdown was clean; Fence clears this flag
 		doubt      Doubt               // verification needed before the applied position can be trusted
 	}
 	record struct {
-		sync.Mutex // held while recording a position; acquire before apply
+		sync.Mutex // held while writing the state file; lock it before the apply mutex
 		state      *stateFile
 	}
 	mu struct {
@@ -222,8 +224,9 @@ func Open(c Config) (_ *Replica, err error) {
 	return r, nil
 }
 
-// startOf classifies the recorded state s for the file with identity id, whose current modification time
-// and size are now.
+// startOf determines what is known about a replica when it is opened. s is the content of the state file,
+// id identifies the database file, and the argument now holds that file's current modification time and
+// size.
 func startOf(s state, id sqlitedb.Identity, now sqlitedb.Written) Start {
 	switch {
 	case s.position.IsZero(), !s.isForFile(id):
@@ -274,8 +277,8 @@ func (r *Replica) Doubt() Doubt {
 	return r.apply.doubt
 }
 
-// Distrust notes that a process has written to the file without going through SQLite. Every page must then
-// be verified, even after a restart.
+// Distrust notes that a process has written to the file without going through SQLite, so that every page
+// must be verified. The note survives a restart once a position has been recorded.
 func (r *Replica) Distrust() {
 	r.apply.Lock()
 	defer r.apply.Unlock()
@@ -313,12 +316,14 @@ func (r *Replica) setApplied(pos walstream.Position) {
 	r.mu.applied = pos
 }
 
-// Sync makes all applied transactions durable and records the position. It does not wait for readers or
-// checkpoint.
+// Sync makes all applied transactions durable and records the position in the state file. It neither
+// checkpoints nor waits for readers. It returns [ErrNotFenced] if the Replica is not fenced, and does
+// nothing if the replica's content is unknown.
 func (r *Replica) Sync(ctx context.Context) error { return r.recordPosition(ctx, false) }
 
-// Close records the position with a clean shutdown, if the Replica is fenced, and releases the write lock.
-// The fence mark remains. Run must have returned, and the Replica cannot be used afterwards.
+// Close releases the write lock; the fence mark remains. If the Replica is fenced and its position is
+// known, Close first records that position and a clean shutdown in the state file. Run must have returned,
+// and the Replica cannot be used afterwards.
 func (r *Replica) Close(ctx context.Context) error {
 	var errs []error
 	r.apply.Lock()
@@ -351,12 +356,14 @@ func (r *Replica) overwrittenLocked() bool {
 		return false
 	}
 	touched, err := r.c.DB.StillTouched()
-	// An untouched file whose content the caller has verified does not count as overwritten.
+	// The fence mark is missing. Assume an overwrite, unless the caller has verified the content and no other
+	// process has written to the file since.
 	return err != nil || touched || r.Doubt() != DoubtNothing
 }
 
-// recordPosition makes the applied position durable, in the order described in the package comment. clean
-// indicates a shutdown, after which nothing more is written.
+// recordPosition makes the applied transactions durable and writes their position to the state file. It
+// syncs the log, the WAL and the checksum table first, in that order. It does nothing if the position is
+// unknown. clean indicates a shutdown, after which nothing more is written.
 func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
 	r.record.Lock()
 	defer r.record.Unlock()
@@ -367,7 +374,7 @@ func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
 		return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), ErrNotFenced)
 	}
 	if pos.IsZero() {
-		return nil // keep the previous record, which is still the best information
+		return nil // the content is unknown, so leave the state file as it is
 	}
 	s := state{position: pos, clean: clean, file: r.c.DB.Identity()}
 	overwritten := r.overwrittenLocked()
@@ -388,8 +395,8 @@ func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
 	if err := unix.Fdatasync(int(r.files.Wal.Fd())); err != nil {
 		return fmt.Errorf("record position of %s: sync WAL: %w", r.c.DB.Path(), err)
 	}
-	// Do not mark an overwritten file: the other database would look like a damaged replica and would not be
-	// quarantined.
+	// If another database was copied over the replica, do not write the fence mark into it. It would then look
+	// like a damaged replica, and the node would not save it in quarantine.
 	if !overwritten {
 		// A file recorded as a replica must have the mark in the database file, not only in the WAL.
 		if err := r.c.DB.MarkFile(ctx, sqlitefile.MarkFenced); err != nil {

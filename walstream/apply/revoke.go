@@ -62,8 +62,9 @@ func (r *Replica) checkFilesLocked() error {
 	return r.c.DB.Check()
 }
 
-// diskError reports whether the operating system rejected a read or write, for example because the disk is full. The
-// files are intact then, so the write lock is kept and the mark is retried, and readers are not disturbed.
+// diskError reports whether the operating system rejected a read or write, for example because the disk is
+// full. The files are intact after such an error, so Fence keeps the write lock for a retry instead of
+// revoking the wal-index, which would lock out readers too.
 func diskError(err error) bool {
 	_, is := errors.AsType[syscall.Errno](err)
 	return is

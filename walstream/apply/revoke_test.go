@@ -21,7 +21,8 @@ func TestFenceRevokesIndexThatDisagreesWithWAL(t *testing.T) {
 	if err := os.Truncate(c.path+"-wal", 0); err != nil {
 		t.Fatal(err)
 	}
-	shell(t, c.path, "select * from first") // the checkpointed file is still usable
+	// reads still work, because every frame was checkpointed before the WAL was truncated
+	shell(t, c.path, "select * from first")
 	for range 2 {
 		if err := c.Fence(t.Context()); !errors.Is(err, sqlitefile.ErrRevoked) {
 			t.Errorf("Fence returned %v", err)

@@ -38,8 +38,9 @@ func runRole(role string, args []string) int {
 	return 0
 }
 
-// readerRole reads the ledger in the given mode until stdin is closed. It fails if the total balance
-// changes or the sequence number decreases.
+// readerRole repeatedly checks the test database of accounts and transfers until stdin is closed. It fails
+// if the total balance changes or the transfer counter decreases. mode selects a variation, such as "mmap"
+// or "reopen" (a new connection for each read).
 func readerRole(path, mode string) error {
 	var ended atomic.Bool
 	go func() {
@@ -81,8 +82,9 @@ func readerRole(path, mode string) error {
 	return db.Close()
 }
 
-// readLedger checks the ledger's invariants with several statements in one read transaction. If linger is
-// set, it keeps the transaction open for 20 ms.
+// readLedger checks in one read transaction that the total balance is unchanged, that there is one entry
+// per transfer, and that the transfer counter is at least last. It returns the counter. If linger is set,
+// it keeps the transaction open for 20 ms.
 func readLedger(db *sql.DB, last int64, integrity, linger bool) (int64, error) {
 	tx, err := db.Begin()
 	if err != nil {
@@ -120,7 +122,8 @@ func readLedger(db *sql.DB, last int64, integrity, linger bool) (int64, error) {
 	return seq, nil
 }
 
-// pythonReader performs the checks of readerRole with Python's SQLite library.
+// pythonReader is a Python script that repeatedly checks the account balances and the transfer counter
+// until stdin is closed.
 const pythonReader = `
 import sqlite3, sys, threading, time
 ended = threading.Event()
@@ -178,7 +181,7 @@ func start(t testing.TB, name string, cmd *exec.Cmd) *process {
 	return p
 }
 
-// role starts the test binary as a subprocess in the named role.
+// role starts the test binary as a helper process of the named kind, such as "reader" or "applier".
 func role(t testing.TB, name string, args ...string) *process {
 	t.Helper()
 	return start(t, name+" "+strings.Join(args, " "), roleCommand(name, args...))

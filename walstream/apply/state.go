@@ -42,12 +42,13 @@ var errStateVersion = errors.New("state file has a version that is not known")
 
 // state is the content of one slot of the state file. It is comparable.
 type state struct {
-	position   walstream.Position // durable in the database; zero if the content is unknown
-	clean      bool               // nothing was applied or written after position
+	position   walstream.Position // position up to which the database is durable; zero if its content is unknown
+	clean      bool               // clean shutdown: nothing was applied or written after position
 	maybeDirty bool               // applications may have written after position
 	tainted    bool               // the file has content that no application committed
-	file       sqlitedb.Identity  // the file and boot that the state describes
-	end        sqlitedb.Written   // the file's modification time and size at a clean shutdown; zero if unknown
+	// identifies the database file, and the boot of the host in which the state was recorded
+	file sqlitedb.Identity
+	end  sqlitedb.Written // the file's modification time and size at a clean shutdown; zero if unknown
 }
 
 // unverified is stored in state.end for a file whose content may not match its position. It matches no real
@@ -118,7 +119,7 @@ func parseState(b []byte) (s state, sequence uint64, ok bool, err error) {
 type stateFile struct {
 	path     string
 	last     state
-	sequence uint64 // sequence number of last; 0 if nothing is recorded
+	sequence uint64 // sequence number of the newest slot, whose content is in last; 0 if nothing is recorded
 }
 
 // openState reads the state file at path, creating it if necessary.

@@ -73,7 +73,9 @@ func (r *Replica) rewriteOverwrittenLocked() error {
 func (r *Replica) checkLocked(t *walstream.Txn, repair bool) error {
 	at := r.Applied()
 	switch {
-	case !r.apply.w.Held(), r.apply.clean: // clean is still set if Fence failed to update the state file
+	// If clean is still set, Fence failed to clear the state file's clean-shutdown flag, so nothing may be
+	// applied.
+	case !r.apply.w.Held(), r.apply.clean:
 		return ErrNotFenced
 	case !repair && at.IsZero():
 		return ErrUnsettled
@@ -136,7 +138,7 @@ func (r *Replica) writeLocked(ctx context.Context, t *walstream.Txn) error {
 		}
 		written = true
 	}
-	// t.Post.Checksum may have been set only during the iteration.
+	// Compare only now, because the page iterator may set t.Post.Checksum as it finishes.
 	if got := u.Checksum(); got != t.Post.Checksum {
 		return fmt.Errorf("%w: the transaction says %s, the copy would have %s", ErrChecksum, t.Post.Checksum, got)
 	}

@@ -22,7 +22,7 @@ type appSpec struct {
 	Writer      int    // keeps the row IDs of concurrent applications distinct
 	Txns        int    // number of transactions; 0 runs until stopped
 	Workload    string // "small", "mixed", "large"
-	Sync        string // default NORMAL
+	Sync        string // value of PRAGMA synchronous; default NORMAL
 	Auto        int    // wal_autocheckpoint; 0 means 1000, and -1 disables it
 	Checkpoints int    // transactions between explicit checkpoints, which cycle through all modes; 0 for none
 	PauseMicros int    // sleep after each transaction
@@ -125,7 +125,7 @@ func runApp(s appSpec) error {
 		return err
 	}
 	stop := make(chan struct{})
-	go func() { // ends when the test closes our standard input, or with the process
+	go func() { // close stop when the test closes this process's standard input
 		var b [1]byte
 		os.Stdin.Read(b[:])
 		close(stop)

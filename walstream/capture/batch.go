@@ -29,7 +29,7 @@ func pointAt(h sqlitefile.IndexHeader) walPoint { return walPoint{h.Salt, h.MaxF
 // pageRef identifies a page of a batch and the location of its newest image.
 type pageRef struct {
 	no    uint32
-	frame uint32 // 0 means the database file
+	frame uint32 // WAL frame that holds the page; 0 if the page is in the database file
 	sum   walstream.Checksum
 }
 
@@ -38,7 +38,7 @@ type pageRef struct {
 type batch struct {
 	db           *sqlitedb.DB
 	to           walPoint
-	commits      int       // excludes lsnode's own fence and unfence commits
+	commits      int       // number of commits, excluding those that only set or clear the fence mark
 	pageCount    uint32    // database size after the batch
 	minPageCount uint32    // smallest database size after any of its commits
 	marked       bool      // the newest page 1 in the batch has the fence mark or another read-only mark
@@ -148,16 +148,16 @@ func checkFrame(f sqlitefile.FrameHeader, no uint32, h sqlitefile.IndexHeader) e
 	return nil
 }
 
-// commitScan counts commits, excluding those that only fence or unfence the database. Such a commit
-// consists of page 1 alone and either carries the mark or removes it.
+// commitScan counts the commits in a sequence of WAL frames, excluding those that only fence or unfence the
+// database. Such a commit consists of page 1 alone, and sets or clears that page's read-only mark.
 type commitScan struct {
 	commits int
 	frames  int  // frames so far in the current transaction
 	marked  bool // the newest page 1 has a read-only mark
 
-	// prevPage1Sum is the checksum of page 1 before the first frame, if that page may have been marked, and 0
-	// otherwise. Checksums ignore the mark, so a page 1 with the same checksum is taken to be an unfence
-	// commit.
+	// prevPage1Sum is the checksum of page 1 before the scanned frames. It is 0 if it is unknown, not needed or
+	// already used. Checksums ignore the read-only mark, so if the first page 1 in the scan has the same
+	// checksum, only the mark changed.
 	prevPage1Sum walstream.Checksum
 }
 
@@ -166,7 +166,9 @@ func (s *commitScan) add(f sqlitefile.FrameHeader, page []byte) {
 	mark := false
 	if f.PageNo == 1 {
 		before := s.marked
-		if s.prevPage1Sum != 0 { // a real SQLite commit of page 1 changes its checksum
+		// If page 1 has the same checksum as before, only its read-only mark changed, so SQLite did not make this
+		// commit.
+		if s.prevPage1Sum != 0 {
 			before, s.prevPage1Sum = pagesum.Page(1, page) == s.prevPage1Sum, 0
 		}
 		s.marked = sqlitefile.Mark(page) > sqlitefile.MarkWAL

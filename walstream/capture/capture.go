@@ -32,7 +32,7 @@ type Capture struct {
 	update        *pagesum.Update
 	at            walPoint
 	resumed       bool
-	pending       *batch // read into memory but not shipped yet; its frames may be gone from the WAL
+	pending       *batch // commits read into memory but not shipped yet; their frames may be gone from the WAL
 	unsealed      bool   // SQLite committed frames without checksums, and resealLocked has yet to add them
 	load          bulkLoad
 	forceBackoff  backoff
@@ -40,12 +40,14 @@ type Capture struct {
 	lastFileState fileState // state of the database file at the last check for writes that bypass SQLite
 	// a write that bypassed SQLite is suspected, and no full comparison has passed since
 	suspect bool
-	// set if a commit is based on a page that was changed outside SQLite; stops all further capture
+	// Set once a commit has modified a page that was overwritten outside SQLite. Every capture then fails with
+	// this error until the next Resume or Rebase.
 	tainted     *Rewritten
-	ignored     []uint32               // pages changed outside SQLite that the caller chose to tolerate
-	forcedSalt  sqlitefile.Salt        // salt of the WAL at the last forced restart; zero if none
-	checkpoints sync.WaitGroup         // background checkpoints started by Run
-	awaited     sqlitefile.IndexHeader // header at which awaitCopied last waited; used only by Run's loop
+	ignored     []uint32        // pages changed outside SQLite that the caller chose to tolerate
+	forcedSalt  sqlitefile.Salt // salt of the WAL at the last forced restart; zero if none
+	checkpoints sync.WaitGroup  // background checkpoints started by Run
+	// wal-index header for which awaitCopied last waited for a checkpoint; used only by Run's loop
+	awaited sqlitefile.IndexHeader
 
 	mu struct {
 		sync.Mutex
@@ -159,12 +161,13 @@ type pollResult struct {
 	copied         uint32 // frames that had been checkpointed at the time
 	idle           bool   // there was nothing to do
 	captured       bool   // there were new frames
-	behind         bool   // the WAL or its locks changed during the step; poll again soon
+	behind         bool   // the read lock could not be switched yet, or the wal-index was torn; poll again soon
 	restartBlocked bool   // everything is checkpointed, but our read lock still prevents a restart
 }
 
-// stepLocked ships all committed changes and then switches to the most suitable read lock. If shipping
-// fails, the position does not advance, and a batch may remain pending in memory.
+// stepLocked ships all committed changes. It then switches to the read lock that lets the WAL restart if
+// everything is checkpointed, and otherwise to one that prevents a restart. If shipping fails, the position
+// does not advance, and a batch may remain pending in memory.
 func (c *Capture) stepLocked(ctx context.Context) (pollResult, error) {
 	if !c.resumed {
 		return pollResult{}, ErrNotResumed
@@ -198,8 +201,9 @@ func (c *Capture) tryResealLocked() error {
 	return errors.Join(c.resealLocked(), lock.Release())
 }
 
-// switchReadLockLocked switches to the most suitable read lock after everything up to h has been captured.
-// It reports whether the caller should poll again soon.
+// switchReadLockLocked switches to read lock 0, which lets the WAL restart, if all frames up to h are
+// checkpointed. Otherwise it switches to a read lock that prevents a restart. Everything up to h must have
+// been captured. again is true if the switch is not possible yet, so the caller should poll again soon.
 func (c *Capture) switchReadLockLocked(h sqlitefile.IndexHeader) (again bool, err error) {
 	copied := c.db.Index().Backfill()
 	// A WAL restart changes the header before it resets the count of checkpointed frames. If the salt has
@@ -217,7 +221,8 @@ func (c *Capture) switchReadLockLocked(h sqlitefile.IndexHeader) (again bool, er
 	return !ok, err
 }
 
-// captureLocked ships everything up to the header h. The caller holds a read lock on the WAL.
+// captureLocked ships all new commits up to the wal-index header h. It first checks that the database file
+// was not changed outside SQLite. The caller holds a read lock on the WAL.
 func (c *Capture) captureLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	if err := c.verifyFileLocked(ctx, h); err != nil {
 		return err
@@ -259,8 +264,8 @@ func (c *Capture) readLocked(h sqlitefile.IndexHeader) (*batch, error) {
 	return c.reader.read(c.at, c.table.PageCount(), h)
 }
 
-// discontinuityLocked returns the reason why h cannot follow the captured point, or "" if it can. None of
-// these cases can occur while all processes respect SQLite's locks.
+// discontinuityLocked returns the reason why the WAL described by h does not continue from the last
+// captured frame, or "" if it does. No such gap can occur while all processes respect SQLite's locks.
 func (c *Capture) discontinuityLocked(h sqlitefile.IndexHeader) string {
 	switch {
 	case h.Salt != c.at.salt && !c.hold.mayRestart() && c.at.frame > 0:
@@ -282,7 +287,8 @@ func (c *Capture) shipLocked(ctx context.Context, b *batch) error {
 		c.advanceLocked(b.to, c.Position())
 		return nil
 	}
-	// Check this after reading the commits, to ensure that none of them mixes pages of two database files.
+	// If another file was moved over the database while the old WAL stayed, new commits mix pages of both
+	// databases. Check after reading the commits, so that the check covers all of them.
 	if c.db.Mixed() {
 		return fmt.Errorf("%w: another one has the path %s", ErrReplaced, c.db.Path())
 	}

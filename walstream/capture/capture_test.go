@@ -12,7 +12,8 @@ import (
 // long reports whether LSNODE_LONG enables the long tests.
 func long() bool { return os.Getenv("LSNODE_LONG") != "" }
 
-// scale returns the size of a workload: normal, half of that with -short, or full with LSNODE_LONG.
+// scale returns the size of a workload: the argument full if LSNODE_LONG is set, half of normal with
+// -short, and otherwise normal.
 func scale(normal, full int) int {
 	switch {
 	case long():
@@ -59,7 +60,9 @@ func TestMixed(t *testing.T) {
 				c.spec.Txns = 0
 			}
 			wait := startApp(t, c.spec)
-			if c.name == "rests" { // on a busy machine idle periods are rare, so wait for enough of them
+			// Keep the application running until capture has gone idle ten times, which can take long on a busy
+			// machine.
+			if c.name == "rests" {
 				eventually(t, "it rests ten times", func() bool { return w.c.Stats().Rests >= 10 })
 			}
 			r := wait()
@@ -114,7 +117,8 @@ func TestIdleAtOnce(t *testing.T) {
 			for i := range 10 {
 				ids = append(ids, int64(i+1))
 				shell(t, w.path, "pragma synchronous="+sync, fmt.Sprintf("insert into log values(%d)", i+1))
-				w.awaitCaptured() // fails if nothing wakes the capture
+				// the poll interval is an hour, so this times out unless a notification wakes the capture
+				w.awaitCaptured()
 			}
 			w.finish(ids)
 		})

@@ -14,10 +14,11 @@ import (
 
 // Limits for checkpoints and forced WAL restarts.
 const (
-	maxPasses       = 3                      // maximum number of consecutive checkpoints in one background run
-	holdWait        = 250 * time.Millisecond // timeout for acquiring the write lock
-	longestHold     = 25 * time.Millisecond  // how long to wait for another process's checkpoint while writers are blocked
-	holdShare       = 10                     // after blocking writers, wait this many times as long before doing so again
+	maxPasses   = 3                      // maximum number of consecutive checkpoints in one background run
+	holdWait    = 250 * time.Millisecond // how long a forced WAL restart waits for the write lock
+	longestHold = 25 * time.Millisecond  // how long to wait for another process's checkpoint while writers are blocked
+	// after blocking writers for a duration d, wait holdShare*d before blocking them again
+	holdShare       = 10
 	checkpointRetry = 100 * time.Microsecond
 	minForceBackoff = 100 * time.Millisecond // initial delay after a failed forced restart
 	maxForceBackoff = 10 * time.Second
@@ -32,7 +33,7 @@ type checkpointer struct {
 	sync.Mutex // held while a checkpoint runs
 	last       struct {
 		copied uint32
-		stuck  bool // readers prevented it from copying anything
+		stuck  bool // readers prevented the last checkpoint from copying anything
 		salt   sqlitefile.Salt
 		at     time.Time
 	}
@@ -76,8 +77,8 @@ func (k *checkpointer) due(h sqlitefile.IndexHeader, copied, threshold uint32) b
 	return h.MaxFrame-copied >= threshold && pause == nextPass || time.Since(k.last.at) > pause
 }
 
-// passes runs up to maxPasses checkpoints. It stops early if no frames remain, their number stops falling,
-// another checkpoint is running, or ctx is done.
+// passes runs up to maxPasses checkpoints. It stops early on an error, if no uncopied frames remain or
+// their number stops falling, if another checkpoint is running, or if ctx is done.
 func (k *checkpointer) passes(ctx context.Context) error {
 	last := uint32(0)
 	for range maxPasses {
@@ -126,8 +127,9 @@ type backoff struct {
 
 func (b *backoff) ready() bool { return !time.Now().Before(b.next) }
 
-// succeeded resets the backoff after a restart that blocked writers for the duration held. It delays the
-// next attempt in proportion, which limits the fraction of time that writers are blocked.
+// succeeded resets the backoff after a successful WAL restart. The argument is how long writers were
+// blocked. The next attempt is delayed in proportion to that time, which limits the fraction of time that
+// writers are blocked.
 func (b *backoff) succeeded(held time.Duration) { *b = backoff{next: time.Now().Add(holdShare * held)} }
 
 func (b *backoff) failed() {
@@ -144,8 +146,9 @@ func (c *Capture) shortenLocked(ctx context.Context, h sqlitefile.IndexHeader, t
 	if c.ckpt.due(h, copied, c.cfg.CheckpointFrames) {
 		c.checkpoint(ctx, t)
 	}
-	// If many frames are uncopied, let a checkpoint run first. If they stay uncopied, another process's reader
-	// is the cause, and blocking writers would not help.
+	// Force a restart only if the WAL is long, mostly checkpointed, and the backoff has expired. If many frames
+	// are uncopied, a checkpoint must run first. If they stay uncopied, another process's reader is the cause,
+	// and blocking writers would not help.
 	if h.MaxFrame < c.cfg.ForceFrames || h.MaxFrame-min(copied, h.MaxFrame) > c.cfg.ForceFrames/2 || !c.forceBackoff.ready() {
 		return nil
 	}
@@ -157,7 +160,7 @@ func (c *Capture) shortenLocked(ctx context.Context, h sqlitefile.IndexHeader, t
 		return nil
 	}
 	if !c.ckpt.TryLock() {
-		return nil // a checkpoint is running and may be sufficient
+		return nil // a checkpoint is running, which may make a forced restart unnecessary
 	}
 	defer c.ckpt.Unlock()
 	return c.forceRestartLocked(ctx)
@@ -199,7 +202,7 @@ func (c *Capture) forceRestartLocked(ctx context.Context) error {
 const (
 	// maxIdleWALBytes is the size above which a fully checkpointed -wal file is truncated.
 	maxIdleWALBytes = 8 << 20
-	// sizeCheckPolls is the time between checks of that size, in multiples of Config.Poll.
+	// sizeCheckPolls is the time between checks of the -wal file's size, in multiples of Config.Poll.
 	sizeCheckPolls = 5
 )
 
@@ -227,7 +230,7 @@ func (c *Capture) truncateWAL(ctx context.Context) error {
 	if size, err := c.db.WALBytes(); size <= maxIdleWALBytes || err != nil {
 		return err
 	}
-	if err := c.db.SyncMain(); err != nil { // the process that checkpointed may not have synced
+	if err := c.db.SyncMain(); err != nil { // the process that checkpointed may not have synced the database file
 		return err
 	}
 	w := sqlitefile.NewWriter(c.db.Files())
@@ -235,9 +238,10 @@ func (c *Capture) truncateWAL(ctx context.Context) error {
 		return err
 	}
 	now, cancel := context.WithCancel(ctx)
-	cancel() // try only once
+	cancel() // with a canceled context, Restart tries once and does not wait for readers
 	_, err := w.Restart(now, maxIdleWALBytes)
-	return errors.Join(err, w.Release()) // this also unblocks writers, which the caller was about to do anyway
+	// Release also drops the caller's write lock, which the caller was about to release anyway.
+	return errors.Join(err, w.Release())
 }
 
 // restartLocked reads the remaining commits into memory, checkpoints them, and switches to read lock 0, so
@@ -265,7 +269,7 @@ func (c *Capture) restartLocked(ctx context.Context) (bool, error) {
 // fit or the wal-index is torn. Writers must be blocked, and no batch may be pending.
 func (c *Capture) readPendingLocked(ctx context.Context) (bool, error) {
 	if _, ok := c.db.Index().Header(); !ok {
-		return false, nil // torn; SQLite needs the write lock to recover it
+		return false, nil // the wal-index header is torn, and SQLite cannot recover it while we hold the write lock
 	}
 	h, err := c.db.Header(ctx)
 	if err != nil {

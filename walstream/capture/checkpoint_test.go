@@ -15,7 +15,7 @@ func TestCheckpointDue(t *testing.T) {
 	for _, c := range []struct {
 		name           string
 		frames, copied uint32
-		stuck          bool          // the previous checkpoint was blocked at the same frame
+		stuck          bool          // readers kept the previous checkpoint from copying anything
 		ago            time.Duration // time since the previous checkpoint
 		want           bool
 	}{

@@ -33,7 +33,8 @@ type Config struct {
 	Start walstream.Position
 	// Place is the WAL location that corresponds to Start, or zero if it is unknown.
 	Place walstream.Place
-	// Table is the checksum table at Start.
+	// Table holds the checksum of every page as of the position Start. Capture updates it after each shipped
+	// transaction.
 	Table *pagesum.Table
 	// Sink receives the captured transactions.
 	Sink Sink
@@ -49,9 +50,9 @@ type Config struct {
 	Interval time.Duration
 	// Poll is how often the database is checked in the absence of notifications. The default is 1 s.
 	Poll time.Duration
-	// RestAfter is how long the database must be inactive before capture releases its buffers and extra
-	// descriptor, and pins the WAL with only a lock. The next commit then takes a few tenths of a millisecond
-	// longer to capture. An idle database is polled once every 60 times Poll. The default is 5 s.
+	// RestAfter is how long the database must be inactive before capture treats it as idle. Capture then frees
+	// its buffers and the descriptor used for checkpoints, and lengthens the poll interval to 60 times Poll.
+	// The next commit takes a few tenths of a millisecond longer to capture. The default is 5 s.
 	RestAfter time.Duration
 	// MemoryBytes limits the page images that are buffered in memory. The pages of a larger transaction are
 	// read from the WAL during iteration. The default is 4 MiB.
@@ -100,14 +101,15 @@ var (
 	// ErrDiscontinuous means that capture cannot prove that the WAL continues from the last captured location.
 	// The error is a [*Discontinuity].
 	ErrDiscontinuous = errors.New("the WAL does not continue what was captured")
-	// ErrFenced means that page 1 has a read-only mark. This node writes none while it is primary, so another
-	// process has fenced the database.
+	// ErrFenced means that page 1 marks the database as read-only. A primary never sets that mark while it
+	// captures, so another process has fenced the database.
 	ErrFenced = errors.New("the database was fenced by another process")
 	// ErrPageSize means that the database's page size differs from the captured one. Its replication must be
 	// reinitialized.
 	ErrPageSize = errors.New("the page size of the database has changed")
-	// ErrReplaced means that the path now refers to a different file, or to none, in which case the error also
-	// wraps fs.ErrNotExist. Close the DB and reopen it.
+	// ErrReplaced means that the database, -wal or -shm file was replaced or removed, or that the WAL is
+	// unusable because it does not match the wal-index or the index was revoked. If the database file is
+	// missing, the error also wraps fs.ErrNotExist. Close the DB and reopen it.
 	ErrReplaced = errors.New("the database file was replaced")
 	// ErrRewritten means that the database file was changed other than through SQLite's WAL. The error is a
 	// [*Rewritten]. Either call [Capture.Ignore] to continue despite the damaged pages, or reopen the DB

@@ -56,7 +56,7 @@ func (c *Capture) Snapshot(ctx context.Context) (*sqlitedb.Snapshot, walstream.P
 	}
 	defer c.release()
 	for {
-		// Catch up first, so that the remainder fits in memory.
+		// Ship what is committed so far, so that the commits read while writers are blocked fit in memory.
 		if _, err := c.stepLocked(ctx); err != nil {
 			return fail(err)
 		}
@@ -92,9 +92,9 @@ func (c *Capture) snapshotLocked(ctx context.Context) (s *sqlitedb.Snapshot, err
 	return c.db.Snapshot(ctx, true)
 }
 
-// blockWritersLocked acquires the write lock, and keeps capturing while it waits. That avoids a deadlock
-// with an application's restarting checkpoint, which holds the write lock while it waits for our read lock
-// to move.
+// blockWritersLocked acquires the write lock, and keeps capturing while it waits. Otherwise it could
+// deadlock with an application's RESTART or TRUNCATE checkpoint. Such a checkpoint holds the write lock and
+// waits for our read lock, which we can switch only after capturing the new frames.
 func (c *Capture) blockWritersLocked(ctx context.Context) (*sqlitedb.WriteLock, error) {
 	type result struct {
 		lock *sqlitedb.WriteLock

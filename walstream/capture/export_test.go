@@ -1,4 +1,5 @@
 package capture
 
-// Sample exposes the page sampling of Resume, so that tests can run it with an outdated header.
+// Sample compares a sample of pages with the checksum table, as Resume does. It is exported so that tests
+// can pass an outdated wal-index header.
 var Sample = (*Capture).sampleLocked

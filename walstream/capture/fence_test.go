@@ -16,7 +16,8 @@ import (
 func TestFenced(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
-	shell(t, w.path, "insert into t(v) values(1)") // Resume cannot prove continuity in an empty WAL
+	// put a frame in the WAL, because Resume below would reject an empty WAL
+	shell(t, w.path, "insert into t(v) values(1)")
 	w.awaitCaptured()
 	if err := w.stop(); err != nil {
 		t.Fatal(err)
@@ -118,7 +119,7 @@ func liftedMarkCopied(t *testing.T, want int) {
 	}
 }
 
-// writeMark commits page 1 with a mark, as a fence does.
+// writeMark commits page 1 with its write version (byte 18) set to mark, as fencing and unfencing do.
 func writeMark(t *testing.T, w *fixture, mark byte) {
 	t.Helper()
 	var page []byte

@@ -27,8 +27,8 @@ func (f *frames) reset() { f.first, f.count = 0, 0 }
 // has reports whether frame no is buffered.
 func (f *frames) has(no uint32) bool { return f.first != 0 && no >= f.first && no-f.first < f.count }
 
-// get returns frame no, header followed by page, which is valid until the next get. If the frame is not
-// buffered, get reads ahead as far as frame last.
+// get returns the frame numbered no: its header followed by its page. The result is valid until the next
+// call. If the frame is not buffered, get also reads ahead, at most up to the frame numbered last.
 func (f *frames) get(no, last uint32) ([]byte, error) {
 	size := sqlitefile.FrameHeaderSize + int(f.db.PageSize())
 	if !f.has(no) {

@@ -49,7 +49,7 @@ func TestRest(t *testing.T) {
 	eventually(t, "only the three files are open", rested)
 
 	block()
-	// The first of these restarts the WAL.
+	// The first insert restarts the WAL. The checkpoints must then copy nothing, because the Sink is blocked.
 	shell(t, w.path, "insert into log values(2)", "pragma wal_checkpoint(passive)", "insert into log values(3)")
 	shell(t, w.path, "pragma wal_checkpoint(passive)", "insert into log values(4)", "pragma wal_checkpoint(passive)")
 	if h, ok := w.db.Index().Header(); !ok || h.MaxFrame == 0 || w.db.Index().Backfill() != 0 {

@@ -3,7 +3,7 @@ package capture
 import "time"
 
 const (
-	largeCommit = 100 // average pages per commit that count as large
+	largeCommit = 100 // commits count as large if they average at least this many pages
 	// WAL length in frames at which the application may checkpoint even during a bulk load
 	loadFrames = 4000
 	loadPause  = 50 * time.Millisecond // time without commits that ends a bulk load
@@ -51,7 +51,9 @@ func (c *Capture) holdCheckpointsLocked(frames uint32) error {
 		return nil
 	case loads:
 		return c.db.HoldCheckpoints()
-	case c.ckpt.running(): // the running checkpoint wakes Run's loop when it finishes
+	// Release the checkpoint lock at a later poll instead of waiting for our running checkpoint, which triggers
+	// a poll when it finishes.
+	case c.ckpt.running():
 		return nil
 	}
 	return c.db.AllowCheckpoints()

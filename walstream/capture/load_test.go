@@ -7,7 +7,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
-// During a bulk load only lsnode checkpoints. Other processes can checkpoint again once the load pauses.
+// During a bulk load, capture takes the checkpoint lock. Other processes can checkpoint again once the load
+// ends.
 func TestLoad(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)

@@ -34,7 +34,7 @@ type oracle struct {
 	place   walstream.Place
 	txns    int
 	fail    func(t *walstream.Txn) error // if set, called first; an error rejects the transaction
-	changed chan struct{}                // closed at the next transaction
+	changed chan struct{}                // closed and replaced each time a transaction is accepted
 }
 
 func newOracle() *oracle { return &oracle{changed: make(chan struct{})} }
@@ -121,7 +121,8 @@ func (o *oracle) position() walstream.Position {
 	return o.pos
 }
 
-// fixture is a test database with its Capture and oracle.
+// fixture is a test database with its Capture and an oracle, the Sink that rebuilds the database from the
+// shipped transactions.
 type fixture struct {
 	t      testing.TB
 	path   string
@@ -174,7 +175,8 @@ func (w *fixture) openDB() {
 	}
 }
 
-// start creates a Capture at the oracle's position, resumes or rebases it, and runs it.
+// start creates a Capture at the last shipped position, calls Resume (or Rebase if the WAL is
+// discontinuous), and runs it in the background.
 func (w *fixture) start(change func(*capture.Config)) {
 	w.t.Helper()
 	w.newCapture(change)
@@ -238,7 +240,7 @@ func (w *fixture) uncaptured() int {
 	if !proven && h.MaxFrame > 0 {
 		return -1
 	}
-	return n // an empty WAL holds no commits, so continuity does not matter
+	return n
 }
 
 // sinkBlocker returns functions that block and unblock the Sink.
@@ -278,8 +280,9 @@ func (w *fixture) awaitCaptured() {
 	}
 }
 
-// finish stops the capture. It checks that the oracle matches the database byte for byte and that its log
-// table holds exactly ids.
+// finish waits for all commits to be shipped and stops the capture. It checks that the database rebuilt
+// from the shipped transactions matches the original byte for byte, and that the table named log holds
+// exactly ids.
 func (w *fixture) finish(ids []int64) {
 	w.t.Helper()
 	w.awaitCaptured()
@@ -292,8 +295,8 @@ func (w *fixture) finish(ids []int64) {
 	w.compare(ids)
 }
 
-// compare checks that the oracle matches the database byte for byte and that its log table holds exactly
-// ids. This process must not have the database open.
+// compare checks that the database rebuilt from the shipped transactions matches the original byte for
+// byte, and that the table named log holds exactly ids. This process must not have the database open.
 func (w *fixture) compare(ids []int64) {
 	w.t.Helper()
 	shell(w.t, w.path, "pragma wal_checkpoint(truncate)")

@@ -15,11 +15,12 @@ const (
 	maxCheckpointDelay = 20 * time.Millisecond
 	delayDivisor       = 4
 	unwatchedPoll      = 5 * time.Millisecond // poll interval if inotify is unavailable
-	idlePollFactor     = 60                   // multiplies Config.Poll for an idle database
+	idlePollFactor     = 60                   // an idle database is polled at this multiple of Config.Poll
 )
 
-// Applications checkpoint by themselves at 1,000 frames, which takes a few milliseconds. From longWAL
-// frames on, awaitCopied spins for up to longestCopy to catch the end of such a checkpoint.
+// By default, SQLite checkpoints in the application once the WAL has 1,000 frames, which takes a few
+// milliseconds. If the WAL has at least longWAL frames, awaitCopied busy-waits up to longestCopy for such a
+// checkpoint to end, so that the WAL can restart before the next commit.
 const (
 	longWAL     = 950
 	longestCopy = 20 * time.Millisecond
@@ -87,7 +88,8 @@ func (p *pacer) retryDelay(latest time.Duration) time.Duration {
 	return min(max(time.Since(p.lastActivity)/delayDivisor, minPollDelay), latest)
 }
 
-// arm rearms the watches that have fired, at most once per interval and never under load.
+// arm re-enables inotify notifications for t's files. It does so at most once per p.interval, and not while
+// commits arrive so fast that polling is used instead.
 func (p *pacer) arm(t *filewatch.Target, warn func(string, ...any)) {
 	now := time.Now()
 	if p.underLoad() || t.Armed() || now.Sub(p.lastArm) < p.interval {

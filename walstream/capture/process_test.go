@@ -187,7 +187,7 @@ func TestKilled(t *testing.T) {
 	}
 	r := wait()
 	t.Logf("%d commits, captures: %v", len(r.IDs), words)
-	// Either way of restarting will do; TestAway tests Resume and Rebase separately.
+	// At least one capture process must have started successfully, by either Resume or Rebase.
 	if words["resumed"]+words["rebased"] == 0 {
 		t.Errorf("no capture has gone on: %v", words)
 	}
@@ -213,7 +213,7 @@ func TestAway(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		script []string
-		want   bool // Resume succeeds
+		want   bool // whether Resume is expected to succeed
 	}{
 		{"nothing", nil, true},
 		{"one commit", []string{"insert into log values(1)"}, true},

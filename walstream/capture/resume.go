@@ -36,9 +36,9 @@ func (c *Capture) Resume(ctx context.Context) (err error) {
 	})
 }
 
-// Rebase pins the WAL without requiring continuity. It compares every page with the checksum table, ships
-// the differing pages as one transaction (all pages if the table is empty), and returns their number. Run
-// may be called afterwards.
+// Rebase starts capturing when Resume cannot show that the WAL continues the captured data. It compares
+// every page with the checksum table, ships the differing pages as one transaction (all pages if the table
+// is empty), and returns their number. If nothing differs, it ships nothing. Run may be called afterwards.
 func (c *Capture) Rebase(ctx context.Context) (pages int, err error) {
 	defer func() {
 		if err != nil {
@@ -127,8 +127,8 @@ func (c *Capture) holdLocked(ctx context.Context, snapshot bool, begin beginFunc
 }
 
 // acquireFirstReadLock takes the initial read lock while briefly holding the write lock. The write lock
-// must come first: a restarting checkpoint holds it while waiting for read locks, so the opposite order
-// could deadlock.
+// must come first: an application's RESTART or TRUNCATE checkpoint holds it while waiting for read locks,
+// so the opposite order could deadlock.
 func (c *Capture) acquireFirstReadLock(ctx context.Context,
 	snapshot bool) (h sqlitefile.IndexHeader, s *sqlitedb.Snapshot, err error) {
 	lock, err := c.db.LockWrite(ctx)
@@ -150,7 +150,7 @@ func (c *Capture) acquireFirstReadLock(ctx context.Context,
 	if h, err = c.db.Header(ctx); err != nil {
 		return h, nil, err
 	}
-	for ok := false; !ok; { // a checkpoint may briefly hold every read lock
+	for ok := false; !ok; { // retry, because a checkpoint may briefly hold every read lock
 		if ok, err = c.hold.preventRestart(); err == nil {
 			err = context.Cause(ctx)
 		}
@@ -201,8 +201,8 @@ func checkContinuity(db *sqlitedb.DB, p walstream.Place, h sqlitefile.IndexHeade
 func Uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.Place,
 	table *pagesum.Table) (commits int, proven bool, err error) {
 	for range readTries {
-		// A read transaction on a fully checkpointed WAL does not prevent a restart, so the frames can change
-		// during the count.
+		// Retry if the frames did not match the wal-index. Our read transaction does not keep a fully checkpointed
+		// WAL from restarting, so the frames can change during the count.
 		if commits, proven, err = uncaptured(ctx, db, place, table); !errors.Is(err, errFrames) {
 			break
 		}

@@ -15,7 +15,7 @@ import (
 // commit changed them. Either a process bypassed SQLite or the disk is failing. It wraps [ErrRewritten].
 type Rewritten struct {
 	Pages []uint32           // differing pages in ascending order; at most the first 4096
-	Built bool               // an uncaptured commit is based on a page that was overwritten
+	Built bool               // an uncaptured commit modified a page that had been overwritten outside SQLite
 	Sum   walstream.Checksum // checksum of the whole database with these pages as they are now
 }
 
@@ -134,8 +134,8 @@ func (s comparison) changedByNewCommit(ctx context.Context, no uint32) (bool, er
 	return truncatedAway(s.db, no, s.frame, now.MaxFrame)
 }
 
-// Ignore lets capture continue despite pages that it reported in a [Rewritten]. Commits that are based on
-// such a page are still not captured.
+// Ignore lets capture continue although the given pages, reported in a [Rewritten], were changed outside
+// SQLite. If a commit modifies such a page, capture still fails with [ErrRewritten].
 func (c *Capture) Ignore(ctx context.Context, pages []uint32) error {
 	if err := c.acquire(ctx); err != nil {
 		return err
@@ -156,7 +156,7 @@ func (c *Capture) Ignored() []uint32 {
 // nothing to report. The argument built is true if a commit is already known to be based on an overwritten
 // page.
 func (c *Capture) rewrittenLocked(ctx context.Context, mismatched []uint32, built bool) (err error) {
-	if !built { // A commit based on an overwritten page may have arrived during the comparison.
+	if !built { // Check again: a commit may have modified an overwritten page while the caller compared the pages.
 		if built, err = c.commitOnBadPageLocked(ctx); err != nil {
 			return err
 		}
@@ -173,7 +173,9 @@ func (c *Capture) rewrittenLocked(ctx context.Context, mismatched []uint32, buil
 		update.Set(no, pagesum.Page(no, buf))
 	}
 	found := &Rewritten{Pages: mismatched, Built: built, Sum: update.Checksum()}
-	if built { // remember the finding, because the next checkpoint destroys the evidence
+	// Remember the error, because the next checkpoint replaces the overwritten page and it could not be
+	// detected again.
+	if built {
 		c.tainted = found
 	}
 	return found
@@ -202,11 +204,13 @@ func (c *Capture) commitOnBadPageLocked(ctx context.Context) (bool, error) {
 		if before, err := index.Lookup(no, captured); err != nil {
 			return false, err
 		} else if before > index.Backfill() {
-			continue // the writer read the page from the WAL, not the file
+			continue // the page's previous image was still only in the WAL, so the writer did not read it from the file
 		} else if before > 0 && !c.hold.mayRestart() && !c.suspect && !slices.Contains(c.ignored, no) {
-			continue // the file may be outdated: a checkpoint skips a page whose newest frame lies beyond its limit
+			// The file may legitimately lack the page's previous image, because a partial checkpoint skips a page that
+			// has a newer frame.
+			continue
 		}
-		if index.Attempted() >= frame { // a checkpoint may have copied the new image
+		if index.Attempted() >= frame { // a checkpoint may already have replaced the previous image in the file
 			continue
 		}
 		if err := readImage(c.db, pageRef{no: no}, buf); err != nil {

@@ -42,7 +42,7 @@ func (c *Capture) Run(ctx context.Context) (err error) {
 	}
 	t := w.Watch(c.db.Wal(), c.db.Main())
 	defer t.Disarm()
-	// Run the loop on this goroutine, so that each of many idle databases needs only one.
+	// Run the loop on the caller's goroutine, so that an idle database needs no extra goroutine.
 	err = c.loop(running, t)
 	c.checkpoints.Wait()
 	err = errors.Join(err, c.db.AllowCheckpoints())
@@ -53,7 +53,7 @@ func (c *Capture) Run(ctx context.Context) (err error) {
 	// ErrReplaced.
 	if damaged := c.checkWAL(); errors.Is(damaged, ErrReplaced) && !errors.Is(err, ErrReplaced) {
 		if errors.Is(err, ErrRewritten) {
-			err = nil // the mismatch was found using the damaged WAL, so it is not reliable
+			err = nil // drop ErrRewritten: the pages were compared using the damaged WAL, so it is unreliable
 		}
 		err = errors.Join(damaged, err)
 	}
@@ -223,9 +223,10 @@ func (c *Capture) pollLocked(ctx context.Context) (pollResult, error) {
 	return c.stepLocked(ctx)
 }
 
-// awaitCopied spins until an application's checkpoint of a long, fully captured WAL completes, and then
-// immediately allows the WAL to restart. If that moment is missed, the application's next commit adds
-// frames and triggers another checkpoint.
+// awaitCopied busy-waits briefly for a running checkpoint of a long WAL to finish, and then immediately
+// allows the WAL to restart. If that moment is missed, the application's next commit adds frames and
+// triggers another checkpoint. It gives up after longestCopy, and does not wait on a single CPU or while
+// another capture is busy-waiting.
 func (c *Capture) awaitCopied(ctx context.Context, l pollResult, t *filewatch.Target) error {
 	if l.header.MaxFrame < longWAL || l.copied == l.header.MaxFrame || l.header == c.awaited || runtime.NumCPU() == 1 {
 		return nil
@@ -238,7 +239,7 @@ func (c *Capture) awaitCopied(ctx context.Context, l pollResult, t *filewatch.Ta
 		return nil
 	}
 	defer end()
-	c.awaited = l.header // wait only once per header, since a checkpoint may take minutes
+	c.awaited = l.header // wait only once for each state of the WAL, since a checkpoint may take minutes
 	for began := time.Now(); ctx.Err() == nil && time.Since(began) < longestCopy; {
 		if h, ok := c.db.Index().Header(); !ok || h != l.header {
 			return nil
@@ -323,7 +324,8 @@ func (c *Capture) inProgressDelay(l pollResult, p *pacer, wait time.Duration) (t
 	if copying {
 		wait = min(wait, max(p.retryDelay(maxCheckpointDelay), p.interval/4))
 	}
-	// A process that released its lock after the poll has already updated the wal-index.
+	// A writer or checkpointer may have finished between the poll and the lock checks above. The wal-index has
+	// then changed, so poll again soon.
 	if h, ok := c.db.Index().Header(); !ok || h != l.header || c.db.Index().Backfill() != l.copied {
 		wait = min(wait, max(p.retryDelay(maxCheckpointDelay), minPollDelay))
 		if l.captured {
@@ -333,9 +335,9 @@ func (c *Capture) inProgressDelay(l pollResult, p *pacer, wait time.Duration) (t
 	return wait, nil
 }
 
-// copying reports whether the checkpoint lock is held, which means that a checkpoint is running. It returns
-// false without checking if the argument matters is false or if this DB holds the lock for a bulk load. Our
-// own checkpoints wake the loop when they finish.
+// copying reports whether a checkpoint is running, by testing the checkpoint lock. It skips the test and
+// returns false if the caller passes false, or if this DB itself holds the lock for a bulk load. In that
+// case only our own checkpoints can run, and they trigger a poll when they finish.
 func (c *Capture) copying(matters bool) (bool, error) {
 	return c.lockHeld(sqlitefile.LockCheckpoint, matters && !c.db.HoldsCheckpoints())
 }

@@ -12,7 +12,7 @@ import (
 // Difference lists the pages of a database that do not match a checksum table. It reads their content from
 // the snapshot that was scanned.
 type Difference struct {
-	// Marked reports that page 1 has a read-only mark.
+	// Marked reports that page 1 marks the database as read-only (fenced).
 	Marked bool
 
 	snapshot *sqlitedb.Snapshot

@@ -37,7 +37,8 @@ func runUntilError(t *testing.T, c *capture.Capture, run func(context.Context) e
 	return err
 }
 
-// newRebasedFixture returns a fixture whose Capture is rebased but not running.
+// newRebasedFixture returns a fixture whose Capture has shipped the initial database with Rebase, but is
+// not running.
 func newRebasedFixture(t *testing.T, change func(*capture.Config)) *fixture {
 	w := newFixture(t, newDatabase(t))
 	w.newCapture(change)
@@ -180,8 +181,8 @@ func TestFlushAtRestart(t *testing.T) {
 	w.finish(r.IDs)
 }
 
-// If readers use all read marks, capture shares one. Once the readers have finished, it does not block
-// FULL, RESTART or TRUNCATE checkpoints.
+// If readers occupy all read marks of the wal-index, capture still ships commits. Once the readers have
+// finished, capture does not block FULL, RESTART or TRUNCATE checkpoints.
 func TestAllMarksInUse(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	block, unblock := w.sinkBlocker()

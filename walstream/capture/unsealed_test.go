@@ -142,7 +142,8 @@ func TestUnsealedBeforeCapture(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, newDatabase(t))
 	run, kill := openShell(t, w.path)
-	run("insert into log values(0);" + unsealedSQL + "commit;") // recovery would find only the first commit
+	// until the missing checksums are added, WAL recovery would keep only row 0
+	run("insert into log values(0);" + unsealedSQL + "commit;")
 	w.requireUnsealed()
 	w.start(func(c *capture.Config) { c.Poll, c.RestAfter = 10*time.Millisecond, time.Hour })
 	if _, err := w.c.Flush(t.Context()); err != nil {

@@ -28,12 +28,13 @@ const (
 	writeSettleTime = 50 * time.Millisecond
 )
 
-// verifyFileLocked returns a [*Rewritten] if the database file does not match the captured content. It runs
-// before every capture, because an application that continues after a cp over its file reads a mixture of
-// two databases and commits changes based on it.
+// verifyFileLocked returns a [*Rewritten] if it finds that the database file does not match the captured
+// content. It runs before every capture. If cp overwrites the file, a running application reads a mixture
+// of two databases, and its commits must not be shipped.
 //
-// It always checks the pages that new commits replace, since a checkpoint masks other writes in the file's
-// timestamps. It compares all pages only if there is a sign of an external write.
+// The pages that new commits modify are checked on every call, because the file's timestamps cannot reveal
+// an external write next to a checkpoint. All pages are compared only if there is a sign of an external
+// write.
 func (c *Capture) verifyFileLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	if c.tainted != nil {
 		return c.tainted
@@ -58,11 +59,12 @@ func (c *Capture) verifyFileLocked(ctx context.Context, h sqlitefile.IndexHeader
 	return err
 }
 
-// detectWriteLocked reports whether the database file was written to by something other than a checkpoint.
-// A change of the file's stamp is reported only once. While checkpoints are possible, it also samples a few
-// pages once per Config.Poll.
+// detectWriteLocked reports whether something other than a checkpoint wrote to the database file. It
+// compares the file's change time and size with their previous values, and reports each change only once.
+// While checkpoints are possible, it also samples a few pages once per Config.Poll.
 func (c *Capture) detectWriteLocked(ctx context.Context, h sqlitefile.IndexHeader, pages comparison) (bool, error) {
-	if c.hold.mayRestart() { // read lock 0 prevents all legitimate writes to the file
+	// We hold read lock 0, which blocks checkpoints, so any change to the file is an external write.
+	if c.hold.mayRestart() {
 		now, err := c.db.Stamp()
 		if err != nil || now == c.hold.file {
 			return false, err
@@ -75,8 +77,8 @@ func (c *Capture) detectWriteLocked(ctx context.Context, h sqlitefile.IndexHeade
 	if err != nil {
 		return false, err
 	}
-	// The stamp is zero while a checkpoint holds its lock. If it has copied nothing yet, keep the previous
-	// stamp.
+	// now.file, the file's change time and size, is zero while a checkpoint is running. If that checkpoint has
+	// copied nothing yet, keep the previous value.
 	if now.file == (sqlitedb.Stamp{}) && now.sameCheckpoint(last) {
 		now.file = last.file
 	}
@@ -92,8 +94,8 @@ func (c *Capture) detectWriteLocked(ctx context.Context, h sqlitefile.IndexHeade
 	return len(some) > 0, err
 }
 
-// writtenSince reports whether the file changed after the earlier state since, although no checkpoint made
-// progress.
+// writtenSince reports whether the database file changed between the given earlier state and q, although no
+// checkpoint made progress.
 func (q fileState) writtenSince(since fileState) bool {
 	return q.file != since.file && q.sameCheckpoint(since) && since.file != (sqlitedb.Stamp{})
 }
@@ -103,7 +105,8 @@ func (q fileState) sameCheckpoint(other fileState) bool {
 	return q.salt == other.salt && q.attempted == other.attempted && q.backfill == other.backfill
 }
 
-// currentFileState returns the current state. Its stamp is zero if a checkpoint is in progress.
+// currentFileState returns the checkpoint progress and the database file's change time and size. The time
+// and size are zero if a checkpoint is in progress.
 func (c *Capture) currentFileState(h sqlitefile.IndexHeader) (fileState, error) {
 	index := c.db.Index()
 	now := fileState{at: time.Now(), salt: h.Salt, attempted: index.Attempted(), backfill: index.Backfill()}
@@ -122,7 +125,7 @@ func (c *Capture) currentFileState(h sqlitefile.IndexHeader) (fileState, error) 
 }
 
 // awaitWritesDone waits until the database file has been unchanged for writeSettleTime, so that a running
-// cp can finish, and returns the final stamp.
+// cp can finish. It returns the file's final change time and size.
 func (c *Capture) awaitWritesDone(ctx context.Context, last sqlitedb.Stamp) (sqlitedb.Stamp, error) {
 	for {
 		select {

@@ -18,9 +18,9 @@ const noLock = -1
 type walHold struct {
 	db        *sqlitedb.DB
 	held      int  // index of the read lock, or noLock
-	markInUse bool // the lock's read mark is in use, so checkpoints stop there
+	markInUse bool // the held lock's read mark is set to a frame, so checkpoints cannot copy beyond that frame
 
-	file sqlitedb.Stamp // changes with every write to the database file; recorded when lock 0 was acquired
+	file sqlitedb.Stamp // change time and size of the database file, recorded when read lock 0 was acquired
 }
 
 func newWALHold(db *sqlitedb.DB) *walHold { return &walHold{db: db, held: noLock} }
@@ -34,8 +34,9 @@ func (h *walHold) isBest(copied bool) bool {
 	return h.held != noLock && !h.markInUse && h.mayRestart() == copied
 }
 
-// preventRestart switches to a read lock that keeps the WAL from restarting. If none is available, it
-// changes nothing and returns false.
+// preventRestart makes sure that the held read lock keeps the WAL from restarting, and switches locks if
+// necessary. It prefers a lock whose read mark is unused, which does not limit checkpoints. It returns
+// false if it neither holds nor can acquire one of locks 1 to 4.
 func (h *walHold) preventRestart() (bool, error) {
 	if h.held > 0 && !h.markInUse {
 		return true, nil
@@ -43,8 +44,9 @@ func (h *walHold) preventRestart() (bool, error) {
 	next, err := h.tryLock(func(i int) bool { _, used := h.db.Index().ReadMark(i); return !used })
 	bound := false
 	if next == noLock && err == nil && h.held <= 0 {
-		// All read marks are in use, so share a reader's lock, preferring the highest. A checkpoint frees unneeded
-		// marks in ascending order, so by the time it waits for our lock, one with an unused mark is available.
+		// No lock with an unused read mark is available, so share a reader's lock, preferring the highest. A
+		// checkpoint clears unneeded marks in ascending order. By the time it waits for our lock, it has cleared a
+		// lower mark, and we can switch to that lock.
 		next, err = h.tryLock(func(int) bool { return true })
 		bound = true
 	}
@@ -56,8 +58,9 @@ func (h *walHold) preventRestart() (bool, error) {
 	return true, h.unlock(last)
 }
 
-// tryLock acquires the highest available read lock other than 0 that satisfies wanted, or returns noLock.
-// It rechecks wanted after locking, because the mark can change until the lock is held.
+// tryLock acquires the highest available read lock other than 0 for which the function wanted returns true,
+// or returns noLock. It calls wanted again after locking, because the lock's read mark can change until
+// then.
 func (h *walHold) tryLock(wanted func(int) bool) (int, error) {
 	for i := sqlitefile.ReadLocks - 1; i > 0; i-- {
 		if i == h.held || !wanted(i) {

@@ -99,7 +99,9 @@ func TestWrittenOverInUse(t *testing.T) {
 	}
 }
 
-// A commit based on an outdated page is not captured even if the WAL is only partly checkpointed.
+// If cp restores an older database file while the WAL has frames that are not checkpointed, Flush keeps
+// returning a Rewritten and ships nothing. Its Built field shows whether the next commit modified a
+// restored page.
 func TestOlderPageIsBuiltOn(t *testing.T) {
 	for _, commit := range []string{"insert into log values(3)", "insert into t(v) values('later')"} {
 		w := newFixture(t, newDatabase(t))
@@ -136,8 +138,8 @@ func TestOlderPageIsBuiltOn(t *testing.T) {
 	}
 }
 
-// A commit based on an outdated page is not captured, even if a checkpoint just before the overwrite
-// accounts for the file's new timestamps.
+// If an older database file is restored right after a checkpoint, its timestamps do not reveal the
+// overwrite. Flush must still reject a commit that modifies a restored page.
 func TestOlderPageAfterCheckpoint(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	shell(t, w.path, "insert into log values(1)", "pragma wal_checkpoint(truncate)")
