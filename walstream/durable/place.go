@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// Place renames a finished file to path without overwriting. If path exists, the error wraps [fs.ErrExist].
-// Place does not sync the directory.
+// Place renames the finished file named by built to path without overwriting. If path exists, the error
+// wraps [fs.ErrExist]. Place does not sync the directory.
 //
 // On file systems without RENAME_NOREPLACE, such as NFS and many FUSE file systems, it creates a hard link
 // and then removes the old name. A crash in between leaves both names, and the old one can safely be

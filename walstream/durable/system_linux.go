@@ -29,7 +29,8 @@ func WriteThrough(f *os.File, b []byte, offset int64) error {
 	if err == nil && n == len(b) {
 		return nil
 	}
-	_, err = f.WriteAt(b, offset) // the flag may be unsupported; a real error recurs here
+	// Fall back to a plain write, since RWF_DONTCACHE may be unsupported. A real I/O error occurs again here.
+	_, err = f.WriteAt(b, offset)
 	BeginSync(f, offset, int64(len(b)))
 	return err
 }

@@ -39,7 +39,7 @@ type Watcher struct {
 	// are set once, under mu, and do not change afterwards.
 	f        *os.File
 	fd       int           // f's descriptor number; calling f.Fd would make it blocking
-	sleepers chan struct{} // semaphore for Nap
+	sleepers chan struct{} // semaphore that limits how many threads sleep in Target.Nap
 
 	done chan struct{} // closed by Close
 
@@ -52,7 +52,7 @@ type Watcher struct {
 	}
 }
 
-// watch is one file of one target. Its fields are guarded by the Watcher's mu.
+// watch is the inotify watch on one file of a Target. Its fields are guarded by the Watcher's mu.
 type watch struct {
 	target        *Target
 	path          string // a /proc/self/fd path, which refers to the open file even after a rename
@@ -65,7 +65,7 @@ type watch struct {
 type Target struct {
 	w     *Watcher
 	C     chan struct{} // receives a value when a file changes after Arm
-	files [2]watch      // -wal, database
+	files [2]watch      // the watches on the -wal file and the database file, in that order
 	moved bool          // a file may have been renamed or unlinked; guarded by w.mu
 }
 
@@ -110,7 +110,7 @@ func (w *Watcher) awaitDescriptor() bool {
 	for w.Deaf() {
 		select {
 		case <-time.After(reopenInterval):
-			_ = w.open() // retried on the next iteration
+			_ = w.open() // on failure, the loop tries again
 		case <-w.done:
 			return false
 		}
@@ -194,7 +194,7 @@ func (w *Watcher) handleEventLocked(wd int32, mask uint32) {
 		file.reportsWrites = false
 	case !file.armed && !moved:
 		if file.reportsWrites && file.set(mutedMask) != nil {
-			delete(w.mu.watches, wd) // the file is closed, so its capture is about to stop
+			delete(w.mu.watches, wd) // changing the watch failed, normally because the file was closed, so forget it
 			file.reportsWrites = false
 		}
 		return
@@ -269,7 +269,7 @@ func (t *Target) Arm() error {
 	return nil
 }
 
-// Armed reports whether both watches are armed.
+// Armed reports whether the next write to either file will be reported on C.
 func (t *Target) Armed() bool {
 	t.w.mu.Lock()
 	defer t.w.mu.Unlock()
@@ -285,8 +285,9 @@ func (t *Target) TakeMoved() bool {
 	return moved
 }
 
-// TryStare requests permission to busy-wait, which occupies a CPU and is granted to one capture at a time.
-// It returns a function that ends the permission, or nil if another capture has it.
+// TryStare asks for permission to busy-wait. Busy-waiting occupies a CPU, so only one Target of a Watcher
+// may do it at a time. TryStare returns a function to call when the wait is over, or nil if another Target
+// is busy-waiting.
 func (t *Target) TryStare() (end func()) {
 	if !t.w.spinning.TryLock() {
 		return nil
@@ -294,7 +295,7 @@ func (t *Target) TryStare() (end func()) {
 	return t.w.spinning.Unlock
 }
 
-// Disarm removes the watches.
+// Disarm removes the inotify watches on both files, which stops notifications until the next Arm.
 func (t *Target) Disarm() {
 	t.w.mu.Lock()
 	defer t.w.mu.Unlock()

@@ -45,8 +45,8 @@ func countWriteWatches(t *testing.T, w *Watcher) (n int) {
 	return n
 }
 
-// Only the first write after Arm wakes the target, and further writes mute the watch. A rename wakes the
-// target even while the watch is muted.
+// Only the first write after Arm wakes the target. After further writes, the kernel stops reporting writes
+// to that file, but a rename still wakes the target.
 func TestWatcherToldOnce(t *testing.T) {
 	w, err := NewWatcher()
 	if err != nil {

@@ -21,7 +21,8 @@ func useStack(kb int) byte {
 
 // A goroutine's stack stays small after it runs a deep call through Apart.
 func TestApart(t *testing.T) {
-	const many, need, most = 100, 200, 32 // goroutines, KiB of stack used, KiB allowed afterwards
+	// number of goroutines, KiB of stack that each call uses, KiB that each goroutine may keep
+	const many, need, most = 100, 200, 32
 	stacks := func() int {
 		var s runtime.MemStats
 		runtime.GC() // also frees the stacks of finished goroutines

@@ -17,7 +17,7 @@ type checkpoints struct {
 	// shm is a second descriptor of the -shm file, so that checkpoint locks are independent of the locks on
 	// DB.Shm. It is opened on demand.
 	shm  *os.File
-	held atomic.Bool // shm holds the checkpoint lock between checkpoints; written under the Mutex
+	held atomic.Bool // true while HoldCheckpoints keeps the checkpoint lock; written under the Mutex
 	// stamp identifies the state of the database file after our own last write, or is zero if that is unknown.
 	// [DB.Touched] compares it with the current state to detect other writers.
 	stamp Stamp
@@ -76,7 +76,7 @@ func (db *DB) AllowCheckpoints() error {
 }
 
 // AdmitReaders sets a read mark in the wal-index, so that clients without write access to the -shm file can
-// read. It does nothing while this DB runs a checkpoint, which has the same effect.
+// read. It does nothing while this DB is checkpointing, because a checkpoint sets that read mark too.
 func (db *DB) AdmitReaders() error {
 	if !db.ckpt.TryLock() {
 		return nil
@@ -89,8 +89,9 @@ func (db *DB) AdmitReaders() error {
 	return sqlitefile.AdmitReaders(f)
 }
 
-// MarkFile durably writes mark to page 1 in the database file itself, regardless of any newer page 1 in the
-// WAL. It waits for a running checkpoint, which could overwrite the page with an older image.
+// MarkFile durably sets the write version (byte 18 of page 1) to mark in the database file itself,
+// regardless of any newer page 1 in the WAL. It waits for a running checkpoint, which could overwrite the
+// page with an older image.
 func (db *DB) MarkFile(ctx context.Context, mark byte) (err error) {
 	db.ckpt.Lock()
 	defer db.ckpt.Unlock()

@@ -17,7 +17,7 @@ import (
 // for concurrent use.
 type Conn struct {
 	db      *DB                 // nil while the DB is being opened
-	c       *sqlite3.SQLiteConn // nil for a Conn created after StandStill
+	c       *sqlite3.SQLiteConn // nil if the Conn was created after DB.StandStill, which forbids new SQLite connections
 	reading bool                // a transaction started by BeginRead is open
 	walOpen bool                // SQLite has opened the WAL, which it does on the first read
 }
@@ -119,12 +119,14 @@ func (c *Conn) BeginRead() error {
 	// This pragma reads page 1 and needs no schema, so that nothing in the user's
 	// tables can make it slow or fail.
 	if err := c.Exec("BEGIN; PRAGMA user_version"); err != nil {
-		_ = c.Exec("ROLLBACK") // BEGIN may have succeeded
+		_ = c.Exec("ROLLBACK") // BEGIN may have succeeded even though the pragma failed
 		return fmt.Errorf("begin read: %w", err)
 	}
 	c.reading = true
 	if !c.walOpen && c.db != nil {
-		if moved, err := c.db.Replaced(); moved { // replaced since DB.Conn, so SQLite may have opened the wrong WAL
+		// If the files were replaced after the connection was opened, this first read may have opened the wrong
+		// WAL.
+		if moved, err := c.db.Replaced(); moved {
 			return errors.Join(fmt.Errorf("begin read of %s: %w", c.db.path, ErrMoved), err, c.EndRead())
 		}
 	}
@@ -201,7 +203,7 @@ func (c *Conn) queryText(sql string) (string, error) {
 }
 
 func sqliteCode(err error) sqlite3.ErrNo {
-	e, _ := errors.AsType[sqlite3.Error](err) // any other error has code 0
+	e, _ := errors.AsType[sqlite3.Error](err) // an error that is not from SQLite yields code 0
 	return e.Code
 }
 

@@ -47,10 +47,11 @@ type DB struct {
 
 	main, wal, shm *os.File // never closed while a connection is open
 	index          *sqlitefile.Index
-	writeSem       chan struct{} // semaphore that must be acquired before the write lock
-	ckpt           checkpoints
-	syncFailure    syncFailure
-	noConnect      atomic.Bool // set by StandStill: open no more SQLite connections
+	// Held along with the write lock. The file lock alone does not exclude goroutines that share this DB.
+	writeSem    chan struct{}
+	ckpt        checkpoints
+	syncFailure syncFailure
+	noConnect   atomic.Bool // set by StandStill: open no more SQLite connections
 
 	mu struct {
 		sync.Mutex
@@ -84,7 +85,7 @@ func Open(ctx context.Context, path string, o Options) (_ *DB, err error) {
 	if err != nil {
 		return nil, db.refuseSQLite(err)
 	}
-	// Once Open returns, the DB's own locks replace those of this connection.
+	// This connection keeps the WAL from being deleted only until openWAL has taken the DB's own locks.
 	defer func() { err = errors.Join(err, c.Close()) }()
 	if err := db.openSQLite(c, o.Convert); err != nil {
 		return nil, err

@@ -82,7 +82,7 @@ func TestLockWrite(t *testing.T) {
 	if err := c.Exec("begin immediate; insert into t values(1,1)"); err != nil {
 		t.Fatal(err)
 	}
-	// The error names the process that holds the lock, which might be a backup, for example.
+	// If LockWrite times out, its error names the process that holds the write lock.
 	short, cancel = context.WithTimeout(t.Context(), 5*time.Millisecond)
 	defer cancel()
 	want := fmt.Sprintf("process %d (", os.Getpid())

@@ -23,8 +23,9 @@ type Frozen struct {
 // reservedByte is the byte that a writer in rollback-journal mode locks.
 const reservedByte = pendingByte + 1
 
-// Freeze opens a database in any journal mode and waits for its write lock until ctx is done. For shared,
-// see [Options.Shared]. A file that is not a usable database causes the same errors as in [Open].
+// Freeze opens a database in any journal mode and waits for its write lock until ctx is done. Set shared if
+// the application uses the database in this process; see [Options.Shared]. A file that is not a usable
+// database causes the same errors as in [Open].
 func Freeze(ctx context.Context, path string, shared bool) (_ *Frozen, err error) {
 	f := new(Frozen)
 	switch f.db, err = Open(ctx, path, Options{Shared: shared}); {

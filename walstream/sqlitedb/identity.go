@@ -31,8 +31,8 @@ func (id Identity) SameFile(other Identity) bool {
 // Identity returns the identity of the open database file.
 func (db *DB) Identity() Identity { return db.identity }
 
-// Place returns the location in this database's WAL that follows the frame with the given salt and running
-// checksum.
+// Place returns the WAL location just after the given frame, together with the identity of the database
+// file. salt identifies the WAL, and cksum is the frame's running checksum.
 func (db *DB) Place(salt sqlitefile.Salt, frame uint32, cksum sqlitefile.Cksum) walstream.Place {
 	id := db.identity
 	return walstream.Place{
@@ -72,7 +72,7 @@ func (db *DB) Mixed() bool {
 func sameFile(path string, f *os.File) (bool, error) {
 	var there, open unix.Stat_t
 	if err := unix.Stat(path, &there); err != nil {
-		return false, err // errors.Is matches ENOENT with fs.ErrNotExist
+		return false, err
 	}
 	if err := unix.Fstat(int(f.Fd()), &open); err != nil {
 		return false, err

@@ -49,11 +49,12 @@ func (db *DB) RemoveOwnWAL() error { return removeOpen(db.wal) }
 // [sqlitefile.RevokeIndex]) and preventing SQLite from resetting the index. It blocks commits in other
 // journal modes by holding a read lock on the file. A Lockout is not safe for concurrent use.
 type Lockout struct {
-	files *DB // only main, shm and index are open
+	files *DB // a partly opened DB: only the database file, the -shm file and its mapping
 }
 
-// LockOut locks writers out of the file at path until [Lockout.Close]. It creates the -shm file if there is none, and
-// waits for an open write transaction until ctx ends. shared is as in [Options].
+// LockOut locks writers out of the file at path until [Lockout.Close]. It creates the -shm file if there is
+// none, and waits for an open write transaction until ctx ends. Set shared if the application uses the
+// database in this process; see [Options.Shared].
 func LockOut(ctx context.Context, path string, shared bool) (*Lockout, error) {
 	db := &DB{path: path, shared: shared}
 	if err := db.lockOut(ctx); err != nil {
@@ -181,7 +182,7 @@ func (l *Lockout) Close() error { return l.files.Close() }
 // [Options.Shared].
 func CheckIndex(path string, shared bool) error {
 	db := &DB{path: path, shared: shared}
-	defer db.Close() // nothing is written
+	defer db.Close() // nothing is written, so a close error does not matter
 	var err error
 	if db.realPath, err = filepath.EvalSymlinks(path); err != nil || db.openIndex() != nil {
 		return nil //nolint:nilerr // see above

@@ -81,7 +81,7 @@ func (db *DB) readHeader(size int64) error {
 // openSQLite ensures that the database is in WAL mode, converting it if convert is set, and that its -wal
 // and -shm files exist.
 func (db *DB) openSQLite(c *Conn, convert bool) error {
-	// PRAGMA journal_mode alone does not read the file.
+	// Make SQLite read the file first, which PRAGMA journal_mode alone does not do.
 	if err := c.Exec("PRAGMA schema_version"); err != nil {
 		return db.refuseSQLite(err)
 	}
@@ -110,8 +110,8 @@ func (db *DB) openSQLite(c *Conn, convert bool) error {
 	return nil
 }
 
-// openWAL opens the -wal and -shm files while c keeps them in existence, and takes the locks that prevent
-// other connections from deleting or resetting them.
+// openWAL opens the -wal and -shm files, which exist as long as the connection c is open. It also takes the
+// locks that prevent other connections from deleting or resetting them.
 func (db *DB) openWAL(c *Conn) (err error) {
 	// The connection c holds a shared lock on this range, so no process can hold an exclusive lock, and TryLock
 	// should succeed.

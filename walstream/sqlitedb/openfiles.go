@@ -11,9 +11,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// retained holds the unused descriptors of shared databases (see [Options.Shared]). They cannot be closed,
-// because that would drop the POSIX locks of the application's connections. Like those locks, it is
-// process-wide.
+// retained holds the descriptors left by closed DBs that were opened with [Options.Shared]. Closing them
+// would drop the POSIX locks of the application's connections, so they are kept for reuse. The variable is
+// global because POSIX locks belong to the whole process.
 var retained struct {
 	sync.Mutex
 	files map[fileKey][]*os.File
@@ -30,7 +30,8 @@ func keyOf(st os.FileInfo) (key fileKey, ok bool) {
 	return fileKey{device: uint64(sys.Dev), inode: sys.Ino}, true
 }
 
-// openFile opens path. For a shared database it reuses a retained descriptor if there is one.
+// openFile opens path. With [Options.Shared], it reuses a descriptor that an earlier DB left open, if there
+// is one.
 func (db *DB) openFile(path string) (*os.File, error) {
 	if st, err := os.Stat(path); err == nil && db.shared {
 		retained.Lock()
@@ -46,7 +47,8 @@ func (db *DB) openFile(path string) (*os.File, error) {
 	return os.OpenFile(path, os.O_RDWR|unix.O_CLOEXEC, 0)
 }
 
-// closeFile closes f. For a shared database it instead releases our locks on f and retains the descriptor.
+// closeFile closes f. With [Options.Shared], closing would drop the application's POSIX locks, so it only
+// releases our locks on f and keeps the descriptor for reuse.
 func (db *DB) closeFile(f *os.File) error {
 	if !db.shared {
 		return f.Close()

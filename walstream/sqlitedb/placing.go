@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// PlacedFor is how long a database's files must stay unchanged before their replacement counts as finished.
+// PlacedFor is how long a database's files must stay unchanged before lsnode assumes that another process
+// has finished replacing them.
 const PlacedFor = time.Second
 
 // Placing detects when another process has finished replacing a database's files. A replacement can take
@@ -21,7 +22,7 @@ type Placing struct {
 }
 
 // NewPlacing starts observing at most two files: the database and, if it is being replaced too, its WAL.
-// The Placing ends after timeout even if the files keep changing.
+// After timeout, [Placing.Ended] returns true even if the files keep changing.
 func NewPlacing(timeout time.Duration, files ...string) *Placing {
 	now := time.Now()
 	return &Placing{files: files, timeout: timeout, last: statFiles(files), began: now, lastChange: now}
@@ -44,8 +45,8 @@ type fileVersion struct {
 	changed syscall.Timespec
 }
 
-// statFiles returns the current versions of at most two files. An empty file counts as missing, because
-// readers create and remove empty WALs.
+// statFiles returns the inode, size and change time of at most two files, or zero values for a missing
+// file. An empty file counts as missing, because readers create and remove empty WALs.
 func statFiles(files []string) (now [2]fileVersion) {
 	for i, path := range files {
 		if info, err := os.Lstat(path); err == nil && info.Size() > 0 {

@@ -48,7 +48,7 @@ func (c *Conn) firstFinding(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	defer rows.Close() // repeats the error of Next
+	defer rows.Close() // Close would only repeat the error that Next returned
 	row := make([]driver.Value, 1)
 	if err := rows.Next(row); err != nil && err != io.EOF {
 		return "", err

@@ -58,13 +58,14 @@ func (db *DB) Snapshot(ctx context.Context, writeLocked bool) (_ *Snapshot, err 
 	return s, nil
 }
 
-// RecentSnapshot opens a snapshot of the newest or a very recent commit without blocking writers. It is intended for
-// reading a few pages.
+// RecentSnapshot opens a snapshot of the newest or a very recent commit without blocking writers. It is
+// intended for reading a few pages.
 //
-// RecentSnapshot starts the read transaction before it reads the header. That transaction either pins the WAL, or
-// holds read lock 0 because all earlier commits are in the database file. In the second case the file
-// cannot change, and the WAL can restart only once and then keeps its frames. Any header read afterwards is
-// therefore safe to use, provided that the backfill count is read under the same header.
+// It needs no write lock because it starts the read transaction before it reads the wal-index header. That
+// transaction either keeps the WAL from restarting, or holds read lock 0 because all earlier commits are in
+// the database file. In the second case the file cannot change, and the WAL can restart only once and then
+// keeps its frames. Any header read afterwards is therefore safe to use, provided that it does not change
+// while the number of checkpointed frames is read.
 func (db *DB) RecentSnapshot(ctx context.Context) (_ *Snapshot, err error) {
 	defer func() {
 		if err != nil {

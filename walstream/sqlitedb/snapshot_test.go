@@ -48,7 +48,7 @@ func image(t *testing.T, s *sqlitedb.Snapshot) []byte {
 	return b
 }
 
-// query runs a statement on an image of a database.
+// query writes image to a temporary database file, runs the statement on it, and returns the output.
 func query(t *testing.T, image []byte, statement string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), fmt.Sprint("image", rand.Int63()))
@@ -62,7 +62,7 @@ func query(t *testing.T, image []byte, statement string) string {
 func TestSnapshotStays(t *testing.T) {
 	for _, c := range []struct {
 		name   string
-		before string // run just before the snapshot
+		before string // SQL to run just before the snapshot is taken
 	}{
 		{"frames not copied", "insert into t values(5,5)"},
 		{"some copied", "pragma wal_checkpoint(passive);\ninsert into t values(5,5)"},

@@ -10,7 +10,7 @@ import (
 // does not.
 type Stamp = sqlitefile.Stamp
 
-// Stamp returns the current stamp of the database file.
+// Stamp returns the database file's current change time and size, for detecting writes.
 func (db *DB) Stamp() (Stamp, error) { return sqlitefile.StampOf(db.main) }
 
 // Written is a database file's modification time, in Unix nanoseconds, and its size. Changing the file's
@@ -31,7 +31,9 @@ func (db *DB) Written() (Written, error) {
 // checkpointing.
 func (db *DB) Touched() (bool, error) { return db.touched(true) }
 
-// StillTouched is like [DB.Touched], but does not reset the condition.
+// StillTouched reports whether anything other than this DB has modified the database file since the last
+// call of [DB.Touched]. Unlike Touched, it keeps reporting the same modification. It returns false while
+// this DB is checkpointing.
 func (db *DB) StillTouched() (bool, error) { return db.touched(false) }
 
 func (db *DB) touched(consume bool) (bool, error) {

@@ -31,7 +31,8 @@ func (db *DB) Sync(ctx context.Context) error {
 	if err := db.checkSyncFailureLocked(ctx); err != nil {
 		return fmt.Errorf("sync %s: %w", db.path, err)
 	}
-	// Sync the WAL first, so that the second sync covers any frames checkpointed in between.
+	// Sync the WAL before the database file, so that the second fsync covers any frames checkpointed in
+	// between.
 	if err := db.syncLocked(db.wal); err != nil {
 		return err
 	}
@@ -70,7 +71,9 @@ func (db *DB) checkSyncFailureLocked(ctx context.Context) error {
 	if last.salt == (sqlitefile.Salt{}) {
 		last.salt = h.Salt
 	}
-	if h.Salt == last.salt || h.MaxFrame == 0 { // until a new frame is written, the old ones are still in the file
+	// Keep failing until the WAL has restarted and has a new frame. Until then, the frames that failed to sync
+	// are still in the file.
+	if h.Salt == last.salt || h.MaxFrame == 0 {
 		return fmt.Errorf("the disk has failed to write the WAL before, and what is missing there is not written again: "+
 			"this passes with the next commit after a checkpoint of everything (PRAGMA wal_checkpoint(RESTART)): %w", last.err)
 	}

@@ -20,16 +20,17 @@ import (
 // opened, that memory exceeds all of the node's other memory. So once many connections have closed, we
 // trim: we return the unused C and Go memory to the operating system.
 const (
-	trimAfter = 100 // closed connections that trigger a trim
+	trimAfter = 100 // number of closed connections after which unused memory is returned to the OS
 	trimPause = 5 * time.Second
-	// Opening a database grows the goroutine's stack. Each garbage collection only halves a stack that is less
-	// than a quarter full, so run several.
+	// collections is the number of garbage collections to run. Opening a database grows the goroutine's stack,
+	// and one collection at most halves a stack.
 	collections = 3
 )
 
-var closedConns atomic.Int64 // connections closed since the last trim
+var closedConns atomic.Int64 // connections closed since memory was last returned to the OS
 
-// connClosed counts a closed connection and schedules a trim when the count reaches trimAfter.
+// connClosed counts a closed connection. When the count reaches trimAfter, it schedules the return of
+// unused memory to the operating system.
 func connClosed() {
 	if closedConns.Add(1) == trimAfter {
 		time.AfterFunc(trimPause, func() {

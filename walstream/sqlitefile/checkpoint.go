@@ -73,7 +73,8 @@ func CheckpointHeld(f Files, limit uint32) (ran bool, err error) {
 			err = fmt.Errorf("checkpoint %s: %w", f.Main.Name(), err)
 		}
 	}()
-	// Readers that ignore the WAL and use only the database file hold read lock 0.
+	// Lock out readers that ignore the WAL and use only the database file; they hold read lock 0. If there is
+	// one, copy nothing.
 	ok, err := TryLock(f.Shm, LockRead(0), 1, true)
 	if !ok || err != nil {
 		return true, err
@@ -93,9 +94,9 @@ func CheckpointHeld(f Files, limit uint32) (ran bool, err error) {
 	return true, c.run()
 }
 
-// AdmitReaders initializes read mark 1 if it is unused. Clients without write access to the -shm file can
-// read only if a read mark is already set, and none may be after SQLite has recovered the WAL. f.Shm must
-// be opened separately, as for [Checkpoint].
+// AdmitReaders initializes read mark 1 of the wal-index if it is unused. Clients without write access to
+// the -shm file can read only if a read mark is already set, and after SQLite has recovered the WAL, all
+// marks may be unused. f.Shm must be a separately opened descriptor, as for [Checkpoint].
 func AdmitReaders(f Files) error {
 	if _, used := f.Index.ReadMark(1); used {
 		return nil
@@ -118,7 +119,7 @@ type checkpointer struct {
 	wal, out []byte // buffers for frames read from the WAL and pages written to the database
 }
 
-// pageFrame is the newest frame of a page.
+// pageFrame pairs a page number with a WAL frame that holds that page.
 type pageFrame struct{ page, frame uint32 }
 
 // safeFrame returns the last frame that can be copied without affecting active readers. It advances or
@@ -127,7 +128,9 @@ func (c *checkpointer) safeFrame() (uint32, error) {
 	safe := c.header.MaxFrame
 	for i := 1; i < ReadLocks; i++ {
 		mark, used := c.Index.ReadMark(i)
-		if mark >= safe && (used || i > 1) { // read mark 1 must always be set; see AdmitReaders
+		// Skip marks that do not limit the checkpoint. An unused mark 1 is not skipped: it must be set for clients
+		// that cannot write the -shm file.
+		if mark >= safe && (used || i > 1) {
 			continue
 		}
 		ok, err := TryLock(c.Shm, LockRead(i), 1, true)
@@ -171,7 +174,8 @@ func (c *checkpointer) run() error {
 		}
 		pages = pages[n:]
 	}
-	// Truncate and sync only if the whole WAL was copied. A later commit may have grown the database.
+	// Truncate and sync the database file only if the whole WAL was copied. Otherwise a later commit may have
+	// grown the database.
 	if c.Index.word(wordMaxFrame) == c.to {
 		if want := int64(c.header.PageCount) * int64(c.PageSize); size > want {
 			if err := c.writeStamped(func() error { return c.Main.Truncate(want) }); err != nil {

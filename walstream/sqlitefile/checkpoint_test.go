@@ -70,7 +70,8 @@ func (f *files) startReader(t *testing.T) *longReader {
 	return s
 }
 
-// query runs the given statements and then the query in the constant content, and returns the result.
+// query runs the given statements in the reader's shell, and then returns a summary of the rows that the
+// reader sees.
 func (s *longReader) query(t *testing.T, before string) string {
 	t.Helper()
 	if _, err := io.WriteString(s.in, before+content+";\n"); err != nil {

@@ -7,7 +7,8 @@ import "encoding/binary"
 func CountChange(page1 []byte) {
 	editPage1(page1, func() {
 		counter := binary.BigEndian.Uint32(page1[24:])
-		// the header's page count is valid only while these two fields are equal
+		// The header's page count is valid only while the number at offset 92 equals the change counter, so advance
+		// both.
 		if binary.BigEndian.Uint32(page1[92:]) == counter {
 			binary.BigEndian.PutUint32(page1[92:], counter+1)
 		}

@@ -24,14 +24,14 @@ const (
 	blockFrames     = 4096
 	blockSlots      = 8192
 	indexHeaderSize = 136
-	headerWords     = 12 // one copy of the header: 48 bytes
+	headerWords     = 12 // size of one copy of the header in 32-bit words (48 bytes)
 	firstFrames     = blockFrames - indexHeaderSize/4
 	hashFactor      = 383
 
-	wordMaxFrame   = 4  // word offset of SQLite's mxFrame, in the first copy of the header
-	wordBackfill   = 24 // word offset of SQLite's nBackfill, after both copies of the header
+	wordMaxFrame   = 4  // word offset of the last committed frame number (SQLite's mxFrame) in the first header copy
+	wordBackfill   = 24 // word offset of the number of checkpointed frames (SQLite's nBackfill)
 	wordReadMark   = 25 // word offset of SQLite's array aReadMark[5]
-	wordAttempted  = 32 // word offset of SQLite's nBackfillAttempted, after the 8 lock bytes
+	wordAttempted  = 32 // word offset of the last frame that a checkpoint tried to copy (SQLite's nBackfillAttempted)
 	indexVersion   = 3007000
 	readMarkUnused = 0xffffffff
 )
@@ -48,7 +48,7 @@ type IndexHeader struct {
 	Version   uint32
 	Change    uint32 // counts transactions, modulo 2^32
 	Init      bool   // false if the index is uninitialized
-	BigEndian bool   // byte order of the WAL's checksums
+	BigEndian bool   // the WAL's checksums use big-endian byte order
 	PageSize  uint32 // 0 in an index that has seen no frame yet
 	MaxFrame  uint32 // the last committed frame; 0: the WAL is empty
 	PageCount uint32 // database size in pages; valid only if MaxFrame is not 0
@@ -59,8 +59,8 @@ type IndexHeader struct {
 // block is one 32 KiB block of the wal-index, as native-endian words.
 type block [blockWords]uint32
 
-// head is the first 4 KiB of the wal-index, which has its own mapping. An idle database accesses nothing
-// else, and with a larger mapping the kernel would also fault in the surrounding pages.
+// head is the first 4 KiB of the wal-index, which has its own mapping. While a database is idle, only this
+// part is accessed. With a larger mapping, the kernel would also load the surrounding memory pages.
 type head [headSize / 4]uint32
 
 const headSize = 4096
@@ -142,8 +142,8 @@ func (x *Index) Close() error {
 	return nil
 }
 
-// mapHead returns the head of the index, mapping it if necessary. It returns nil, nil if the file is too
-// short.
+// mapHead returns the first 4 KiB of the wal-index, mapping them if necessary. It returns nil, nil if the
+// file is too short.
 func (x *Index) mapHead() (*head, error) {
 	if h := x.head.Load(); h != nil {
 		return h, nil
@@ -220,7 +220,8 @@ func (x *Index) Header() (h IndexHeader, ok bool) {
 	if b == nil || err != nil {
 		return IndexHeader{}, false
 	}
-	// SQLite writes the second copy first, so read the first copy first. The atomic loads act as barriers.
+	// The header is stored twice. SQLite writes the second copy first, so reading in the opposite order detects
+	// a concurrent update. The atomic loads act as barriers.
 	var one, two [headerWords]uint32
 	for i := range one {
 		one[i] = atomic.LoadUint32(&b[i])

@@ -21,8 +21,8 @@ var errIndexDamaged = errors.New("wal-index is damaged")
 // checkpoint lock and read locks 1 to 4. The fields that a checkpoint updates are protected by their own
 // locks.
 
-// publish makes a header visible to readers. It writes the second copy and then the first, so a reader that
-// finds them equal knows that both are complete.
+// publish makes a header visible to readers. The wal-index stores the header twice. publish writes the
+// second copy and then the first, so a reader that finds them equal knows that both are complete.
 func (x *Index) publish(h IndexHeader) (err error) {
 	defer recoverFault(debug.SetPanicOnFault(true), &err)
 	b, err := x.block(0)
@@ -162,7 +162,7 @@ func (x *Index) cleanup(maxFrame uint32) (err error) {
 	return nil
 }
 
-// clearBlock removes the entries of a block after its frame idx.
+// clearBlock removes the page numbers and hash slots of block n, keeping those of its first idx frames.
 func clearBlock(b *block, n int, idx uint32) {
 	for slot := range uint32(blockSlots) {
 		if uint32(loadSlot(b, slot)) > idx {

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// If an OS page holds two blocks, the file grows by two blocks at a time, and its content is the same for a
-// process that maps one block at a time.
+// If an OS memory page holds two wal-index blocks, the -shm file grows by two blocks at a time. A process
+// with smaller OS pages reads the same content.
 func TestIndexWithLargePages(t *testing.T) {
 	shm, err := os.Create(filepath.Join(t.TempDir(), "app.db-shm"))
 	if err != nil {
@@ -18,7 +18,7 @@ func TestIndexWithLargePages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const frames = firstFrames + blockFrames + 10 // the last ten are in the third block
+	const frames = firstFrames + blockFrames + 10 // the last ten frames fall in the third block of the wal-index
 	for frame := uint32(1); frame <= frames; frame++ {
 		if err := large.grow(frame); err != nil {
 			t.Fatal(err)

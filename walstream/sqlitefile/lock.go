@@ -17,7 +17,7 @@ const (
 	LockCheckpoint = 121 // held by the single checkpointer
 	LockRecover    = 122 // held while the index is rebuilt
 	lockRead0      = 123
-	LockDMS        = 128 // "dead man switch", shared by all users of the -shm file
+	LockDMS        = 128 // "dead man switch": every user of the -shm file holds a shared lock on this byte
 )
 
 // LockRead returns the offset of read lock i (0 to 4). Readers holding lock 0 ignore the WAL; readers
@@ -56,8 +56,8 @@ func Unlock(shm *os.File, off, n int64) error {
 	return nil
 }
 
-// Holder reports whether the byte at off is locked other than through shm, and by which process. pid is -1
-// for an OFD lock, such as lsnode's own.
+// Holder reports whether the byte at off is locked, and by which process. Locks held through the open file
+// shm itself are not reported. pid is -1 for an OFD lock, such as lsnode's own.
 func Holder(shm *os.File, off int64) (pid int, held bool, err error) {
 	lk := flock(off, 1, true)
 	if err := unix.FcntlFlock(shm.Fd(), unix.F_OFD_GETLK, &lk); err != nil {

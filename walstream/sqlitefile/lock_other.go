@@ -8,7 +8,7 @@ import (
 	"os"
 )
 
-// The lock bytes in the -shm file that a restore checks.
+// Offsets of the lock bytes in the -shm file that a restore tests to find out whether a database is in use.
 const (
 	LockWrite = 120
 	LockDMS   = 128

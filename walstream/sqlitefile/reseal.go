@@ -49,8 +49,9 @@ func (w *Writer) reseal() (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	// Publish the header first and then rewrite the frames from last to first. If the process dies midway, a
-	// frame without salts remains, and the next writer repeats the repair from there.
+	// Publish the wal-index header with the new checksum first, and then rewrite the frames from last to first.
+	// If the process dies midway, the earliest frame still lacks its salts, so the repair can be repeated from
+	// there.
 	h := w.hdr
 	h.Cksum = sealed[len(sealed)-1]
 	if err := w.f.Index.publish(h); err != nil {

@@ -40,7 +40,7 @@ func (c *checkpointer) writeStamped(write func() error) error {
 		return err
 	}
 	if err = write(); before == *c.Stamp {
-		*c.Stamp, _ = StampOf(c.Main) // zero on error
+		*c.Stamp, _ = StampOf(c.Main) // on error the stamp becomes zero, which means unknown
 	}
 	return err
 }

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// If another process writes to the file between two writes of a checkpoint, the recorded stamp stays
-// outdated, which reveals that write.
+// If another process writes to the file between two writes of a checkpoint, writeStamped stops updating the
+// saved change time and size. The caller can thus still detect the foreign write.
 func TestStamped(t *testing.T) {
 	for _, foreign := range []bool{false, true} {
 		f, err := os.Create(filepath.Join(t.TempDir(), "app.db"))
@@ -22,7 +22,7 @@ func TestStamped(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// a size change is visible even with coarse timestamps
+		// Simulate a write by changing the file's size, which is detectable even with coarse timestamps.
 		write := func(size int64) error { return f.Truncate(size) }
 		c := &checkpointer{Files: Files{Main: f, Stamp: &stamp}}
 		err = c.writeStamped(func() error { return write(1) })

@@ -22,13 +22,14 @@ const (
 	offVersionValid  = 92
 )
 
-// RenewSchema resets the mark of page 1 to [MarkWAL] and advances its schema cookie by a large random
-// amount, so that every connection reloads the schema.
+// RenewSchema clears any read-only mark in page 1 and advances its schema cookie by a large random amount,
+// so that every connection reloads the schema.
 func RenewSchema(page1 []byte) {
 	SetMark(page1, MarkWAL)
 	editPage1(page1, func() {
 		cookie := binary.BigEndian.Uint32(page1[offSchemaCookie:])
-		const far = 1 << 20 // more than the number of schema changes that a failover can plausibly discard
+		// minimum advance; more than the number of schema changes that a failover can plausibly discard
+		const far = 1 << 20
 		cookie = (cookie + far + rand.Uint32N(math.MaxInt32-far)) & math.MaxInt32
 		binary.BigEndian.PutUint32(page1[offSchemaCookie:], cookie)
 	})

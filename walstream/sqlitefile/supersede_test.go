@@ -22,8 +22,8 @@ func page1(pageSize uint16, mark, reserved byte, change, cookie, encoding, valid
 	return b
 }
 
-// Supersede advances the counters beyond those of both pages. It rejects incompatible pages without
-// modifying them.
+// Supersede sets the change counter and schema cookie above their values in both the earlier and the
+// current page 1. It rejects incompatible pages without modifying them.
 func TestSupersede(t *testing.T) {
 	for _, tt := range []struct {
 		name          string

@@ -57,7 +57,7 @@ func NativeBigEndian() bool {
 
 // WALHeader is the header of a -wal file. It is comparable.
 type WALHeader struct {
-	BigEndian     bool // the byte order of checksums
+	BigEndian     bool // the checksums use big-endian byte order
 	PageSize      uint32
 	CheckpointSeq uint32 // restart counter; unreliable, because each connection counts separately
 	Salt          Salt

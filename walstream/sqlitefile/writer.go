@@ -57,10 +57,10 @@ type Writer struct {
 	// State of the transaction in progress.
 	buf        []byte   // frames not yet written; the last has no checksum yet
 	pages      []uint32 // page numbers of the frames in buf
-	written    uint32   // the last frame in the file and in the hash table
+	written    uint32   // number of the last frame written to the -wal file and added to the wal-index
 	cksum      Cksum    // checksum of the last frame whose checksum has been computed
-	dirty      bool     // part of the transaction may be in the file or the hash table
-	committing bool     // the commit frame may be in the file
+	dirty      bool     // part of the transaction may already be in the -wal file or the wal-index
+	committing bool     // Commit has begun, so the commit frame may be in the -wal file
 }
 
 // NewWriter returns a writer that does not hold the write lock yet.
@@ -349,8 +349,8 @@ func (w *Writer) startWAL() error {
 			h.CheckpointSeq = o.CheckpointSeq + 1
 		}
 	}
-	// Always use new salts. An unused index may still have the file's old salts, under which the frames of a
-	// dead writer could be valid.
+	// Always use new salts. The wal-index may still hold the salts of the old WAL, and reusing them could make
+	// frames left by a dead writer look valid.
 	h.Salt = nextSalt(w.hdr.Salt)
 	b, c := h.Append(old[:0])
 	if _, err := w.f.Wal.WriteAt(b, 0); err != nil {
@@ -359,7 +359,7 @@ func (w *Writer) startWAL() error {
 	if err := w.SyncWAL(); err != nil {
 		return err
 	}
-	// Do not publish the header yet: the WAL is still empty until the first commit.
+	// Update only our copy of the wal-index header. Readers must see an empty WAL until the first commit.
 	w.hdr.Salt, w.hdr.BigEndian, w.hdr.PageSize, w.hdr.Cksum = h.Salt, h.BigEndian, h.PageSize, c
 	w.cksum = c
 	return nil

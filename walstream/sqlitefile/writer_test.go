@@ -221,7 +221,7 @@ func TestWriterLeftovers(t *testing.T) {
 	w := f.writer(t)
 	one := s.run(t, "insert into t values(1,'one')")
 	ship(t, w, 512, nil, one)
-	for no := uint32(1); no < 4000; no++ { // partly flushed, never committed
+	for no := uint32(1); no < 4000; no++ { // write enough pages that some reach the WAL and its index, but never commit
 		if err := w.Page(no, make([]byte, 512)); err != nil {
 			t.Fatal(err)
 		}
@@ -257,10 +257,11 @@ func TestWriterRestartRules(t *testing.T) {
 		}
 	}
 	expect(false, "nothing copied")
-	f.exec(t, "begin", "select * from t") // holds one of read locks 1 to 4
+	f.exec(t, "begin", "select * from t") // this reader uses the WAL, so it holds one of read locks 1 to 4
 	f.shell(t, "pragma wal_checkpoint(passive)")
 	expect(false, "a reader on a mark")
-	f.exec(t, "commit", "pragma wal_checkpoint(passive)", "begin", "select * from t") // holds read lock 0
+	// This reader starts after a full checkpoint, so it holds read lock 0, which allows a restart.
+	f.exec(t, "commit", "pragma wal_checkpoint(passive)", "begin", "select * from t")
 	before := w.Header()
 	expect(true, "all copied, a reader on lock 0")
 	after := w.Header()
@@ -339,12 +340,12 @@ func TestWriterTornRestart(t *testing.T) {
 	}
 }
 
-// CurrentMark runs without a lock while a writer commits and restarts the WAL. It must return the mark of a
-// commit that was the latest at some point during the call.
+// CurrentMark reads byte 18 of page 1 without a lock while a writer commits and restarts the WAL. It must
+// return the value from a commit that was the latest at some point during the call.
 func TestCurrentMark(t *testing.T) {
 	f := openFiles(t, "512")
 	w := f.writer(t)
-	const marks = 200 // commits cycle through this many marks, so that a mark identifies its commit
+	const marks = 200 // commits cycle through this many values of byte 18, so that a value identifies its commit
 	const other = 255 // value at byte 18 of page 2; seeing it means that the wrong page was read
 	markOf := func(commit int64) byte { return sqlitefile.MarkWAL + byte(commit%marks) }
 	var begun, done, overlapped atomic.Int64
@@ -369,7 +370,7 @@ func TestCurrentMark(t *testing.T) {
 	if err := errors.Join(w.ReadPage(1, page), w.ReadPage(2, second)); err != nil {
 		t.Fatal(err)
 	}
-	sqlitefile.SetMark(second, other) // this byte is unused in an empty table's page
+	sqlitefile.SetMark(second, other) // safe to change: byte 18 is unused in the page of an empty table
 	for n := int64(1); len(failed) == 0 && (n <= marks || overlapped.Load() < 10); n++ {
 		begun.Store(n)
 		sqlitefile.SetMark(page, markOf(n))

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// WithoutRenameFlags reruns the tests that match the pattern tests in a subprocess where renameat2 rejects
+// WithoutRenameFlags reruns the tests that match the given pattern in a subprocess where renameat2 rejects
 // all flags, as it does on NFS and many FUSE file systems.
 func WithoutRenameFlags(t *testing.T, tests string) {
 	t.Helper()
@@ -22,7 +22,9 @@ func WithoutRenameFlags(t *testing.T, tests string) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		runtime.LockOSThread() // never unlocked, so the filtered thread exits with this goroutine
+		// Never unlock the thread, so that it exits with this goroutine and its seccomp filter affects nothing
+		// else.
+		runtime.LockOSThread()
 		if filterErr = rejectRenameFlags(); filterErr == nil {
 			text, runErr = cmd.CombinedOutput()
 		}
@@ -39,7 +41,8 @@ func WithoutRenameFlags(t *testing.T, tests string) {
 // rejectRenameFlags installs a seccomp filter that makes renameat2 with flags fail with EINVAL in this
 // thread and the processes that it starts.
 func rejectRenameFlags() error {
-	const number, flags = 0, 16 + 4*8 // offsets in struct seccomp_data
+	// offsets of the system call number and of renameat2's flags argument in struct seccomp_data
+	const number, flags = 0, 16 + 4*8
 	load := func(at uint32) unix.SockFilter {
 		return unix.SockFilter{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: at}
 	}

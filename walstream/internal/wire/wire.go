@@ -14,8 +14,8 @@ import (
 // its envelope.
 const MaxMessage = walstream.MaxRecordSize + 1024
 
-// Both protocols report damaged input with walstream.ErrCorrupt, and unsupported versions with
-// walstream.ErrVersion.
+// The live stream and the pull protocol both report damaged input with walstream.ErrCorrupt, and
+// unsupported versions with walstream.ErrVersion.
 
 // CRC returns the CRC-32C of b.
 func CRC(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
