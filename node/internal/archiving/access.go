@@ -7,8 +7,9 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// access records whether this node could use a destination as primary. While no database has anything to upload,
-// it is the only evidence that the store accepts this node's credentials.
+// access is the result of this node's attempt, as primary, to open an archive destination for writing.
+// While no database has anything to upload, it is the only evidence that the store accepts this node's
+// credentials.
 type access struct {
 	epoch uint64
 	err   error
@@ -26,8 +27,9 @@ func (a *access) verdict(epoch uint64) verdict {
 	return verdict{State: api.ArchiveOK}
 }
 
-// storeForEpoch returns the store of a destination for writing in an epoch, and records a success. Only
-// [Archives.maintainOwnerRecord] records failures, because it retries until the failure is cleared.
+// storeForEpoch returns a destination's store for writing in an epoch. It records a successful access for
+// the status, but not a failed one. Only [Archives.maintainOwnerRecord] records failures, because its
+// retries clear them again.
 func (a *Archives) storeForEpoch(ctx context.Context, dest *destination, epoch uint64) (store.Store, error) {
 	st, err := dest.writableStore(ctx)
 	if err == nil {

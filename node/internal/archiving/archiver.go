@@ -59,7 +59,8 @@ func (a *Archives) newDestinationArchiver(r *role.Session, dest *destination, re
 }
 
 // checkClocks records the time reported by a destination, unless that time is zero. It returns an error if
-// the known clocks disagree, in which case the archiver must not delete objects by age.
+// this host's clock disagrees with that of a store or another node. The archiver must then not delete
+// objects by age.
 func (a *Archives) checkClocks(url string, storeTime time.Time) error {
 	if !storeTime.IsZero() {
 		a.Shared.Clock.Observe(url, storeTime)

@@ -15,8 +15,8 @@ type Archives struct {
 	*role.Roles
 	encryptionKeys *sealed.Keys // nil if the archive is not encrypted
 
-	// EpochFloor is the highest epoch floor seen at any destination. A destination rejects incarnations of this
-	// cluster from before that epoch.
+	// EpochFloor is the highest minimum epoch seen at any destination. Restoring a cluster from its archive
+	// raises the minimum, so that destinations reject any nodes that still run from before the restore.
 	EpochFloor HighWaterMark
 
 	policy       atomic.Pointer[archiver.Policy] // set by a configuration reload; nil means use Config
@@ -43,8 +43,8 @@ func NewArchives(r *role.Roles, encryptionKeys *sealed.Keys) *Archives {
 // Close cancels any test restore that this node runs for the primary, and waits for it to stop.
 func (a *Archives) Close() { a.testRestores.Close() }
 
-// ProofError returns the reason why the archive's ownership proof could not be renewed during a token
-// rotation, or "" if the last attempt did not fail.
+// ProofError returns why the archive's owner record could not be updated for a new cluster token, or "" if
+// the last attempt did not fail.
 func (a *Archives) ProofError() string {
 	if why := a.proofErr.Load(); why != nil {
 		return *why

@@ -30,9 +30,9 @@ func NewBootstrap(r *role.Roles, a *Archives) *Bootstrap {
 	return &Bootstrap{Roles: r, archives: a}
 }
 
-// createCluster creates a one-node cluster, either empty or restored from the archive. It requires
-// databases that are configured or found in the archive. That keeps a node from forming a cluster of its
-// own when the operator meant it to join one.
+// createCluster creates a one-node cluster, either empty or restored from the archive. It fails if
+// databases are neither configured nor found in the archive. That keeps a node from forming a cluster of
+// its own when the operator meant it to join one.
 func (b *Bootstrap) createCluster(ctx context.Context) error {
 	if err := b.Databases.Registry.Scan(); err != nil {
 		return err
@@ -98,7 +98,8 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 		return cluster.Origin{}, err
 	}
 	known := max(uint64(r.epoch), ownership.HighestEpoch())
-	if ownership.Cluster != "" { // Make the cluster's previous incarnation stop, in case it is still running somewhere.
+	// The archive belonged to this cluster before. Lock out any of its old nodes that are still running.
+	if ownership.Cluster != "" {
 		// Remember the new minimum epoch, so that it is written later to destinations that are unreachable now.
 		b.archives.EpochFloor.Raise(state.Beyond(known, b.Cluster.Self()))
 		if err := ownership.Renew(ctx, b.archives.EpochFloor.Load()); err != nil {
@@ -122,8 +123,9 @@ func (b *Bootstrap) token() (secure.Token, error) {
 	return token, err
 }
 
-// refuseFenced returns an error if the file at path is fenced, which makes it a replica of some cluster. A
-// follower that lost its data directory must not become a second primary.
+// refuseFenced returns an error if lsnode has marked the file at path read-only, which shows that it is a
+// replica of some cluster. Otherwise a follower that lost its data directory could bootstrap and become a
+// second primary.
 func refuseFenced(ctx context.Context, path string, shared bool) (err error) {
 	db, err := sqlitedb.Open(ctx, path, sqlitedb.Options{Shared: shared})
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 // ClusterAliveError reports that the cluster that owns an archive is still running, so a new cluster must
 // not be bootstrapped from that archive.
 type ClusterAliveError struct {
-	Archive string   // URL
-	Cluster string   // ID
+	Archive string   // URL of the archive
+	Cluster string   // ID of the running cluster
 	Members []string // addresses of the members that responded
 }
 

@@ -52,7 +52,8 @@ func (r *bootstrapRestore) plan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	held, err := voterlog.Databases(ctx, r.sources) // a new database may exist only in the archive voter's record
+	// A new database may not be archived yet, and exist only in the commits that the archive holds as a voter.
+	held, err := voterlog.Databases(ctx, r.sources)
 	if err != nil {
 		return err
 	}
@@ -100,8 +101,9 @@ func (r *bootstrapRestore) fileName(ctx context.Context, name string, epoch wals
 	return ""
 }
 
-// hasOnlyManifest reports whether every destination has either nothing of the database, or only the
-// manifest of the given epoch with no parent and no segments.
+// hasOnlyManifest reports whether the archive has no content of the database. That is the case if each
+// destination either lacks the database or has just a manifest for the given epoch, with no preceding epoch
+// and no data. It returns false if a destination cannot be read.
 func (r *bootstrapRestore) hasOnlyManifest(ctx context.Context, name string, epoch walstream.Epoch) bool {
 	for _, p := range r.sources {
 		st, err := p.Open(ctx)
@@ -120,7 +122,7 @@ func (r *bootstrapRestore) hasOnlyManifest(ctx context.Context, name string, epo
 }
 
 // planDatabase finds the restore point of one database, checks that its path is available, and adds it to
-// r.planned.
+// r.planned. It skips, with a warning, a database of which the archive has no content.
 func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error {
 	newest, err := r.newestEpoch(ctx, name)
 	if err != nil {
@@ -157,7 +159,9 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 	if err != nil {
 		return err
 	}
-	r.epoch = max(r.epoch, p.Position.Epoch) // an epoch held only by the archive voter may have no directory yet
+	// The restore point may include the archive voter's commits, whose epoch has no directory in the archive
+	// yet.
+	r.epoch = max(r.epoch, p.Position.Epoch)
 	file, err := d.PathOccupant(ctx)
 	if err != nil {
 		return err

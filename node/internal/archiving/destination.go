@@ -22,7 +22,8 @@ import (
 // the destination to another cluster at any time.
 const ownershipTTL = time.Minute
 
-// destination is this node's write access to one destination of the archive. It outlives individual terms.
+// destination is this node's write access to one destination of the archive. It is reused across the node's
+// terms as primary.
 type destination struct {
 	archives *Archives
 	url      string
@@ -38,9 +39,9 @@ type destination struct {
 }
 
 // writableStore returns the store after verifying that this cluster may write to it and that it enforces
-// conditional writes. The second check is needed because the archive may have been created in a different
-// store. An unowned destination is claimed for this cluster, unless a marker file shows that this node has
-// used it before.
+// conditional writes. The second check is needed even for an existing archive, which may have been copied
+// from a different store. A destination without an owner is claimed for this cluster, unless a local marker
+// file shows that this node has written to it before.
 func (s *destination) writableStore(ctx context.Context) (_ store.Store, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,7 +78,8 @@ func (s *destination) writableStore(ctx context.Context) (_ store.Store, err err
 		if err := s.writeMarker(s.store); err != nil {
 			return nil, err
 		}
-		// From now on, treat a directory without the owner record as an unmounted disk and not as the archive.
+		// Reopen the store so that it requires the owner record to exist. A directory without that record is then
+		// treated as an unmounted disk.
 		anchored, err := opener.Open(ctx, s.url, opener.Options{Observer: s.archives.CountRequest, Keys: s.archives.encryptionKeys,
 			Anchor: layout.ClusterKey})
 		if err != nil {
@@ -94,7 +96,8 @@ func (s *destination) markerPath() string {
 	return filepath.Join(s.archives.Config.DataDir, "archive", "known")
 }
 
-// extraMarkerPath returns the path of the marker file for any other destination.
+// extraMarkerPath returns the path of the marker file for a destination other than the first. See
+// markerPath.
 func (s *destination) extraMarkerPath(url string) string {
 	return s.markerPath() + "-" + fanout.ID(url)
 }
@@ -132,7 +135,8 @@ func (s *destination) writeMarker(st store.Store) error {
 	if s.index > 0 {
 		return durable.Replace(s.extraMarkerPath(st.URL()), []byte(st.URL()))
 	}
-	// Preserve the marker of the previous first destination, which may still be configured.
+	// The first destination has changed. Move the old one's marker to its own file, because that destination
+	// may still be configured.
 	if before, err := os.ReadFile(s.markerPath()); err == nil && len(before) > 0 {
 		if err := durable.Replace(s.extraMarkerPath(string(before)), before); err != nil {
 			return err

@@ -88,7 +88,7 @@ func (a *Archives) FlushOnShutdown(left time.Duration) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Ctx, max(finalFlushTimeout, left))
 	defer cancel()
-	// limits the wait for further destinations once one has succeeded
+	// Once one destination has the commits, the others are awaited only until othersCtx is done.
 	othersCtx, cancelOthers := context.WithTimeout(r.Ctx, finalFlushTimeout)
 	defer cancelOthers()
 	var (
@@ -100,7 +100,9 @@ func (a *Archives) FlushOnShutdown(left time.Duration) error {
 	group.SetLimit(finalFlushConcurrency)
 	for _, d := range a.Databases.All() {
 		group.Go(func() error {
-			_, _ = d.Flush(ctx) // a fenced database is already fully logged; other failures are reported elsewhere
+			// Ignore the error: a database that is closed to writers is already fully logged, and other failures are
+			// reported elsewhere.
+			_, _ = d.Flush(ctx)
 			lacking, err := r.Archiver.FlushAll(ctx, othersCtx, d.Name)
 			for _, why := range lacking {
 				a.Shared.Logger.Warn("a place of the archive lacks the last commits: it gets them once a node is primary again; another place has them",

@@ -27,7 +27,8 @@ func (a *Archives) MaintainOwnerRecords(ctx context.Context) error {
 	return all.Wait()
 }
 
-// ownerRetryDelay is the first delay after a destination has failed. It doubles up to ownershipTTL.
+// ownerRetryDelay is the delay before the first retry of a failed update of an owner record. The delay
+// doubles with each failure, up to ownershipTTL.
 const ownerRetryDelay = 2 * time.Second
 
 // maintainOwnerRecord updates one destination's owner record at the start of the term and whenever the

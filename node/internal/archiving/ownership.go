@@ -92,7 +92,8 @@ func (p *Ownership) read(ctx context.Context, url string) (dest readableDestinat
 	return dest, err
 }
 
-// owns reports whether a destination belongs to the cluster identified by the key.
+// owns reports whether a destination belongs to the cluster being bootstrapped: its owner record has that
+// cluster's ID and matches this node's token.
 func (p *Ownership) owns(dest readableDestination) bool {
 	return !dest.unowned && dest.owner.Cluster == p.Cluster && dest.owner.ProvedBy(p.opts.Key)
 }
@@ -151,8 +152,8 @@ func (p *Ownership) HighestEpoch() (epoch uint64) {
 	return epoch
 }
 
-// Renew records in the archive that a new incarnation of the cluster uses epochs above floor, so that
-// surviving nodes of the previous incarnation stop.
+// Renew records in each destination that this cluster owns that the restored cluster uses epochs above
+// floor. Nodes that still run from before the restore are then locked out.
 func (p *Ownership) Renew(ctx context.Context, floor uint64) error {
 	return p.writeAll(func(at readableDestination) error {
 		if !p.owns(at) {

@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// proofTimeout limits one attempt to renew the archive's ownership proof. proofRetryInterval is the delay
-	// between attempts.
+	// proofTimeout limits one attempt to update the archive's owner records for a new cluster token.
+	// proofRetryInterval is the delay between attempts.
 	proofTimeout       = 30 * time.Second
 	proofRetryInterval = time.Second
 )
 
-// Keys returns the keys that can prove this cluster's ownership of an archive. New proofs use the first
-// one.
+// Keys returns one key per cluster token. A key that matches an archive's owner record proves that this
+// cluster owns the archive. New owner records use the first key.
 func (a *Archives) Keys() (keys [][]byte) {
 	for _, t := range a.Cluster.Tokens() {
 		keys = append(keys, t.ArchiveKey())
@@ -56,11 +56,12 @@ func (a *Archives) RenewProofs(ctx context.Context) error {
 	}
 }
 
-// errSuperseded reports that this node lost the primary role or that the rotation has moved on.
+// errSuperseded reports that this node is no longer primary, or that the token rotation has ended or
+// changed phase.
 var errSuperseded = errors.New("this node is not primary any more, or the change is further")
 
-// renewProofsOnce renews the proof at every destination if the rotation is waiting for that, and then
-// confirms the renewal to the cluster.
+// renewProofsOnce updates every destination's owner record for the new token, and then reports that to the
+// cluster. It does nothing unless this node is primary and a token rotation is waiting for the archive.
 func (a *Archives) renewProofsOnce(ctx context.Context) error {
 	r := a.Cluster.State().Rotation()
 	if r == nil || !r.WaitsForArchive() || a.Roles.Current() != cluster.RolePrimary {
@@ -68,8 +69,8 @@ func (a *Archives) renewProofsOnce(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, proofTimeout)
 	defer cancel()
-	// Every destination must succeed. One that kept the old token's ownership proof would reject this cluster
-	// after the rotation.
+	// Every destination must succeed. A destination whose owner record matched only the old token would reject
+	// this cluster after the rotation.
 	all, errs := true, []error(nil)
 	for _, s := range a.destinations {
 		done, err := a.renewProof(ctx, r, s.url)
@@ -81,9 +82,9 @@ func (a *Archives) renewProofsOnce(ctx context.Context) error {
 	return a.Cluster.Keys.ConfirmArchive(ctx, r)
 }
 
-// renewProof updates one destination's ownership proof for the current phase of the token rotation. It
-// returns false and no error if this node has not loaded the tokens for that phase yet, is no longer
-// primary, or the rotation has moved on.
+// renewProof updates one destination's owner record for the current phase of the token rotation. It returns
+// false and no error if this node has not loaded the tokens for that phase yet or is no longer primary, or
+// if the rotation has ended or changed phase.
 func (a *Archives) renewProof(ctx context.Context, r *state.Rotation, url string) (done bool, err error) {
 	var old, next []byte
 	for _, t := range a.Cluster.Tokens() {

@@ -11,9 +11,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// ArchivedRecovery checks whether other members of this cluster have run a recovery and taken over the
-// archive. It returns the newest such recovery, or the zero value. It fails if no destination records one
-// and some destination cannot be read.
+// ArchivedRecovery checks whether another member of this cluster has run "lsnode recover" and taken over
+// the archive. It returns the newest such recovery, or the zero value. It fails if no destination records
+// one and some destination cannot be read.
 func (a *Archives) ArchivedRecovery(ctx context.Context) (newest cluster.ArchivedRecovery, err error) {
 	owners, errs := make([]owner.Owner, len(a.destinations)), make([]error, len(a.destinations))
 	var wg sync.WaitGroup
@@ -22,7 +22,7 @@ func (a *Archives) ArchivedRecovery(ctx context.Context) (newest cluster.Archive
 	}
 	wg.Wait()
 	s := a.Cluster.State()
-	// Do not verify the ownership proof, because the recovered cluster may have rotated its token.
+	// Match by cluster ID and not by token, because the recovered cluster may have rotated its token.
 	owners = slices.DeleteFunc(owners, func(o owner.Owner) bool {
 		return o.Cluster != a.Cluster.ID() || o.Floor > s.Began() || !o.Supersedes(a.recovery(), s.Epoch)
 	})

@@ -34,7 +34,8 @@ const (
 	// retain the pre-rollback state. It is short because applications may wait as little as one second for a
 	// lock.
 	rollbackHoldTimeout = 500 * time.Millisecond
-	// rollbackAttempts is how many times a rollback is attempted if rollbackHoldTimeout expires.
+	// rollbackAttempts is the maximum number of attempts at a rollback. An attempt is repeated only if
+	// rollbackHoldTimeout expired.
 	rollbackAttempts = 5
 	// rollbackArchiveTimeout limits how long a completed rollback waits for the archive to receive the
 	// pre-rollback state.

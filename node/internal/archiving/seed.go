@@ -7,7 +7,8 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 )
 
-// seedTimeout is how long FindSeed waits for the other destinations after one has returned a point.
+// seedTimeout is how long FindSeed waits for the other archive destinations after one has returned a
+// restore point.
 const seedTimeout = 10 * time.Second
 
 // FindSeed returns the newest archived point of a database, from which a follower restores a new replica.

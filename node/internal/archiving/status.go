@@ -68,8 +68,8 @@ func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.Arc
 	return places
 }
 
-// primaryDatabaseStatus describes the archive of one database on the primary. An empty database has no
-// commit to archive yet.
+// primaryDatabaseStatus returns the archive status of one database as the primary sees it. The empty
+// argument is true if the database has no commit to archive yet.
 func primaryDatabaseStatus(name string, s archiver.Status, empty bool, interval time.Duration,
 	now time.Time) (api.ArchiveDatabase, api.ArchiveState) {
 	db := api.ArchiveDatabase{Name: name, Backlog: s.Transactions, BacklogBytes: s.Bytes}
@@ -88,8 +88,8 @@ func primaryDatabaseStatus(name string, s archiver.Status, empty bool, interval 
 		return db, api.ArchiveFailing
 	case age > max(lagThreshold, 3*interval):
 		return db, api.ArchiveLagging
-	// This term has not seen the database in the store. Progress from an earlier term may describe another
-	// store.
+	// The archiver has not seen the database in the store since this node became primary. Progress recorded
+	// before that may refer to a different store.
 	case !empty && !s.Found:
 		return db, api.ArchiveUnknown
 	}

@@ -77,15 +77,16 @@ func (a *Archives) logUnusableDestination(name string, why error) {
 	a.Shared.Logger.Warn("a place of the archive does not serve: another one does", "database", name, "reason", why)
 }
 
-// recovery describes the cluster's last recovery for the archive's owner record.
+// recovery describes the cluster's last "lsnode recover", in the form that the archive's owner record
+// stores.
 func (a *Archives) recovery() owner.Recovery {
 	s := a.Cluster.State()
 	return owner.Recovery{Epoch: s.Recovered, At: s.RecoveredAt, Lived: a.Cluster.LivedThrough, Joined: s.HasJoined}
 }
 
-// syncEpochFloor raises a destination's epoch floor to the highest one seen at any destination. The floor
-// makes a destination reject earlier incarnations of the cluster. This updates a destination that was
-// unreachable when the cluster was restored from another one.
+// syncEpochFloor raises a destination's minimum epoch to the highest one seen at any destination. Restoring
+// a cluster from its archive raises the minimum to lock out the old nodes, but a destination that was
+// unreachable at the time has missed that.
 func (a *Archives) syncEpochFloor(ctx context.Context, st store.Store) error {
 	if len(a.destinations) < 2 {
 		return nil

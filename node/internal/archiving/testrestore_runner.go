@@ -27,7 +27,7 @@ type TestRestoreRequest struct {
 type TestRestoreResponse struct {
 	Done    bool           `json:"done"`
 	Result  restore.Result `json:"result"`
-	Damaged bool           `json:"damaged,omitempty"` // Error describes damage to the archive
+	Damaged bool           `json:"damaged,omitempty"` // If set, the Error field describes damage to the archive.
 	Error   string         `json:"error,omitempty"`
 }
 
@@ -70,8 +70,9 @@ func (r *TestRestoreRunner) Close() {
 	r.work.Wait()
 }
 
-// Poll starts the requested restore or joins it, and waits up to testRestoreRequestTimeout for the result.
-// It returns the zero response if the restore is not done or if a different job occupies the runner.
+// Poll starts the requested restore unless it is already running, and waits up to testRestoreRequestTimeout
+// for the result. It returns the zero response if the restore is not done or if a different restore
+// occupies the runner.
 func (r *TestRestoreRunner) Poll(ctx context.Context, q TestRestoreRequest) TestRestoreResponse {
 	ctx, cancel := context.WithTimeout(ctx, testRestoreRequestTimeout)
 	defer cancel()

@@ -86,8 +86,8 @@ func TestDelegateTestRestore(t *testing.T) {
 	}
 }
 
-// A new primary joins the restore that its predecessor requested, and a brief disconnection does not
-// restart the restore.
+// A new primary gets the result of the test restore that its predecessor requested. Neither the failover
+// nor a brief disconnection restarts the restore.
 func TestRestoreSurvivesFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, start := newFakeNodes(t, "good"), time.Now()

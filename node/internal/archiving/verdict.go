@@ -24,12 +24,12 @@ const (
 	// verdictPollInterval is how often a node polls the primary. The primary reuses a response for half as
 	// long.
 	verdictPollInterval = time.Second
-	// verdictTimeout limits one request.
+	// verdictTimeout limits one request to the primary for the archive's state.
 	verdictTimeout = 3 * time.Second
-	// verdictTTL is how long a verdict remains valid.
+	// verdictTTL is how long a node trusts the archive state that the primary reported.
 	verdictTTL = 10 * time.Second
-	// maxVerdictErrors limits how many database errors a verdict lists, because there may be thousands of
-	// databases.
+	// maxVerdictErrors limits how many database errors the primary reports per destination, because there may
+	// be thousands of databases.
 	maxVerdictErrors = 20
 )
 
@@ -38,7 +38,7 @@ type verdict struct {
 	ID     string            `json:"id"` // [fanout.ID] of the destination
 	State  api.ArchiveState  `json:"state"`
 	Reason string            `json:"reason,omitempty"`
-	Errors map[string]string `json:"errors,omitempty"` // by database
+	Errors map[string]string `json:"errors,omitempty"` // error text by database name
 }
 
 // verdicts is the primary's response to [MethodVerdict]. The unexported fields record which primary sent
@@ -50,7 +50,8 @@ type verdicts struct {
 	at      time.Time
 }
 
-// verdictCache holds the primary's last response, so that its cost does not grow with the number of followers.
+// verdictCache holds the primary's last response to [MethodVerdict], so that the primary does not compute
+// it again for each follower.
 type verdictCache struct {
 	mu   sync.Mutex
 	last verdicts // guarded by mu
@@ -58,7 +59,8 @@ type verdictCache struct {
 
 func unknown(reason string) verdict { return verdict{State: api.ArchiveUnknown, Reason: reason} }
 
-// summarize returns the verdict on a destination as the primary sees it.
+// summarize reduces a destination's full status to the state, reason and errors that the primary sends to
+// other nodes.
 func summarize(p api.ArchivePlace) verdict {
 	v := verdict{ID: fanout.ID(p.URL), State: p.State, Reason: p.Reason, Errors: map[string]string{}}
 	for _, db := range p.Databases {
@@ -69,9 +71,9 @@ func summarize(p api.ArchivePlace) verdict {
 	return v
 }
 
-// forDestination returns the primary's verdict on the destination at url. count is the number of
-// destinations configured on this node. The result is "unknown" unless the current primary recently sent a
-// verdict on that destination. The receiver may be nil.
+// forDestination returns the state that the primary reported for the destination at url. count is the
+// number of destinations configured on this node. The result is "unknown" unless the current primary has
+// recently reported on that destination. The receiver may be nil.
 func (v *verdicts) forDestination(url string, count int, primary state.Primary, now time.Time) verdict {
 	if v == nil || v.primary.Node != primary.Node || v.primary.Epoch != primary.Epoch || now.Sub(v.at) > verdictTTL {
 		return unknown("no recent report from the primary: run lsnode status there")
@@ -118,7 +120,8 @@ func (a *Archives) WatchPrimary(ctx context.Context) error {
 	return nil
 }
 
-// pollVerdict requests a verdict once. After a failure the previous verdict stays until it expires.
+// pollVerdict asks the primary once for the state of the archive. After a failure the previous response
+// stays in use until verdictTTL expires.
 func (a *Archives) pollVerdict(ctx context.Context, primary state.Primary) {
 	ctx, cancel := context.WithTimeout(ctx, verdictTimeout)
 	defer cancel()

@@ -27,7 +27,8 @@ func (r *Follower) HandleLookupChecksum(_ context.Context, _ string, body []byte
 	if err := rpc.Decode(body, &request); err != nil {
 		return nil, err
 	}
-	// Return an error, because "not found" would make the caller discard a file that may be identical.
+	// This node has no log of the database yet. Return an error, because "not found" would make the caller
+	// discard a file that may be identical to the primary's.
 	if r.Shared.TXLog.Last(request.Database).IsZero() {
 		return nil, fmt.Errorf("look up a checksum of %s: this node has not received the database yet", request.Database)
 	}

@@ -25,11 +25,11 @@ type committedRequest struct {
 }
 
 const (
-	// committedInterval is the minimum time between two quorum rounds, each of which costs the other voters an
-	// fsync.
+	// committedInterval is the period at which streamCommitted makes new commits durable on a quorum. Each time
+	// costs the other voters an fsync.
 	committedInterval = 40 * time.Millisecond
-	// committedIntervalSole replaces committedInterval on a sole voter, where each round may fsync the
-	// application's disk.
+	// committedIntervalSole replaces committedInterval if this node is the only voter. It is longer because
+	// each sync may also fsync the application's database files.
 	committedIntervalSole = 100 * time.Millisecond
 	// committedCallTimeout limits the duration of one [MethodCommitted] stream.
 	committedCallTimeout = 30 * time.Second
@@ -83,15 +83,15 @@ func (c *Syncer) streamCommitted(ctx context.Context, t *role.Session, d *databa
 			return nil
 		}
 		emitted = pos
-		if !backoff.SleepAligned(ctx, every) { // aligned with other databases, so that they share fsyncs
+		if !backoff.SleepAligned(ctx, every) { // All databases wake at the same ticks, so that they share fsyncs.
 			return nil
 		}
 	}
 }
 
-// WatchCommitted keeps the database's progress up to date with the TXID that is durable on a quorum, until
-// ctx is done. A follower subscribes to the primary. The primary syncs each new commit to a quorum; if it
-// has live followers, it does so only while hasReaders returns true.
+// WatchCommitted keeps the database's Progress updated with the highest TXID that is durable on a quorum,
+// until ctx is done. A follower subscribes to the primary for that TXID. The primary makes each new commit
+// durable on a quorum itself; if it has live followers, it does so only while hasReaders returns true.
 func (c *Syncer) WatchCommitted(ctx context.Context, name string, hasReaders func() bool) {
 	wait := backoff.MinDelay
 	for ctx.Err() == nil {

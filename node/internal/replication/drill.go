@@ -19,7 +19,8 @@ import (
 const MethodDrill = "node.drill"
 
 const (
-	// drillDelay gives the response time to reach the caller before the process dies.
+	// drillDelay is how long the primary waits before it kills itself, so that its response can reach the
+	// caller.
 	drillDelay = 50 * time.Millisecond
 	// drillReadyTimeout is how long a drill waits for the other voters to be able to take over.
 	drillReadyTimeout = 2 * time.Second

@@ -30,8 +30,8 @@ func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluste
 	}
 	var holders []string
 	for id, s := range all {
-		// A node that has a log of this unregistered database crashed or lost its lease before it could register
-		// it.
+		// A node with a log of this database counts too: it started replicating the file as primary, but crashed or
+		// lost its lease before it registered the database.
 		if _, logged := s.Databases[d.Name]; logged || slices.Contains(s.Files, d.Name) {
 			holders = append(holders, id)
 		}
@@ -51,10 +51,13 @@ func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluste
 		strings.Join(names, " and "), d.Name, names[0])
 }
 
-// HandOverToHolder switches over to the node that has the file of a new database, since only a primary
-// adopts a file. It always returns an error, because this node cannot proceed with the database. It does
-// not switch over while this node is about to adopt another database. A sole voter that already serves
-// databases keeps its role, unless chosen is true, meaning that the operator selected the holder.
+// HandOverToHolder makes the holder, the node that has the file of a new database, the primary, since only
+// a primary can start replicating a file. It always returns an error, because this node cannot proceed with
+// the database.
+//
+// It does not switch over while this node is about to start replicating a file of its own. If this node is
+// the only voter and already serves databases, it keeps its role unless chosen is true, meaning that the
+// operator selected the holder.
 func (o *Peers) HandOverToHolder(ctx context.Context, d *database.Database, holder string, chosen bool) error {
 	name := o.Cluster.State().Nodes[holder].Name
 	if own := o.pendingAdoption(ctx); own != "" {
@@ -70,8 +73,8 @@ func (o *Peers) HandOverToHolder(ctx context.Context, d *database.Database, hold
 		failed)
 }
 
-// NoneHasReplica reports whether this node and all responding nodes lack a replica of the database. A log
-// alone is not enough to rebuild one.
+// NoneHasReplica reports whether this node and all responding nodes lack a replica of the database. A node
+// that has only the log does not count, because a log is not enough to rebuild the file.
 func (o *Peers) NoneHasReplica(ctx context.Context, d *database.Database) bool {
 	return d.LacksReplica() && !o.AnyHasReplica(ctx, d.Name)
 }
@@ -96,8 +99,9 @@ func (o *Peers) AllAlive() bool {
 	return true
 }
 
-// pendingAdoption returns the name of a database that this primary is about to adopt, or "". Handing over
-// before then would abort the adoption, and the other node would hand the role straight back.
+// pendingAdoption returns the name of a local database that this primary is about to add to the cluster, or
+// "". Handing over the primary role first would abort that, and the other node would hand the role straight
+// back.
 func (o *Peers) pendingAdoption(ctx context.Context) string {
 	s := o.Cluster.State()
 	for name := range o.Databases.Registry.Local() {
@@ -137,9 +141,10 @@ func (o *Peers) fetchRegistered(ctx context.Context, d *database.Database, r clu
 	return err
 }
 
-// HandOverTo starts a switchover to node, or to the best candidate if node is "". It returns nil when ctx
-// is done, which happens when this node's term ends, or an error if the switchover fails. It does not wait
-// for the switchover to complete, because the switchover waits for the caller to return.
+// HandOverTo starts a switchover to node, or to the best candidate if node is "". It returns an error if
+// the switchover fails, or nil once ctx is done. Callers pass a context that ends with this node's term as
+// primary. HandOverTo cannot wait for the switchover to complete, because the switchover waits for the
+// caller to return.
 func (o *Peers) HandOverTo(ctx context.Context, node string) error {
 	return handOver(ctx, node, o.Cluster.Switchover)
 }

@@ -35,8 +35,9 @@ func NewFollower(r *role.Roles, findSeed SeedFinder, link *Link) *Follower {
 // SeedFinder returns the newest archived point of a database, from which a new replica is restored.
 type SeedFinder func(ctx context.Context, name string) (*restore.Point, error)
 
-// maxConcurrentPulls limits how many databases pull at a time. It is high enough to hide a long round trip,
-// and low enough that the handshakes do not keep the primary from renewing its lease.
+// maxConcurrentPulls limits how many databases fetch missing transactions at a time. It is high enough to
+// hide a long round trip, and low enough that the connection handshakes do not keep the primary from
+// renewing its lease.
 const maxConcurrentPulls = 16
 
 // FollowerSession is the state of following one primary in one epoch: the subscription to the live stream
@@ -77,7 +78,8 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 	return l.run(ctx)
 }
 
-// stayFenced keeps all databases readable and fenced while there is no primary.
+// stayFenced closes all databases to writers and blocks until ctx is done. It is used while there is no
+// primary to follow.
 func (r *Follower) stayFenced(ctx context.Context) error {
 	r.Databases.Metrics.CountRoleChange(cluster.RoleFenced)
 	if err := r.Databases.Fence(ctx); err != nil && ctx.Err() == nil {
@@ -87,13 +89,14 @@ func (r *Follower) stayFenced(ctx context.Context) error {
 	return nil
 }
 
-// seedSources returns the nodes to seed a replica from. The primary comes last, to spare it the reads.
+// seedSources returns the nodes from which a new replica can be copied. The primary comes last, to keep the
+// read load off it.
 func (r *Follower) seedSources(primary string) []string {
 	ids := slices.DeleteFunc(r.Roles.LiveDataPeers(), func(id string) bool { return id == primary })
 	return append(ids, primary)
 }
 
-// MethodReseed is the RPC that asks a follower to reseed its replicas.
+// MethodReseed is the RPC that asks a follower to fetch its replicas again.
 const MethodReseed = "node.reseed"
 
 // HandleReseed serves [MethodReseed]. It blocks until all replicas have been repaired.

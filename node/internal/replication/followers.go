@@ -10,7 +10,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// followerExpiry is how long a follower's last reported positions remain visible.
+// followerExpiry is how long the primary keeps reporting a follower's positions after its last heartbeat
+// response.
 const followerExpiry = time.Minute
 
 // followerTracker records, on the primary, each follower's last heartbeat response. It is safe for
@@ -19,16 +20,19 @@ type followerTracker struct {
 	mu    sync.Mutex
 	nodes map[string]*followerState // by node ID; guarded by mu
 
-	// The quorum TXIDs that PublishSynced last copied to the databases' progress.
-	published   atomic.Pointer[quorum.Majority]
-	publishedAt atomic.Pointer[time.Time] // time of the last publishing attempt; nil if none in this term
+	// The per-database TXIDs, durable on a quorum, that PublishSynced last passed to the databases.
+	published atomic.Pointer[quorum.Majority]
+	// when PublishSynced last ran without being rate-limited; nil if not yet in this term
+	publishedAt atomic.Pointer[time.Time]
 }
 
 // followerState is the state of one follower as of its last heartbeat response.
 type followerState struct {
-	at        time.Time
-	caughtUp  bool // The follower has reached all positions that the previous heartbeat announced.
-	behind    bool // The follower's positions differed from the primary's, so the next heartbeat lists them.
+	at       time.Time
+	caughtUp bool // The follower has reached all positions that the previous heartbeat announced.
+	// The follower's positions differed from the primary's, so the next heartbeat carries all positions and not
+	// only their digest.
+	behind    bool
 	sent      map[string]walstream.Position
 	positions map[string]walstream.Position
 	synced    map[string]walstream.TXID // TXIDs by database that the follower has been told are durable on a quorum.
@@ -46,7 +50,8 @@ func (t *followerTracker) caughtUp(id string) bool {
 	return f != nil && f.caughtUp && time.Since(f.at) < 5*heartbeatInterval
 }
 
-// changedSynced returns the quorum TXIDs that differ from those that the follower was last sent.
+// changedSynced takes each database's TXID that is durable on a quorum, and returns those that the follower
+// has not received yet.
 func (t *followerTracker) changedSynced(id string, synced map[string]walstream.TXID) map[string]walstream.TXID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -72,8 +77,9 @@ func (t *followerTracker) wantsPositions(id string) bool {
 	return f == nil || f.behind
 }
 
-// recordResponse records a follower's response to a heartbeat, together with the primary's positions and
-// quorum TXIDs at the time of sending. It returns the follower's durable position of each database.
+// recordResponse records a follower's response to a heartbeat. The sent and synced arguments describe the
+// time of sending: the primary's positions, and the TXIDs that were durable on a quorum. It returns the
+// follower's durable position of each database.
 func (t *followerTracker) recordResponse(id string, sent map[string]walstream.Position, synced map[string]walstream.TXID,
 	a quorum.Response, now time.Time) map[string]walstream.Position {
 	t.mu.Lock()

@@ -94,7 +94,7 @@ func TestAnswerSaysWhatIsOnDisk(t *testing.T) {
 	}
 }
 
-// A heartbeat carries only the quorum TXIDs that the follower has not received yet.
+// A heartbeat reports a database's quorum-durable TXID only if the follower has not received that TXID yet.
 func TestChangedSynced(t *testing.T) {
 	tracker := newFollowerTracker()
 	all := map[string]walstream.TXID{"a": 1, "b": 2}

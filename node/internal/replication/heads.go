@@ -20,12 +20,12 @@ type headCache struct {
 	last    map[string]walstream.Position // nil if the request failed; guarded by mu
 }
 
-// headsTimeout limits the request. Without a response, each database's worker pulls from any node it can
-// reach.
+// headsTimeout limits the request for the primary's log positions. Without a response, each database's
+// worker pulls from any node it can reach.
 const headsTimeout = time.Second
 
-// get returns the end of the primary's log of a database as of the last request. It sends the first request
-// if necessary.
+// get returns the primary's last log position of a database from the cache, and whether it is known. It
+// fills the cache on first use.
 func (h *headCache) get(ctx context.Context, name string) (walstream.Position, bool) {
 	h.mu.Lock() // held during the request, so that concurrent callers share its result
 	defer h.mu.Unlock()

@@ -130,12 +130,12 @@ func (h *Heartbeats) send(ctx context.Context, r *role.Session, id string, own *
 // databases.
 const publishInterval = 20 * time.Millisecond
 
-// PublishSynced updates each database's progress with the TXID that is durable on a quorum. It does nothing
-// if it ran within the last publishInterval.
+// PublishSynced updates each database's Progress with the highest TXID that is durable on a quorum. It does
+// nothing if it ran within the last publishInterval.
 func (h *Heartbeats) PublishSynced(r *role.Session) {
 	now := time.Now()
 	if last := h.followers.publishedAt.Load(); last != nil && now.Sub(*last) < publishInterval {
-		return // the next heartbeat publishes it
+		return // Send calls PublishSynced again with the next heartbeat
 	}
 	h.followers.publishedAt.Store(&now)
 	m := r.Barrier.Majority()

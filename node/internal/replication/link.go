@@ -22,7 +22,8 @@ type Link struct {
 
 	sealer   *stream.Sealer                  // set only with an external NATS server
 	troubles atomic.Pointer[stream.Troubles] // problems with the external NATS server, while publishing or subscribed
-	broker   atomic.Pointer[stream.Broker]   // set while this node is primary
+	// the embedded NATS server; set while this node is primary and uses no external one
+	broker atomic.Pointer[stream.Broker]
 }
 
 // NewLink returns a Link for this node.
@@ -86,7 +87,7 @@ func (l *Link) Silent() bool { return l.troubles.Load().Silent() }
 // Serve connects another node to the embedded NATS server and blocks until the connection closes.
 func (l *Link) Serve(conn net.Conn, from string) {
 	broker := l.broker.Load()
-	if broker == nil { // not the primary; the peer will discover which node is
+	if broker == nil { // This node is not the primary. The peer will learn of the primary from the cluster.
 		conn.Close()
 		return
 	}

@@ -13,9 +13,9 @@ import (
 )
 
 // CheckCanReregister returns nil if this node, the primary in epoch, may register a previously unregistered
-// database again from its own data. No other node may have commits that this one lacks. If this node's log
-// of the database ends in the current epoch it is known to be complete; otherwise every node that stores
-// databases must respond.
+// database again from its own data. No other node may have newer commits, or a writable file that
+// applications may have changed. Every node that stores databases must respond, unless this node's log of
+// the database ends in the current epoch and is therefore known to be complete.
 func (o *Peers) CheckCanReregister(ctx context.Context, name string, epoch walstream.Epoch) error {
 	silent, all := []string{}, o.inventories(ctx)
 	for id, n := range o.Cluster.State().Nodes {
@@ -35,19 +35,19 @@ func (o *Peers) CheckCanReregister(ctx context.Context, name string, epoch walst
 }
 
 // CheckNoneAhead returns an error if a responding node has a usable replica with commits that this node
-// lacks, or has an unfenced file of the database that applications may have changed.
+// lacks, or has a writable file of the database that applications may have changed.
 func (o *Peers) CheckNoneAhead(ctx context.Context, name string) error {
 	return checkNoNewerData(o.Cluster.State().Nodes, name, lastTxns(o.Shared.TXLog)[name], o.inventories(ctx))
 }
 
 // NoneHasFile reports whether all other nodes that store databases have responded, and none of them has a
-// replica or an ordinary file of the database.
+// replica or a writable file of the database.
 func (o *Peers) NoneHasFile(ctx context.Context, name string) bool {
 	return noneHasFile(o.Cluster.State().Nodes, o.Cluster.Self(), name, o.inventories(ctx))
 }
 
 // noneHasFile reports whether all other nodes that store databases are among the responses, and none has a
-// replica or an unfenced file of the database.
+// replica or a writable file of the database.
 func noneHasFile(nodes map[string]state.Node, self, name string, all map[string]quorum.Inventory) bool {
 	for id, n := range nodes {
 		if _, answered := all[id]; !answered && id != self && !n.Witness {

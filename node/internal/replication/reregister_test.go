@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// checkNoNewerData rejects registering a database again if another node has a newer replica or an unfenced
+// checkNoNewerData rejects registering a database again if another node has a newer replica or a writable
 // file of it.
 func TestWhoHasANewerCopy(t *testing.T) {
 	nodes := map[string]state.Node{"b": {Name: "n2"}, "c": {Name: "n3"}}

@@ -38,7 +38,7 @@ func (l *FollowerSession) run(ctx context.Context) error {
 		l.follower.fetchFileNames(ctx, l.upstream.Primary, names)
 		for _, name := range names {
 			f, err := l.addWorker(name)
-			if err != nil { // do not return: that would block until the other workers have stopped
+			if err != nil { // Retry later instead of returning, which would block until the other workers have stopped.
 				l.follower.Shared.Logger.Error("a database can't be followed yet", "database", name, "error", err)
 				retry = time.After(backoff.MaxDelay)
 				continue
@@ -158,5 +158,5 @@ func (l *FollowerSession) onSubscribed(ctx context.Context) {
 // Primary returns the ID of the primary that this session follows.
 func (l *FollowerSession) Primary() string { return l.upstream.Primary }
 
-// Epoch returns that primary's epoch.
+// Epoch returns the epoch of the primary that this session follows.
 func (l *FollowerSession) Epoch() walstream.Epoch { return l.upstream.Epoch }

@@ -60,7 +60,8 @@ func (c *Syncer) Sync(ctx context.Context, name string) (api.Synced, error) {
 			pos := d.TXLog.Last(name)
 			return synced, c.notSynced(r, name, pos, r.Barrier.Holders(name, pos), ctx.Err())
 		}
-		// The caller that ran the shared sync gave up, but this caller's context is still live. Retry.
+		// Another caller ran the shared sync and its context was canceled. This caller's context is still live, so
+		// retry.
 	}
 }
 
@@ -78,7 +79,8 @@ func (c *Syncer) syncOnce(ctx context.Context, r *role.Session, d *database.Data
 	}
 	nodes, err := c.awaitQuorum(ctx, r, d, pos)
 	if errors.Is(err, dbfile.ErrDeposed) {
-		// The client must not simply retry on the new primary, which may lack this commit.
+		// This node lost the primary role. Report the commit as unconfirmed: a retry on the new primary could
+		// succeed although that node lacks the commit.
 		err = fmt.Errorf("%w: %w", api.ErrUnconfirmed, err)
 	}
 	if err != nil {

@@ -70,7 +70,8 @@ func TestViewSince(t *testing.T) {
 	}
 }
 
-// If the guard fenced late after its node died, the next run of the node reports it, and later runs do not.
+// If the guard closed the databases too late after its node died, the next run of the node reports that,
+// and later runs do not.
 func TestLateGuardIsReportedOnce(t *testing.T) {
 	at := func(s int) time.Time { return time.Date(2026, 1, 2, 3, 4, s, 0, time.UTC) }
 	v := view{guard: api.Guard{Late: 1, LateAt: at(5).Format(time.RFC3339Nano)}}

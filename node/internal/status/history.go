@@ -39,7 +39,8 @@ func Failover(f state.Failover) api.Failover {
 	step(f.Promoted, "promoted", f.Name+" is promoted")
 	step(f.Opened, "opened", "its databases are open for writing")
 	step(f.Wrote, "wrote", "first commit")
-	// One database may receive a write before the last database is unfenced, so sort the steps by time.
+	// Sort the steps by time, because one database may receive its first write before the last database is
+	// opened for writes.
 	slices.SortStableFunc(out.Timeline, func(a, b api.Step) int { return a.At.Compare(b.At) })
 	for _, c := range f.Candidates {
 		candidate := api.Candidate{Node: c.Name, Positions: map[string]string{}, More: c.More}

@@ -50,7 +50,7 @@ func TestFailoverOf(t *testing.T) {
 	}
 }
 
-// The text uses the singular for one voter.
+// describePromises uses the singular for one voter and the plural for two.
 func TestPromised(t *testing.T) {
 	for voters, want := range map[int]string{1: "1 voter has promised and said where it stands", 2: "2 voters have promised and said where they stand"} {
 		if got := describePromises(voters); got != want {

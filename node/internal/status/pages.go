@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// pageReader implements [rows.Pages] for a database as local readers see it. During a full scan it replaces
-// its snapshot periodically, so that the WAL can restart. It also pauses half of the time, to limit disk
-// load. The pages of a full scan may therefore come from different snapshots.
+// pageReader implements [rows.Pages] for a database as local readers see it. During a full scan it
+// periodically closes its snapshot, so that SQLite can reset the WAL, and pauses for as long as it has
+// read, to limit disk load. The pages of a full scan may therefore come from different snapshots.
 type pageReader struct {
 	ctx      context.Context
 	database *database.Database

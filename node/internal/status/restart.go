@@ -17,12 +17,13 @@ func lastReported(stored []events.Event) uint64 {
 }
 
 // next returns the events for the changes from the previous view to v. The previous view is nil right after
-// the node starts.
+// the node starts. reported is the epoch of the last primary for which the node stored an event before it
+// started.
 //
 // After a start, Raft rebuilds the replicated state by replaying its log. Those changes are old, so they
-// produce no events; only local observations do. The first view after the replay also yields the changes of
-// primary that the node missed while it was down: those after the last reported epoch. If that epoch is not
-// in the history, it yields the current primary.
+// produce no events; only local observations do. The first view after the replay also yields an event for
+// each primary after the reported epoch, which the node missed while it was down. If that epoch is not in
+// the history, it yields one event for the current primary.
 func (v view) next(was *view, reported uint64) (all []events.Event) {
 	if was != nil && !was.replaying {
 		return v.since(was)

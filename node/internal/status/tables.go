@@ -39,8 +39,9 @@ func newTableTracker() *tableTracker {
 	return &tableTracker{byDatabase: map[*database.Database]*tableMap{}, buildSlot: make(chan struct{}, 1)}
 }
 
-// rebuildFactor throttles rebuilds after a failed build or an unknown page. The time from the start of one
-// build to the start of the next is at least rebuildFactor times the first build's duration.
+// rebuildFactor limits how often the page-to-table map is rebuilt after a failed build or a page that is
+// missing from the map. The next build starts no sooner than rebuildFactor times the last build's duration
+// after that build started.
 const rebuildFactor = 10
 
 // startBuild starts building a database's page-to-table map in the background. If no existing map is given,
@@ -103,7 +104,9 @@ func (t *tableTracker) touched(ctx context.Context, d *database.Database, last, 
 	names, err := l.next(ctx, d, now)
 	switch {
 	case errors.Is(err, rows.ErrUnread) && !l.unknownPage:
-		l.unknownPage = true // the database may be ahead of the log, in which case the next call succeeds
+		// Do not rebuild the map yet. The database file may merely be ahead of the log, in which case the next call
+		// succeeds.
+		l.unknownPage = true
 		return events.AnyTable
 	case errors.Is(err, rows.ErrUnread) && time.Since(l.began) > rebuildFactor*l.took:
 		t.startBuild(ctx, d, l.names)
@@ -127,7 +130,8 @@ func (l *tableMap) next(ctx context.Context, d *database.Database, now walstream
 	if err != nil || len(written) == 0 {
 		return nil, err
 	}
-	p, err := openPages(ctx, d, false) // open after reading the log, so that the snapshot includes those commits
+	// Open the snapshot after reading the log, so that it includes the commits just read.
+	p, err := openPages(ctx, d, false)
 	if err != nil {
 		return nil, err
 	}

@@ -37,7 +37,8 @@ func TestTiming(t *testing.T) {
 	}
 }
 
-// Each change is reported once, also when several happen between two views.
+// Each change of the timing level produces one event, even if several happen between two views of the
+// cluster.
 func TestTimingEvents(t *testing.T) {
 	was, now := baseView(), baseView()
 	now.timing = []state.TimingChange{

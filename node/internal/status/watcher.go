@@ -37,7 +37,8 @@ const (
 // observe returns the current view. Computing the archive state inspects every database, so observe reuses
 // the previous view's archive state until it is archivePollInterval old.
 func (w *Watcher) observe(now time.Time, was *view) view {
-	// Check this before reading the state, so that a state from the replay is never taken as current.
+	// Check whether Raft is still replaying its log before reading the state. In the other order, an old state
+	// from the replay could be taken as current.
 	replaying := (was == nil || was.replaying) && !w.caughtUp()
 	s := w.Cluster.State()
 	v := view{members: map[string]memberView{}, databases: s.Databases, archiveVotes: w.Cluster.ArchiveVote().Votes,

@@ -83,8 +83,8 @@ func (a *Archiver) Status(name string) (all []archiver.Status) {
 }
 
 // PinRestorePoint makes txid, the last logged transaction, a restore point at every destination. If a
-// destination has not yet archived an earlier pinned point, the new one replaces it there. At least one
-// destination has each point, because callers call [Archiver.Flush] first.
+// destination has not yet archived the point from an earlier call, the new point replaces it there. The
+// earlier point is not lost: callers first call [Archiver.Flush], so at least one destination has it.
 func (a *Archiver) PinRestorePoint(ctx context.Context, name string, txid walstream.TXID) error {
 	for _, p := range a.destinations {
 		if err := p.Keep(ctx, name, txid); err != nil {
@@ -198,7 +198,7 @@ func (a *Archiver) awaitAll(ctx, othersCtx context.Context,
 // the lowest TXID, and the joined errors of the destinations that failed.
 func (a *Archiver) Test(ctx context.Context, name string) (least archiver.Proof, err error) {
 	var errs []error
-	// Continue after a failure, because the remaining destinations then matter even more.
+	// Test every destination even after a failure, because a restore would then depend on the others.
 	for i, p := range a.destinations {
 		proof, err := p.Test(ctx, name)
 		if err != nil {

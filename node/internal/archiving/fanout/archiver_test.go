@@ -56,7 +56,8 @@ func TestFirst(t *testing.T) {
 	}
 }
 
-// At shutdown a node waits briefly for every destination, and longer only until one has succeeded.
+// awaitAll waits for every destination until a short timeout. After that it waits only until one
+// destination has succeeded or the overall timeout expires.
 func TestAll(t *testing.T) {
 	for _, tt := range []struct {
 		name    string

@@ -20,7 +20,8 @@ func ID(url string) string {
 
 // progressRecord is one database's archive progress as stored in the replicated state.
 type progressRecord struct {
-	archiver.Report // Progress of the writer's first destination. Earlier versions read only this.
+	// Progress at the first destination of the node that wrote the record. Earlier versions read only this.
+	archiver.Report
 	// Place is the ID of the destination that Report describes. It is empty if the record was written by an
 	// earlier version, which has only one destination.
 	Place  string                     `json:"place,omitempty"`
@@ -35,11 +36,12 @@ func parse(raw json.RawMessage) (t progressRecord, err error) {
 	if err := json.Unmarshal(raw, &t); err != nil {
 		return progressRecord{}, fmt.Errorf("decode archive report: %w", err)
 	}
-	t.Version = 0 // only meaningful in the encoded form
+	t.Version = 0 // the format version matters only in the encoded form
 	return t, nil
 }
 
-// reportFor returns the report of destination id. ids lists this node's destinations.
+// reportFor returns the progress recorded for the destination with the given ID, or the zero value. ids
+// lists this node's destinations.
 func (t progressRecord) reportFor(ids []string, id string) archiver.Report {
 	other, known := t.Others[id]
 	switch {
@@ -54,7 +56,8 @@ func (t progressRecord) reportFor(ids []string, id string) archiver.Report {
 }
 
 // Reports reads and writes each destination's archive progress in the replicated state. It caches what it
-// has written, so a writer needs a new Reports for each term. It is safe for concurrent use.
+// has written, and another primary may overwrite that, so a primary needs a new Reports for each term. It
+// is safe for concurrent use.
 type Reports struct {
 	ids []string // destination IDs in configuration order
 	// load reads a database's record from the replicated state, and save replaces it.

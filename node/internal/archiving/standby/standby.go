@@ -21,7 +21,9 @@ import (
 
 // Standby serves the status of one database replica that follows an archive. It is safe for concurrent use.
 type Standby struct {
-	api.Backend // Left nil. The methods that Standby does not implement require a token, and a standby accepts none.
+	// The embedded Backend stays nil and is never called: the methods that Standby lacks require a token, and a
+	// standby accepts none.
+	api.Backend
 
 	name, version, database string
 	requests                *metrics.Requests
@@ -31,7 +33,7 @@ type Standby struct {
 // New returns a Standby for the database that f follows. requests holds the counters of f's requests to the
 // archive.
 func New(version, database string, f *livecopy.Follower, requests *metrics.Requests) *Standby {
-	name, _ := os.Hostname() // only for display
+	name, _ := os.Hostname() // the name is only displayed, so an error does not matter
 	return &Standby{name: name, version: version, database: database, requests: requests, follower: f}
 }
 
@@ -107,7 +109,8 @@ func (s *Standby) Ready() error {
 	return nil
 }
 
-// Wait implements [api.Backend]. It always fails, because a standby does not know the cluster's timeline.
+// Wait implements [api.Backend]. It always fails: without the cluster's failover history, a standby cannot
+// determine whether it has a bookmark's commit.
 func (s *Standby) Wait(context.Context, string, walstream.Position) error {
 	return fmt.Errorf("%w: a copy that follows an archive does not know the cluster's history, and so not whether it has the commit of a bookmark: "+
 		"ask a node", api.ErrRefused)

@@ -39,8 +39,8 @@ func New(c *config.Config) *Archive {
 	return &Archive{Config: c, ready: make(chan struct{})}
 }
 
-// Start allows requests to the store. It is called once the node is open, so that they can be counted in
-// the metrics.
+// Start unblocks requests to the store. It is called once the node's components exist, because the requests
+// are counted in the node's metrics.
 func (v *Archive) Start(r *role.Roles, a *archiving.Archives) {
 	v.Roles, v.archives = r, a
 	close(v.ready)
@@ -79,7 +79,8 @@ func (v *Archive) Place() string { return v.Config.Archive }
 
 // Open implements [cluster.Archive].
 func (v *Archive) Open(ctx context.Context) (archivevoter.Store, error) {
-	st, err := v.openStore(ctx, 1) // no retries here: the caller's next attempt may have a newer record to write
+	// Make one attempt per request: when the caller retries, it may have newer content to write.
+	st, err := v.openStore(ctx, 1)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +109,8 @@ func (v *Archive) Ready() error {
 	return h.checkConditionalWrites()
 }
 
-// Drop deletes a voter's record and all of its objects. It implements [cluster.Archive].
+// Drop deletes everything that the archive stores for the voter with the given ID. It implements
+// [cluster.Archive].
 func (v *Archive) Drop(ctx context.Context, id string) error {
 	st, err := v.rawStore(ctx)
 	if err != nil {
@@ -121,8 +123,8 @@ func (v *Archive) Drop(ctx context.Context, id string) error {
 	return errors.Join(err, st.Delete(ctx, archivevoter.Key(id)))
 }
 
-// listVoterObjects returns the keys of all objects in a voter's directory, which does not include the
-// record itself.
+// listVoterObjects returns the keys of all objects in an archive voter's directory. The voter's record (its
+// main object) is stored outside that directory and is not included.
 func listVoterObjects(ctx context.Context, st store.Store, id string) (keys []string, err error) {
 	for o, err := range st.List(ctx, archivevoter.Folder(id), "", false) {
 		if err != nil {

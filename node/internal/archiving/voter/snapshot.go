@@ -14,11 +14,11 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// errNotOpen reports that the database's archive status is not known yet. The archive may already have
-// everything, which would make a full upload unnecessary.
+// errNotOpen reports that the primary has not opened a database yet, or does not know how much of it is
+// archived. Uploading the full database must wait, because the archive may already have all of it.
 var errNotOpen = errors.New("the database is not open for writing yet")
 
-// snapshotTxn returns a full database as one transaction from the zero position. It copies the pages to a
+// snapshotTxn returns a full database as one transaction that writes every page. It copies the pages to a
 // temporary file first, because the upload may be slow and an open snapshot would make the WAL grow.
 func (v *Archive) snapshotTxn(ctx context.Context, r *role.Session,
 	name string) (_ *walstream.Txn, done func() error, err error) {

@@ -33,14 +33,15 @@ func (v *Archive) ApplyConfig(ctx context.Context) {
 	}
 }
 
-// Status describes the archive voter as this node sees it. It returns nil if the archive does not vote, is
-// not configured to, and would not be useful as a voter.
+// Status describes the archive voter as this node sees it. It returns nil if there is no archive, or if the
+// archive neither votes, nor is configured to vote, nor could serve as the third voter of two hosts.
 func (v *Archive) Status(a api.Archive) *api.ArchiveVote {
 	if v.Config.Archive == "" {
 		return nil
 	}
 	vote, hosts := v.Cluster.ArchiveVote(), v.Cluster.VotingHosts()
-	able, alive, witness := 0, 0, false // a witness already provides the third vote
+	// With a witness, the archive is not suggested as a voter, because the witness provides the third vote.
+	able, alive, witness := 0, 0, false
 	for _, m := range v.Cluster.State().Nodes {
 		witness = witness || m.Witness
 		if !m.Nonvoter {

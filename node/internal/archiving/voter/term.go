@@ -30,14 +30,14 @@ func (v *Archive) archivedPosition(r *role.Session, name string) walstream.Posit
 	return at
 }
 
-// tailStart returns the position after which the voter should hold a database's transactions. That is the
-// archived position, or the other host's position if it is earlier and still in the log, so that a host
-// that was briefly down can catch up from the tail.
+// tailStart returns the position after which the archive voter should hold a database's transactions. That
+// is normally the archived position. If another host is at an earlier position that is still in the log,
+// tailStart returns that one, so that a host that was briefly down can catch up from the voter.
 func (v *Archive) tailStart(r *role.Session, name string) walstream.Position {
 	log := v.Shared.TXLog
 	at := v.archivedPosition(r, name)
-	// Step back over the epoch records at this TXID, so that the voter holds them. The archive does not store
-	// them.
+	// A new primary logs an epoch record, which changes the epoch but not the TXID. The archive does not store
+	// these records, so start before those at this TXID to make the voter hold them.
 	for !at.IsZero() && at.Epoch > 0 {
 		before, ok := log.Floor(name, walstream.Position{Epoch: at.Epoch - 1, TXID: at.TXID})
 		if !ok || before.TXID != at.TXID || before.Checksum != at.Checksum {
@@ -63,7 +63,7 @@ type termState struct {
 
 	mu      sync.Mutex
 	builder *voterlog.Builder // for the current voter; nil until needed; guarded by mu
-	sweptAt time.Time         // start of the last sweep; guarded by mu
+	sweptAt time.Time         // when sweep last started deleting unreferenced objects; guarded by mu
 	listed  []string          // the voter's objects as listed by the last sweep; guarded by mu
 
 	raceChecked bool  // checkConditionalWrites has a conclusive result
@@ -91,8 +91,8 @@ func (h *termState) checkConditionalWrites() error {
 // raceCheckTimeout limits one call to checkConditionalWrites.
 const raceCheckTimeout = 30 * time.Second
 
-// currentBuilder returns the tail builder for the current voter. It creates a new one if the voter has
-// changed.
+// currentBuilder returns the Builder that prepares commits for the archive voter. It creates a new one if
+// the voter's ID has changed.
 func (h *termState) currentBuilder() *voterlog.Builder {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -114,7 +114,8 @@ func (h *termState) currentBuilder() *voterlog.Builder {
 			}
 			return create(ctx, st, key, body)
 		},
-		Publish: func(ctx context.Context, key string, reader []byte) error { // uses the archive's encryption
+		// Unlike Put, Publish writes through the archive's encryption.
+		Publish: func(ctx context.Context, key string, reader []byte) error {
 			st, err := h.archives.OpenStore(ctx, h.Config.Archive)
 			if err != nil {
 				return err
@@ -125,8 +126,8 @@ func (h *termState) currentBuilder() *voterlog.Builder {
 	return h.builder
 }
 
-// create writes an object under a random key. If the object already exists, an earlier attempt succeeded
-// and its response was lost, so that is not an error.
+// create writes a new object. Callers choose random keys, so an existing object means that an earlier
+// attempt succeeded and its response was lost. That is not an error.
 func create(ctx context.Context, st store.Store, key string, body store.Body) error {
 	if err := st.Put(ctx, key, body, nil); !errors.Is(err, store.ErrExists) {
 		return err
@@ -146,12 +147,15 @@ func (v *Archive) Held(old archivevoter.Held) archivevoter.Held {
 // sweepInterval is the minimum time between two sweeps for unreferenced objects.
 const sweepInterval = 2 * time.Minute
 
-// sweep deletes the voter's unreferenced objects in the background, at most once per sweepInterval. Its
-// argument is the current content of the voter's record.
+// sweep deletes the archive voter's unreferenced objects in the background, at most once per sweepInterval.
+// Its argument is the current content of the voter's record.
 //
 // It deletes only objects that the previous sweep listed, because a running restore may still need objects
-// from a slightly older record. This also protects the uploads of a later primary without relying on
-// clocks: if that listing had included them, this term would have ended by now.
+// from a slightly older record.
+//
+// The same rule protects a later primary's uploads, without comparing timestamps. They could be in the
+// previous listing only if that primary had been elected before the listing. This node's term would then
+// have ended by now, and sweep runs only during the term.
 func (h *termState) sweep(held archivevoter.Held) {
 	h.mu.Lock()
 	builder, listed, due := h.builder, h.listed, time.Since(h.sweptAt) > sweepInterval
@@ -182,7 +186,8 @@ func (h *termState) sweep(held archivevoter.Held) {
 	})
 }
 
-// awaitWritable blocks until syncs need the archive voter and it can accept a write.
+// awaitWritable blocks until commits need the archive voter to reach a quorum, and the voter can accept a
+// write.
 func (h *termState) awaitWritable(ctx context.Context) error {
 	urgent, cancel := context.WithTimeout(ctx, slowDiskTimeout)
 	defer cancel()
@@ -219,9 +224,10 @@ func (h *termState) requestDurable(ctx context.Context, positions map[string]wal
 	return nil
 }
 
-// prepare builds the tails of the named databases concurrently, and returns an error for each that is not
-// ready. Once one is ready, it waits only batchDelay for the rest. Slow uploads continue in the background,
-// so that they neither delay other databases nor restart on every call.
+// prepare concurrently builds, for each named database, the transactions that the archive voter is to hold.
+// It returns an error for each database that is not ready. Once one is ready, it waits only batchDelay for
+// the rest. Slow uploads continue in the background, so that they neither delay other databases nor restart
+// on every call.
 func (h *termState) prepare(ctx context.Context, names []string) (notReady map[string]error) {
 	type result struct {
 		db  string
@@ -257,7 +263,8 @@ func (h *termState) prepare(ctx context.Context, names []string) (notReady map[s
 	return notReady
 }
 
-// batchDelay is how long ready databases wait for others so that they can share one write.
+// batchDelay is how long prepare waits for more databases after the first is ready, so that one write to
+// the archive voter covers them all.
 const batchDelay = 20 * time.Millisecond
 
 var errSlow = errors.New("what the archive's vote is to hold is still being sent")

@@ -33,13 +33,13 @@ type Config struct {
 	// everything up to it, on this term's timeline. From returns zero if this host's log does not continue from
 	// any archived position.
 	From func(db string) walstream.Position
-	// Snapshot returns the full database as one transaction from the zero position, once its position is
-	// durable on this host. The Builder calls done after reading the pages.
+	// Snapshot returns the full database as one transaction that writes every page. It returns only once this
+	// host's log has the snapshot's position on disk. The Builder calls done after reading the pages.
 	Snapshot func(ctx context.Context, db string) (txn *walstream.Txn, done func() error, err error)
 	// Archived returns the position up to which the archive is known to have a database.
 	Archived func(db string) walstream.Position
-	// Publish stores the restore key under the archive's own encryption, so that only readers of the archive
-	// can read it.
+	// Publish stores the key with which a restore decrypts the voter's transactions. It must apply the
+	// archive's own encryption, so that only readers of the archive can read that key.
 	Publish func(ctx context.Context, key string, reader []byte) error
 	ID      string // the voter's ID
 	Key     []byte // the voter's encryption key
@@ -47,13 +47,18 @@ type Config struct {
 
 // Size limits for the voter's record and its objects.
 const (
-	maxInline    = 32 << 10 // largest part stored inline
-	alwaysInline = 1 << 10  // parts up to this size are always inline, since an object would cost more
-	// maxTotalInline limits the inline bytes of all tails, except for parts up to alwaysInline.
+	// Largest part (a chunk of log records) that is stored in the voter's record instead of a separate object.
+	maxInline = 32 << 10
+	// Parts up to this size go into the voter's record regardless of maxTotalInline, since a separate object
+	// would cost more.
+	alwaysInline = 1 << 10
+	// maxTotalInline limits the bytes of log records, across all databases, that are stored directly in the
+	// voter's record. Parts up to alwaysInline may exceed it.
 	maxTotalInline   = 256 << 10
 	maxPart          = 4 << 20 // Uncompressed size at which a part is uploaded and the next one starts.
 	maxRetainedParts = 100     // Parts per database above which already archived parts are dropped.
-	// maxRetainedBytes is like maxRetainedParts, for the total size of a tail's objects.
+	// maxRetainedBytes is the total size of a database's uploaded parts above which already archived parts are
+	// dropped.
 	maxRetainedBytes = 64 << 20
 )
 
@@ -81,9 +86,10 @@ func NewBuilder(cfg Config) *Builder {
 // Voter returns the ID of the voter for which m builds tails.
 func (m *Builder) Voter() string { return m.cfg.ID }
 
-// Prepare extends a database's tail to the durable end of this host's log, uploading objects as needed. The
-// held argument is the tail that the voter's record has now. Canceling the term context aborts the work.
-// Canceling ctx only aborts the wait for a concurrent Prepare of the same database.
+// Prepare extends a database's tail (the log records for the voter to hold) to the durable end of this
+// host's log, uploading objects as needed. The held argument is the tail that the voter's record has now.
+// Canceling the term context aborts the work. Canceling ctx only aborts the wait for a concurrent Prepare
+// of the same database.
 func (m *Builder) Prepare(ctx, term context.Context, db string, held archivevoter.Tail) error {
 	release, err := m.lockDatabase(ctx, db)
 	if err != nil {
@@ -137,8 +143,9 @@ func (m *Builder) lockDatabase(ctx context.Context, db string) (release func(), 
 }
 
 // initialTail returns the tail that Prepare starts from. To avoid uploading anything twice, it reuses the
-// voter's current tail if this host's log continues from its end and every unarchived object has a copy for
-// restores. Otherwise it returns an empty tail that starts at [Config.From].
+// voter's current tail if two conditions hold: this host's log continues from the tail's end, and every
+// unarchived object has a copy that a restore can decrypt. Otherwise it returns an empty tail that starts
+// at [Config.From].
 func (m *Builder) initialTail(db string, held archivevoter.Tail) archivevoter.Tail {
 	end := held.End()
 	lacksRestoreCopy := slices.ContainsFunc(m.unarchived(db, held).Parts,
@@ -159,7 +166,8 @@ func (m *Builder) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 		}
 		size += p.Size
 	}
-	// The last condition drops the remaining parts of a partly dropped transaction.
+	// A large transaction spans several parts with the same To. The last condition drops the rest of them once
+	// the first is dropped.
 	for done > 0 && (len(t.Parts) > maxRetainedParts || size > maxRetainedBytes || t.Parts[0].To == t.Archived) {
 		size -= t.Parts[0].Size
 		t.Archived, t.Parts = t.Parts[0].To, t.Parts[1:]
@@ -180,8 +188,8 @@ func (m *Builder) inlineBytes() (n int) {
 	return n
 }
 
-// buildParts returns parts with the log's durable records after a position. It uploads the parts that are
-// too large to be stored inline.
+// buildParts splits the log's durable records after the given position into parts. It uploads the parts
+// that are too large to be stored in the voter's record.
 func (m *Builder) buildParts(ctx context.Context, db string, after walstream.Position) (parts []archivevoter.Part, err error) {
 	goal := m.cfg.Log.Durable(db)
 	if goal.Compare(after) <= 0 {
@@ -228,8 +236,8 @@ func (m *Builder) buildParts(ctx context.Context, db string, after walstream.Pos
 	return append(parts, last), nil
 }
 
-// uploadPart writes records to two objects: one encrypted with the voter's key, for the members, and one
-// with the restore key.
+// uploadPart writes log records to two objects. One is encrypted with the voter's key and is read by
+// cluster members. The other is encrypted with the restore key and is read by restores.
 func (m *Builder) uploadPart(ctx context.Context, db string, records []byte) (archivevoter.Part, error) {
 	part := archivevoter.Part{Object: archivevoter.Folder(m.cfg.ID) + db + "/" + rand.Text()}
 	part.Copy = part.Object + ".open"
@@ -263,9 +271,11 @@ func (m *Builder) Held(old archivevoter.Held) archivevoter.Held {
 	return next
 }
 
-// Unneeded returns those of the given object keys that can be deleted. It keeps objects that the current or
-// next record references, the restore key, the voter's own content objects, and the objects of a database
-// whose Prepare is in progress.
+// Unneeded returns those of the given object keys that can be deleted. It keeps:
+//   - objects that held or the Builder's own tails reference
+//   - the object with the restore key
+//   - objects that hold the overflow of a large voter record
+//   - all objects of a database whose Prepare is in progress
 func (m *Builder) Unneeded(keys []string, held archivevoter.Held) []string {
 	m.publishMu.Lock()
 	keyObject := m.restoreKeyObject

@@ -17,12 +17,14 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Overlay wraps an archive's store and adds virtual segments built from a voter's tail. It is safe for
-// concurrent use.
+// Overlay wraps an archive's store and presents the transactions that the archive voter holds as additional
+// archive segments, which are never uploaded. It is safe for concurrent use.
 type Overlay struct {
 	store.Store
-	segments   []segment // sorted by key
-	virtualDir string    // prefix of the virtual epoch directory, or "" if there is none
+	segments []segment // sorted by key
+	// Key prefix of the epoch directory that the Overlay simulates if the archive lacks the database; otherwise
+	// "".
+	virtualDir string
 }
 
 var _ store.Store = (*Overlay)(nil)
@@ -32,9 +34,9 @@ type segment struct {
 	file *ltxfile.File // unnamed temporary file, which lives as long as the Overlay
 }
 
-// addTail builds segments from the tail's transactions after the given position. A segment ends wherever a
-// part of the tail ends, because a sync was acknowledged there. If the position is zero, the archive lacks
-// the database and the first segment is a snapshot.
+// addTail builds archive segments from the voter's transactions after the given position. A segment ends
+// wherever one of the voter's stored parts ends, so that each acknowledged sync is a restore point. If the
+// position is zero, the archive lacks the database and the first segment is a snapshot.
 func (s *Overlay) addTail(ctx context.Context, source *Source, at walstream.Position, dir string) (err error) {
 	manifest, err := s.manifest(ctx, source, at, dir)
 	if err != nil {
@@ -54,7 +56,7 @@ func (s *Overlay) addTail(ctx context.Context, source *Source, at walstream.Posi
 		if r.Post.TXID <= at.TXID || r.Kind != walstream.KindPages {
 			continue
 		}
-		if r.Pre.IsZero() { // a full database replaces any earlier state
+		if r.Pre.IsZero() { // A zero Pre marks a transaction with the full database, which can follow any state.
 			r.Pre = next
 		}
 		if r.Pre.TXID != next.TXID || r.Pre.Checksum != next.Checksum || r.PageSize != manifest.PageSize {

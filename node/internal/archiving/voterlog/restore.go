@@ -19,11 +19,13 @@ import (
 // Restorer makes the transactions held by the archive voter available to a restore.
 type Restorer struct {
 	Dir string // directory for temporary files
-	// Warn is called when a tail is ignored because it does not continue from the archived state.
+	// Warn is called when the voter's transactions are ignored because they do not continue from the archived
+	// state.
 	Warn func(error)
 }
 
-// Places returns the destinations wrapped by [Restorer.Open], so that each includes its voter's tail of db.
+// Places wraps each destination with [Restorer.Open], so that a restore of db also sees the transactions
+// that the destination holds as a voter.
 func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	places = slices.Clone(places)
 	for i, p := range places {
@@ -38,7 +40,8 @@ func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	return places
 }
 
-// Holds reports whether an archive voter in st holds a tail of db that a restore can use.
+// Holds reports whether an archive voter in st holds transactions of db that were not archived when the
+// voter received them.
 func (r Restorer) Holds(ctx context.Context, st store.Store, db string) (bool, error) {
 	held, _, err := newestTail(ctx, st, db)
 	return held != nil, err
@@ -47,8 +50,8 @@ func (r Restorer) Holds(ctx context.Context, st store.Store, db string) (bool, e
 // Open returns a view of st in which the voter's transactions of db beyond the end of the archive appear as
 // segments. It returns st itself if there are none or if they do not continue the archive.
 func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.Store, error) {
-	// Read the tail before the archive's end. In the other order, commits archived in between could be missing
-	// from both.
+	// Read the voter's transactions first and the archive's end second. In the other order, a commit could be
+	// archived and dropped from the voter between the two reads, and neither read would see it.
 	held, id, err := newestTail(ctx, st, db)
 	if err != nil || held == nil {
 		return st, err
@@ -85,8 +88,8 @@ func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.St
 // errDiscontinuous reports that a tail does not continue from the archived state.
 var errDiscontinuous = errors.New("it does not go on where the archive ends")
 
-// Databases returns the sorted names of the databases for which an archive voter at any destination holds a
-// restorable tail.
+// Databases returns the sorted names of the databases for which an archive voter at any destination holds
+// transactions for a restore. It skips destinations that cannot be opened.
 func Databases(ctx context.Context, places []restore.Place) (names []string, err error) {
 	for _, p := range places {
 		st, err := p.Open(ctx)

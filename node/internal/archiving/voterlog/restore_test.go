@@ -25,7 +25,7 @@ type lonePrimary struct {
 	world    *archivetest.World
 	log      *txlog.Log
 	plain    *store.Memory
-	archive  store.Store    // plain, wrapped with the archive's encryption if there is any
+	archive  store.Store    // The store in the plain field, wrapped with the archive's encryption if there is any.
 	archived walstream.TXID // last archived TXID; 0 if the log does not reach back to it
 	voter    *archivevoter.Voter
 	key      []byte

@@ -17,10 +17,12 @@ import (
 type restoreTail struct {
 	// Epoch and TXID give the end of the tail. The checksum is omitted, because it would leak information about
 	// the content.
-	Epoch  uint64 `json:"epoch"`
-	TXID   uint64 `json:"txid"`
-	Key    string `json:"key"`    // name of the object that holds the restore key
-	Sealed []byte `json:"sealed"` // encrypted [archivevoter.Tail] that references the objects' restore copies
+	Epoch uint64 `json:"epoch"`
+	TXID  uint64 `json:"txid"`
+	Key   string `json:"key"` // name of the object that holds the restore key
+	// The encrypted [archivevoter.Tail]. It references the copies of its objects that are encrypted with the
+	// restore key.
+	Sealed []byte `json:"sealed"`
 }
 
 // deriveRestoreKey derives the restore key from the voter's key. The result does not reveal the voter's
@@ -68,8 +70,9 @@ func (m *Builder) encodeRestoreTail(ctx context.Context, db string, t archivevot
 	return json.Marshal(o)
 }
 
-// publishRestoreKey stores the restore key in the archive and returns the object's name. It does so once
-// per term, because the archive's encryption recipients may differ between terms.
+// publishRestoreKey stores the key with which restores decrypt the voter's transactions, and returns the
+// object's name. Each term stores the key once, because the public keys for which the archive is encrypted
+// may differ between terms.
 func (m *Builder) publishRestoreKey(ctx context.Context, restoreKey []byte) (string, error) {
 	m.publishMu.Lock()
 	defer m.publishMu.Unlock()

@@ -18,9 +18,11 @@ var ErrTooLarge = errors.New("the whole database, which the archive lacks, is to
 
 // Limits for uploading full databases.
 const (
-	snapshotPartSize    = 8 << 20 // Uncompressed size at which a part is uploaded and the next one starts.
-	maxSnapshotParts    = 500     // across all tails
-	snapshotConcurrency = 2       // Concurrent databases, and concurrent uploads per database. This limits memory use.
+	snapshotPartSize = 8 << 20 // Uncompressed size at which a part is uploaded and the next one starts.
+	maxSnapshotParts = 500     // limit on the number of parts, summed over all databases
+	// Limits both the databases uploaded concurrently and the concurrent uploads per database, to bound memory
+	// use.
+	snapshotConcurrency = 2
 )
 
 // firstPosition returns the earliest position from which a reader can continue with the tail's records.

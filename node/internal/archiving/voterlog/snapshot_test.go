@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// snapshotTxn returns the full database at a TXID as one transaction from the zero position.
+// snapshotTxn returns the full database at a TXID as one transaction that writes every page.
 func (l *lonePrimary) snapshotTxn(at walstream.TXID) *walstream.Txn {
 	content := l.world.At(1, at)
 	h := walstream.Header{Database: "app", Kind: walstream.KindPages, PageSize: 512, PageCount: uint32(len(content) / 512), Time: archivetest.Time(at), Post: l.world.Position(1, at)}

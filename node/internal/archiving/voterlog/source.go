@@ -19,7 +19,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// Source serves one database from the archive voter's tail. It speaks the pull protocol, like a node.
+// Source serves the transactions of one database that the archive voter holds. It speaks the protocol of
+// package pull, so a node fetches from it as from another node.
 type Source struct {
 	Database string
 	Tail     archivevoter.Tail
@@ -70,8 +71,9 @@ type TempDatabase struct {
 	Table  *pagesum.Table // nil until the first write
 }
 
-// snapshot builds the database as of the end of the tail. The archived state alone is not enough: a host
-// may have acknowledged later commits, and its log must not move backwards.
+// snapshot builds the database by applying the voter's transactions to the archived state. The archived
+// state alone is not enough: the host that installs the snapshot may have acknowledged later commits, and
+// its log must not move backwards.
 func (s *Source) snapshot(ctx context.Context) (_ *pull.Snapshot, err error) {
 	c, err := s.base(ctx)
 	if err != nil {
@@ -83,7 +85,7 @@ func (s *Source) snapshot(ctx context.Context) (_ *pull.Snapshot, err error) {
 		}
 	}()
 	at := c.Header.Post
-	// Ignore the epoch, because an epoch record changes no page.
+	// Compare positions without the epoch, because a change of epoch modifies no page.
 	same := func(p walstream.Position) bool { return p.TXID == at.TXID && p.Checksum == at.Checksum }
 	follows := same(s.Tail.Archived)
 	for r, err := range s.records(ctx) {

@@ -86,7 +86,7 @@ func (b *fixture) commit(pages int) {
 	}
 }
 
-// hold extends the held tail to the end of the log.
+// hold makes the simulated voter hold all transactions up to the end of the log.
 func (b *fixture) hold() {
 	b.t.Helper()
 	if err := b.builder.Prepare(b.t.Context(), b.t.Context(), "app", b.held["app"]); err != nil {
@@ -221,7 +221,7 @@ func TestUnneeded(t *testing.T) {
 		t.Errorf("%q is not needed", got)
 	}
 
-	b.commit(2500) // three parts
+	b.commit(2500) // large enough to be split into three parts
 	last := make(chan struct{}, 1)
 	b.store.Inject(store.Fault{Kind: store.KindPut, Skip: 4, Delay: time.Hour})
 	ctx, cancel := context.WithCancel(t.Context())

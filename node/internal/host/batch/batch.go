@@ -13,8 +13,9 @@ type Group[T any] struct {
 	// Overlap is how long a run may take before the next one starts without waiting for it. If it is zero, runs
 	// never overlap.
 	Overlap time.Duration
-	// Gather delays a run briefly for callers that call in a loop, such as an application's threads. Without
-	// it, the callers that were just served miss the next run, so each run serves only about half of them.
+	// If Gather is set, a run starts slightly later, so that callers that call Do in a loop can join it.
+	// Otherwise the callers that were just served miss the next run, and each run serves only about half of all
+	// callers.
 	Gather bool
 
 	mu            sync.Mutex
@@ -26,7 +27,7 @@ type Group[T any] struct {
 
 type run[T any] struct {
 	callers int           // guarded by the Group's mu
-	target  int           // number of callers to gather, or 0; guarded by the Group's mu
+	target  int           // Number of callers to wait for before the run starts, or 0. Guarded by the Group's mu.
 	full    chan struct{} // closed when callers reaches target
 	started time.Time     // set when the run starts
 	done    chan struct{}
@@ -40,7 +41,8 @@ const (
 	// maxGather limits how long a run waits for callers. The previous run may have been slow because of an
 	// outage that is now over, and its callers may have given up.
 	maxGather = 10 * time.Millisecond
-	// maxFailedGathers caps the gathering backoff: after n consecutive failures, 2^n-1 runs skip gathering.
+	// maxFailedGathers caps the backoff after runs have waited in vain for more callers. After n such runs in a
+	// row, the next 2^n-1 runs do not wait; this constant is the largest n.
 	maxFailedGathers = 6
 )
 
@@ -85,7 +87,8 @@ func (s *Group[T]) join() (current, previous *run[T], leads bool) {
 	return current, s.last, leads
 }
 
-// finish records the demand at the end of a run, and releases its callers and the next run.
+// finish records how many callers the run served or left waiting, and then wakes its callers and the next
+// run.
 func (s *Group[T]) finish(current *run[T]) {
 	s.mu.Lock()
 	current.demand = current.callers
@@ -123,8 +126,9 @@ func (s *Group[T]) gather(current, previous *run[T]) {
 	s.skipGathers = 1<<s.failedGathers - 1
 }
 
-// planGather reports whether the run should wait for more callers, and if so sets its target. It also
-// returns the caller count that is reached when half of the missing callers arrive.
+// planGather reports whether the run should wait for more callers, and if so sets how many. The half result
+// is the number of callers at which the wait counts as a success: those present now plus half of the
+// missing ones.
 func (s *Group[T]) planGather(current, previous *run[T]) (half int, worthwhile bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -102,7 +102,7 @@ func testGather(t *testing.T) {
 	}
 }
 
-// If the expected callers never arrive, gathering backs off to its limit.
+// If runs keep waiting for callers that never arrive, the backoff counter reaches maxFailedGathers.
 func TestGatherInVain(t *testing.T) { synctest.Test(t, testGatherInVain) }
 
 func testGatherInVain(t *testing.T) {
@@ -133,7 +133,7 @@ func testGatherInVain(t *testing.T) {
 	}
 }
 
-// After a very slow run, gathering waits no longer than maxGather.
+// After a very slow run, the next run waits no longer than maxGather for more callers.
 func TestGatherIsBounded(t *testing.T) { synctest.Test(t, testGatherIsBounded) }
 
 func testGatherIsBounded(t *testing.T) {

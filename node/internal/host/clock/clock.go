@@ -84,7 +84,7 @@ func (c *Clock) nowLocked() (now, wall time.Time) {
 // time, then the wall clock.
 func agreed(previous, wall time.Time, others []time.Time) time.Time {
 	all := append([]time.Time{previous, wall}, others...)
-	if near(previous, wall) { // count them as one vote
+	if near(previous, wall) { // The previous time and the wall clock agree, so count them as one vote.
 		all = all[1:]
 	}
 	best, most := time.Time{}, 0
@@ -133,8 +133,9 @@ func (c *Clock) Observe(name string, remote time.Time) {
 	c.others[name] = reading{remote, steady}
 }
 
-// Follow records the primary's current time, as Observe does. If that time disagrees with this clock,
-// Follow also adopts it, so that timestamps stay continuous if this node becomes primary.
+// Follow records the primary's current time, as Observe does. If that time differs from this Clock's by
+// more than maxSkew, the Clock also jumps to it, so that timestamps stay continuous if this node becomes
+// primary.
 func (c *Clock) Follow(name string, primaryTime time.Time) {
 	c.Observe(name, primaryTime)
 	c.mu.Lock()

@@ -36,7 +36,7 @@ func (c *limiter) onStateChange(conn net.Conn, state http.ConnState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, known := c.conns[conn]; !known && state != http.StateNew {
-		return // already evicted
+		return // evictLocked has already closed this connection
 	}
 	switch state {
 	case http.StateNew, http.StateIdle:

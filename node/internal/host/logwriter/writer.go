@@ -44,7 +44,7 @@ func New(to io.Writer, onDropped func(lines int)) *Writer {
 	}
 	w := &Writer{to: to, onDropped: onDropped, more: make(chan struct{}, 1), room: make(chan struct{}, 1),
 		done: make(chan struct{})}
-	go w.run() // Close waits up to flushTimeout for it
+	go w.run() // Close waits up to flushTimeout for this goroutine
 	return w
 }
 
@@ -94,7 +94,7 @@ func (w *Writer) next() ([]byte, bool) {
 }
 
 // takeDropped returns and resets the count of dropped lines if the queue is empty. Otherwise it returns 0,
-// because the report itself might be dropped.
+// because a log message about the dropped lines might itself be dropped.
 func (w *Writer) takeDropped() (lost int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -23,12 +23,16 @@ import (
 )
 
 const (
-	sampleInterval     = 100 * time.Millisecond
-	idleSampleInterval = 400 * time.Millisecond // used while GOMAXPROCS is 1, because each sample wakes an idle process
-	raiseThreshold     = 0.5                    // CPU usage, in cores, at which to restore all processors
-	lowerThreshold     = 0.4                    // CPU usage, in cores, below which one processor is enough
-	lowerAfterSamples  = 10                     // consecutive quiet samples needed before lowering
-	longWait           = 0.01                   // scheduling latency, in seconds, that counts as late
+	sampleInterval = 100 * time.Millisecond
+	// Replaces sampleInterval while GOMAXPROCS is 1. It is longer because each sample wakes an otherwise idle
+	// process.
+	idleSampleInterval = 400 * time.Millisecond
+	raiseThreshold     = 0.5 // CPU usage, in cores, at which to restore all processors
+	lowerThreshold     = 0.4 // CPU usage, in cores, below which one processor is enough
+	// Number of consecutive low-load samples after which GOMAXPROCS is set to 1.
+	lowerAfterSamples = 10
+	// A goroutine that waits this many seconds to be scheduled counts as late.
+	longWait = 0.01
 	// maxLate is how many recorded scheduling delays of at least longWait are tolerated per sample. The runtime
 	// records only a fraction of all delays.
 	maxLate = 3
@@ -98,11 +102,11 @@ func adapt(ctx context.Context, cpuTime func() time.Duration, late func() uint64
 // load decides from successive samples whether one processor is enough.
 type load struct {
 	low          bool
-	quietSamples int // consecutive quiet samples
+	quietSamples int // consecutive samples with low CPU usage and few scheduling delays
 }
 
-// addSample updates the decision with the CPU usage, in cores, and the number of late goroutines since the
-// previous sample.
+// addSample updates l.low from one sample: the CPU usage in cores, and the number of scheduling delays of
+// at least longWait since the previous sample.
 func (l *load) addSample(used float64, late uint64) {
 	if l.quietSamples++; used >= lowerThreshold || late > maxLate {
 		l.quietSamples = 0
@@ -131,7 +135,7 @@ func late() (n uint64) {
 func cpuTime() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &ts); err != nil {
-		return 0 // Linux has had this clock since 2.6.12
+		return 0 // not expected: Linux has had this clock since 2.6.12
 	}
 	return time.Duration(ts.Nano())
 }

@@ -82,7 +82,7 @@ func TestCPUTime(t *testing.T) {
 	}
 }
 
-// Goroutines that wait for the only processor are counted.
+// With GOMAXPROCS set to 1 and many busy goroutines, late reports more than maxLate scheduling delays.
 func TestLate(t *testing.T) {
 	defer runtime.SetDefaultGOMAXPROCS()
 	runtime.GOMAXPROCS(1)

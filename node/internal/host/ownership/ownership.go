@@ -79,7 +79,7 @@ func (a Advisor) suggest(paths []string, database string) string {
 	}
 	if database != "" {
 		paths = append(paths, database, database+"-wal", database+"-shm")
-		// SQLite creates the -wal and the -shm in the directory.
+		// The directory must be writable too, because SQLite creates the -wal and -shm files in it.
 		if dir := filepath.Dir(database); unix.Access(dir, unix.W_OK|unix.X_OK) != nil {
 			paths = append(paths, dir)
 		}

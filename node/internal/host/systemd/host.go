@@ -90,7 +90,7 @@ func (u User) EnsureDir(dir string) error {
 // CheckWritable returns an error if the file exists and the user cannot write to it.
 func (u User) CheckWritable(path string) error {
 	if _, err := os.Stat(path); err != nil || u.CanAccess("-w", path) {
-		return nil // a missing file only needs a writable directory
+		return nil // a missing file is not an error: it can be created later
 	}
 	return u.notWritableError(path)
 }

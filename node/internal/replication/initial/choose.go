@@ -11,12 +11,14 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
-// pollInterval is how often to check whether a chosen file has been adopted.
+// pollInterval is how often to check whether the file that the operator chose has become the cluster's
+// database.
 const pollInterval = 20 * time.Millisecond
 
-// Choose resolves all pending file comparisons in favor of the files on one node, given by name or ID. The
-// primary then switches over to that node. Choose returns once the files are adopted. It returns nil
-// immediately if no comparison is pending, or if the node is unknown, is down or cannot become primary.
+// Choose makes one node's files win wherever the cluster is still comparing the hosts' files of a new
+// database. The node is given by name or ID, and the primary then switches over to it. Choose returns once
+// those files have become the cluster's databases. It returns nil immediately if no comparison is pending,
+// or if the node is unknown, is down or cannot become primary.
 func (f *Files) Choose(ctx context.Context, node string) error {
 	s := f.Cluster.State()
 	m, ok := s.Find(node)
@@ -25,7 +27,8 @@ func (f *Files) Choose(ctx context.Context, node string) error {
 		return nil
 	case m.ID == f.Cluster.Self():
 		return f.chooseOwn(ctx)
-	case !f.Cluster.Alive(m.ID): // The switchover that follows reports that the node is down.
+	// Return no error: the caller attempts the switchover next, which reports that the node is down.
+	case !f.Cluster.Alive(m.ID):
 		return nil
 	// Skip the request if no comparison is pending. A witness cannot know that, so it always sends it.
 	case !f.Config.Witness && !slices.ContainsFunc(f.Databases.All(), comparing):
@@ -34,7 +37,8 @@ func (f *Files) Choose(ctx context.Context, node string) error {
 	return f.call(ctx, m.ID, methodChoose, member.Empty{}, nil)
 }
 
-// comparing reports whether a comparison of a database is, or may be, in progress.
+// comparing reports whether the hosts' files of a database are being compared. It also returns true if that
+// state cannot be read.
 func comparing(d *database.Database) bool {
 	c, err := d.Comparison()
 	return c != nil || err != nil

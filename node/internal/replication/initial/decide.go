@@ -14,19 +14,19 @@ type host struct {
 	id, name string
 	self     bool
 	eligible bool  // The host can become primary.
-	err      error // Why the host's report is missing, or nil.
+	err      error // Why the host did not describe its file, or nil if it did.
 	report
 }
 
-// Holder identifies another host that must become primary, because the cluster is to adopt its file. The
-// zero value means that there is no such host.
+// Holder identifies another host whose file is to become the cluster's database. That host must become
+// primary first. The zero value means that there is no such host.
 type Holder struct {
 	ID     string
 	Chosen bool // the operator chose this host
 }
 
-// verdict is the outcome of a comparison. The zero value lets the primary proceed with the file at its own
-// path.
+// verdict is the outcome of comparing the hosts' files. The zero value lets the primary proceed with its
+// own file.
 type verdict struct {
 	source   Holder
 	wait     string // why no file can be adopted yet, and what the operator can do
@@ -72,7 +72,8 @@ func withRows(hosts []host) []host {
 	return slices.DeleteFunc(slices.Clone(hosts), func(h host) bool { return !h.Rows })
 }
 
-// incomplete returns why some host's file is still unknown, or "".
+// incomplete returns why the comparison must wait for a host that has not joined or responded. It returns
+// "" if there is no such host or pending is nil.
 func incomplete(hosts []host, pending *dbfile.Comparison) string {
 	if pending == nil {
 		return ""

@@ -66,7 +66,7 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// A new primary learns of the comparison from the other hosts.
+// A new primary learns from the other hosts' stored state that their files are still being compared.
 func TestMergeUsesOtherRecords(t *testing.T) {
 	hosts := hostsOf("a-?")
 	hosts[1].Pending = &dbfile.Comparison{Bootstrap: true, Hosts: 3}

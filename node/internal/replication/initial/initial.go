@@ -64,7 +64,7 @@ func (f *Files) Close() {
 }
 
 // Expect records that each locally configured database must wait for the files of the given number of
-// hosts, if that is more than one. The node that bootstraps a cluster calls it first.
+// hosts, if that is more than one. A node calls it just before it bootstraps a cluster.
 func (f *Files) Expect(hosts int) error {
 	for name := range f.Databases.Registry.Local() {
 		if d := f.Databases.Peek(name); d != nil && hosts > 1 {
@@ -101,12 +101,13 @@ func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holde
 	if pending == nil || ctx.Err() != nil {
 		return v.source, ctx.Err()
 	}
-	// A database that is added later must not take the cluster's other databases out of service.
+	// Block the whole node only for a cluster's first databases. A database that is added later must not take
+	// the others out of service.
 	o := outcome{Database: d.Name, Pending: pending, Wait: v.wait, Conflict: v.conflict,
 		Blocking: pending.Bootstrap || len(f.Cluster.State().Databases) == 0}
 	if v.source.ID != "" {
-		// Do not announce the outcome. The holder decides once it is primary, and the other hosts keep showing why
-		// they wait.
+		// Another host must become primary and will repeat the comparison then. Send nothing to the other hosts, so
+		// that their status keeps showing why they wait.
 		return v.source, record(d, o)
 	}
 	if v.wait == "" && len(withRows(hosts)) < 2 {
@@ -116,8 +117,8 @@ func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holde
 	return Holder{}, errors.Join(o.err(), record(d, o))
 }
 
-// adoptedElsewhere handles a database that an earlier primary adopted and this node has not received. That primary's
-// file has won the comparison, if there was one.
+// adoptedElsewhere handles a database that an earlier primary started replicating and that this node has
+// not received. If the hosts' files were being compared, that primary's file has won.
 func (f *Files) adoptedElsewhere(ctx context.Context, d *database.Database, holder string,
 	pending, registered bool) (source Holder, err error) {
 	switch {
@@ -129,7 +130,8 @@ func (f *Files) adoptedElsewhere(ctx context.Context, d *database.Database, hold
 	never := func(context.Context, walstream.Checksum) (walstream.Position, error) {
 		return walstream.Position{}, nil
 	}
-	return Holder{}, d.ResolveComparison(ctx, never) // the database is then fetched from the holder
+	// The lookup function never finds a match, so the database is then fetched from the host that has its log.
+	return Holder{}, d.ResolveComparison(ctx, never)
 }
 
 // hosts returns the members that store databases.
@@ -174,7 +176,8 @@ func (f *Files) requestReports(ctx context.Context, hosts []host, r request, sel
 	}
 }
 
-// announce sends the outcome to the other hosts. The next round repeats it, so failures are only logged.
+// announce sends the outcome of a comparison to the other hosts. The next call of Compare sends it again,
+// so failures are only logged.
 func (f *Files) announce(ctx context.Context, hosts []host, o outcome) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -194,9 +197,9 @@ func (f *Files) announce(ctx context.Context, hosts []host, o outcome) {
 
 var errUnreachable = errors.New("it does not respond")
 
-// call calls a method of a member, and fails if the member is not alive. If the member runs an earlier
-// version without that method, call returns nil and leaves out unchanged, so the member counts as having no
-// file.
+// call sends an RPC to a member, and fails if the member is not alive. If the member runs an earlier
+// version without that method, call returns nil and does not fill in the response, so the member counts as
+// having no file.
 func (f *Files) call(ctx context.Context, id, method string, in, out any) error {
 	if !f.Cluster.Alive(id) {
 		return errUnreachable
@@ -204,8 +207,8 @@ func (f *Files) call(ctx context.Context, id, method string, in, out any) error 
 	if err := f.Cluster.Call(ctx, id, method, in, out); rpc.Code(err) != rpc.CodeUnknownMethod {
 		return err
 	}
-	// A node that is still starting also reports an unknown method. Tell the two cases apart with a request
-	// that every version serves once it has started.
+	// Both an earlier version and a node that is still starting report an unknown method. Distinguish them with
+	// a request that every version serves once it has started.
 	if _, err := quorum.Query(ctx, f.Cluster, id, quorum.Request{}, nil); err != nil {
 		return errUnreachable
 	}
@@ -215,7 +218,8 @@ func (f *Files) call(ctx context.Context, id, method string, in, out any) error 
 	return nil
 }
 
-// merge combines the hosts' records with their current reports. It returns nil if no comparison is needed.
+// merge combines the comparison state that each host has stored with the files that the hosts report now.
+// It returns nil if no host has such state and at most one has a file with rows.
 func merge(hosts []host) *dbfile.Comparison {
 	c := dbfile.Comparison{Several: len(withRows(hosts)) > 1}
 	pending := c.Several

@@ -24,7 +24,7 @@ type request struct {
 	Freeze   bool   `json:"freeze,omitempty"` // lock the file, if it has rows, and describe it in the response
 }
 
-// report is the response to a request.
+// report is a host's description of its file of a database.
 type report struct {
 	Logged bool `json:"logged,omitempty"` // the host has a log of the database
 	Rows   bool `json:"rows,omitempty"`   // the host has no log, but a file with rows
@@ -34,12 +34,13 @@ type report struct {
 	Pending *dbfile.Comparison  `json:"pending,omitempty"`
 }
 
-// outcome is the result of one round, which every host records and shows in its status.
+// outcome is the result of one call of [Files.Compare] on the primary. Every host records it and shows it
+// in its status.
 type outcome struct {
 	Database string `json:"database"`
 	// The comparison that hosts must record, or nil if it has ended.
 	Pending  *dbfile.Comparison `json:"pending,omitempty"`
-	Wait     string             `json:"wait,omitempty"` // why no file can be adopted
+	Wait     string             `json:"wait,omitempty"` // why no host's file can become the database yet
 	Conflict bool               `json:"conflict,omitempty"`
 	Blocking bool               `json:"blocking,omitempty"`
 }
@@ -93,11 +94,11 @@ func (f *Files) report(ctx context.Context, r request) (own report, err error) {
 		}
 		own.File = &file
 	}
-	return own, ctx.Err() // a canceled check would wrongly report no rows
+	return own, ctx.Err() // If ctx was canceled, Rows may wrongly be false, so return the error.
 }
 
-// accept records the primary's outcome on a follower. It shows the outcome in the status only until the
-// database is registered, because the database's worker sets the status from then on.
+// accept stores, on a follower, the result of the primary's file comparison. It shows the result in the
+// status only until the database is registered, because the database's worker sets the status from then on.
 func (f *Files) accept(o outcome) error {
 	d, err := f.configured(o.Database)
 	if d == nil {

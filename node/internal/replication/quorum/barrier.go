@@ -26,7 +26,8 @@ import (
 type Barrier struct {
 	epoch walstream.Epoch
 	self  string
-	// Returns the current voters, and false once they may come from a later leader's configuration.
+	// Returns the current voters. The bool is false once a later Raft leader may have changed the list, so that
+	// it no longer applies to this term.
 	voters  func() ([]string, bool)
 	request RequestFunc
 	// DataVoters filters a list of voters down to those that store databases. Only those are asked for a
@@ -38,9 +39,8 @@ type Barrier struct {
 	// Await blocks until a voter can accept a request. Positions that callers need in the meantime are batched
 	// into that request. If Await is nil, every voter is always ready.
 	Await func(ctx context.Context, voter string) error
-	// CheckReachable receives the nodes that already have a position and the list of voters. It returns an
-	// error if the position is known to be unable to reach a quorum. Wait calls it only after waiting for
-	// lateAfter.
+	// CheckReachable returns an error if a position is known to be unable to reach a quorum. It receives the
+	// voters that already have the position, and all voters. Wait calls it only after waiting for lateAfter.
 	CheckReachable func(have, voters []string) error
 
 	mu     sync.Mutex
@@ -60,7 +60,7 @@ type Barrier struct {
 	askAllUntil time.Time     // all voters are asked until this time; guarded by mu
 	changed     chan struct{} // closed and replaced to wake the waiters; guarded by mu
 	cached      *Majority     // last result of Majority; guarded by mu
-	waiting     int           // number of unreleased Want calls; guarded by mu
+	waiting     int           // number of Want calls whose release function has not been called; guarded by mu
 	closed      bool          // Set by Close, after which no requestLoop is started. Guarded by mu.
 	calls       sync.WaitGroup
 }
@@ -97,7 +97,8 @@ func NewBarrier(epoch walstream.Epoch, self string, voters func() ([]string, boo
 }
 
 // MarkDurable records that a node has positions on disk, and reports whether any of them advanced. It
-// ignores positions of other epochs, because transactions shipped by an earlier primary may still be lost.
+// ignores positions of other epochs, because a failover can still discard an earlier primary's transactions
+// even if a quorum has them.
 func (b *Barrier) MarkDurable(node string, positions map[string]walstream.Position) (grown bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -248,8 +249,8 @@ func (b *Barrier) Close() {
 }
 
 const (
-	// lateAfter is how long a sync waits for the chosen voters before it also asks the others. It exceeds the
-	// usual time for an fsync and a round trip on a local network.
+	// lateAfter is how long a sync waits for the voters that it asked first before it also asks the others. It
+	// exceeds the usual time for an fsync and a round trip on a local network.
 	lateAfter = 5 * time.Millisecond
 	// catchUpWindow is how long all voters are asked after [Barrier.Holds] has found a node behind.
 	catchUpWindow = time.Second
@@ -271,15 +272,15 @@ func (b *Barrier) chosenLocked(voters []string) []string {
 	return others[:min(len(others), len(voters)/2)]
 }
 
-// askAllLocked makes chosenLocked return all data voters for at least the given duration.
+// askAllLocked makes chosenLocked return all voters that store databases, for at least the given duration.
 func (b *Barrier) askAllLocked(within time.Duration) {
 	if until := time.Now().Add(within); until.After(b.askAllUntil) {
 		b.askAllUntil = until
 	}
 }
 
-// requestLocked starts a requestLoop for each other node in nodes that lacks a wanted position and has no
-// loop running.
+// requestLocked starts a requestLoop for each given node that lacks a position that callers need. It skips
+// this node and nodes whose loop is already running, and does nothing after Close.
 func (b *Barrier) requestLocked(ctx context.Context, nodes []string) {
 	if b.closed {
 		return
@@ -349,7 +350,8 @@ func (b *Barrier) requestLoop(ctx context.Context, id string) {
 		case err == nil:
 			wait = backoff.MinDelay
 			b.MarkDurable(id, missing)
-		case grown.Load(): // partial progress: do not delay the other databases with a backoff
+		// The request failed, but some databases advanced. Retry without a backoff, which would delay them.
+		case grown.Load():
 			wait = backoff.MinDelay
 		case call.Err() == nil:
 			if wait = backoff.Wait(ctx, wait); archivevoter.Is(id) {
@@ -371,12 +373,13 @@ const maxArchiveBackoff = 200 * time.Millisecond
 // wasted if no more syncs follow.
 const maxStreamedAcks = 64
 
-// requestTimeout limits one request. A lagging voter then gets a new request with the latest wanted
-// positions.
+// requestTimeout limits one request to a voter. After the timeout, a lagging voter gets a new request with
+// the latest positions that callers need.
 const requestTimeout = 2 * time.Second
 
-// Holds reports whether a node has on disk every position of a registered database that Wait has confirmed.
-// If not, it starts requesting them from the node so that it catches up. Canceling term stops the requests.
+// Holds reports whether a node has on disk every position for which Wait has succeeded, ignoring
+// unregistered databases. If not, it starts requesting those positions from the node so that it catches up.
+// Canceling term stops the requests.
 func (b *Barrier) Holds(term context.Context, node string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -22,7 +22,7 @@ type fakeVoters struct {
 	dead    map[string]bool
 	calls   []map[string]walstream.Position
 	gate    chan struct{} // if set, requests block until it is closed
-	deposed bool          // Simulates that the voter list may come from a later leader's configuration.
+	deposed bool          // If set, list returns false, as it does once a later Raft leader may have changed the voters.
 }
 
 func (v *fakeVoters) list() ([]string, bool) {
@@ -187,7 +187,8 @@ func TestBarrierSharesCalls(t *testing.T) {
 	}
 }
 
-// Once the configuration may belong to a later leader, Wait fails even for a position that all voters have.
+// Once a later Raft leader may have changed the list of voters, Wait fails even for a position that all
+// voters have.
 func TestBarrierEndsWithItsTerm(t *testing.T) {
 	v := &fakeVoters{ids: []string{"n1", "n2", "n3"}}
 	b := NewBarrier(7, "n1", v.list, v.request)
@@ -240,8 +241,8 @@ func TestBarrierExpects(t *testing.T) {
 	}
 }
 
-// A voter streams further acknowledgements, so later syncs need no new request. The number requested grows
-// with the demand, and requests stop when the demand does.
+// A voter streams further acknowledgements, so later syncs need no new request. Each request asks for more
+// of them while syncs keep coming, and requests stop when the syncs do.
 func TestBarrierStreamsAcks(t *testing.T) {
 	type call struct {
 		positions map[string]walstream.Position
@@ -343,7 +344,7 @@ func testBarrierChoosesVoters(t *testing.T) {
 		t.Errorf("the other one was asked after %v, want %v", took, lateAfter)
 	}
 	for range 5 {
-		time.Sleep(4 * lateAfter) // let the period pass in which all voters are asked
+		time.Sleep(4 * lateAfter) // wait until the barrier has stopped asking all voters
 		if took, _ := syncs(1); took != 0 {
 			t.Errorf("a sync took %v: it waited for the late one first", took)
 		}

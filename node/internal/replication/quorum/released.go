@@ -10,10 +10,10 @@ import (
 // The RPC names that earlier releases use instead of [Method]. They must stay as long as a rolling upgrade
 // from those releases is supported.
 const (
-	methodTip      = "node.tip"      // a heartbeat
-	methodStanding = "node.standing" // a survey
-	methodDurable  = "node.durable"  // awaits positions for a primary; the response is a plain map of positions
-	methodReach    = "node.reach"    // awaits positions without an epoch check
+	methodTip      = "node.tip"      // carries a Request with Heartbeat set
+	methodStanding = "node.standing" // carries a Request with Survey set
+	methodDurable  = "node.durable"  // carries Await and Epoch; the response is a plain map of positions
+	methodReach    = "node.reach"    // carries Await without an epoch
 )
 
 // awaitRequest is the request of methodDurable and methodReach.

@@ -14,13 +14,14 @@ const Method = "node.positions"
 
 // Request asks a node for the durable ends of its logs.
 type Request struct {
-	// Epoch is the epoch of the primary that relies on the response, or 0 if none does. A node that has
-	// promised a higher epoch rejects the request.
+	// Epoch is the epoch of the primary that relies on the response, or 0 if none does. A node rejects the
+	// request if it has promised a candidate of a higher epoch to ignore earlier primaries.
 	Epoch uint64 `json:"epoch"`
 	// Await delays the response until the logs have reached these positions. The response lists only these
 	// databases.
 	Await map[string]walstream.Position `json:"await,omitempty"`
-	// More requests up to this many further responses, one each time a log grows, for at most one second.
+	// More asks the node to keep responding each time a log grows, up to this many times and for at most one
+	// second.
 	More int `json:"more,omitempty"`
 	// Survey requests the node's [Inventory] instead of its log positions. This works even if the node's disk
 	// is not writable.
@@ -28,8 +29,8 @@ type Request struct {
 	*Heartbeat
 }
 
-// Heartbeat describes the ends of the primary's logs. It always has a digest, and has the full positions
-// when the follower may need them.
+// Heartbeat describes where the primary's logs end. Digest, a hash of all positions, is always set.
+// Positions is set only if the follower may be behind.
 type Heartbeat struct {
 	Digest    uint64                        `json:"digest"`
 	Positions map[string]walstream.Position `json:"positions,omitempty"`
@@ -57,13 +58,13 @@ type Response struct {
 type Inventory struct {
 	Epoch     uint64             `json:"epoch,omitempty"` // highest epoch that the node knows of
 	Databases map[string]LastTxn `json:"databases,omitempty"`
-	// Files lists the databases for which the node has a file with rows that no cluster has adopted.
+	// Files lists the databases for which the node has a file with rows that no cluster has replicated yet.
 	Files []string `json:"files,omitempty"`
 	// Lacks lists the databases for which the node has log entries but no usable replica. Earlier versions omit
 	// it.
 	Lacks []string `json:"lacks,omitempty"`
-	// Used lists the unregistered databases for which the node has an ordinary file that applications may have
-	// written to since. Earlier versions omit it.
+	// Used lists the unregistered databases for which the node has a writable file, which applications may have
+	// changed since the database was unregistered. Earlier versions omit it.
 	Used []string `json:"used,omitempty"`
 }
 

@@ -135,7 +135,8 @@ func TestReleasedNodeIsAnswered(t *testing.T) {
 	for _, c := range released {
 		var got json.RawMessage
 		err := client.Call(t.Context(), "n", c.method, json.RawMessage(strings.ReplaceAll(c.request, "END", end.String())), &got)
-		want := strings.TrimSuffix(strings.ReplaceAll(c.answer, "END", end.String()), "}") // a clock field may follow
+		// Drop the closing brace, because the response may have an additional clock field.
+		want := strings.TrimSuffix(strings.ReplaceAll(c.answer, "END", end.String()), "}")
 		if err != nil || want != "null" && !strings.HasPrefix(string(got), want) {
 			t.Errorf("%s: %s, %v; want %s", c.method, got, err, want)
 		}

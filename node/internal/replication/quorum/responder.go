@@ -25,7 +25,7 @@ type Responder struct {
 // streamTimeout limits how long a node keeps sending the further responses requested by [Request.More].
 const streamTimeout = time.Second
 
-// Handle registers the RPC methods with server, including those of released versions.
+// Handle registers the RPC methods with server, including those that earlier releases call.
 func (a *Responder) Handle(server *rpc.Server) {
 	server.Handle(Method, a.handle)
 	a.handleReleased(server)
@@ -64,8 +64,9 @@ func (a *Responder) respond(ctx context.Context, from string, q Request, form fu
 	}), nil
 }
 
-// firstResponse returns the first response to q. Except for a survey, it waits for the awaited positions
-// and flushes the log first.
+// firstResponse returns the first response to q. Unless q.Survey is set, it first waits until the log has
+// reached the positions in q.Await and flushes the log. A heartbeat from a node other than the followed
+// primary gets an empty response.
 func (a *Responder) firstResponse(ctx context.Context, from string, q Request) (Response, error) {
 	if q.Survey {
 		return Response{Inventory: a.Inventory(ctx)}, nil
@@ -98,10 +99,11 @@ func (a *Responder) firstResponse(ctx context.Context, from string, q Request) (
 	return resp, err
 }
 
-// acknowledge returns the durable positions of the named databases, or of all databases for a heartbeat. A
-// node that has promised a higher epoch to a candidate must never acknowledge a lower one. It is therefore
-// called after the fsync, and holds the [dbfile.Gate] while it reads the positions, which blocks new
-// promises.
+// acknowledge returns the durable positions of the named databases, or of all databases for a heartbeat.
+//
+// A node that has promised a candidate to reject lower epochs must never acknowledge such an epoch
+// afterwards. acknowledge therefore checks the epoch after the fsync, and holds the [dbfile.Gate] while it
+// reads the positions, which blocks new promises.
 func (a *Responder) acknowledge(q Request, names []string, compare func(*Ends)) (Response, error) {
 	if q.Epoch != 0 {
 		release, err := a.Shared.Gate.Enter(walstream.Epoch(q.Epoch))

@@ -35,7 +35,7 @@ type Roles struct {
 	Disks     *disk.Disks
 
 	lease   atomic.Pointer[cluster.Lease] // set while this node is primary
-	session atomic.Pointer[Session]       // set while this node is primary and can write
+	session atomic.Pointer[Session]       // set while this node serves as primary, from before its databases are writable
 }
 
 // New returns the Roles of the node that owns the databases in d.
@@ -61,9 +61,9 @@ func (r *Roles) SetSession(t *Session) (unset func()) {
 // Session returns the current session, or nil if this node is not serving as primary.
 func (r *Roles) Session() *Session { return r.session.Load() }
 
-// Current returns this node's role. A primary whose lease has expired or whose disks are not writable is
-// reported as fenced: a process that was suspended may check its role before the cluster layer notices the
-// expiry.
+// Current returns this node's role. It returns RoleFenced for a primary whose disks are not writable or
+// whose lease has expired. It checks the lease itself because, after the process was suspended, package
+// cluster may not have noticed the expiry yet.
 func (r *Roles) Current() cluster.Role {
 	role := r.Cluster.Role()
 	if lease := r.lease.Load(); role == cluster.RolePrimary && lease != nil && (!lease.Valid() || r.Disks.Err() != nil) {
@@ -73,7 +73,8 @@ func (r *Roles) Current() cluster.Role {
 }
 
 // Reported returns the role to show to users and load balancers. A primary is reported as a candidate until
-// its databases are unfenced, because SQLite keeps a connection read-only if it was opened before that.
+// it has opened its databases for writes, because SQLite keeps a connection read-only if it was opened
+// before that.
 func (r *Roles) Reported() api.Role {
 	if r.Config.Witness {
 		return api.RoleWitness
@@ -85,8 +86,8 @@ func (r *Roles) Reported() api.Role {
 	return api.Role(role)
 }
 
-// primaryTimeout returns how long the recorded primary may be silent before this node stops reporting it.
-// No failover takes that long.
+// primaryTimeout returns how long this node keeps naming a primary from which it hears nothing. The value
+// is chosen to exceed the duration of a normal failover.
 func (r *Roles) primaryTimeout() time.Duration { return max(5*time.Second, 3*r.Cluster.Timing().Lease) }
 
 // Primary returns the ID of the primary, or "" if none is known or it has been silent for longer than
@@ -118,8 +119,8 @@ func (r *Roles) MemberRole(id, primary string) api.Role {
 	return api.RoleFollower
 }
 
-// Opened reports whether this node is primary and has unfenced every database that is expected to become
-// writable. Once true, it stays true for the term, even if a database is added.
+// Opened reports whether this node is primary and has enabled writes on every database that is expected to
+// become writable. Once true, it stays true for the term, even if a database is added.
 func (r *Roles) Opened() bool {
 	t := r.session.Load()
 	if t == nil {
@@ -176,13 +177,14 @@ func (r *Roles) LiveDataPeers() (ids []string) {
 	return ids
 }
 
-// The data protocols on the node-to-node port.
+// Names of the protocols on the node-to-node port that carry database content: the live stream, and
+// fetching missing data.
 const (
 	ProtocolNATS = "lsnode-nats/1"
 	ProtocolPull = "lsnode-pull/1"
 )
 
-// PullDialer returns a dialer for pulling from a node.
+// PullDialer returns a dialer for fetching transactions and snapshots from a node.
 func (r *Roles) PullDialer(node string) pull.Dialer { return r.dialer(node, ProtocolPull) }
 
 // StreamDialer returns a dialer for a node's live stream.

@@ -15,7 +15,7 @@ type Session struct {
 	Ctx     context.Context // canceled when the term ends
 	End     func(why error) // ends the term early, so that another node can take over
 	Barrier *quorum.Barrier // tracks which positions are durable on a quorum
-	Leaving atomic.Bool     // a switchover is in progress, so no new write may start
+	Leaving atomic.Bool     // This node is handing over or shutting down, so no new write may start.
 	First   *FirstWrite
 
 	opened atomic.Bool // Set once the databases have become writable in this term.

@@ -18,8 +18,9 @@ import (
 // backoff, the attempts take about half a minute.
 const repairAttempts = 20
 
-// Check examines a database's file and repairs any damaged pages. It returns the damage found and whether
-// all of it was repaired. throttle is called between chunks to limit the read rate.
+// Check examines a database's file and repairs any damaged pages. It returns the damage found. repaired is
+// true only if there was damage and all of it was repaired. throttle is called between chunks to limit the
+// read rate.
 func (v *Verifier) Check(ctx context.Context, d *database.Database,
 	throttle func(context.Context, time.Duration)) (found *dbfile.Report, repaired bool, err error) {
 	if found, err = d.Examine(ctx, throttle); err != nil {
@@ -70,7 +71,7 @@ func reasonOf(err error) string {
 	return err.Error()
 }
 
-// minAuditPause is the minimum pause between two audit rounds.
+// minAuditPause is the minimum pause between two of Audit's passes over all databases.
 const minAuditPause = time.Second
 
 // Audit repeatedly checks all databases on disk and repairs any damage, until ctx is done. One round takes
@@ -84,7 +85,7 @@ func (v *Verifier) Audit(ctx context.Context) error {
 				v.Shared.Logger.Debug("audit", "database", d.Name, "error", err)
 			}
 		}
-		// Small databases are read without pauses, so wait for the rest of the interval.
+		// A pass over small databases is not throttled and ends early, so wait for the rest of the interval.
 		wait := max(minAuditPause, v.Config.AuditInterval-time.Since(began))
 		backoff.Sleep(ctx, min(wait, v.Config.AuditInterval+minAuditPause))
 	}

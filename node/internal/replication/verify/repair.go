@@ -23,15 +23,15 @@ type pagesRequest struct {
 }
 
 type pagesResponse struct {
-	Pages map[uint32][]byte `json:"pages"` // omits pages that do not exist or exceed the limit
+	Pages map[uint32][]byte `json:"pages"` // By page number. Omits pages that do not exist or would exceed maxPagesBytes.
 }
 
 // errSole reports that a primary's file cannot be repaired because no other node can take over.
 var errSole = errors.New("no other node can take over, and repair this one's file: lsnode rollback puts the database back as the archive has it")
 
-// repair starts the repair of damaged pages. A file is repaired only while no application writes to it, so
-// a primary only hands its role to another node. A follower passes the request to the database's worker,
-// and may return before a slow repair has finished.
+// repair starts the repair of damaged pages. A file can be repaired only while no application writes to it,
+// so a primary just hands its role to another node and is repaired later as a follower. A follower passes
+// the request to the database's worker, and may return before a slow repair has finished.
 func (v *Verifier) repair(ctx context.Context, d *database.Database, found *dbfile.Report) error {
 	if r := v.Roles.Session(); r != nil {
 		if r.Sole() {
@@ -44,7 +44,8 @@ func (v *Verifier) repair(ctx context.Context, d *database.Database, found *dbfi
 	}
 	if done, follows := v.follower.RepairPages(d, found); follows {
 		if done != nil {
-			bounded, cancel := context.WithTimeout(ctx, dbfile.SettleWait) // the worker may stop before it closes done
+			// Limit the wait, because the worker may stop without closing done.
+			bounded, cancel := context.WithTimeout(ctx, dbfile.SettleWait)
 			defer cancel()
 			select {
 			case <-done:

@@ -26,7 +26,7 @@ type Verifier struct {
 	*role.Roles
 	follower *replication.Follower
 
-	ctx    context.Context // parent context of deep checks; canceled by Close
+	ctx    context.Context // parent context of the checks that read every page from disk; canceled by Close
 	cancel context.CancelFunc
 	work   sync.WaitGroup
 
@@ -54,7 +54,7 @@ const MethodVerify = "node.verify"
 const (
 	// requestTimeout limits how long a node works on one request.
 	requestTimeout = 5 * time.Second
-	// deepCheckTimeout limits the duration of a deep check.
+	// deepCheckTimeout limits the duration of a check that reads every page of a database from disk.
 	deepCheckTimeout = time.Hour
 )
 
@@ -222,8 +222,8 @@ func (v *Verifier) collectState(ctx context.Context, request verifyRequest) (ver
 	}
 	at, _ := v.Shared.TXLog.Floor(d.Name, goal)
 	if first := v.Shared.TXLog.First(d.Name); at.IsZero() && !first.IsZero() {
-		// A repair has restarted the log after the requested position, so the log has nothing to compare there. The
-		// file is still verified by its current checksum.
+		// The log starts after the requested position, as it does after a repair, so that position cannot be looked
+		// up. Report it as matching; the caller still verifies the file's current checksum.
 		at = goal
 	}
 	resp.Position = at.String()

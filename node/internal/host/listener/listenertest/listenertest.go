@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// timeout is shorter than the time that servers wait for a request, after which they close idle connections
-// anyway.
+// timeout limits the check. It is shorter than the servers' own timeout for idle connections, so that only
+// the connection limit can close them.
 const timeout = 8 * time.Second
 
 // CheckLimit opens 3*maxConns idle connections to the plain HTTP server at address. It fails the test
