@@ -11,13 +11,16 @@ const (
 	slowWindow   = time.Minute
 )
 
-// Slow reports whether the renewal interval plus the given delay exceeds half the lease.
+// Slow reports whether a renewal that is late by the given delay counts as slow: the renewal interval plus
+// the delay exceeds half the lease duration.
 func (t Timing) Slow(delay time.Duration) bool { return t.Renewal+delay > t.Lease/2 }
 
-// AfterStall returns the level to use after a stall delayed a renewal at the given level. That is the
-// lowest higher level that survives 1.5 times the delay, up to [LevelWAN]. A delay beyond the longest lease
-// is an outage that no level would have survived. It does not predict the length of the next stall, so the
-// level rises by only one step.
+// AfterStall returns the timing level to switch to after a renewal was late by delay at the given level.
+// That is the lowest level above the given one whose lease would survive 1.5 times the delay, but at most
+// [LevelWAN].
+//
+// If the delay exceeds even the longest lease, the level rises by only one step. Such an outage says
+// nothing about the length of the next delay.
 func AfterStall(level Level, delay time.Duration) Level {
 	next := min(level+1, LevelWAN)
 	if delay > LevelWAN.Timing().Lease {
@@ -34,9 +37,11 @@ func AfterStall(level Level, delay time.Duration) Level {
 // Adapter chooses the level from the delays of one primary's renewals. The level rises when renewals are repeatedly
 // slow. It falls by one step when, for a whole quiet period, no renewal would have been slow at the lower level.
 type Adapter struct {
-	quiet      time.Duration
-	level      Level         // the level at which the observations below were made
-	quietSince time.Duration // when the level began or, if later, when a renewal was last too slow for the level below
+	quiet time.Duration
+	level Level // the timing level to which quietSince and slow refer
+	// quietSince is the start of the period in which the next shorter lease would have sufficed. It restarts
+	// when the level changes, and when a renewal would have been slow at the level below.
+	quietSince time.Duration
 	slow       []slowRenewal // slow renewals within slowWindow, oldest first
 }
 
@@ -55,7 +60,8 @@ func (a *Adapter) Observe(now time.Duration, level Level, delay time.Duration) {
 	if !level.Timing().Slow(delay) {
 		return
 	}
-	// One stall delays both the renewal in flight and the next one. They count once.
+	// One pause of a host delays both the renewal in flight and the next one. Count slow renewals within half a
+	// lease duration as one.
 	if n := len(a.slow); n > 0 && now-a.slow[n-1].at < level.Timing().Lease/2 {
 		a.slow[n-1].delay = max(a.slow[n-1].delay, delay)
 		return

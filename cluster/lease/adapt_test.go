@@ -88,7 +88,7 @@ func TestResponseIsCreditedWithItsOwnRenewal(t *testing.T) {
 	check(500*ms, lan)
 	h.Granted("c", 0, wan)
 	check(3500*ms, wan)
-	h.Granted("c", 100*ms, lan) // the longer promise still holds
+	h.Granted("c", 100*ms, lan) // a shorter grant does not shorten c's earlier one
 	check(3500*ms, wan)
 }
 

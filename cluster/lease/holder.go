@@ -15,10 +15,11 @@ type Holder struct {
 	epoch    uint64
 	self     string
 	timing   Timing
-	voters   []string                 // from the newest configuration, committed or not
+	voters   []string                 // voter IDs from the newest Raft configuration, committed or not
 	sent     map[string]time.Duration // by node: send time of the newest renewal that it granted
-	expiries map[string]time.Duration // by node: expiry of its promise, minus the margin
-	grants   map[string]Timing        // by node: timing of the renewal that set its expiry; none for the archive voter
+	expiries map[string]time.Duration // by node ID: when the primary must stop relying on that node's last grant
+	// by node ID: timing of the renewal behind its entry in expiries; none for the archive voter
+	grants   map[string]Timing
 	resigned bool
 }
 
@@ -40,12 +41,13 @@ func (h *Holder) SetVoters(ids []string) {
 	}
 }
 
-// Answered is [Holder.Granted] for a renewal with the timing that was passed to [NewHolder].
+// Answered records that a node has granted a renewal that was sent at the given time. Unlike
+// [Holder.Granted], it assumes the timing that was passed to [NewHolder].
 func (h *Holder) Answered(node string, sent time.Duration) { h.Granted(node, sent, h.timing) }
 
-// Granted records that a node, voter or not, has promised in response to a renewal sent at the given time.
-// The response is credited with the lease and margin of that renewal, regardless of the current level. An
-// earlier promise that expires later still holds. The primary's own promise is recorded like any other.
+// Granted records that a node, voter or not, has granted a renewal that was sent at the given time. The
+// grant counts until sent + timing.Lease - timing.Margin, even if the timing level has changed since. An
+// earlier grant that expires later still counts. The primary records its own grant like any other.
 func (h *Holder) Granted(node string, sent time.Duration, timing Timing) {
 	h.sent[node] = max(h.sent[node], sent)
 	until := sent + timing.Lease - timing.Margin
@@ -54,9 +56,9 @@ func (h *Holder) Granted(node string, sent time.Duration, timing Timing) {
 	}
 }
 
-// Promised records that a node's promise lasts until the given time, with the margin already subtracted. It
-// is called directly for a voter that has its own timing, such as the archive voter. An earlier promise
-// that expires later still holds.
+// Promised records that a node's grant of the lease counts until the given time, from which the caller has
+// already subtracted the safety margin. Call it instead of Granted for a voter that has its own timing,
+// such as the archive voter. An earlier grant that expires later still counts.
 func (h *Holder) Promised(node string, until time.Duration) {
 	if old, ok := h.expiries[node]; !ok || until > old {
 		h.expiries[node] = until
@@ -66,11 +68,12 @@ func (h *Holder) Promised(node string, until time.Duration) {
 // Votes reports whether a node is a voter.
 func (h *Holder) Votes(node string) bool { return slices.Contains(h.voters, node) }
 
-// Strike stops counting a voter's promise toward the lease. Call it before releasing the voter from that
-// promise.
+// Strike stops counting a voter's grant toward the lease. Call it before allowing that voter to support
+// another candidate early.
 func (h *Holder) Strike(node string) { delete(h.expiries, node) }
 
-// Fresh reports whether a node's promise, minus the margin, still holds at now.
+// Fresh reports whether the lease that a node has granted is still valid at now, allowing for the safety
+// margin.
 func (h *Holder) Fresh(node string, now time.Duration) bool {
 	end, ok := h.expiries[node]
 	return ok && now < end
@@ -114,8 +117,9 @@ func (h *Holder) Until() time.Duration {
 	return times[len(times)-need]
 }
 
-// Timing returns the timing of the shortest lease among the promises that support the deadline
-// [Holder.Until]. No other primary can start before that deadline plus the returned margin.
+// Timing returns the timing of the shortest lease among the voters' grants that last at least until the
+// deadline [Holder.Until]. No other primary can start before that deadline plus the returned Margin.
+// Without such a grant, it returns the timing that was passed to [NewHolder].
 func (h *Holder) Timing() Timing {
 	until, timing, found := h.Until(), h.timing, false
 	for _, v := range h.voters {

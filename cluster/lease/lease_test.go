@@ -52,8 +52,8 @@ func TestHolder(t *testing.T) {
 	}
 }
 
-// TestHolderKeepsLeaseWhileVotersCome checks that promises made before a member becomes a voter count
-// immediately.
+// TestHolderKeepsLeaseWhileVotersCome checks that a renewal granted by a non-voter counts toward the lease
+// as soon as that member becomes a voter.
 func TestHolderKeepsLeaseWhileVotersCome(t *testing.T) {
 	h := NewHolder(1, "a", lan)
 	h.SetVoters([]string{"a"})
@@ -76,7 +76,7 @@ type step struct {
 	at   time.Duration
 	op   string // renew, ask, fenced, primary or deposed
 	arg  uint64 // epoch
-	last uint64 // the newest term, for "ask"
+	last uint64 // for "ask": the epoch of the last primary
 	want string // ok, no, refuse, or how long to wait
 }
 
@@ -174,7 +174,7 @@ func TestVoterRefusesLongerLease(t *testing.T) {
 // TestNeverBoth checks with random timings that, with two voters, the primary's lease expires before the
 // other voter grants a position request.
 func TestNeverBoth(t *testing.T) {
-	held, answered := 0, 0 // how often each outcome occurred
+	held, answered := 0, 0 // how often the lease was valid, and how often the voter accepted the candidate
 	err := quick.Check(func(sent, delay, pause uint16) bool {
 		at := time.Duration(sent) * ms
 		promised := at + time.Duration(delay%1000)*ms

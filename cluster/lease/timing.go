@@ -10,19 +10,19 @@ import (
 // states its duration.
 type Timing struct {
 	Renewal time.Duration // how often a primary renews. Default 100 ms.
-	Lease   time.Duration // L, how long a promise holds. Default 600 ms.
+	Lease   time.Duration // how long a voter supports no other candidate after a renewal. Default 600 ms.
 	Margin  time.Duration // how long before the expiry a primary stops writing. Default 100 ms.
 }
 
-// Shortened returns the timing to use when a voter granted the given lease in response to a request for
-// t.Lease. If the grant is not shorter, that is t. Otherwise it is the granted lease with the margin and
-// renewal interval of its level.
+// Shortened returns the timing to use when the primary requested t.Lease and a voter granted the given
+// lease duration. It returns t if the grant is not shorter. Otherwise it returns the granted duration, with
+// a margin and renewal interval that suit that duration.
 func (t Timing) Shortened(lease time.Duration) Timing {
 	if lease >= t.Lease {
 		return t
 	}
 	short := LevelOf(lease).Timing()
-	if lease < short.Lease { // below the lowest level: keep its proportions
+	if lease < short.Lease { // Shorter than LevelLAN's lease: use a sixth of the lease for both values, as LevelLAN does.
 		short.Renewal, short.Margin = lease/6, lease/6
 	}
 	short.Lease = lease

@@ -5,17 +5,18 @@ import (
 	"time"
 )
 
-// Voter is the side of the lease that makes promises. Every node has one for the lifetime of its process,
-// including the primary.
+// Voter is the side of the lease that grants renewals. Each grant is a promise to support no other
+// candidate until the lease expires. Every node has one Voter for the lifetime of its process, including
+// the primary.
 //
-// Its record is the longest lease that it may promise. The record must be on disk before the first such
-// promise, because a restarted voter has forgotten its promises and waits for the recorded duration
-// instead. The caller stores the record: see [Voter.NextRecord].
+// The voter's "record" is the longest lease duration that it may grant. The record must be on disk before
+// the first such grant, because a restarted voter has forgotten its grants and waits for the recorded
+// duration instead. The caller stores the record: see [Voter.NextRecord].
 type Voter struct {
-	timing       Timing        // as configured; record never falls below timing.Lease
-	promised     uint64        // highest epoch whose position request it has granted
+	timing       Timing        // the configured timing; the record field never falls below timing.Lease
+	promised     uint64        // highest candidate epoch that Ask has accepted; lower epochs are refused
 	started      time.Duration // process start time
-	heldUntil    time.Duration // expiry of the last promise or of the startup wait
+	heldUntil    time.Duration // candidates must wait until then, because a granted lease may still be valid
 	fenced       uint64        // highest epoch in which no primary can write any more
 	primaryEpoch uint64        // this node's epoch while it may write; otherwise 0
 
@@ -41,10 +42,10 @@ func (v *Voter) Restore(record time.Duration) {
 // Record returns the longest lease that the voter may promise now.
 func (v *Voter) Record() time.Duration { return v.record }
 
-// Limit returns the lease duration capped at [Voter.Record], and notes that the record should be raised to
-// the full duration. A voter calls it for each renewal that it receives. A primary calls it on its own
-// voter for each renewal that it sends, and requests no more than the result. The waits after
-// [Voter.Deposed] and after a restart therefore outlast its lease.
+// Limit returns the lease duration capped at [Voter.Record], and makes [Voter.NextRecord] ask for the full
+// duration to be stored. A voter calls it for each renewal that it receives. A primary calls it on its own
+// Voter for each renewal that it sends, and requests no more than the result. A node that waits for the
+// stored duration after [Voter.Deposed] or a restart therefore outlasts its own lease.
 func (v *Voter) Limit(now, lease time.Duration) time.Duration {
 	covered := min(lease, v.record)
 	v.need(now, lease)
@@ -66,24 +67,26 @@ func (v *Voter) NextRecord(now, floor time.Duration) time.Duration {
 	return next
 }
 
-// Recorded notes that the result of the last [Voter.NextRecord] is durable.
+// Recorded allows the voter to grant leases up to the given duration. Call it once the result of the last
+// [Voter.NextRecord] is on disk.
 func (v *Voter) Recorded(record time.Duration) { v.record = max(v.timing.Lease, record) }
 
-// need keeps v.record from falling below the given lease duration until that much time has passed.
+// need makes NextRecord return at least lease until the time now+lease, so that a voter that restarts
+// meanwhile waits long enough.
 func (v *Voter) need(now, lease time.Duration) {
 	if lease > v.timing.Lease {
 		v.needed[lease] = max(v.needed[lease], now+lease)
 	}
 }
 
-// hold delays answers to candidates for the duration of a lease that starts now.
+// hold makes candidates wait until now+lease, even if this voter restarts meanwhile.
 func (v *Voter) hold(now, lease time.Duration) {
 	v.heldUntil = max(v.heldUntil, now+lease)
 	v.need(now, lease)
 }
 
-// Promised returns the highest epoch whose position request the voter has granted. The node must not accept
-// or acknowledge anything from a lower epoch.
+// Promised returns the highest candidate epoch that [Voter.Ask] has accepted, in this process or an earlier
+// one. The node must not accept or acknowledge anything from a lower epoch.
 func (v *Voter) Promised() uint64 { return v.promised }
 
 // Renew handles a primary's renewal and reports whether the voter grants it. It refuses an epoch that is
@@ -97,12 +100,13 @@ func (v *Voter) Renew(now time.Duration, epoch uint64, lease time.Duration) bool
 	return true
 }
 
-// BecomePrimary records that this node is primary in an epoch. Until Fenced or Deposed is called, the voter
-// grants no position request, however long that takes.
+// BecomePrimary records that this node is primary in an epoch. [Voter.Ask] then accepts no candidate until
+// Deposed is called, or Fenced is called for this epoch or a higher one.
 func (v *Voter) BecomePrimary(epoch uint64) { v.primaryEpoch = epoch }
 
-// Deposed records that this node's term has ended with some databases unfenced. The voter then waits for
-// its recorded duration, which outlasts every lease that the node has requested.
+// Deposed records that this node's term as primary has ended while some databases may still be writable.
+// Candidates must then wait for the duration [Voter.Record], which outlasts every lease that this node has
+// requested.
 func (v *Voter) Deposed(now time.Duration) {
 	v.primaryEpoch = 0
 	v.hold(now, v.record)
@@ -120,16 +124,17 @@ func (v *Voter) Fenced(epoch uint64) {
 // [Voter.Fenced].
 func (v *Voter) FencedUpTo() uint64 { return v.fenced }
 
-// Decision is a voter's decision on a position request.
+// Decision is a voter's decision on a candidate's request for its database positions.
 type Decision struct {
 	Answer bool          // granted: the caller stores the promised epoch durably, then responds
-	Refuse bool          // rejected: Voter.Promised returns the higher epoch
-	Wait   time.Duration // otherwise, retry after this long or when an epoch is fenced
+	Refuse bool          // rejected, because the voter has already accepted a higher epoch
+	Wait   time.Duration // if neither is set: retry after this long, or after the next call to Voter.Fenced
 }
 
-// Ask decides on a candidate's position request for epoch. The term argument is the epoch of the last
-// primary when the candidacy was committed, or zero if there was none. If the decision is Answer, the
-// promise takes effect in memory immediately, and renewals for lower epochs are refused.
+// Ask decides whether the voter may report its database positions to the candidate for epoch. The term
+// argument is the epoch of the last primary before that candidate, or zero if there was none. If the
+// decision is Answer, the voter refuses renewals for lower epochs from then on. The caller must make that
+// durable before it responds.
 func (v *Voter) Ask(now time.Duration, epoch, term uint64) Decision {
 	if epoch < v.promised {
 		return Decision{Refuse: true}

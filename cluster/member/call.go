@@ -32,8 +32,8 @@ func (m *Member) CallParts(ctx context.Context, node, method string, in any, par
 	return DecodeError(m.Client.CallParts(ctx, mux.At(node, address), method, in, part, out))
 }
 
-// Subscribe calls a long-running method of a member, as [rpc.Client.Subscribe] does. Unlike CallParts, it does not
-// delay a token rotation.
+// Subscribe calls a long-running method of a member, as [rpc.Client.Subscribe] does. A token rotation waits
+// for running CallParts calls to finish, but not for subscriptions.
 func (m *Member) Subscribe(ctx context.Context, node, method string, in any, part func(body []byte)) error {
 	address := m.HostPort(node)
 	if address == "" {
@@ -87,9 +87,10 @@ func (m *Member) Know(method string) {
 // Empty is a request or response without content.
 type Empty struct{}
 
-// AllKnow calls a probe method on the other members, and returns an error if one runs a version that lacks
-// it. The cant argument describes the missing feature in that error. Unreachable members are ignored: when
-// they return, they either catch up or report that they need an upgrade.
+// AllKnow checks that the other members support a feature, by calling a method that [Member.Know]
+// registers. It returns an error if a member runs a version that lacks the method. That error reads "runs
+// an older lsnode, which" followed by the last argument. Unreachable members are ignored: when they return,
+// they either catch up or report that they need an upgrade.
 func (m *Member) AllKnow(ctx context.Context, method, cant string) error {
 	return m.AskMembers(ctx, m.State().Members(), method, func(n state.Node, err error) error {
 		if rpc.Code(err) == rpc.CodeUnknownMethod {
@@ -99,8 +100,9 @@ func (m *Member) AllKnow(ctx context.Context, method, cant string) error {
 	})
 }
 
-// EachKnows is like [Member.AllKnow], but also fails if a member is unreachable. Use it before a command
-// that would stop an older version, since an unreachable member may be running one.
+// EachKnows checks that every other member supports a feature, by calling a method that [Member.Know]
+// registers. Unlike [Member.AllKnow], it also fails if a member is unreachable. Use it before proposing a
+// command that would make an older version exit.
 func (m *Member) EachKnows(ctx context.Context, method string) error {
 	return m.AskMembers(ctx, m.State().Members(), method, func(n state.Node, err error) error {
 		switch {

@@ -54,7 +54,8 @@ var (
 // errNotLeader means that the request must be sent to another node.
 var errNotLeader = errors.New("the node is not the leader")
 
-// errorsByCode returns the errors that keep their identity across an RPC, by wire code.
+// errorsByCode returns the errors that still match in [errors.Is] after an RPC, keyed by the code that is
+// sent for each.
 func errorsByCode() map[string]error {
 	return map[string]error{
 		"no-primary":    ErrNoPrimary,

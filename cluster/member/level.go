@@ -17,8 +17,8 @@ func (m *Member) Timing() Timing {
 }
 
 // AdoptLease notes the lease duration that a primary has requested. A node with automatic timing derives
-// its level from that duration while the replicated state has no level, as in a cluster with older
-// binaries.
+// its timing level from that duration as long as the replicated state records no level, as in a cluster
+// with older binaries.
 func (m *Member) AdoptLease(length time.Duration) {
 	if level := int32(lease.LevelOf(length)); m.adopted.Swap(level) != level {
 		m.changed.Notify()

@@ -21,14 +21,14 @@ type Machine struct {
 	// machine applies nothing and takes no snapshot, so the unreadable data stays in the log for a binary that
 	// can read it.
 	failed    atomic.Pointer[error]
-	onFailure func(error) // called once, if not nil
+	onFailure func(error) // if not nil, called when an entry or snapshot requires a newer version
 }
 
 var _ consensus.Machine = (*Machine)(nil)
 
 // Result is the value that [Machine.Apply] returns.
 type Result struct {
-	epoch uint64 // the epoch counter after the command; for a candidacy, its epoch
+	epoch uint64 // the epoch counter after the command; a Candidacy command is assigned this epoch
 	Err   error  // why the command was rejected
 }
 

@@ -49,10 +49,12 @@ type Member struct {
 	removed   chan struct{}                // closed once this node cannot continue as a member
 	joinedBy  atomic.Pointer[[]string]     // the peers that this process joined through
 	gossiping atomic.Pointer[gossipRunner] // set once, when the cluster's ID is known
-	adopted   atomic.Int32                 // a lease.Level; see AdoptLease
-	rejoined  rejoined                     // dropped nodes that are known to have rejoined
+	// the lease.Level last set by AdoptLease; used while the replicated state has none
+	adopted atomic.Int32
+	// nodes that a quorum-loss recovery excluded and that are known to have rejoined
+	rejoined rejoined
 
-	// Start sets keys through Raft, and Serve sets stop. They do not change afterwards.
+	// Start sets the fields from keys to Raft, and Serve sets stop. They do not change afterwards.
 	keys      *secure.Keyring
 	advertise string
 	Mux       *mux.Mux
@@ -146,7 +148,7 @@ func (m *Member) Close() error {
 // Fresh reports whether the data directory does not belong to a cluster yet.
 func (m *Member) Fresh() bool { return m.ID() == "" }
 
-// ID returns the cluster's ID, "" while the data dir is fresh.
+// ID returns the cluster's ID, or "" if this node does not belong to a cluster yet.
 func (m *Member) ID() string { return *m.id.Load() }
 
 // Self returns this node's ID.
@@ -215,8 +217,8 @@ func (m *Member) Removal() error {
 	return m.removalErr
 }
 
-// Silence returns how long the other hosts must be unresponsive before this node turns to the archive
-// voter.
+// Silence returns how long the other hosts must be unresponsive before this node uses the archive's vote to
+// form a quorum.
 func (m *Member) Silence() time.Duration { return 2 * m.Timing().Renewal }
 
 // Token returns the cluster token that this node authenticates with.

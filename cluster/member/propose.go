@@ -14,7 +14,7 @@ import (
 // methodPropose submits a command to the leader. Other nodes forward it.
 const methodPropose = "cluster.propose"
 
-// MethodAbsent is called by the primary on the other host of a two-host cluster, to check that this host
+// MethodAbsent is the RPC method with which the primary of a two-host cluster checks that the other host
 // can use the archive voter. It also serves as the probe for whether a node's version supports the archive
 // voter.
 const MethodAbsent = "cluster.absent"
@@ -81,8 +81,8 @@ func (m *Member) propose(ctx context.Context, command state.Command) (proposeRes
 }
 
 // AtLeader calls the function do if this node is the leader. Otherwise it forwards the request to the
-// leader, as the RPC method with the given name. The from argument is the sender's ID: to prevent loops, a
-// request is never forwarded back to its sender.
+// leader, as the RPC method with the given name, or returns ErrNoPrimary if no leader is known. The from
+// argument is the sender's ID: to prevent loops, a request is never forwarded back to its sender.
 func AtLeader[In, Out any](ctx context.Context, m *Member, from, name string, in In,
 	do func(context.Context, In) (Out, error)) (Out, error) {
 	var out Out
@@ -93,7 +93,8 @@ func AtLeader[In, Out any](ctx context.Context, m *Member, from, name string, in
 	if leader == "" || leader == m.Self() {
 		return out, ErrNoPrimary
 	}
-	// The sender believes that this node leads, and this node believes the reverse.
+	// The sender believes that this node is the leader, and this node believes that the sender is. Forwarding
+	// would loop.
 	if leader == from {
 		return out, errNotLeader
 	}
@@ -140,9 +141,9 @@ func Attempt[In, Out any](ctx context.Context, m *Member, name string, in In,
 }
 
 // checkArchiveVoteChange runs on the leader before the archive voter is enabled or disabled. It returns
-// done if the setting already has the wanted value. It rejects enabling if the cluster has a witness. It
-// also fails if a member may run a version that would stop at the command. It probes the members directly,
-// because an older leader does not store the capabilities that they announce.
+// true if the setting already has the wanted value. It rejects enabling if the cluster has a witness. The
+// first time the setting changes, every member must also confirm by RPC that it supports the archive voter,
+// because an older version would exit on reading the Raft log entry.
 func (m *Member) checkArchiveVoteChange(ctx context.Context, wanted bool) (done bool, err error) {
 	if err := m.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return false, err

@@ -37,8 +37,9 @@ func (m *Member) ArchiveVoter() string {
 	return ""
 }
 
-// Dropped reports whether a recovery dropped a node that has not rejoined since. Raft rejects such a node,
-// because as leader of the old configuration it could make this node its follower.
+// Dropped reports whether a quorum-loss recovery excluded a node that has not rejoined since. This node
+// rejects Raft connections from such a node, which could still be the leader of the old cluster and make
+// this node its follower.
 func (m *Member) Dropped(id string) bool {
 	_, dropped := m.State().Dropped[id]
 	return dropped

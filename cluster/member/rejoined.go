@@ -10,9 +10,11 @@ import (
 )
 
 const (
-	// methodRecovered returns the epoch of the recovery from which a node's cluster continues.
+	// methodRecovered returns the epoch of the last quorum-loss recovery in the receiver's state, or zero if
+	// there was none.
 	methodRecovered = "cluster.recovered"
-	// rejoinCheckTimeout limits one request to a dropped node. Raft's next connection starts another.
+	// rejoinCheckTimeout limits the request that asks an excluded node whether it has rejoined. After a
+	// timeout, that node's next Raft connection triggers a new request.
 	rejoinCheckTimeout = 5 * time.Second
 )
 
@@ -31,8 +33,9 @@ func (m *Member) registerRecovered() {
 		Method(func(context.Context, string, Empty) (uint64, error) { return m.State().Recovered, nil }))
 }
 
-// rejectsRaft reports whether to reject a node's Raft connection: a recovery dropped the node, and it is not
-// known to continue from that same recovery. It does not block, and queries a rejected node in the background.
+// rejectsRaft reports whether to reject a node's Raft connection. It does so if a quorum-loss recovery
+// excluded the node, unless the node is known to have joined the recovered cluster. It does not block: it
+// asks a rejected node in the background whether it has joined.
 func (m *Member) rejectsRaft(id string) bool {
 	s := m.State()
 	node, dropped := s.Dropped[id]
@@ -45,7 +48,8 @@ func (m *Member) rejectsRaft(id string) bool {
 	return true
 }
 
-// checkRejoined records the recovery from which a node continues.
+// checkRejoined asks a node for the epoch of its last quorum-loss recovery, and stores the response for
+// rejectsRaft. The node has rejoined if that epoch equals this node's.
 func (m *Member) checkRejoined(id, address string) {
 	defer m.rejoined.checking.Delete(id)
 	ctx, cancel := context.WithTimeout(context.Background(), rejoinCheckTimeout)

@@ -13,14 +13,15 @@ type Timing struct {
 	lease.Timing
 	// Raft is the heartbeat and election timeout of Raft. Default 400 ms.
 	Raft time.Duration
-	// Archive is the timing of the archive voter's promises.
+	// Archive sets the lease durations and timeouts that apply when the archive is a voter.
 	Archive archivevoter.Timing
 	// Auto makes the node follow the cluster's timing level. At levels above [lease.LevelLAN], the level
 	// replaces all values except Archive. If Auto is false, the values are fixed.
 	Auto bool
 }
 
-// Level returns the level that the lease corresponds to.
+// Level returns the highest timing level whose lease is no longer than t.Lease, or the lowest level if
+// there is none.
 func (t Timing) Level() lease.Level { return lease.LevelOf(t.Lease) }
 
 // At returns the timing that a node configured with t uses while the cluster is at the given level.

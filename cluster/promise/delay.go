@@ -11,13 +11,13 @@ import (
 type delays struct {
 	deadline time.Duration // the newest lease deadline; zero if there is none or the node is the sole voter
 	timing   lease.Timing  // the lease timing with which the deadline was granted
-	slow     time.Duration // the longest delay of the latest stall
-	slowAt   time.Duration // when the latest stall was last observed
+	slow     time.Duration // the longest delay in the latest series of slow renewals
+	slowAt   time.Duration // when the last slow renewal completed
 }
 
-// pending returns how overdue the next renewal is. It returns false if there is no deadline, or if the
-// timing level has changed since the deadline was granted. The delay would then say nothing about the
-// hosts.
+// pending returns how overdue the next renewal is. It returns false if there is no lease deadline, or if
+// the timing has changed since the deadline was granted. The renewal interval has then changed too, so the
+// delay cannot be computed.
 func (d *delays) pending(now time.Duration, current lease.Timing) (time.Duration, bool) {
 	if d.deadline == 0 || d.timing != current {
 		return 0, false
@@ -26,7 +26,8 @@ func (d *delays) pending(now time.Duration, current lease.Timing) (time.Duration
 	return max(now-sent-current.Renewal, 0), true
 }
 
-// recent returns the delay of a stall that was observed within the last lease duration, or zero.
+// recent returns the longest delay in the latest series of slow renewals, or zero if the last of them was
+// more than one lease duration ago.
 func (d *delays) recent(now time.Duration) time.Duration {
 	if now-d.slowAt > d.timing.Lease {
 		return 0
@@ -34,12 +35,12 @@ func (d *delays) recent(now time.Duration) time.Duration {
 	return d.slow
 }
 
-// measureLocked records a new deadline, and passes the delay of the renewal that extended the lease to
-// Delayed.
+// measureLocked records a new lease deadline. If a renewal has extended the lease and its delay can be
+// measured, it passes the delay to the Delayed callback.
 func (k *Keeper) measureLocked(deadline time.Duration, timing lease.Timing) {
 	d, now := &k.delays, clock.Now()
 	switch deadline {
-	case 0: // the lease is over; Stall still needs its last deadline
+	case 0: // The lease has ended. Keep the previous deadline, from which Stall computes the delay.
 		return
 	case lease.Forever:
 		*d = delays{}
@@ -56,8 +57,9 @@ func (k *Keeper) measureLocked(deadline time.Duration, timing lease.Timing) {
 	d.deadline, d.timing = deadline, timing
 }
 
-// Stall reports whether renewals are slow now or were slow within the last lease duration, and returns
-// their delay. At the end of a term, it distinguishes a stall from other causes.
+// Stall reports whether lease renewals are slow now or were slow within the last lease duration, and
+// returns their delay. The caller uses it at the end of a term, to decide whether late renewals caused the
+// loss of the primary role.
 func (k *Keeper) Stall() (delay time.Duration, stalled bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -14,13 +14,13 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// promiseFile, in the data directory, holds the highest epoch whose position request this node has granted.
-// It must be durable before the response is sent, so every failover waits for the write. To make that fast,
-// the file has two fixed-length lines, and the one with the lower epoch is overwritten in place. A torn
-// write leaves the other line intact.
+// promiseFile, in the data directory, holds the highest epoch of any candidate to which this node has
+// agreed to report its positions. The epoch must be durable before the response is sent, so every failover
+// waits for the write. To make that fast, the file has two fixed-length lines, and the one with the lower
+// epoch is overwritten in place. A torn write leaves the other line intact.
 //
-// Both lines also hold the record of the longest lease that this node may promise. The record rarely
-// changes, and then the whole file is replaced.
+// Both lines also hold the longest lease duration that this node may grant. That value rarely changes, and
+// then the whole file is replaced.
 const (
 	promiseFile    = "promise.json"
 	promiseVersion = 2 // version 1 was a single object without a checksum
@@ -44,7 +44,7 @@ type promise struct {
 // none is stored.
 type record struct {
 	lease  time.Duration
-	raised bool // lease exceeds the configured lease duration
+	raised bool // whether the stored duration exceeds the configured lease duration
 }
 
 func newPromise(epoch uint64, r record) promise {
@@ -65,7 +65,7 @@ type promises struct {
 	path         string
 	lines        [2]uint64 // the epoch in each line
 	record       record
-	needsRewrite bool // the two lines may disagree about record, after a failed write or one by an older binary
+	needsRewrite bool // the two lines may hold different lease durations, after a failed write or one by an older binary
 }
 
 // openPromises reads promiseFile. A missing file means that nothing was promised.
@@ -115,7 +115,8 @@ func (p *promises) parse(text []byte) error {
 // highest returns the highest promised epoch.
 func (p *promises) highest() uint64 { return max(p.lines[0], p.lines[1]) }
 
-// storeEpoch durably records a higher promised epoch. After an error the previous one is still durable.
+// storeEpoch durably records a higher epoch, below which this node rejects all primaries. After an error
+// the previous epoch is still durable.
 func (p *promises) storeEpoch(epoch uint64) error {
 	i := 0
 	if p.lines[1] < p.lines[0] {

@@ -16,16 +16,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// ErrLeaseLost ends a primary's term.
+// ErrLeaseLost means that a quorum did not renew the lease in time, which ends the primary's term.
 var ErrLeaseLost = errors.New("no majority of the voters has renewed the lease in time")
 
-// Keeper maintains the lease of one epoch. It renews with every member that is or may become a voter, so
-// that a new voter's promise counts immediately. Its methods are safe for concurrent use.
+// Keeper maintains the lease of one epoch. It sends renewals to every member that is or may become a voter,
+// so that a new voter counts toward the lease immediately. Its methods are safe for concurrent use.
 type Keeper struct {
 	epoch   uint64
 	self    string
 	began   time.Duration
-	timing  func() lease.Timing // returns the current level's timing
+	timing  func() lease.Timing // returns the lease timing that is in force now
 	logger  *slog.Logger
 	renew   RenewFunc
 	changed notify.Notifier // notified when the deadline or the members change
@@ -47,7 +47,7 @@ type Keeper struct {
 	voters         func() ([]string, bool)
 	members        []string      // guarded by mu
 	unheardSince   time.Duration // last contact with another voting host before the first renewal; guarded by mu
-	archiveIgnored bool          // the archive voter's promises no longer count; guarded by mu
+	archiveIgnored bool          // set by Strike: the archive voter's grants no longer count; guarded by mu
 
 	// The last published deadline, and whether there is one. Guarded by mu.
 	published    time.Duration
@@ -55,8 +55,8 @@ type Keeper struct {
 	delays       delays
 }
 
-// RenewFunc asks one member to promise a lease of the given length, and returns the length that was granted, which
-// may be shorter.
+// RenewFunc asks one member to grant a lease of the given length, and returns the length that was granted,
+// which may be shorter.
 type RenewFunc func(ctx context.Context, node string, length time.Duration) (granted time.Duration, err error)
 
 // NewKeeper returns a Keeper with fixed timing for an epoch of the node with the ID self. Renewals start
@@ -177,8 +177,8 @@ func (k *Keeper) recordGrant(node string, sent time.Duration, timing lease.Timin
 	}
 }
 
-// HeardOther returns the send time of the newest renewal that another voting host has granted. Before the
-// first one, it returns the keeper's creation time as adjusted by Unheard.
+// HeardOther returns the send time of the newest renewal that another voting host has granted. If there is
+// none yet, it returns the Keeper's creation time, minus the duration counted by [Keeper.Unheard].
 func (k *Keeper) HeardOther() time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -199,7 +199,7 @@ func (k *Keeper) Unheard(length time.Duration) {
 	k.unheardSince -= min(length, k.timing().Lease)
 }
 
-// ArchivePromised returns a callback that records how long the archive voter has granted the lease. These
+// ArchivePromised returns a callback that records until when the archive voter has granted the lease. These
 // grants count toward the quorum until Strike is called.
 func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 	k.mu.Lock()
@@ -215,7 +215,7 @@ func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 }
 
 // Strike stops counting the archive voter's grant toward the lease, and publishes the resulting deadline.
-// Call it before releasing the lease claim in the archive.
+// Call it before removing this primary's lease from the voter's record in the archive.
 func (k *Keeper) Strike(id string) {
 	k.change(func() {
 		k.archiveIgnored = true
@@ -281,7 +281,9 @@ func (k *Keeper) untilLocked() time.Duration {
 	until := k.holder.Until()
 	deadline := until
 	if k.holder.Sole() {
-		deadline = lease.Forever // even after the term has ended, because no other node can become primary
+		// A sole voter's databases stay writable even after its term has ended, because no other node can become
+		// primary.
+		deadline = lease.Forever
 	}
 	if deadline == k.published && k.hasPublished {
 		return until

@@ -17,7 +17,7 @@ import (
 var lan = lease.Timing{Renewal: 100 * time.Millisecond, Lease: 600 * time.Millisecond, Margin: 100 * time.Millisecond}
 
 // TestLeaseCountsNewVotersAtOnce checks that a sole voter's unlimited lease ends as soon as the
-// configuration has other voters, without any call to the keeper.
+// configuration has other voters, although the Keeper is not notified of the change.
 func TestLeaseCountsNewVotersAtOnce(t *testing.T) {
 	var voters atomic.Pointer[[]string]
 	set := func(ids ...string) { voters.Store(&ids) }

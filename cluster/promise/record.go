@@ -40,7 +40,7 @@ func (v *Voter) KeepRecord(ctx context.Context, floor func() time.Duration, logg
 		short := v.recordTooShort.Next()
 		err := v.StoreRecord(floor())
 		if err != nil {
-			short = nil // back off, or every renewal would trigger another write
+			short = nil // Wait for the timer only. Otherwise every renewal would trigger another failing write.
 			if !failing {
 				logger.Warn("this node grants no longer lease until its data directory is writable", "error", err)
 			}
@@ -65,7 +65,9 @@ func (v *Voter) StoreRecord(floor time.Duration) error {
 	v.mu.Unlock()
 	next := record{lease: length, raised: length > v.configured}
 	if !next.raised && length <= lease.LevelLAN.Timing().Lease {
-		next = record{} // no record is needed: every standard timing waits at least this long after a restart
+		// Store no duration. After a restart, every standard timing setting makes the voter wait at least this long
+		// anyway.
+		next = record{}
 	}
 	if err := v.saved.setRecord(next); err != nil {
 		return err

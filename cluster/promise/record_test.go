@@ -45,7 +45,7 @@ func TestRecordSurvivesRestart(t *testing.T) {
 			if err := v.StoreRecord(wan.Lease); err != nil {
 				t.Fatal(err)
 			}
-			for _, epoch := range []uint64{7, 8} { // overwrites both lines
+			for _, epoch := range []uint64{7, 8} { // two writes, so that both lines of the promise file are overwritten
 				if err := v.Ask(t.Context(), epoch, 0, false); err != nil {
 					t.Fatal(err)
 				}

@@ -28,7 +28,9 @@ type Voter struct {
 	saved  *promises  // guarded by saveMu
 }
 
-// OpenVoter loads the stored promises from the data directory. The voter's startup wait begins now.
+// OpenVoter loads the promised epoch and the maximum lease duration from the data directory. The voter
+// makes candidates wait for that duration, counted from this call, because a lease that it granted before
+// the restart may still be valid.
 func OpenVoter(dataDir string, timing lease.Timing) (*Voter, error) {
 	saved, err := openPromises(dataDir)
 	if err != nil {
@@ -39,14 +41,15 @@ func OpenVoter(dataDir string, timing lease.Timing) (*Voter, error) {
 	return &Voter{core: core, saved: saved, configured: timing.Lease}, nil
 }
 
-// Promised returns the highest promised epoch. The node must not accept anything from a lower one.
+// Promised returns the highest candidate epoch that [Voter.Ask] has accepted. The node must not accept
+// anything from a lower epoch.
 func (v *Voter) Promised() uint64 {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.core.Promised()
 }
 
-// Renew handles a primary's renewal and reports whether the voter promises; see [lease.Voter.Renew].
+// Renew handles a primary's lease renewal and reports whether the voter grants it; see [lease.Voter.Renew].
 func (v *Voter) Renew(epoch uint64, length time.Duration) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -118,7 +121,8 @@ func (v *Voter) decide(epoch, newest uint64, alone bool) lease.Decision {
 	return v.core.Ask(clock.Now(), epoch, newest)
 }
 
-// save makes a promise durable.
+// save durably stores the epoch below which this node rejects all primaries, unless the stored epoch is at
+// least as high.
 func (v *Voter) save(epoch uint64) error {
 	v.saveMu.Lock()
 	defer v.saveMu.Unlock()

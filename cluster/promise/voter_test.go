@@ -23,7 +23,8 @@ func open(t *testing.T, dir string) *Voter {
 	return v
 }
 
-// TestPromiseSurvivesRestart checks that a promise is on disk when Ask returns.
+// TestPromiseSurvivesRestart checks that a voter that has accepted a candidate's epoch still refuses lower
+// epochs after it is reopened.
 func TestPromiseSurvivesRestart(t *testing.T) {
 	dir := t.TempDir()
 	v := open(t, dir)
@@ -65,7 +66,8 @@ func TestPromiseThatCantBeKeptIsNotGiven(t *testing.T) {
 	}
 }
 
-// TestRequestIsHeld checks that Ask blocks until the earlier promise expires or its epoch is fenced.
+// TestRequestIsHeld checks that Ask blocks until a granted lease has expired and, on a primary, until
+// Fenced is called.
 func TestRequestIsHeld(t *testing.T) {
 	v := open(t, t.TempDir())
 	began := clock.Now()
@@ -114,8 +116,8 @@ func overwrite(path string, text []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// TestTornPromise checks that the previous promise survives a write that is torn at any byte, and that a
-// version 1 file can be read.
+// TestTornPromise checks that the promise file yields either the old or the new epoch after a write that is
+// torn at any byte, and that a version 1 file can be read.
 func TestTornPromise(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, promiseFile)

@@ -18,11 +18,13 @@ var ErrNoMajority = errors.New("no majority has answered")
 // Answer is a voter's response to a position request. The voter has promised to accept nothing more from a
 // lower epoch, so its positions cannot advance.
 type Answer struct {
-	Node      string                    `json:"node"`
-	Positions map[string]state.Position `json:"positions,omitempty"` // durable positions, truncated to the timeline
+	Node string `json:"node"`
+	// last durable position of each database, not counting diverged commits
+	Positions map[string]state.Position `json:"positions,omitempty"`
 	NoPromote bool                      `json:"noPromote,omitempty"` // the node declines to be primary
-	Priority  int                       `json:"priority,omitempty"`  // breaks ties; the higher value wins
-	Full      bool                      `json:"full,omitempty"`      // a disk of the node is full
+	// decides among equally up-to-date nodes; the higher value wins
+	Priority int  `json:"priority,omitempty"`
+	Full     bool `json:"full,omitempty"` // a disk of the node is full
 }
 
 // Target is the position that a database must reach before the term starts.
@@ -51,10 +53,11 @@ type Input struct {
 	// Chosen is true if the previous primary deliberately handed over to this node. Another node's higher
 	// priority is then no reason to hand over.
 	Chosen bool
-	// Former is the ID of the previous primary. If Chosen is true, a node whose disk is full does not hand back
-	// to it, because it may be stopping.
+	// Former is the ID of the previous primary. If Chosen is true, a full disk is no reason to transfer
+	// leadership back to Former, which may be shutting down.
 	Former string
-	// Excluded lists the nodes that must not receive a hand-over, for example because an earlier one failed.
+	// Excluded lists the nodes that must not be chosen as the next candidate, for example because they failed
+	// to become primary after an earlier leadership transfer.
 	Excluded []string
 }
 
@@ -135,8 +138,8 @@ func (in Input) holders(db string, p state.Position, answers []Answer) []string 
 }
 
 // betterCandidate returns a node that should be the candidate instead and the reason, or empty strings.
-// Unless this node declines promotion or its disk is full, the other node must already have every target
-// position, so that it has no reason to hand back.
+// Unless this node declines promotion or its disk is full, the other node must already be at every target
+// position. Otherwise it might transfer leadership straight back.
 func (in Input) betterCandidate(self Answer, answers []Answer, targets map[string]Target) (string, string) {
 	merit := func(a Answer) Merit {
 		return Merit{Full: a.Full, Behind: in.countBehind(a, targets), Priority: a.Priority}

@@ -27,10 +27,11 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 		case len(hosts) == 1 || allReachable:
 			return true, t.removeArchiveVoter(ctx, id)
 		}
-		return true, nil // the hosts still depend on the archive voter
+		// A host is unreachable, so the archive voter may be needed for a quorum and cannot be removed yet.
+		return true, nil
 	}
-	// Clean up if an earlier primary lost its lease after removing the voter from Raft, but before removing it
-	// from the state.
+	// The replicated state can list an archive voter that is not in the Raft configuration, for example if an
+	// earlier primary was interrupted while removing it. Delete that voter if it is no longer wanted or usable.
 	unneeded := len(hosts)+len(ready) != 2
 	if vote.ID != "" && (!wanted || unneeded || t.vote.lost(vote.ID)) {
 		return true, t.deleteArchiveVoter(ctx, vote.ID)
@@ -57,10 +58,9 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 // with the other host.
 const archiveRetryInterval = 5 * time.Second
 
-// addArchiveVoter adds the second host and then the archive as voters, in direct succession, because two
-// voters are less available than one. First the other host rewrites the voter's record, and this host
-// checks that it reads that write. That proves that both use the same record and not a copy, so either can
-// act for the voter alone.
+// addArchiveVoter makes the second host a voter and then the archive, in direct succession, because two
+// voters are less available than one. Before that, the other host rewrites the archive voter's record, and
+// this host reads the change back. This proves that both hosts use the same record and not a copy.
 func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, ready []consensus.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, t.member.Patience())
 	defer cancel()
@@ -97,7 +97,7 @@ func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, re
 			return err
 		}
 	}
-	t.vote.muted.Store(true) // do not use the voter until the other host has the new configuration
+	t.vote.muted.Store(true) // keep Raft from using the archive voter until the other host has the new configuration
 	t.vote.Speak()
 	err = t.voters.Change(ctx, func(ctx context.Context, since uint64) error {
 		voters := member.VotersBut(t.member.Raft.Configuration(), "")

@@ -7,14 +7,14 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// otherHostRequest asks the other host whether it can act for the archive voter.
+// otherHostRequest asks the other host of a two-host cluster whether it can use the archive voter's record.
 type otherHostRequest struct {
 	ID   string `json:"id,omitempty"`
-	Sign bool   `json:"sign,omitempty"` // the host must store the voter's ID and key, and rewrite the voter's record
+	Sign bool   `json:"sign,omitempty"` // the host must prove access by rewriting the archive voter's record
 }
 
 type otherHostResponse struct {
-	Lost bool   `json:"lost,omitempty"` // the host can no longer act for the voter
+	Lost bool   `json:"lost,omitempty"` // the archive voter's record is missing, replaced or not in this host's archive
 	Mark string `json:"mark,omitempty"` // ID of the host's write to the record, for the primary to verify
 }
 

@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/promise"
 )
 
-// releaseDelay is how long the archive voter must be unneeded before the primary releases its lease claim
-// in the archive.
+// releaseDelay is how long the primary must not have needed the archive voter before it removes its lease
+// from that voter's record.
 const releaseDelay = 3 * time.Second
 
 // ArchiveSessionConfig identifies the primary's term for an [ArchiveSession].
@@ -38,13 +38,14 @@ type ArchiveSession struct {
 	voters *Voters
 	copies Copies
 
-	// began is set by Begin, once this node is primary. Its databases then have every commit that a quorum had,
-	// so they may replace the commits in the voter's record.
+	// began is set by Begin, once this node is primary. This node then has every acknowledged commit, so it may
+	// overwrite the commits in the archive voter's record with its own.
 	began          atomic.Bool
 	demand         atomic.Int32 // number of callers that need the archive voter even if another host responds
-	mayHoldClaim   atomic.Bool  // the voter's record may hold this term's claim to the lease
-	lastAddFailure time.Time    // last failed attempt to add the voter; used only by Adjust
-	lastHostCheck  time.Time    // last check with the other host; used only by Adjust
+	mayHoldClaim   atomic.Bool  // the archive voter's record may name this primary as the lease holder
+	lastAddFailure time.Time    // when adding the archive voter last failed; used only by Adjust
+	// when the other host was last asked whether it lost the voter's record; used only by Adjust
+	lastHostCheck time.Time
 }
 
 // NewSession returns the session for a new term. Call it before [Voters.Within].
@@ -59,20 +60,20 @@ func (a *ArchiveVoter) NewSession(config ArchiveSessionConfig) *ArchiveSession {
 // voter's record also store this node's unarchived commits.
 func (t *ArchiveSession) Begin() { t.began.Store(true) }
 
-// Holds reports whether the archive voter's record may hold this term's claim to the lease.
+// Holds reports whether the archive voter's record may name this primary as the lease holder.
 func (t *ArchiveSession) Holds() bool { return t.mayHoldClaim.Load() }
 
 // claimState is the state of the [ArchiveSession.Keep] loop. Only that goroutine uses it.
 type claimState struct {
 	t          *ArchiveSession
-	v          *archivevoter.Voter // nil if the archive does not vote or this node cannot act for it
+	v          *archivevoter.Voter // nil if the archive does not vote or this node cannot use its record
 	claims     bool                // this primary is renewing its lease through the archive voter
 	lastNeeded time.Duration       // when the voter was last needed; 0 if never
 }
 
-// Keep renews the lease with the archive voter while no other host does, and releases the claim once
-// another host is back and caught up. It does not affect renewals between hosts. It returns when ctx is
-// done.
+// Keep renews the lease in the archive voter's record while no other host grants renewals, or while a
+// caller needs that voter. It removes the lease from the record once the other host is back and caught up.
+// It does not affect renewals between hosts. It returns when ctx is done.
 func (t *ArchiveSession) Keep(ctx context.Context) {
 	h := &claimState{t: t}
 	silent := t.member.Silence()
@@ -118,7 +119,9 @@ func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duratio
 		h.t.mayHoldClaim.Store(true)
 		h.v.Claim(&archivevoter.Claimant{Epoch: h.t.epoch, Held: h.t.heldNow, Renewed: h.t.keeper.ArchivePromised(h.v.ID())})
 		h.t.logger.Info("the archive holds the lease with this node: it is needed", "epoch", h.t.epoch, "silent", quiet)
-		if !h.t.began.Load() { // no separate write: the promotion is about to be written, with the claim
+		// This node is not primary yet. Skip the write, because writing the promotion to the voter's record will
+		// store the lease too.
+		if !h.t.began.Load() {
 			return silent / 8
 		}
 	case calm && h.t.othersCaughtUp():
@@ -135,7 +138,8 @@ func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duratio
 	return silent / 8
 }
 
-// renew writes the claim to the voter's record, unless a concurrent write has already renewed it.
+// renew extends this primary's lease in the archive voter's record, unless a concurrent write has already
+// done so.
 func (h *claimState) renew(ctx context.Context) {
 	begun := clock.Now()
 	ctx, cancel := context.WithTimeout(ctx, h.v.Timing().Lease)
@@ -149,7 +153,8 @@ func (h *claimState) renew(ctx context.Context) {
 	}
 }
 
-// release withdraws the claim from the voter's record. The lease must no longer depend on it.
+// release removes this primary's lease from the archive voter's record. The caller must already have
+// stopped counting that voter toward the lease.
 func (h *claimState) release(ctx context.Context) {
 	if h.t.vote.release(ctx, h.v, h.t.epoch) {
 		h.t.mayHoldClaim.Store(false)
@@ -158,32 +163,33 @@ func (h *claimState) release(ctx context.Context) {
 	h.lastNeeded = clock.Now() // retry after releaseDelay
 }
 
-// Release withdraws any claim that the term left in the voter's record. The term's databases must be
-// fenced.
+// Release tries to remove this primary's lease from the archive voter's record at the end of its term. The
+// databases must already reject writes.
 func (t *ArchiveSession) Release(ctx context.Context) {
 	if v := t.vote.voting(); v != nil && t.mayHoldClaim.Load() {
 		t.vote.release(context.WithoutCancel(ctx), v, t.epoch)
 	}
 }
 
-// Await prepares for a removal that leaves only this node and the archive as voters. It activates the
-// archive voter early and waits until that voter has granted the lease, so that the lease continues. For
-// any other remaining voters it returns immediately.
+// Await keeps the lease valid across a member removal that leaves only this node and the archive as voters.
+// It starts renewing the lease in the archive, and waits until the archive voter has granted it. If another
+// host remains a voter, or the archive does not vote, it returns immediately.
 func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {
 	id := t.member.ArchiveVoter()
 	if id == "" || slices.ContainsFunc(remaining, func(v string) bool { return v != t.member.Self() && v != id }) {
 		return nil
 	}
 	t.demand.Add(1)
-	time.AfterFunc(ExpectAtMost, func() { t.demand.Add(-1) }) // the removal should have succeeded or failed by then
+	// Stop requesting the archive voter later, when the member removal should have succeeded or failed.
+	time.AfterFunc(ExpectAtMost, func() { t.demand.Add(-1) })
 	if err := t.keeper.AwaitFresh(ctx, id); err != nil {
 		return fmt.Errorf("wait for the archive to hold the lease: %w", err)
 	}
 	return nil
 }
 
-// heldNow returns the commits that the voter's record should hold. Before Begin it returns nil, which
-// leaves them unchanged.
+// heldNow returns the commits that the archive voter's record should hold. Until Begin is called it returns
+// nil, which leaves the commits in the record unchanged.
 func (t *ArchiveSession) heldNow(old archivevoter.Held) archivevoter.Held {
 	if !t.began.Load() {
 		return nil
@@ -197,10 +203,11 @@ func (t *ArchiveSession) othersCaughtUp() bool {
 	return !slices.ContainsFunc(t.member.VotingHosts(), behind)
 }
 
-// AwaitNeeded blocks until this primary needs the archive voter for its syncs and the store is ready for
-// another write. The voter is needed when no other host responds, or when the urgent context is done. The
-// caller cancels that context if a host responds but does not accept the shipped commits. Afterwards
-// [ArchiveVoter.Held] returns the commits that the record holds in this term.
+// AwaitNeeded blocks until this primary needs the archive voter to acknowledge commits, and the object
+// store is ready for another write. The voter is needed when no other host responds, or when the context
+// named urgent is done. The caller cancels that context if a host responds but does not accept the shipped
+// commits. Afterwards [ArchiveVoter.Held] returns the commits in the voter's record. AwaitNeeded fails if
+// this node cannot use the archive voter.
 func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 	for wanted := false; ; {
 		switch v := t.vote.voting(); {
@@ -225,9 +232,10 @@ func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 	}
 }
 
-// Hold writes the commits that [Archive.Held] returns to the archive voter's record, and renews the lease
-// in the same write. It skips the write if the record has this term's lease claim and the enough callback
-// accepts its commits. It returns the commits in the record. Every later primary will have them.
+// Hold stores the commits that [Archive.Held] returns in the archive voter's record, and renews the lease
+// in the same write. It skips the write if the record already has this primary's lease and the callback
+// named enough accepts the commits in it. It returns the commits in the record. Every later primary will
+// have them.
 func (t *ArchiveSession) Hold(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error) {
 	v := t.vote.voting()
 	if v == nil {

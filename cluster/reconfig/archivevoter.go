@@ -19,8 +19,8 @@ import (
 // Archive is the node's archive in its role as the third voter of a two-host cluster (package
 // archivevoter). Implementations must be safe for concurrent use.
 type Archive interface {
-	// Place identifies the store that this node is configured with. A record in any store other than the
-	// voter's original one is a copy and must not vote.
+	// Place identifies the object store that this node is configured with. The archive voter is used only in
+	// the store in which it was created, because its record in any other store is a copy and may be outdated.
 	Place() string
 	// Open returns the store that holds the voter's record. An error explains why the archive cannot vote,
 	// permanently or for now.
@@ -55,9 +55,9 @@ type ArchiveVoter struct {
 	muted atomic.Bool // set while the voter is being added; Raft must not use it yet
 
 	mu       sync.Mutex
-	voter    *archivevoter.Voter // nil if this node cannot act for a voter; guarded by mu
+	voter    *archivevoter.Voter // nil if there is no archive voter or this node cannot use its record; guarded by mu
 	saved    archivevoter.Saved  // content of the voter file in the data directory; guarded by mu
-	moved    bool                // the record is in another store than the configured one; guarded by mu
+	moved    bool                // the archive voter was created in another store than the configured one; guarded by mu
 	obstacle error               // why the archive does not vote although it should; guarded by mu
 }
 
@@ -72,7 +72,8 @@ func OpenArchiveVoter(m *member.Member, config ArchiveConfig) (*ArchiveVoter, er
 	return a, nil
 }
 
-// adopt makes this node act for the saved voter, unless its record is lost or in another store.
+// adopt sets up access to the archive voter that saved describes. It leaves a.voter nil if there is no such
+// voter or no archive, or if the voter's record is lost or in another store.
 func (a *ArchiveVoter) adopt(saved archivevoter.Saved) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -93,7 +94,7 @@ func (a *ArchiveVoter) adopt(saved archivevoter.Saved) {
 	})
 }
 
-// get returns the voter with the given ID, or nil if this node cannot act for it.
+// get returns the archive voter with the given ID, or nil if this node cannot use its record.
 func (a *ArchiveVoter) get(id string) *archivevoter.Voter {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -103,8 +104,9 @@ func (a *ArchiveVoter) get(id string) *archivevoter.Voter {
 	return a.voter
 }
 
-// Speak routes this node's Raft requests for the archive voter to its record. While the archive votes, it
-// also gives elections enough time for the store to respond.
+// Speak updates Raft's access to the archive voter: Raft requests for that voter become reads and writes of
+// its record in the archive. While the archive votes, Speak also gives elections enough time for the object
+// store to respond.
 func (a *ArchiveVoter) Speak() {
 	if err := a.member.Raft.Unhurried(a.member.ArchiveVoter() != ""); err != nil {
 		a.logger.Warn("give elections the time that the archive's vote takes", "error", err)
@@ -129,7 +131,8 @@ func (a *ArchiveVoter) setObstacle(err error) {
 	a.obstacle = err
 }
 
-// voting returns the archive voter if it votes and this node can act for it, and otherwise nil.
+// voting returns the archive voter if it is a Raft voter and this node can use its record, and otherwise
+// nil.
 func (a *ArchiveVoter) voting() *archivevoter.Voter {
 	if id := a.member.ArchiveVoter(); id != "" {
 		return a.get(id)
@@ -138,7 +141,8 @@ func (a *ArchiveVoter) voting() *archivevoter.Voter {
 }
 
 // learn waits until the replicated state has the archive voter with the given ID. It then durably saves the
-// voter's ID and key, and starts acting for it. Both hosts do this before the voter is added.
+// voter's ID and key, and sets up access to the voter's record. Both hosts do this before the voter is
+// added to Raft.
 func (a *ArchiveVoter) learn(ctx context.Context, id string) error {
 	if a.config.Archive == nil {
 		return fmt.Errorf("%w: node %s has no archive that can vote: start it with the same --archive", member.ErrInvalid,
@@ -164,7 +168,8 @@ func (a *ArchiveVoter) learn(ctx context.Context, id string) error {
 	return nil
 }
 
-// Run keeps this node's saved voter in sync with the cluster until ctx is done.
+// Run updates Raft's access to the archive voter, and this node's file about that voter, once per second
+// until ctx is done.
 func (a *ArchiveVoter) Run(ctx context.Context) {
 	checked := ""
 	for {
@@ -187,12 +192,13 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 	}
 }
 
-// maxNumberLag is how far the saved record number may lag behind the newest one seen. It limits disk
-// writes.
+// maxNumberLag is how far the archive voter's record may advance before its sequence number is saved in the
+// data directory again. It limits disk writes.
 const maxNumberLag = 100
 
-// persist saves the record's observed number and whether the record is lost. It deletes the saved voter
-// once the cluster no longer has it.
+// persist saves in the data directory the sequence number of the archive voter's record, at intervals of
+// maxNumberLag, and whether the record is lost. It deletes that file once the cluster no longer has the
+// voter.
 func (a *ArchiveVoter) persist() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -231,16 +237,16 @@ func (a *ArchiveVoter) persist() error {
 	return nil
 }
 
-// lost reports whether this node can no longer act for a voter, because its record was deleted or replaced,
-// or is not in this node's archive.
+// lost reports whether this node can no longer use the archive voter with the given ID, because its record
+// was deleted or replaced, or is not in this node's archive.
 func (a *ArchiveVoter) lost(id string) bool {
 	v := a.get(id)
 	return v == nil || errors.Is(v.Status().Err, archivevoter.ErrLost)
 }
 
-// Ask sends a candidate's position request to the archive voter, in the given Raft term. It first waits on
-// the closed channel, which signals that this node's databases reject writes. It then waits until the other
-// hosts are unresponsive, but at most hostResponseWait.
+// Ask requests the database positions of the archive voter for a candidate, in the given Raft term. It
+// first waits on the channel named closed, which signals that this node's databases reject writes. It then
+// gives the other host up to hostResponseWait to respond instead, unless that host is unresponsive.
 func (a *ArchiveVoter) Ask(ctx context.Context, id string, term, epoch uint64,
 	closed <-chan struct{}) (promote.Answer, error) {
 	select {
@@ -379,8 +385,8 @@ func (s *lazyStore) Delete(ctx context.Context, keys ...string) error {
 	return opened.Delete(ctx, keys...)
 }
 
-// release withdraws this node's lease claim from the archive, and reports whether that is known to have
-// succeeded. Otherwise the claim eventually expires.
+// release removes this node's lease from the archive voter's record, and reports whether that is known to
+// have succeeded. Otherwise the lease there eventually expires.
 func (a *ArchiveVoter) release(ctx context.Context, v *archivevoter.Voter, epoch uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, v.Timing().Request/2)
 	defer cancel()

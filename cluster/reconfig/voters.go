@@ -24,8 +24,8 @@ type Copies interface {
 	// CaughtUp reports whether a member may count as a voter: every acknowledged commit is durable on it, and
 	// it keeps up with the shipped commits.
 	CaughtUp(node string) bool
-	// Expect makes each sync also wait for those of the given nodes that keep up with replication, until
-	// release is called. The release function may be called more than once.
+	// Expect makes each sync wait not only for a quorum, but also for every given node that keeps up with
+	// replication, until release is called. The release function may be called more than once.
 	Expect(nodes []string) (release func())
 }
 
@@ -51,11 +51,11 @@ type Voters struct {
 
 	termCtx     context.Context // done once membership changes are no longer allowed; set by Within
 	mu          sync.Mutex      // held during a membership change
-	leaving     atomic.Bool     // this node is handing over its role, so a second voter is kept
+	leaving     atomic.Bool     // this node is handing over the primary role, so a second voter must not be demoted
 	lastCatchUp time.Time       // when syncs last waited for prospective voters; used only by Run's goroutine
 }
 
-// currentTiming returns the configured timing at the cluster's level.
+// currentTiming returns this node's timing, adjusted to the cluster's timing level if it is automatic.
 func (vs *Voters) currentTiming() member.Timing { return vs.timing.At(vs.member.Timing().Level()) }
 
 // New returns the Voters of a term, and passes the current Raft configuration to the lease keeper.
@@ -145,7 +145,7 @@ func (vs *Voters) Remove(ctx context.Context, id string) error {
 // before any node can join in this term.
 func (vs *Voters) FinishRemovals(ctx context.Context) {
 	if !vs.member.IsVoter(vs.member.Self()) {
-		return // the configuration is not available
+		return // A primary is always a voter, so the Raft configuration must be unavailable. Remove nothing.
 	}
 	members := vs.member.Raft.Configuration()
 	for id, n := range vs.member.State().Nodes {
@@ -366,7 +366,7 @@ func (vs *Voters) demote(ctx context.Context, id, reason string) error {
 func (vs *Voters) refresh() {
 	var all []string
 	for _, m := range vs.member.Raft.Configuration() {
-		if !archivevoter.Is(m.ID) { // ArchiveSession renews with the archive voter
+		if !archivevoter.Is(m.ID) { // the archive voter's lease is renewed by ArchiveSession, not by the keeper
 			all = append(all, m.ID)
 		}
 	}
@@ -378,7 +378,8 @@ func (vs *Voters) refresh() {
 // voters that have discarded the commits they acknowledged to this primary, and those voters must not
 // count.
 func (vs *Voters) Counting() (ids []string, ok bool) {
-	// Read the voters before the term: Raft learns of a later term before it receives that term's entries.
+	// Read the voters before the Raft term. Raft learns of a later term before it receives that term's entries,
+	// so an unchanged term proves that the voters did not come from a later leader.
 	ids = vs.member.Raft.Voters()
 	return ids, vs.member.Raft.Status().Term == vs.term
 }

@@ -8,8 +8,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// missedFile, in the data directory, holds a recovery that dropped this node and that the node knows of only
-// from the archive. A later recovery on this node starts above its epoch, and so takes the archive over.
+// missedFile, in the data directory, describes a quorum-loss recovery that excluded this node and that the
+// node knows of only from the archive. If "lsnode recover" is later run on this node, it chooses a higher
+// epoch than that recovery did, so that the archive accepts this node's commits.
 const (
 	missedFile    = "missed-recovery.json"
 	missedVersion = 1

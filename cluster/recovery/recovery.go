@@ -107,7 +107,8 @@ func (r *Recovery) State() *state.State { return r.state }
 // Voters returns the IDs of the voters as far as this node knows.
 func (r *Recovery) Voters() []string { return member.VotersBut(r.members, "") }
 
-// Promised returns the highest epoch that this node has promised or seen in the replicated state.
+// Promised returns the highest epoch that this node has accepted from a candidate or seen in the replicated
+// state.
 func (r *Recovery) Promised() uint64 { return max(r.promised, r.state.Epoch) }
 
 // CallParts calls a method of another member.

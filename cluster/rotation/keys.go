@@ -26,9 +26,11 @@ const methodTokens = "cluster.tokens"
 const (
 	// drainPollInterval is how often to check for connections that still use the old token.
 	drainPollInterval = 50 * time.Millisecond
-	// drainGrace is how long Raft, gossip and restartable connections get to finish their requests.
+	// drainGrace is how long Raft, gossip and Config.Restartable connections may keep using the old token, to
+	// finish their requests.
 	drainGrace = 500 * time.Millisecond
-	// drainLimit is how long all other connections may stay open. It allows for the longest calls.
+	// drainLimit is how long any connection may keep using the old token before it is closed. It allows for the
+	// longest calls.
 	drainLimit = time.Minute
 )
 
@@ -50,8 +52,9 @@ type Keys struct {
 	config Config
 	logger *slog.Logger
 	keys   *secure.Keyring // set by Load
-	held   secure.Held     // set by Load, then owned by Run's goroutine
-	given  bool            // Load stored the configured token in a data directory without a cluster
+	// the stored rotation progress and extra accepted tokens; after Load, used only by Run's goroutine
+	held  secure.Held
+	given bool // Load stored the configured token in a data directory without a cluster
 }
 
 // New returns a member's Keys.
@@ -252,7 +255,9 @@ func (k *Keys) drain(ctx context.Context, serial uint64) {
 		if k.config.CloseIdle != nil {
 			k.config.CloseIdle()
 		}
-		if time.Since(began) > drainGrace { // by now these connections are only waiting for new data
+		// Raft, gossip and restartable connections should be idle by now, and their clients reconnect, so close
+		// those that use the old token.
+		if time.Since(began) > drainGrace {
 			k.member.Mux.CloseOutdated(append(slices.Clone(k.config.Restartable), consensus.Protocol, gossip.Protocol)...)
 		}
 		left := k.member.Mux.Outdated()
@@ -281,7 +286,8 @@ func outdatedFor(keyID string) func(net.Conn) bool {
 	}
 }
 
-// sealContext returns the string that binds a sealed token to one cluster and one rotation.
+// sealContext returns the string that is authenticated when the new token is encrypted with the old one. It
+// makes the ciphertext valid for only one cluster and one pair of key IDs.
 func sealContext(cluster, from, to string) string {
 	return "lsnode 1 succession of cluster " + cluster + " from " + from + " to " + to
 }

@@ -153,9 +153,9 @@ func (k *Keys) CancelRotation(ctx context.Context) error {
 	return k.member.Propose(ctx, state.Command{CancelRotation: &state.CancelRotation{To: r.To}})
 }
 
-// ConfirmArchive confirms that the cluster's proof of ownership in the archive is updated for the
-// rotation's current phase, or that there is no archive. The primary calls it. The change is committed on
-// return.
+// ConfirmArchive records that the archive is ready for the rotation's current phase, or that there is no
+// archive. The primary calls it after updating the archive's token-based proof of which cluster owns it.
+// The change is committed on return.
 func (k *Keys) ConfirmArchive(ctx context.Context, r *state.Rotation) error {
 	return k.member.Propose(ctx, state.Command{ConfirmRotation: &state.ConfirmRotation{To: r.To, Phase: r.Phase,
 		Archive: true}})

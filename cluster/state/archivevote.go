@@ -2,8 +2,8 @@ package state
 
 import "fmt"
 
-// ArchiveVote configures the archive as the third voter of a two-host cluster. Older versions stop at the
-// related commands, so it is set only once all members support it.
+// ArchiveVote configures the archive as the third voter of a two-host cluster. Older versions exit on
+// reading the related Raft commands, so it is set only once all members support it.
 type ArchiveVote struct {
 	Wanted bool `json:"wanted,omitempty"`
 	// ID and Key are the voter's ID and the encryption key of its record. They are empty if no voter has been

@@ -326,8 +326,9 @@ func (s *State) addDatabase(c AddDatabase) error {
 }
 
 // startDatabase starts a database from the zero position in the newest term, unless that term already has a
-// start position for it. This is safe even if a newer candidate has already collected positions, because
-// those are checked against the timeline at promotion.
+// start position for it. It returns ErrStaleEpoch if epoch is not that of the newest term. A newer
+// candidate may already have collected positions that this invalidates. That is safe, because its promotion
+// checks them against the timeline again.
 func (s *State) startDatabase(db string, epoch uint64) error {
 	last := len(s.History) - 1
 	if last < 0 || s.History[last].Epoch != epoch {
@@ -379,7 +380,8 @@ func (s *State) promote(c Promote) error {
 		case !line.OnLine(db, p) || uint64(p.Epoch) >= c.Epoch:
 			return fmt.Errorf("promote node %s in epoch %d: database %s at %s: %w", c.Node, c.Epoch, db, p, ErrOffLine)
 		case p.IsZero() && len(line.Segments(db)) > 0:
-			// Record no start position: a node that has the data may still return.
+			// The new primary has no data for a database that an earlier term started. Record no start position, so
+			// that the data stays valid if a node that has it returns.
 		default:
 			start[db] = p
 		}
@@ -395,7 +397,7 @@ func (s *State) promote(c Promote) error {
 // trimHistory drops the oldest terms beyond MaxHistory and MaxStarts, except those that hold the newest
 // start position of a database.
 func trimHistory(history []Term) []Term {
-	keep, starts := 0, 0 // number of newest terms that fit, and of their start positions
+	keep, starts := 0, 0 // how many of the newest terms fit, and the running total of start positions
 	for keep < min(len(history), MaxHistory) {
 		starts += len(history[len(history)-1-keep].Start)
 		if starts > MaxStarts && keep > 0 {
@@ -407,13 +409,13 @@ func trimHistory(history []Term) []Term {
 	if excess == 0 {
 		return history
 	}
-	newest := map[string]bool{} // databases started in a later term
+	newest := map[string]bool{} // databases for which a newer start position has been seen
 	for _, r := range history[excess:] {
 		for db := range r.Start {
 			newest[db] = true
 		}
 	}
-	var kept []Term // excess terms that are still needed, newest first
+	var kept []Term // terms beyond the limits that hold a database's newest start position, newest first
 	for i := excess - 1; i >= 0; i-- {
 		needed := false
 		for db := range history[i].Start {

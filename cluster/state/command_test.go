@@ -135,8 +135,8 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// Promoting a node without data leaves the timeline unchanged, so a node that has the data can still
-// return. That ends when the primary starts the database itself.
+// Promoting a node without data leaves the timeline unchanged, so the commits on another node stay valid.
+// They count as diverged once the new primary starts the database from scratch.
 func TestEmptyEndsNoLine(t *testing.T) {
 	s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}), candidacy("n2"), promote(2, "n2", Position{}))
 	if _, ok := s.Line().Start("app", 2); ok || !s.Line().OnLine("app", pos(1, 9)) {

@@ -10,10 +10,10 @@ const (
 	ClocksDiffer = 2 * time.Second
 )
 
-// LivedThrough reports whether the cluster has operated continuously from the given time until a later
-// contact with its primary, according to the retained failover records. lastContact is the last contact
-// with the current primary, or zero if there was none since this node started. This distinguishes a quorum
-// that stayed up from one that came back after an outage.
+// LivedThrough reports whether the cluster has had a primary from the given time until lastContact, apart
+// from failovers no longer than maxInterruption. lastContact is the last contact with the current primary,
+// or zero if there was none since this node started. The result is false if lastContact is not clearly
+// after the given time, or if the retained failover records do not reach back far enough.
 func (s *State) LivedThrough(at, lastContact time.Time) bool {
 	if s.Primary.Since.IsZero() {
 		return false

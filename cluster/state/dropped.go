@@ -7,20 +7,23 @@ import (
 
 // Recovery identifies one run of "lsnode recover". The zero value means that there was none.
 type Recovery struct {
-	Epoch uint64    `json:"epoch,omitempty"` // the value to which the recovery set the epoch counter
-	At    time.Time `json:"at,omitzero"`     // zero if an earlier version did the recovery
+	Epoch uint64 `json:"epoch,omitempty"` // the value to which the recovery set the epoch counter
+	// when the recovery ran; zero if it was run by a version that did not record that
+	At time.Time `json:"at,omitzero"`
 }
 
-// LastRecovery returns the recovery from which this cluster continues.
+// LastRecovery returns the last run of "lsnode recover" in this cluster's history, or the zero value if
+// there was none.
 func (s *State) LastRecovery() Recovery { return Recovery{Epoch: s.Recovered, At: s.RecoveredAt} }
 
-// DroppedBy reports whether a recovery on another node has replaced this cluster, as far as one member can
-// judge. lastContact is that member's last contact with the primary, or zero if it has had none since it
-// started.
+// DroppedBy reports whether recovery r, run on another node, has replaced this cluster, as far as one
+// member can judge. lastContact is that member's last contact with the primary, or zero if it has had none
+// since it started.
 //
-// A cluster is not replaced by a recovery that it continues from, nor by one during which it kept a
-// primary. For the first seconds after a recovery, clock skew hides which came first, so any recent contact
-// counts.
+// The result is false if this cluster's own last recovery is r or a later one. Otherwise it is true if r
+// has no time. It is false if the cluster kept a primary from r until less than maxInterruption ago. In the
+// first seconds after r, clock skew hides which event came first, so any recent contact counts as having
+// kept a primary.
 func (s *State) DroppedBy(r Recovery, lastContact, now time.Time) bool {
 	switch {
 	case r.Epoch <= s.Recovered:
@@ -33,9 +36,9 @@ func (s *State) DroppedBy(r Recovery, lastContact, now time.Time) bool {
 	return now.Sub(lastContact) >= maxInterruption || !s.LivedThrough(r.At, lastContact)
 }
 
-// FromRecovery reports whether a voter's promised epoch comes from a recovery that the candidate has
-// missed. The own argument is the candidate's epoch. Elections raise the epoch by one, whereas a recovery
-// jumps past the next multiple of epochStep.
+// FromRecovery reports whether the epoch that a voter has promised is so far above a candidate's own epoch
+// that it must come from a recovery which the candidate has missed. Elections raise the epoch by one,
+// whereas a recovery jumps to the next multiple of epochStep or beyond.
 func FromRecovery(promised, own uint64) bool { return promised >= nextStep(own) }
 
 // HasJoined reports whether each of the named nodes is a member that joined at or after the given time. It

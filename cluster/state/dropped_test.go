@@ -35,7 +35,8 @@ func TestDroppedBy(t *testing.T) {
 	}
 }
 
-// A replacement host with the name of a dropped node is no evidence that the dropped node has stopped.
+// HasJoined is true only for members that joined at or after the given time. It is false for a name that a
+// node excluded by a recovery also has, because that node may still be running.
 func TestHasJoined(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 0, 0, 0, time.UTC)
 	s := New()

@@ -42,8 +42,8 @@ type Failover struct {
 	Stopped   time.Time `json:"stopped,omitzero"`   // start of the write outage, as far as known
 	Fenced    time.Time `json:"fenced,omitzero"`    // the new primary learned that the old one had stopped writing
 	Elected   time.Time `json:"elected,omitzero"`   // the new primary won the Raft election
-	Candidacy time.Time `json:"candidacy,omitzero"` // the new primary's candidacy was committed
-	Answered  time.Time `json:"answered,omitzero"`  // a quorum promised the epoch and reported its positions
+	Candidacy time.Time `json:"candidacy,omitzero"` // Raft committed the new primary's request for an epoch
+	Answered  time.Time `json:"answered,omitzero"`  // a quorum of voters had reported their database positions
 	Advanced  time.Time `json:"advanced,omitzero"`  // the new primary caught up with the reported positions
 	Promoted  time.Time `json:"promoted,omitzero"`
 	Opened    time.Time `json:"opened,omitzero"` // the new primary's databases became writable
@@ -56,12 +56,13 @@ type Failover struct {
 	Quarantined []Quarantined `json:"quarantined,omitempty"`
 }
 
-// Candidate records the positions that a voter reported during a promotion.
+// Candidate records the database positions that one voter reported during an election. Despite the name,
+// that voter need not have campaigned.
 type Candidate struct {
 	Node      string              `json:"node"` // the voter's node ID
 	Name      string              `json:"name"`
-	Positions map[string]Position `json:"positions,omitempty"` // by database; truncated if there are many
-	More      int                 `json:"more,omitempty"`      // number of databases omitted
+	Positions map[string]Position `json:"positions,omitempty"` // by database; at most maxPositions entries
+	More      int                 `json:"more,omitempty"`      // number of databases omitted from Positions
 }
 
 // Quarantined describes commits on a node that were lost from the cluster's timeline in a failover.
@@ -76,8 +77,8 @@ type Quarantined struct {
 	Found    time.Time `json:"found"`
 }
 
-// Opened adds the times of later steps to a failover record. Zero times leave the recorded values
-// unchanged.
+// Opened is the command that adds to a failover record when the new primary became writable and when it
+// first committed. Zero times leave the recorded values unchanged.
 type Opened struct {
 	Epoch    uint64    `json:"epoch"`
 	Opened   time.Time `json:"opened,omitzero"`

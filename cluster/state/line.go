@@ -29,8 +29,9 @@ type Line struct {
 type Segment struct {
 	Epoch walstream.Epoch
 	From  Position       // position from which the epoch continued; zero in the oldest segment
-	To    walstream.TXID // last TXID on the timeline; math.MaxUint64 if the segment is still open
-	// End is the position at To, or zero if the segment is still open.
+	To    walstream.TXID // the epoch's last TXID on the timeline; math.MaxUint64 in the newest segment
+	// End is the position at To, including its checksum. It is zero in the newest segment, which has no end
+	// yet.
 	End Position
 }
 
@@ -53,8 +54,9 @@ func (l Line) Start(db string, epoch uint64) (Position, bool) {
 	return Position{}, false
 }
 
-// BranchPoint returns the last position of epoch that is on the database's timeline. It returns false if
-// the epoch is not on the timeline or its segment is still open.
+// BranchPoint returns the last position of epoch that is on the database's timeline, from which a later
+// primary continued. It returns false if the epoch is not on the timeline or no later primary has continued
+// from it.
 func (l Line) BranchPoint(db string, epoch walstream.Epoch) (Position, bool) {
 	for _, s := range l.Segments(db) {
 		if s.Epoch == epoch && s.To != math.MaxUint64 {
@@ -65,11 +67,11 @@ func (l Line) BranchPoint(db string, epoch walstream.Epoch) (Position, bool) {
 }
 
 // Segments returns the timeline of one database, newest segment first. If no term has started the database,
-// the result is empty and no position counts as diverged. An earlier term from which no later one continued
-// has no segment, even if it wrote commits.
+// the result is empty and no position counts as diverged. If a later primary continued from a position
+// before some term, that term has no segment, even if it wrote commits.
 func (l Line) Segments(db string) []Segment {
 	var out []Segment
-	end := Segment{To: math.MaxUint64} // end of the next segment to find
+	end := Segment{To: math.MaxUint64} // where the next older segment ends; the newest one has no end
 	for i := len(l.Terms) - 1; i >= 0; i-- {
 		r := l.Terms[i]
 		start, ok := r.Start[db]
@@ -78,7 +80,7 @@ func (l Line) Segments(db string) []Segment {
 			continue
 		}
 		if len(out) > 0 && epoch < end.Epoch {
-			break // the parent epoch is older than the retained history
+			break // the term from which the last segment continued is no longer in the history
 		}
 		out = append(out, Segment{Epoch: epoch, From: start, To: end.To, End: end.End})
 		if start.IsZero() {
@@ -105,12 +107,12 @@ func (s Segment) contains(p Position) bool {
 	return true
 }
 
-// effectiveSegments returns the database's segments. If there are any, but the newest term has not started
-// the database, it adds an open segment for that term.
+// effectiveSegments returns the database's segments. If there are any, but the newest term has no start
+// position for the database, it adds a segment without an end for that term.
 //
-// A term can start a database after its promotion. The resulting positions can appear before the updated
-// timeline does, in a follower's log or on a candidate with a slightly stale timeline. Such positions are
-// valid: they exist only if the start was committed, which is possible only while the term is the newest.
+// A primary can start a database after its promotion. Its commits can then reach a follower or a candidate
+// before the updated timeline does. Those commits are valid: the primary writes them only after Raft has
+// committed the start, which is possible only while its term is the newest.
 func (l Line) effectiveSegments(db string) []Segment {
 	segments := l.Segments(db)
 	if newest := walstream.Epoch(l.Newest()); len(segments) > 0 && segments[0].Epoch < newest {

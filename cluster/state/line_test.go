@@ -26,8 +26,8 @@ func term(epoch uint64, start Position) Term {
 }
 
 // history returns the timeline for these tests. Epoch 1 starts the database and is valid up to TXID 10.
-// Epoch 2 starts at 10, but no later term continues from it. Epoch 4 continues from 1/10 up to 25. Epoch 5
-// does not start the database. Epoch 7 is open.
+// Epoch 2 starts there, but no later term continues from it. Epoch 4 also starts at TXID 10 of epoch 1, and
+// is valid up to TXID 25. Epoch 5 does not start the database. Epoch 7 is the current one.
 func history() Line {
 	return Line{Terms: []Term{
 		term(1, Position{}), term(2, pos(1, 10)), term(4, pos(1, 10)),
@@ -47,13 +47,14 @@ func TestSegments(t *testing.T) {
 	if got := history().Segments("unknown"); got != nil {
 		t.Errorf("of an unknown database: %v", got)
 	}
-	// If older terms were dropped, only the end of the parent epoch is known.
+	// If the terms of epochs 1 and 2 are dropped from the history, the start position of epoch 4 still yields
+	// the same segments.
 	trimmed := Line{Terms: history().Terms[2:]}
 	want = append(want[:2:2], Segment{Epoch: 1, To: 10, End: pos(1, 10)})
 	if got := trimmed.Segments("app"); !reflect.DeepEqual(got, want) {
 		t.Errorf("trimmed: got  %v\nwant %v", got, want)
 	}
-	// The database is started from scratch a second time.
+	// If a new term starts the database from scratch, only that term's segment remains.
 	again := Line{Terms: append(history().Terms, term(8, Position{}))}
 	want = []Segment{{Epoch: 8, To: math.MaxUint64}}
 	if got := again.Segments("app"); !reflect.DeepEqual(got, want) {
@@ -135,8 +136,8 @@ func TestCut(t *testing.T) {
 func TestNotBegunYet(t *testing.T) {
 	line := Line{Terms: append(history().Terms, Term{Epoch: 8, Node: "n3"})}
 	for _, log := range [][]Position{
-		{pos(8, 1), pos(8, 2)},    // started in the newest term
-		{pos(4, 25), pos(7, 200)}, // still on the previous timeline
+		{pos(8, 1), pos(8, 2)},    // a log that epoch 8 started from scratch
+		{pos(4, 25), pos(7, 200)}, // a log that still ends in epoch 7
 	} {
 		last := log[len(log)-1]
 		if got := line.Cut("app", last, logOf(log...)); got != last || !line.OnLine("app", last) {

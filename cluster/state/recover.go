@@ -6,10 +6,10 @@ import (
 	"maps"
 )
 
-// When some nodes cannot be asked for their epochs, the counter jumps to the next multiple of epochStep.
-// The first half of a step is divided into epochSlots slots of epochSlotSize epochs, so that nodes that
-// jump concurrently are likely to start in different slots. The second half is headroom for epochs that
-// other nodes reach unobserved.
+// An epoch must never be reused, so when some nodes cannot be asked for their epochs, the epoch counter
+// jumps past the next multiple of epochStep. The jump ends at one of epochSlots offsets, epochSlotSize
+// apart, so that nodes that jump independently are likely to get different epochs. The offsets cover only
+// the first half of a step. The second half leaves room for later elections.
 const (
 	epochStep     = 1_000_000
 	epochSlotSize = 100

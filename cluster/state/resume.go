@@ -5,14 +5,14 @@ import (
 	"maps"
 )
 
-// ResumeDatabase records the position from which a primary continues a database that was not part of its
-// promotion, for example because the database was unregistered at that time. Without this record the
-// timeline would end at that term, and every position of an earlier epoch would count as diverged. Earlier
-// versions stop at this command.
+// ResumeDatabase records the position from which a primary continues a database for which its promotion
+// recorded no start position, for example because the database was unregistered at that time. Without this
+// record, the timeline could not be traced back past that term, and every position of an earlier epoch
+// would count as diverged. Earlier versions exit on reading this command.
 type ResumeDatabase struct {
 	Name  string   `json:"name"`
 	Epoch uint64   `json:"epoch"`
-	From  Position `json:"from"` // the last position before the term's epoch record
+	From  Position `json:"from"` // the database's last position before this primary's first log record
 }
 
 // Resumable reports whether the term of epoch can continue a database's timeline from the given position.

@@ -33,7 +33,8 @@ type Tokens struct {
 	Serial uint64 `json:"serial"`
 	// KeyID identifies the cluster's token. During a rotation it still refers to the old token.
 	KeyID string `json:"keyID"`
-	// Left lists the IDs of the members that the last rotation left behind.
+	// Left lists the IDs of the members that the last rotation skipped. An operator must give them the new
+	// token.
 	Left []string `json:"left,omitempty"`
 	// Rotation is the rotation in progress, or nil.
 	Rotation *Rotation `json:"rotation,omitempty"`
@@ -46,8 +47,8 @@ type Rotation struct {
 	// Sealed is the new token, encrypted with a key derived from the old one.
 	Sealed []byte        `json:"sealed"`
 	Phase  RotationPhase `json:"phase"`
-	// Confirmed lists the IDs of the members that have durably completed this phase. Archived reports that the
-	// archive's ownership proof has been updated for it.
+	// Confirmed lists the IDs of the members that have durably completed this phase. Archived is true once the
+	// primary has updated the archive's token-based proof of ownership for this phase.
 	Confirmed []string  `json:"confirmed,omitempty"`
 	Archived  bool      `json:"archived,omitempty"`
 	Left      []string  `json:"left,omitempty"` // IDs of members that the rotation does not wait for
@@ -109,8 +110,9 @@ func (s *State) WaitsFor() (nodes []string) {
 	return nodes
 }
 
-// WaitsForArchive reports whether the archive's ownership proof still has to be updated for this phase. The
-// primary confirms after updating it, or if there is no archive.
+// WaitsForArchive reports whether this phase still waits for the primary to update the archive's
+// token-based proof of which cluster owns it. If there is no archive, the primary confirms without an
+// update.
 func (r *Rotation) WaitsForArchive() bool { return r.Phase != RotationAccept && !r.Archived }
 
 func (s *State) beginRotation(c BeginRotation) error {
@@ -147,7 +149,7 @@ func (s *State) confirmRotation(c ConfirmRotation) error {
 	if _, member := s.Nodes[c.Node]; member && !slices.Contains(r.Confirmed, c.Node) {
 		next.Confirmed = append(slices.Clone(r.Confirmed), c.Node)
 		slices.Sort(next.Confirmed)
-		// the node is no longer left behind
+		// A skipped node that confirms is back, so wait for it again in later phases.
 		next.Left = slices.DeleteFunc(slices.Clone(r.Left), func(id string) bool { return id == c.Node })
 	}
 	s.Tokens = &Tokens{Serial: s.Tokens.Serial, KeyID: s.Tokens.KeyID, Rotation: &next}
@@ -217,10 +219,10 @@ func (s *State) advanceRotation() {
 	s.setTokens(Tokens{KeyID: r.From, Rotation: &next})
 }
 
-// recoverRotation adjusts a token rotation when a node continues alone. A rotation in the accept phase is
+// recoverRotation adjusts a token rotation during a quorum-loss recovery. A rotation in the accept phase is
 // canceled, which is safe because nodes that already use the new token still accept the old one. A later
-// phase continues, because the members have the new token by then. The serial jumps to the next multiple of
-// epochStep, to get ahead of the dropped nodes.
+// phase continues, because the members have the new token by then. Serial jumps to the next multiple of
+// epochStep, so that the excluded nodes do not ignore this state as outdated when they rejoin.
 func (s *State) recoverRotation() {
 	if s.Tokens == nil {
 		return

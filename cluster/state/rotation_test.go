@@ -133,8 +133,8 @@ func TestRotationRefuses(t *testing.T) {
 	}
 }
 
-// Recovery cancels a rotation in the accept phase and continues one in a later phase. The serial jumps well
-// above its previous value.
+// Recovery cancels a rotation in the accept phase and continues one in a later phase. Tokens.Serial rises
+// by at least 1000.
 func TestRotationRecovered(t *testing.T) {
 	begun := mustApply(t, cluster(t), beginTo("A", "B"))
 	used := mustApply(t, begun, confirm("B", RotationAccept, "n1", "n2", "n3")...)
@@ -156,8 +156,9 @@ func TestRotationRecovered(t *testing.T) {
 	}
 }
 
-// For commands in random order, the serial increases exactly once per step, no phase ends while several
-// members still have to confirm it, and published states are not modified.
+// When rotation commands are applied in random order, Tokens.Serial increases by exactly one whenever a
+// rotation starts, changes phase or ends. No phase completes while several members still have to confirm
+// it, and earlier State values are not modified.
 func TestRotationInAnyOrder(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -170,7 +171,8 @@ func TestRotationInAnyOrder(t *testing.T) {
 		s := cluster(t)
 		for range 80 {
 			to, phase := pick(tokens), phases[rng.IntN(3)]
-			if r := s.Rotation(); r != nil && rng.IntN(2) == 0 { // otherwise few rotations would finish
+			// Often pick the current token and phase, or few rotations would finish.
+			if r := s.Rotation(); r != nil && rng.IntN(2) == 0 {
 				to, phase = r.To, r.Phase
 			}
 			c := confirm(to, phase, pick([]string{"n1", "n2", "n3", "archive"}))[0]

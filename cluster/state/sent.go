@@ -17,8 +17,8 @@ const (
 // ErrManySent means that there are more than MaxSent sink cursors.
 var ErrManySent = errors.New("too many receivers of changed rows")
 
-// Sent records how far the primary of Epoch has delivered row changes to sinks. Older binaries stop at this
-// command, so it is proposed only if all members support it.
+// Sent records how far the primary of Epoch has delivered row changes to sinks. Older binaries exit on
+// reading this command, so it is proposed only if all members support it.
 type Sent struct {
 	Epoch uint64 `json:"epoch"`
 	// Places maps each [SentKey] to its cursor: the ID of the last change that the sink accepted.
@@ -63,7 +63,8 @@ func (s *State) recordSent(c Sent) error {
 	return nil
 }
 
-// recordSinks adds names to the known sinks. If there are too many, only names remain.
+// recordSinks adds the given sink names to s.Sinks. If s.Sinks already has more than MaxSent entries, it
+// discards those first.
 func (s *State) recordSinks(names []string) {
 	known := s.Sinks
 	if len(known) > MaxSent {
@@ -74,9 +75,9 @@ func (s *State) recordSinks(names []string) {
 	s.Sinks = slices.Compact(all)
 }
 
-// IsNewSink reports whether the state proves that no primary has ever run the named sink. A cluster that was
-// recreated from its archive has lost its cursors and cannot prove that for any sink. Such a cluster is
-// recognized by its first epoch, which comes from [Beyond].
+// IsNewSink reports whether the state proves that no primary has ever run the named sink. A cluster that
+// was recreated from its archive has lost its cursors and cannot prove that for any sink. IsNewSink assumes
+// this case if the oldest retained term has an epoch of at least epochStep, as [Beyond] produces.
 func (s *State) IsNewSink(name string) bool {
 	if s.Began() >= epochStep || slices.Contains(s.Sinks, name) {
 		return false

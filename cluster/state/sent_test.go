@@ -64,7 +64,8 @@ func TestSentIsBounded(t *testing.T) {
 	}
 }
 
-// A sink stays known when its last cursor is deleted, and no sink is new after the state was lost.
+// IsNewSink stays false for a sink after its last cursor is deleted, and is false in a cluster that was
+// recreated from its archive.
 func TestIsNewSink(t *testing.T) {
 	s := &State{Databases: []string{"app"}, Primary: Primary{Epoch: 1}, History: []Term{{Epoch: 1}}}
 	if err := s.recordSent(*sentIn(1, map[string]string{"crm/app": "a"}, "crm").Sent); err != nil {

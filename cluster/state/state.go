@@ -26,16 +26,17 @@ type State struct {
 	ClusterID string          `json:"clusterID"`
 	Nodes     map[string]Node `json:"nodes,omitempty"` // by ID
 	Databases []string        `json:"databases,omitempty"`
-	// Unregistered is the sorted list of removed databases. Nodes leave their files alone until they are
-	// registered again.
+	// Unregistered is the sorted list of removed databases. Nodes do not touch the files of these databases
+	// until they are registered again.
 	Unregistered []string `json:"unregistered,omitempty"`
 	// Files maps each database to the file name that its replicas have on every node. Older binaries drop this
 	// field, and it stays empty until a node reports the names again.
 	Files map[string]string `json:"files,omitempty"`
 
-	Epoch     uint64  `json:"epoch"`               // epoch counter: the newest candidacy's epoch, or a higher floor
-	Candidate string  `json:"candidate,omitempty"` // node ID of the pending candidacy, or empty
-	Primary   Primary `json:"primary"`             // the most recently promoted node
+	Epoch uint64 `json:"epoch"` // the highest epoch assigned to a candidate or skipped
+	// ID of the node that was last assigned an epoch, until it is promoted or removed
+	Candidate string  `json:"candidate,omitempty"`
+	Primary   Primary `json:"primary"` // the most recently promoted node
 	History   []Term  `json:"history,omitempty"`
 
 	// Failovers lists the most recent changes of primary, oldest first. States written by older versions have
@@ -67,8 +68,9 @@ type State struct {
 
 	// Sent maps each [SentKey] to the ID of the last row change that the sink accepted.
 	Sent map[string]string `json:"sent,omitempty"`
-	// Sinks is the sorted list of sinks that a primary has reported in a [Sent] command. Unlike a cursor, a name
-	// outlives the databases. Older binaries drop this field until the next such command.
+	// Sinks is the sorted list of sink names that a primary has reported in a [Sent] command. A name stays here
+	// even after its cursors are deleted with their databases. Older binaries drop this field until the next
+	// such command.
 	Sinks []string `json:"sinks,omitempty"`
 
 	// TimingChanges are the newest changes of the timing level, oldest first. The last one is in force.
@@ -82,7 +84,7 @@ type Node struct {
 	Address  string `json:"address"`
 	HTTP     string `json:"http,omitempty"`
 	Nonvoter bool   `json:"nonvoter,omitempty"` // the node asks to remain a read replica without a vote
-	Priority int    `json:"priority,omitempty"` // breaks ties in a promotion; higher wins
+	Priority int    `json:"priority,omitempty"` // decides among equally up-to-date candidates; higher wins
 	// NoPromote marks a node that declines to become primary. Older binaries drop this field until the node
 	// announces itself again.
 	NoPromote bool `json:"noPromote,omitempty"`

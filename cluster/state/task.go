@@ -32,7 +32,7 @@ const (
 // Task is a command that runs once per cluster, on the primary, such as a schema migration.
 type Task struct {
 	ID      string    `json:"id"`
-	Command string    `json:"command"` // for display
+	Command string    `json:"command"` // the command line, for display
 	Digest  string    `json:"digest"`  // hash of the full command
 	Attempt uint64    `json:"attempt"` // starts at 1
 	Node    string    `json:"node"`    // ID of the node on whose host it runs
@@ -51,8 +51,8 @@ type Task struct {
 	Contents string `json:"contents,omitempty"`
 }
 
-// BeginTask starts an attempt of a task in the task's epoch. Older binaries stop at this command, so it is
-// proposed only if all members support it.
+// BeginTask starts an attempt of a task in the task's epoch. Older binaries exit on reading this command,
+// so it is proposed only if all reachable members support it.
 type BeginTask struct {
 	Task Task `json:"task"`
 }

@@ -22,9 +22,9 @@ const (
 	TimingSetting TimingCause = "setting" // a member has an explicit timing, or no member has one any longer
 )
 
-// TimingChange is one change of the timing level. As a command it is rejected unless Seq follows the newest
-// change, so that a decision never applies to a level other than the one it was made for. Older binaries
-// stop at this command.
+// TimingChange is one change of the timing level. As a Raft command it is rejected unless Seq is one higher
+// than that of the newest change, so that a decision based on an outdated level is never applied. Older
+// binaries exit on reading this command.
 type TimingChange struct {
 	Seq   uint64      `json:"seq"` // counts the changes, from 1
 	Level lease.Level `json:"level"`

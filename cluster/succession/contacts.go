@@ -27,9 +27,10 @@ type receivedTermEnd struct {
 // record, tells a candidate whether it is the target of a switchover, and determines whether the candidate
 // must wait for the last primary. It is safe for concurrent use.
 type Contacts struct {
-	mu       sync.Mutex
-	heard    map[string]time.Time       // by ID; guarded by mu
-	termEnds map[string]receivedTermEnd // by ID; guarded by mu
+	mu    sync.Mutex
+	heard map[string]time.Time // time of the last contact, by node ID; guarded by mu
+	// the newest notice that a node's term as primary ended, by node ID; guarded by mu
+	termEnds map[string]receivedTermEnd
 	// followed is the newest epoch whose primary was heard from during its term. Guarded by mu.
 	followed uint64
 }
@@ -74,7 +75,8 @@ func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, sto
 		f.Cause = state.CauseStart
 		return f, stopped
 	case was.Node == self:
-		f.Cause, f.Contact = state.CauseRestart, state.Wall(heard) // when this node's own term ended
+		// Contact is when this node's own term as primary ended, or zero after a process restart.
+		f.Cause, f.Contact = state.CauseRestart, state.Wall(heard)
 		return f, stopped
 	case termEnd.epoch == was.Epoch:
 		f.Cause, f.Fenced = cmp.Or(termEnd.Reason, state.CauseFenced), state.Wall(termEnd.at)

@@ -13,7 +13,7 @@ func TestContacts(t *testing.T) {
 	c := NewContacts()
 	c.Hear("a", at(1))
 	c.Hear("a", at(5))
-	c.Hear("b", at(9)) // a candidate that was not promoted
+	c.Hear("b", at(9)) // contact with b, which is not the primary, must not affect the results
 	was := state.Primary{Node: "a", Epoch: 4}
 	for _, tt := range []struct {
 		name    string
@@ -42,7 +42,8 @@ func TestContacts(t *testing.T) {
 	}
 }
 
-// TestChosen checks that the target of a switchover counts as chosen only for the term that handed over.
+// TestChosen checks that Chosen is true only for the node that a switchover named, and only for the primary
+// and epoch that sent the notice.
 func TestChosen(t *testing.T) {
 	c := NewContacts()
 	c.Leave("a", 4, TermEnd{Reason: state.CauseSwitchover, Heir: "b"}, time.Now())

@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	methodQuiet    = "cluster.quiet"    // voter to voter: report Fitness and the time since the last renewal
-	methodCampaign = "cluster.campaign" // a dead primary's guard to one voter: start an election
-	MethodFenced   = "cluster.fenced"   // former primary or its guard to every voter: writes in the epoch have stopped
+	methodQuiet    = "cluster.quiet"    // requests a voter's Fitness and the time since it last granted a renewal
+	methodCampaign = "cluster.campaign" // sent by a dead primary's guard process to make a voter start an election
+	MethodFenced   = "cluster.fenced"   // sent by a former primary or its guard process: writes in the epoch have stopped
 )
 
 // Fitness describes how suitable a voter is as the next candidate.
@@ -31,7 +31,8 @@ func (f Fitness) compare(g Fitness) int {
 		}
 		return 1
 	}
-	// The Raft log counts first, because it decides who can win. A winner whose disk is full hands over.
+	// The length of the Raft log ranks before disk space and priority, because it decides which node can win
+	// the election. A winner whose disk is full can transfer leadership afterwards.
 	return cmp.Or(cmp.Compare(f.LastIndex, g.LastIndex), f.merit().Compare(g.merit()))
 }
 

@@ -66,8 +66,8 @@ type Config struct {
 
 // Archive gives access to the archive voter.
 type Archive interface {
-	// Quiet reports whether the archive voter with the given ID is known to hold no valid claim to the lease.
-	// It must return within a short time.
+	// Quiet reports whether the record of the archive voter with the given ID is known to hold no unexpired
+	// lease. It must return within a short time.
 	Quiet(ctx context.Context, id string) bool
 }
 
@@ -100,9 +100,8 @@ type quietResponse struct {
 }
 
 // Run starts an election as soon as the primary's lease has expired because a quorum has received no
-// renewal. That is faster than Raft's followers, which wait for a longer randomized timeout, and for a
-// second one if their timeouts do not coincide. If this election fails, Raft's own remains the fallback.
-// Run returns when ctx is done.
+// renewal. Raft alone would be slower: its followers wait for a longer randomized timeout, and may need a
+// second one. If this election fails, Raft's timeouts remain the fallback. Run returns when ctx is done.
 func (s *Succession) Run(ctx context.Context) {
 	for {
 		select {
@@ -121,8 +120,8 @@ func (s *Succession) replacePrimary(ctx context.Context) {
 	for turn := 0; ctx.Err() == nil; {
 		length, primary, term := s.renewals.since()
 		leader := s.member.Leader()
-		// Do not disturb a leader that was elected after the last renewal or is still a candidate. Raft detects its
-		// failure.
+		// Do not campaign against a leader that was elected after the last renewal, or that has not been promoted
+		// to primary yet. If that leader fails, Raft's own timeouts detect it.
 		busy := leader != "" && (leader != primary || s.member.Raft.Status().Term != term ||
 			s.member.State().Candidate == leader)
 		if length < s.renewals.limit() || busy || !s.member.IsVoter(s.member.Self()) {
@@ -147,10 +146,10 @@ func (s *Succession) replacePrimary(ctx context.Context) {
 	}
 }
 
-// pollVoters asks the other voters for the time since their last renewal. The result wait is zero if the
-// lease has expired on a quorum, and otherwise the time until the next poll. The result rank counts the
-// better candidates among the voters on which the lease has expired. It is -1 if this node must not
-// campaign.
+// pollVoters asks the other voters how long ago they last granted a renewal. It returns a wait of zero if
+// the lease has expired on a quorum, and otherwise the time until the next poll. The returned rank is the
+// number of better candidates than this node among the voters on which the lease has expired, or -1 if this
+// node must not campaign.
 func (s *Succession) pollVoters(ctx context.Context, primary string) (rank int, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, s.member.Timing().Renewal)
 	defer cancel()
@@ -176,8 +175,8 @@ func (s *Succession) pollVoters(ctx context.Context, primary string) (rank int, 
 	return s.evaluateResponses(voters, answers)
 }
 
-// pollArchive builds the archive voter's response, which reports an expired lease if its record holds no
-// valid claim.
+// pollArchive reads the archive voter's record and converts it to the response that a host would send. The
+// response reports an expired lease if the record is known to hold no valid one.
 func (s *Succession) pollArchive(ctx context.Context, id string) quietResponse {
 	answer := quietResponse{Fitness: Fitness{Abstains: true}}
 	if s.config.Archive.Quiet(ctx, id) {
@@ -186,7 +185,8 @@ func (s *Succession) pollArchive(ctx context.Context, id string) quietResponse {
 	return answer
 }
 
-// evaluateResponses computes the results of pollVoters. A voter that did not respond has a zero entry in
+// evaluateResponses returns this node's place in the order of campaigning (0 is first, -1 is never), and
+// the time until the lease has expired on a quorum. A voter that did not respond has a zero entry in
 // answers.
 func (s *Succession) evaluateResponses(voters []string, answers []quietResponse) (rank int, wait time.Duration) {
 	self := slices.Index(voters, s.member.Self())
