@@ -8,15 +8,16 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// BranchPoint reconstructs the database as it was before the quarantined commits, whether or not they were
-// captured. It uses the page images in the log, or else the cluster's current database.
+// Quarantine.BranchPoint reconstructs the database as it was before the quarantined commits, whether or not
+// those commits were logged. It takes the old pages from the log, or else from the cluster's current
+// database.
 func TestBranchPointIsKept(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name string
 		cut  walstream.TXID
 		want string
-		base bool // the log has nothing from before the branch point
+		base bool // Restart the log at its end, so that it holds no old page images.
 	}{
 		{"logged and not captured", 3, "1 2", false},
 		{"only not captured", 4, "1 2 3", false},

@@ -13,13 +13,15 @@ import (
 )
 
 // Database is one replicated database on this node. The embedded [dbfile.Database] holds its local state.
-// Only one role drives it at a time, but the pull server may take snapshots concurrently.
+// Only one [Follower] or [Primary] runs it at a time, but other goroutines may take snapshots concurrently.
 type Database struct {
 	*dbfile.Database
 	Syncs      batch.Group[api.Synced] // Batches concurrent requests to wait until a quorum has the commits on disk.
 	RollbackMu sync.Mutex              // Held while an operator rolls the database back to an earlier state.
 	InDirtySet atomic.Bool             // set while the database is on the node's list of changed databases
-	reported   time.Time               // when repair progress was last logged; used only by the current role
+	// When the progress of a seed, repair or restore was last logged. Only the running Follower or Primary uses
+	// it.
+	reported time.Time
 }
 
 // New returns an unopened database that stores its state in dir. moved is called whenever the position
@@ -30,9 +32,9 @@ func New(s *dbfile.Shared, name, path, dir string, counts *metrics.Database, mov
 	return d
 }
 
-// syncOverlap is how long a sync may run before the next one starts concurrently. Requests that arrive in
-// the meantime share the next sync. With a nearby quorum, that is cheaper and no slower than one sync per
-// request.
+// syncOverlap is how long a sync (a wait until a quorum has the commits on disk) may run before the next
+// sync starts concurrently. Requests that arrive in the meantime share the next sync. With a nearby quorum,
+// that is cheaper and no slower than one sync per request.
 const syncOverlap = time.Millisecond
 
 // ErrNoSource indicates that no other reachable node has any data for a database.

@@ -35,7 +35,7 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 		return c.Ignore(ctx, wrong.Pages)
 	case reconcile.HandOver:
 		return r.handOver(ctx, c, wrong)
-	case reconcile.Capture: // Keep this node as primary. The returned error makes Run reopen the file.
+	case reconcile.Capture: // A sole voter stays primary. Return an error, so that Run reopens the file.
 		if rewritten {
 			d.MarkOverwritten(ctx)
 			return reason
@@ -47,7 +47,9 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 		d.RemoveStaleWAL()
 		return errors.Join(reason, d.AwaitReplacement(ctx))
 	}
-	if rewritten { // Do not hand over: new commits may depend on the pages that were written outside SQLite.
+	// Do not hand the latest commits to another node: they may depend on pages that were written outside
+	// SQLite.
+	if rewritten {
 		d.MarkOverwritten(ctx)
 		return r.refuse(reason)
 	}
@@ -58,7 +60,8 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 	return r.stepDown(ctx, c, r.refuse(reason))
 }
 
-// errWALLost ends the capture of a sole voter whose WAL must be restored from the log.
+// errWALLost stops capture on a sole voter whose -wal or -shm file was removed or damaged. The commits in
+// that WAL must then be restored from the node's log.
 var errWALLost = errors.New("the -wal or -shm file was removed or damaged: applications must reconnect")
 
 // lostWALWait limits how long drainLostWAL waits for a write transaction.
@@ -83,8 +86,8 @@ func (r *Primary) drainLostWAL(ctx context.Context, c *capture.Capture) {
 	}
 }
 
-// refuse marks the database as refused, logs why another node must become primary, and returns an error
-// that wraps [dbfile.ErrDisplaced].
+// refuse sets the database's status to "refused", logs why another node must become primary, and returns an
+// error that wraps [dbfile.ErrDisplaced].
 func (r *Primary) refuse(reason error) error {
 	d := r.Database
 	err := fmt.Errorf("%w: %w", dbfile.ErrDisplaced, reason)
@@ -94,9 +97,10 @@ func (r *Primary) refuse(reason error) error {
 	return err
 }
 
-// handOver switches over to another node so that damaged pages in this node's file can be repaired. If no
-// node can take over but the local log has those pages, the term ends anyway. If neither is the case,
-// handOver returns nil and this node remains primary.
+// handOver tries to switch over to another node, so that the damaged pages in this node's file can be
+// repaired. It returns an error, which ends the term, if the switchover succeeded or the local log can
+// repair those pages. Otherwise this node remains primary, and handOver returns nil unless capture cannot
+// skip the pages.
 func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *capture.Rewritten) error {
 	d := r.Database
 	if err := c.Ignore(ctx, wrong.Pages); err != nil { // skip the damaged pages so that capture of the others continues
@@ -121,7 +125,8 @@ func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) e
 		if failed == nil {
 			break
 		}
-		if _, ferr := c.Flush(ctx); errors.Is(ferr, capture.ErrRewritten) { // the last commits cannot be handed over
+		// The file was modified outside SQLite, so its last commits cannot be given to another node.
+		if _, ferr := c.Flush(ctx); errors.Is(ferr, capture.ErrRewritten) {
 			return errors.Join(err, ferr, d.Replica.NoteOdd())
 		}
 		if time.Since(began) > cmp.Or(r.Session.HandOverWithin, handOverWithin) {

@@ -24,11 +24,12 @@ import (
 // errGap indicates that a received transaction does not continue the local log.
 var errGap = errors.New("a transaction is missing")
 
-// errAnnounced indicates that a transaction was too large for a live message and must be pulled.
+// errAnnounced indicates that a transaction was too large to be sent over NATS. The primary only announced
+// it, so the follower must pull it.
 var errAnnounced = errors.New("a transaction is to be pulled")
 
-// inboxSize is the number of live messages buffered per database. Further messages are dropped and their
-// transactions pulled later.
+// inboxSize is the number of live messages (transactions that the primary pushes over NATS) buffered per
+// database. Further messages are dropped and their transactions pulled later.
 const inboxSize = 256
 
 // Upstream describes the primary that a follower replicates from during one term. All databases on the
@@ -36,19 +37,19 @@ const inboxSize = 256
 type Upstream struct {
 	Epoch walstream.Epoch
 	Line  state.Line
-	// Now returns the current timeline, which includes databases added during this term. If Now is nil, Line is
-	// used.
+	// Now returns the cluster's current timeline (the history of its terms), including databases added during
+	// this term. If Now is nil, the Line field is used.
 	Now     func() state.Line
 	Primary string                        // ID of the primary
 	Dial    func(node string) pull.Dialer // returns a dialer for pulling from the given node
-	Sources func() []string               // IDs of live nodes to seed from, best first
+	Sources func() []string               // IDs of running nodes to copy a database from, best first
 	// Archive returns the newest restore point of a database, for seeding. It is nil if the cluster has no
 	// archive.
 	Archive func(ctx context.Context, name string) (*restore.Point, error)
 	// Examine, if not nil, verifies a replica that another program has written to, and repairs any damage.
 	Examine func(context.Context, *Database)
 	// Last, if not nil, returns the end of the primary's log for a database, or false if that is unknown. The
-	// value may be cached, but is never older than the current live stream.
+	// value may be cached, but is never from before this node subscribed to the primary's transactions.
 	Last func(ctx context.Context, db string) (walstream.Position, bool)
 	// LookupChecksum, if not nil, returns the position in the primary's log at which a database had the given
 	// checksum, or zero if there is none.
@@ -59,7 +60,7 @@ type Upstream struct {
 	clients sync.Map // Maps a node ID to its *pull.Client.
 }
 
-// arrival is a live message and the time at which it was received.
+// arrival is a message that the primary pushed over NATS, with the time at which it was received.
 type arrival struct {
 	*stream.Message
 	at time.Time
@@ -99,7 +100,7 @@ func (f *Follower) Offer(m *stream.Message) {
 	}
 }
 
-// Nudge makes the follower pull any missing transactions.
+// Nudge asks the follower to pull any missing transactions. It does not block.
 func (f *Follower) Nudge() { nudge.Send(f.missed) }
 
 // Run follows the primary until ctx is done. It reports errors and retries with backoff, while readers see
@@ -151,7 +152,7 @@ func (f *Follower) runOnce(ctx context.Context) error {
 	}
 	release()
 	if forceRepair {
-		// Settle has already quarantined any data that the cluster lacks.
+		// Overwriting the file is safe, because Settle has already quarantined any data that the cluster lacks.
 		repair, err = true, f.Database.replaceUnopenable(ctx, err)
 	}
 	switch {
@@ -170,14 +171,15 @@ func (f *Follower) runOnce(ctx context.Context) error {
 	return f.stream(ctx)
 }
 
-// recognise reports whether an unknown file at the replica's path is an earlier state of the database. It
-// asks the primary. After one successful lookup, it returns false for the rest of the term.
+// recognise asks the primary whether an unknown file at the replica's path is an earlier state of the
+// database. If so, the file becomes the replica and recognise returns true. After one attempt without an
+// error, it returns false for the rest of the term.
 func (f *Follower) recognise(ctx context.Context) bool {
 	if f.lookedUp || f.Upstream.LookupChecksum == nil {
 		return false
 	}
 	known, err := f.Database.Recognise(ctx, f.lookupChecksum)
-	f.lookedUp = err == nil // Do not repeat a successful lookup, because it reads the whole file.
+	f.lookedUp = err == nil // Check only once, unless the check failed: it reads the whole file.
 	if err != nil && ctx.Err() == nil {
 		f.Database.Logger.Warn("it is not known whether the file in the copy's place is an earlier state of the database",
 			"database", f.Database.Name, "error", err)
@@ -267,7 +269,7 @@ func (f *Follower) caughtUp(ctx context.Context) bool {
 	return true
 }
 
-// fillGap pulls any transactions that the live stream missed.
+// fillGap pulls any transactions whose NATS messages did not arrive.
 func (f *Follower) fillGap(ctx context.Context) error {
 	before := f.Database.TXLog.Last(f.Database.Name)
 	err := f.pull(ctx, pull.Since{})
@@ -277,7 +279,8 @@ func (f *Follower) fillGap(ctx context.Context) error {
 	return err
 }
 
-// handleMessage logs and applies one live message.
+// handleMessage logs and applies the transaction in a message from the primary. It ignores duplicates and
+// messages of other epochs. It returns errGap or errAnnounced if the follower must pull instead.
 func (f *Follower) handleMessage(ctx context.Context, m arrival) error {
 	h := &m.Header
 	if h.Post.Epoch != f.Upstream.Epoch {
@@ -319,8 +322,8 @@ func (d *Database) receive(ctx context.Context, authority walstream.Epoch, txn *
 	return d.ApplyLogged(ctx, txn)
 }
 
-// ObserveTip handles a tip message, in which the primary periodically announces its position. If the log
-// has still not reached the previous tip, a live message was probably lost, so it triggers a pull.
+// ObserveTip handles the primary's periodic announcement of its position. If the local log has still not
+// reached the previously announced position, a message was probably lost, so ObserveTip triggers a pull.
 func (f *Follower) ObserveTip(pos walstream.Position, now time.Time) {
 	f.Database.Progress.ObservePrimary(pos, now)
 	last := f.Database.TXLog.Last(f.Database.Name)

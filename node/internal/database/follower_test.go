@@ -59,12 +59,12 @@ func TestLiveMessages(t *testing.T) {
 		messages := primary.insertEach(app, 4, 5, 6)
 		before := s.counted()
 		f.Offer(messages[0])
-		f.Offer(messages[0]) // duplicate
+		f.Offer(messages[0]) // a duplicate, which must be ignored
 		f.Offer(messages[1])
-		f.Offer(messages[0]) // out of order
+		f.Offer(messages[0]) // an older message, which must be ignored
 		deposed := *messages[2]
 		deposed.Header.Post.Epoch++
-		f.Offer(&deposed) // from another epoch
+		f.Offer(&deposed) // another epoch's message, which must be ignored
 		s.awaitVisible(primary.at(6))
 		f.Offer(messages[2])
 		s.awaitVisible(primary.at(7))
@@ -138,7 +138,7 @@ func TestAnnouncedIsPulled(t *testing.T) {
 	}
 }
 
-// Transactions dropped from a full inbox are pulled.
+// If the follower's message queue overflows, the follower pulls the dropped transactions.
 func TestFullInbox(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)

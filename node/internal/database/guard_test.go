@@ -35,7 +35,7 @@ func TestNoFenceIsLiftedWithoutLease(t *testing.T) {
 	}
 }
 
-// The guard tracks a database from before its fence is lifted until it is fenced again.
+// A database is registered with the guard process from before it becomes writable until it is fenced again.
 func TestGuardIsToldWhatIsOpen(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)

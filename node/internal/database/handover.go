@@ -79,9 +79,9 @@ func (h *handover) Fence(ctx context.Context, replicated bool) error {
 	return nil
 }
 
-// Undo lets writers back into the locked or fenced databases, provided that valid confirms this node's
-// lease. It uses its own timeout, since the handover's context may already be canceled. After an error,
-// some database remains unwritable and the term must end.
+// Undo makes the locked or fenced databases writable again. It lifts a fence only if the valid callback
+// reports that this node still holds its lease. It uses its own timeout, since the handover's context may
+// already be canceled. After an error, some database remains unwritable and the term must end.
 func (h *handover) Undo(valid func() bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), undoWait)
 	defer cancel()

@@ -33,8 +33,8 @@ func (s *testNode) aside() []string {
 	return files
 }
 
-// A file that --replace renames stays read-only if a process has it open, even without a lock. That is the
-// state of a connection that opens the file just before the rename.
+// A file that --replace renames stays read-only if a process has it open, even without holding a lock. A
+// connection that opens the file just before the rename holds no lock yet.
 func TestReplacedFileRejectsLateWriter(t *testing.T) {
 	t.Parallel()
 	eachJournalMode(t, func(t *testing.T, create string) {
@@ -54,7 +54,8 @@ func TestReplacedFileRejectsLateWriter(t *testing.T) {
 	})
 }
 
-// A frozen file rejects writers and stays unchanged, and its checksum is the one that adoption computes.
+// After FreezeInitial, the file rejects writers and stays unchanged. FreezeInitial returns the same
+// checksum that the log gets when replication starts from this file.
 func TestFreezeInitial(t *testing.T) {
 	t.Parallel()
 	eachJournalMode(t, func(t *testing.T, create string) {
@@ -80,9 +81,9 @@ func TestFreezeInitial(t *testing.T) {
 	})
 }
 
-// A follower keeps an existing file that equals the primary's initial file. It renames a different file
-// that took part in the initial comparison and was not chosen. It refuses a different file that was never
-// compared or has changed since.
+// When several hosts already have a file for a new database, the primary compares the files and chooses
+// one. A follower keeps its file if it equals the chosen one, and renames it if it was compared and not
+// chosen. It refuses a different file that was never compared or has changed since.
 func TestFollowerWithInitialFile(t *testing.T) {
 	t.Parallel()
 	eachJournalMode(t, func(t *testing.T, create string) {

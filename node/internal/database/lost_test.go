@@ -44,7 +44,7 @@ func TestPrimaryWithoutACopy(t *testing.T) {
 	back.Store(true)
 	s.until("capture", func() bool { return s.status().State == api.StatePrimary })
 	dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(4)")
-	s.reach(6) // five commits for the table and rows, and one that renews the schema
+	s.reach(6) // Five commits create the table and four rows. One more is the new primary's schema version change.
 	dbtest.WantRows(t, s.path, "1 2 3 4")
 }
 

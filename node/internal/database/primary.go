@@ -24,23 +24,24 @@ type Session struct {
 	Epoch           walstream.Epoch
 	AfterSwitchover bool // the previous primary handed over all of its commits
 	Publisher       *stream.Publisher
-	Valid           func() bool                                // reports whether the lease is currently held
-	HandingOver     atomic.Bool                                // set during a switchover, which fences the databases itself
-	Register        func(ctx context.Context, db string) error // adds a new database to the cluster state
+	Valid           func() bool // reports whether the lease is currently held
+	// Set during a switchover. The switchover code, not Primary, then fences the databases.
+	HandingOver atomic.Bool
+	Register    func(ctx context.Context, db string) error // adds a new database to the cluster state
 	// Registered reports whether the cluster state knows a database. That includes a database that an operator
 	// has unregistered. If the field is nil, every database counts as registered.
 	Registered func(db string) bool
 	OnWrite    func()      // called for each captured transaction that was written in this term
 	Sole       func() bool // reports whether no other node can become primary
 	// Newest, if not nil, returns an error if a database was re-registered in this term and another node has a
-	// newer position, in which case this node must not continue it.
+	// newer position of it. This node must then not accept writes to its own, older file.
 	Newest func(ctx context.Context, db string) error
 	// HandOver switches over to another node. It returns nil once this term has ended, or an error if no node
 	// can take over.
 	HandOver       func(ctx context.Context) error
 	HandOverWithin time.Duration // how long to retry a required switchover; 0 means the default
-	// Compare, if not nil, is called before this node adopts its file as a new database. It returns an error
-	// while other hosts have, or may have, a different file for that database.
+	// Compare, if not nil, is called before this node starts to replicate its local file as a new database. It
+	// returns an error while other hosts have, or may have, a different file for that database.
 	Compare func(ctx context.Context, d *Database) error
 	// Fetch copies a database from another node when this node has no usable data for it. The error wraps
 	// [ErrNoSource] if no reachable node has any data. Other errors explain why the caller must wait.
@@ -69,11 +70,14 @@ const termPollInterval = 20 * time.Millisecond
 // Primary captures the commits of one database for one term, logs them and publishes them to the followers.
 // [Primary.Run] does this work in a single goroutine.
 type Primary struct {
-	Database  *Database
-	Session   *Session
-	archive   fanout.Database // unset if there is no archive, or until capture has started
-	capturing bool            // Set once startup is complete, so captured transactions are new writes of this term.
-	termEnded bool            // the term has ended, and its last commits are being captured
+	Database *Database
+	Session  *Session
+	// This database's handle in the archiver. Unset if there is no archive, or until capture has started.
+	archive fanout.Database
+	// Set while runCapture runs. Transactions captured before that are old commits, not new writes of this
+	// term.
+	capturing bool
+	termEnded bool // the term has ended, and its last commits are being captured
 }
 
 // NewPrimary returns a Primary that replicates d during the given term.
@@ -102,7 +106,9 @@ func (r *Primary) Run(ctx context.Context) error {
 		why := err.Error()
 		if r.notCreated(err) {
 			err = fmt.Errorf("%w: %w", dbfile.ErrNotCreated, err)
-			why = "unmade" // Use one reason for a missing file and an empty one, so that it is logged only once.
+			// The errors for a missing file and an empty file differ. Treat them as one, so that only one message is
+			// logged.
+			why = "unmade"
 		}
 		r.Database.Progress.SetState(api.StateRefused, err)
 		if why != last { // log each reason once; the status keeps showing it
@@ -117,8 +123,9 @@ func (r *Primary) Run(ctx context.Context) error {
 	return nil
 }
 
-// fencedBySwitchover reports whether a switchover set the fence mark that stopped capture. That is the case
-// if a switchover is in progress, or if the mark is gone again because a failed switchover removed it.
+// fencedBySwitchover is called after capture has stopped because the file was fenced (marked read-only). It
+// reports whether a switchover did that: either one is in progress, or the mark is gone again because a
+// failed switchover removed it.
 func (r *Primary) fencedBySwitchover() bool {
 	if r.Session.HandingOver.Load() {
 		return true
@@ -159,7 +166,7 @@ func (r *Primary) notCreated(err error) bool {
 func (r *Primary) runOnce(ctx context.Context) (err error) {
 	var c *capture.Capture
 	release := r.Database.OpenLimiter.AcquireBriefly(ctx)
-	// Run begin in another goroutine, to keep the stack of this long-lived one small.
+	// Call r.begin on a temporary goroutine, so that the stack of this long-lived goroutine stays small.
 	sqlitedb.Apart(func() { c, err = r.begin(ctx) })
 	release()
 	if err == nil {
@@ -202,10 +209,10 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 			if err = r.handleDisplaced(ctx, c, err); err != nil {
 				return err
 			}
-			continue // resume, skipping the damaged pages
+			continue // capture continues, without the damaged pages
 		}
-		// If the lease is renewed after all, resume. No commit was missed, because capture still holds its read
-		// lock.
+		// The lease has expired. Resume if a late renewal arrives. No commit was missed, because capture still
+		// holds its read lock on the WAL.
 		if errors.Is(err, dbfile.ErrDeposed) && r.Session.awaitWritable(ctx) {
 			r.Database.Logger.Info("the lease was renewed at the last moment: capture goes on", "database", r.Database.Name)
 			continue
@@ -256,9 +263,10 @@ func unrecoverable(err error) bool {
 	}, func(end error) bool { return errors.Is(err, end) })
 }
 
-// begin prepares the database for capture. It adopts the database if it is new, logs and publishes the
-// record that starts the epoch, and lifts the fence. It then ships any commits that applications made while
-// capture was not running.
+// begin prepares the database for capture. If the database has no log yet, its file becomes the first
+// transaction. begin then logs and publishes the record that starts the epoch, if the log lacks it, and
+// makes the file writable. Finally it ships any commits that applications made while capture was not
+// running.
 func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	d := r.Database
 	if err := r.openOrFetch(ctx); err != nil {
@@ -273,7 +281,7 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		}
 	} else if err := r.checkNewest(ctx); err != nil {
 		return nil, err
-	} else if r.Session.Registered != nil && !r.Session.Registered(d.Name) { // Register the database if an earlier process adopted it but died before registering it.
+	} else if r.Session.Registered != nil && !r.Session.Registered(d.Name) { // The database has a log but is not in the cluster state: the node died between creating the log and registering it.
 		if err := r.Session.Register(ctx, d.Name); err != nil {
 			return nil, fmt.Errorf("register %s: %w", d.Name, err)
 		}
@@ -289,8 +297,9 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		}
 	}
 	if !written {
-		// After a failover, change the schema version, because connections may have cached a schema that was lost.
-		// A switchover or a sole voter loses no commits.
+		// After a failover, change the schema version so that connections reload the schema: they may have cached
+		// changes that the failover lost. This is unnecessary after a switchover or on a sole voter, where no
+		// commits are lost.
 		if !r.Session.AfterSwitchover && !r.Session.Sole() {
 			if last, err = d.RenewSchema(ctx, r.Session.Epoch, last, r.ship); err != nil {
 				return nil, err
@@ -308,7 +317,8 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		last.Place = place
 	}
 	c, err := d.Resume(ctx, dbfile.CaptureOptions{Epoch: r.Session.Epoch, Sink: r, Sole: r.Session.Sole()}, last)
-	if err == nil && written { // Capture has accepted the file, so record it as this node's writable database.
+	// Capture accepted the file's content, so durably record that applications may write to this file.
+	if err == nil && written {
 		if err = d.Replica.ExpectWriters(); err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
@@ -342,7 +352,7 @@ func (r *Primary) openOrFetch(ctx context.Context) error {
 		}
 	}
 	err := d.Open(ctx, true)
-	// a reader that opens a missing database creates an empty file
+	// An empty file counts as missing, because a reader that opens a missing database creates one.
 	nothing := errors.Is(err, dbfile.ErrAbsent) || sqlitedb.Refused(err) == sqlitedb.Empty
 	if !d.TXLog.Last(d.Name).IsZero() || err != nil && !nothing {
 		return err
@@ -361,7 +371,8 @@ func (r *Primary) openOrFetch(ctx context.Context) error {
 	if r := d.Replica.Record(); !r.Mine || r.Open || !r.Position.IsZero() {
 		return nil
 	}
-	// The file was fenced to become a replica, but no node has the database. Unfence it for the application.
+	// This file has no rows and was made read-only to receive a replica, but no node has the database. Make it
+	// writable again for the application.
 	if err := d.Replica.Fence(ctx); err != nil {
 		return err
 	}
@@ -417,8 +428,8 @@ func (r *Primary) Ship(_ context.Context, txn *walstream.Txn) error {
 	return nil
 }
 
-// ship logs a transaction and then publishes it. That order ensures that anything a follower has received
-// can also be pulled from this node.
+// ship appends a transaction to the log and then, unless the term has ended, publishes it. That order
+// ensures that anything a follower has received can also be pulled from this node.
 func (r *Primary) ship(txn *walstream.Txn) error {
 	if r.termEnded {
 		release, err := r.Database.Gate.Enter(r.Session.Epoch)

@@ -44,7 +44,8 @@ func (t *Upstream) timeline() state.Line {
 	return t.Line
 }
 
-// unappliable reports whether err means that received transactions do not fit this replica.
+// unappliable reports whether err means that a transaction cannot be applied to this replica, because the
+// checksum or page size does not match.
 func unappliable(err error) bool {
 	return errors.Is(err, apply.ErrChecksum) || errors.Is(err, apply.ErrPageSize)
 }
@@ -86,8 +87,8 @@ func (t *Upstream) client(node string) *pull.Client {
 // errQuiet indicates that no further large transaction arrived within followLinger.
 var errQuiet = errors.New("nothing more to pull")
 
-// followLinger is how long a pull in follow mode waits for the next large transaction. Without it, each
-// transaction of a bulk load would need its own connection and handshake.
+// followLinger is how long a pull with Follow set stays open to wait for the next large transaction.
+// Without that wait, each transaction of a bulk load would need its own connection and handshake.
 const followLinger = 20 * time.Millisecond
 
 // PullFrom logs and applies the transactions that another node has beyond the local log. It fails at the
@@ -99,7 +100,8 @@ func (d *Database) PullFrom(ctx context.Context, authority walstream.Epoch, line
 	return d.pullBy(ctx, authority, line, pull.NewClient(pull.ClientConfig{Dial: dial}), query)
 }
 
-// pullBy is [Database.PullFrom] with a shared client.
+// pullBy implements [Database.PullFrom]. It logs and applies another node's transactions, using the given
+// client.
 func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line state.Line, client *pull.Client,
 	query pull.Since) error {
 	ctx, cancel := d.Gate.WithEpoch(ctx, authority)
@@ -112,8 +114,8 @@ func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line s
 	defer quiet.Stop()
 	buffer := new(pull.RecordBuffer)
 	for pulled, err := range client.Since(pullCtx, query) {
-		// If the timer fired just as a transaction arrived, dropping that transaction is safe: the live stream also
-		// announces it.
+		// If the idle timer fired just as a transaction arrived, dropping that transaction is safe: the primary
+		// also announces it over NATS, which triggers another pull.
 		if errors.Is(err, errQuiet) || !quiet.Stop() {
 			return nil
 		}

@@ -32,8 +32,8 @@ var errOffTimeline = errors.New("the other side is not on the cluster's line")
 // errBehind indicates that the source, a node or the archive, is behind this node's log.
 var errBehind = errors.New("the other side is behind")
 
-// seed creates the initial replica. It prefers the archive, which spares other nodes from reading their
-// database, and falls back to the live nodes, best first.
+// seed creates this node's first replica of the database. It tries the archive first, which spares other
+// nodes from reading their whole file, and then the running nodes in the order of Upstream.Sources.
 func (f *Follower) seed(ctx context.Context) error {
 	var errs []error
 	if f.Upstream.Archive != nil {
@@ -42,7 +42,7 @@ func (f *Follower) seed(ctx context.Context) error {
 			return err
 		}
 		level := slog.LevelWarn
-		if errors.Is(err, restore.ErrNoDatabase) { // expected for a new database
+		if errors.Is(err, restore.ErrNoDatabase) { // A new database is not in the archive yet, so this needs no warning.
 			level = slog.LevelInfo
 		}
 		f.Database.Logger.Log(ctx, level, "the archive can't seed this copy: another node will", "database", f.Database.Name,
@@ -61,8 +61,8 @@ func (f *Follower) seed(ctx context.Context) error {
 	return fmt.Errorf("seed %s: %w", f.Database.Name, errors.Join(errs...))
 }
 
-// seedFromArchive restores the archive's newest point as the replica. Later transactions are then pulled
-// from the nodes' logs.
+// seedFromArchive creates the replica from the newest state in the archive. Later transactions are then
+// pulled from the nodes' logs.
 func (f *Follower) seedFromArchive(ctx context.Context) error {
 	done, err := f.Database.FetchLimiter.Acquire(ctx)
 	if err != nil {
@@ -88,7 +88,7 @@ func (d *Database) checkSource(line state.Line, at walstream.Position) error {
 	if !line.OnLine(d.Name, at) {
 		return fmt.Errorf("%w: it stands at %s", errOffTimeline, at)
 	}
-	// The reset must not drop commits that this node has acknowledged.
+	// Resetting the replica to an older position would drop commits that this node has acknowledged.
 	own := d.LastOnTimeline(line)
 	if at.Compare(own) < 0 {
 		return fmt.Errorf("%w: it stands at %s, this node's log at %s", errBehind, at, own)
@@ -122,7 +122,8 @@ func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial p
 	found *dbfile.Report) error {
 	damaged := 0 // Number of damaged pages that this node reported while it was primary.
 	if found == nil {
-		found = &dbfile.Report{Unlisted: 1} // Claim damage on an unknown page, to force a rescan.
+		// Without a report, pretend that an unknown page is damaged. That forces the full rescan below.
+		found = &dbfile.Report{Unlisted: 1}
 		damaged = d.Progress.Status(d.Name, d.Path, time.Now()).DamagedPages
 	}
 	done, err := d.FetchLimiter.Acquire(ctx)
@@ -231,8 +232,8 @@ func (d *Database) createFrom(ctx context.Context, authority walstream.Epoch, tx
 	return d.Fence(ctx)
 }
 
-// buildReplica creates the file, its checksum table and its state record from a spool that has every page.
-// It closes the spool, whose file may have become the replica.
+// buildReplica creates the replica's file, checksum table and state record from a complete download (the
+// spool). It closes the spool, whose file may have become the replica.
 func (d *Database) buildReplica(ctx context.Context, txn *walstream.Txn, spool *pull.Spool) (err error) {
 	if err := d.prepareForReplica(); err != nil {
 		return err
@@ -255,8 +256,8 @@ func (d *Database) buildReplica(ctx context.Context, txn *walstream.Txn, spool *
 	return errors.Join(err, spool.Close())
 }
 
-// fetch downloads the differing pages into a spool on disk, resuming an interrupted attempt if there was
-// one. The caller closes the spool.
+// fetch downloads the differing pages into a temporary file (the spool), resuming an interrupted download
+// if there is one. On success, the caller must close the spool.
 func (d *Database) fetch(ctx context.Context, dial pull.Dialer, line state.Line, have pull.Sums,
 	pageSize uint32) (*walstream.Txn, *pull.Spool, error) {
 	spool, err := pull.OpenSpool(d.spoolPath(), d.Name)
@@ -289,7 +290,8 @@ func (d *Database) removeSpools() {
 	}
 }
 
-// reportProgress publishes the progress of a repair or seed, and logs it every few seconds.
+// reportProgress shows the progress of a repair or seed in the database's status, and logs it every few
+// seconds.
 func (d *Database) reportProgress(p pull.Progress) {
 	d.Progress.SetCopied(api.Progress{Done: int64(p.Done), Total: int64(p.Total), Unit: "pages"})
 	if now := time.Now(); now.Sub(d.reported) > progressEvery || p.Done == p.Total {

@@ -20,7 +20,9 @@ type repairRequest struct {
 // it cannot be opened. The returned channel is closed once the replica has caught up again.
 func (f *Follower) RequestRepair() <-chan struct{} { return f.RequestPageRepair(nil) }
 
-// RequestPageRepair is like [Follower.RequestRepair], for the pages that verification found damaged.
+// RequestPageRepair requests that the pages listed as damaged in the report be fetched from the primary. A
+// nil report requests a comparison of all pages. The returned channel is closed once the replica has caught
+// up again.
 func (f *Follower) RequestPageRepair(found *dbfile.Report) <-chan struct{} {
 	done := make(chan struct{})
 	f.repairMu.Lock()

@@ -27,7 +27,7 @@ func promoted(t *testing.T) (old, next *testNode, stop func()) {
 	next.follow(old, 1, timelineOf(), old.reach(3))
 	old.insertEach(app, 3)
 	stopOld()
-	app.Insert(4, 5) // not captured
+	app.Insert(4, 5) // Capture has stopped, so these commits are not logged.
 	start := next.d.TXLog.Last("app")
 	if repair, err := next.settle(timelineOf(start), true); err != nil || repair {
 		t.Fatalf("settle the next primary: %t, %v", repair, err)
@@ -133,7 +133,7 @@ func TestSeedOntoAnotherFileSystem(t *testing.T) {
 	}
 }
 
-// A node that is not on the cluster's timeline is rejected as a source.
+// RestoreReplica refuses to copy from a node whose position is not on the cluster's timeline.
 func TestSourceOffTheLine(t *testing.T) {
 	t.Parallel()
 	old, next, stop := promoted(t)

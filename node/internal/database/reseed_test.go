@@ -49,8 +49,8 @@ func TestBegunAnewElsewhere(t *testing.T) {
 	}
 }
 
-// Seeding succeeds beside a stray WAL, whether it is left over from the old replica or is part of a backup
-// and arrived after the placeholder.
+// Seeding succeeds if a -wal file without a database lies at the replica's path, with or without a
+// placeholder file. A non-empty -wal is renamed, not deleted.
 func TestSeedBesideStrayWAL(t *testing.T) {
 	t.Parallel()
 	primary, s, _, stop := followed(t)

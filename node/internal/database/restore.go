@@ -69,8 +69,8 @@ func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p
 		}
 		sums.Into(table)
 		made = *h
-		// Enter the gate only after the slow download. While the gate is held, this node cannot promise a new epoch
-		// to a candidate.
+		// Check for a higher epoch only after the slow download. From Gate.Enter until the release, this node
+		// cannot promise a new epoch to a candidate, which would stall an election.
 		leave, err := d.Gate.Enter(authority)
 		if err == nil {
 			release = leave
@@ -127,7 +127,7 @@ func (d *Database) clearStrayWAL() error {
 	return errors.Join(durable.Remove(wal), durable.Remove(d.Path+"-shm"))
 }
 
-// ReportRestore publishes the progress of a restore, and logs it every few seconds.
+// ReportRestore shows the progress of a restore in the database's status, and logs it every few seconds.
 func (d *Database) ReportRestore(p restore.Progress) {
 	d.Progress.SetCopied(api.Progress{Done: p.Bytes, Total: p.AllBytes, Unit: "bytes"})
 	if now := time.Now(); now.Sub(d.reported) > progressEvery {
@@ -142,7 +142,7 @@ type Occupant int
 
 const (
 	free    Occupant = iota // no file, or a placeholder
-	Ours                    // the result of an earlier restore that was interrupted before it was logged
+	Ours                    // a file that an earlier restore created before it was interrupted
 	Foreign                 // any other file
 )
 

@@ -49,11 +49,11 @@ func TestFileLosesPower(t *testing.T) {
 	for name, c := range map[string]struct {
 		wrote  string // row that an application inserts before lsnode starts
 		cut    int    // number of commits that are not on the timeline
-		keep   bool   // settle as a candidate
+		keep   bool   // call SettleCandidate instead of Settle
 		repair bool
-		rows   string   // rows in the file afterwards
-		kept   []string // rows in each quarantine entry
-		logged []uint64 // Expected Logged count of each quarantine entry.
+		rows   string   // expected rows in the file afterwards
+		kept   []string // expected rows in each quarantine entry
+		logged []uint64 // Expected number of logged commits in each quarantine entry.
 	}{
 		"as follower":                 {rows: "1 2 3 4"},
 		"as candidate":                {keep: true, rows: "1 2 3 4"},

@@ -16,7 +16,8 @@ func TestFileWrittenOverWhileStopped(t *testing.T) {
 	t.Parallel()
 	const schema = "CREATE TABLE u(a);"
 	for _, c := range []struct {
-		name, first, later string // the application's statements before and after adoption
+		// The case's name, and the SQL to run before (first) and after (later) replication starts.
+		name, first, later string
 		other              string // SQL that creates the replacement; "" means an earlier state of the same database
 		anew               bool   // the replacement is a new file that reuses the inode number
 		kept               string

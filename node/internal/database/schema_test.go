@@ -73,7 +73,7 @@ func TestRenewedSchemaIsNoLostCommit(t *testing.T) {
 		successor.reach(start.TXID + 1 + walstream.TXID(commits))
 		end()
 		line := timelineOf(start)
-		line.Terms[1].Epoch = 3 // another node continued from the same position
+		line.Terms[1].Epoch = 3 // Another node started epoch 3 from the same position, so all of epoch 2 is lost.
 		_, err := successor.settle(line, false)
 		dbtest.Must(t, err)
 		if commits == 0 {

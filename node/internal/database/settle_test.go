@@ -23,7 +23,7 @@ func deposed(t *testing.T) (*testNode, *dbtest.Application) {
 	stop := s.lead(1)
 	s.reach(1)
 	app := dbtest.NewApplication(t, s.path)
-	for row := range 3 { // wait for each, since capture merges commits that arrive together
+	for row := range 3 { // Wait for each commit, because capture merges commits that arrive together.
 		app.Insert(row + 1)
 		s.reach(walstream.TXID(row + 2))
 	}
@@ -44,7 +44,7 @@ func (s *testNode) counted() counts {
 	}
 }
 
-// delays returns the number of apply delays measured.
+// delays returns the number of samples in the ApplyDelay metric.
 func (s *testNode) delays() int {
 	n, _, _ := s.d.Counts.ApplyDelay.Values()
 	return int(n)
@@ -66,7 +66,7 @@ func TestDeposedPrimaryKeepsItsTail(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
 	s.close()
-	app.Insert(4, 5) // while lsnode is stopped
+	app.Insert(4, 5) // lsnode is stopped, so these commits are not logged
 	s.open()
 	repair, err := s.settle(timelineOf(s.at(3)), false)
 	dbtest.Must(t, err)
@@ -100,7 +100,8 @@ func TestDeposedPrimaryKeepsItsTail(t *testing.T) {
 	s.quarantineEntry()
 }
 
-// After a crash between quarantining and truncating, the log is truncated and nothing is quarantined again.
+// If the node crashes after it quarantines its file but before it truncates its log, the next Settle
+// truncates the log and adds no quarantine entry.
 func TestLogIsCutAfterACrash(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -400,8 +401,8 @@ func TestReplaceSparesOwnCopies(t *testing.T) {
 	}
 }
 
-// A node without a log refuses to adopt a fenced replica. Otherwise a follower whose data directory was
-// wiped could become a second primary.
+// A node without a log refuses to start a new database from a fenced replica's file. Otherwise a follower
+// whose data directory was wiped could become a second primary.
 func TestFencedFileIsNotAdopted(t *testing.T) {
 	t.Parallel()
 	_, follower, _, stop := followed(t)

@@ -79,7 +79,7 @@ func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 			if got := s.d.TXLog.Last("app"); got != last {
 				t.Errorf("the log stands at %s, not at %s", got, last)
 			}
-			if want != "1 2" { // The file is not quarantined if it is only an earlier state of the logged database.
+			if want != "1 2" { // Rows "1 2" are just an earlier state of the logged database, which needs no quarantine.
 				if _, copied := s.quarantineEntry(); dbtest.Rows(t, copied) != want {
 					t.Errorf("it has kept %q, not %q", dbtest.Rows(t, copied), want)
 				}
@@ -88,7 +88,8 @@ func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 	}
 }
 
-// After "lsnode release", any write to the file is captured, even a VACUUM.
+// If an operator makes a stopped node's file writable with "lsnode release", later writes to it, even a
+// VACUUM, are captured when the node becomes primary again.
 func TestReleasedAfterAnOrderlyStop(t *testing.T) {
 	t.Parallel()
 	for _, do := range []string{"INSERT INTO t VALUES(4)", "INSERT INTO t VALUES(4); DROP TABLE u; VACUUM"} {

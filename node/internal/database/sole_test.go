@@ -17,7 +17,7 @@ func soleWithWAL(t *testing.T) (s *testNode, app *dbtest.Application, stop func(
 	s = newTestNode(t)
 	dbtest.CreateTable(t, s.path)
 	app = dbtest.NewApplication(t, s.path)
-	dbtest.NewApplication(t, s.path).Run("BEGIN; SELECT * FROM t;") // prevents checkpoints
+	dbtest.NewApplication(t, s.path).Run("BEGIN; SELECT * FROM t;") // This open read transaction prevents checkpoints.
 	stop = s.lead(1)
 	for row := range 3 {
 		app.Insert(row + 1)

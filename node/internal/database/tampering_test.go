@@ -94,7 +94,8 @@ func afterDelay(t *testing.T, step func() error) {
 func removeAll(t *testing.T, path string) {
 	t.Helper()
 	for _, suffix := range []string{"", "-wal", "-shm"} {
-		if err := os.Remove(path + suffix); !errors.Is(err, os.ErrNotExist) { // the primary may already have removed it
+		// A running primary may already have removed the -wal or -shm.
+		if err := os.Remove(path + suffix); !errors.Is(err, os.ErrNotExist) {
 			dbtest.Must(t, err)
 		}
 	}
@@ -114,7 +115,8 @@ func (s *testNode) wantQuarantined(want string) {
 	}
 }
 
-// After any tampering, a follower restores its replica and quarantines the data that the cluster lacks.
+// After each manipulation in tamperings, a follower restores its replica and quarantines the data that the
+// cluster lacks.
 func TestCopyIsPutBackInItsPlace(t *testing.T) {
 	t.Parallel()
 	for _, how := range tamperings {
@@ -215,7 +217,8 @@ func TestOlderPageBelowTheWAL(t *testing.T) {
 	checkpoint()
 	s.following(primary, 1, timelineOf(), func(*Follower) {
 		s.until("stream", func() bool { return s.status().State == "streaming" })
-		time.Sleep(dbtest.Briefly) // so that the write gets a later timestamp than the checkpoint
+		// Wait, so that the write below gives the file a later modification time than the checkpoint did.
+		time.Sleep(dbtest.Briefly)
 		file, err := os.OpenFile(s.path, os.O_RDWR, 0)
 		dbtest.Must(t, err)
 		last := len(before) - int(s.d.File.PageSize())
@@ -430,8 +433,9 @@ func TestCopyBecomesUnreadable(t *testing.T) {
 	}
 }
 
-// The placeholder prevents applications from creating their own database, and a connection that opened it
-// gets an error once the replica arrives. A primary removes the placeholder.
+// A placeholder (an empty read-only database at the replica's path) prevents applications from creating
+// their own database. A connection that opened it gets an error once the replica arrives. OpenIfExists
+// removes the placeholder.
 func TestPlaceIsHeldForTheCopy(t *testing.T) {
 	t.Parallel()
 	primary, _, _, stop := followed(t)

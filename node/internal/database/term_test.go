@@ -87,7 +87,7 @@ func TestAdoptedIsRegisteredLater(t *testing.T) {
 	tried := make(chan struct{})
 	cancel, ended := s.begin(term(1, func(ctx context.Context, _ string) error {
 		close(tried)
-		<-ctx.Done() // the process dies here
+		<-ctx.Done() // Simulate a node that dies before the registration completes.
 		return ctx.Err()
 	}))
 	<-tried

@@ -33,7 +33,7 @@ type testNode struct {
 	dir  string
 	path string // path of the database file
 	d    *Database
-	end  func() // closes everything that open has created
+	end  func() // closes the database, log and watcher that the open method created
 }
 
 // newTestNode opens a test node in its own temporary directory.
@@ -132,8 +132,8 @@ func (s *testNode) leadAs(term *Session) (stop func()) {
 	return stop
 }
 
-// begin starts a term that may end on its own, without waiting for capture. ended waits for the term to end
-// and returns its error.
+// begin starts running the node as primary, and returns without waiting for capture to start. cancel ends
+// the term. ended waits until the term has ended, for any reason, and returns its error.
 func (s *testNode) begin(term *Session) (cancel func(), ended func() error) {
 	s.t.Helper()
 	broker, err := stream.NewBroker(stream.BrokerConfig{})

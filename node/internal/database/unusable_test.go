@@ -110,7 +110,8 @@ func TestFenceUnusableFilesAfterRestart(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3")
 }
 
-// A primary whose WAL and index disagree ends its term instead of retrying capture forever.
+// If the WAL is emptied while its wal-index still lists frames, the primary ends its term instead of
+// retrying capture forever.
 func TestPrimaryResignsWhenWALAndIndexDisagree(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
@@ -124,7 +125,8 @@ func TestPrimaryResignsWhenWALAndIndexDisagree(t *testing.T) {
 	app := dbtest.NewApplication(t, s.path)
 	app.Insert(1)
 	s.reach(2)
-	dbtest.NewApplication(t, s.path).Run("BEGIN; SELECT * FROM t;") // keeps the next commit in the WAL
+	// This open read transaction keeps the next commit from being checkpointed.
+	dbtest.NewApplication(t, s.path).Run("BEGIN; SELECT * FROM t;")
 	app.Insert(2)
 	s.reach(3)
 	s.spoil(`: >$1-wal`)

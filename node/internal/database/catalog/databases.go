@@ -173,14 +173,15 @@ func (s *Set) Fence(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Drop fences and closes a database that is no longer replicated, and removes it from the set. No role may
-// still be using it.
+// Drop fences and closes a database that is no longer replicated, and removes it from the set. A database
+// without a log is not fenced. Failures are only logged. No follower or primary may still be using the
+// database.
 func (s *Set) Drop(d *database.Database) {
 	ctx, cancel := context.WithTimeout(context.Background(), FenceWait)
 	defer cancel()
 	// A database without a log was never replicated, so its file is left as it is.
 	for wait := backoff.MinDelay; !s.Shared.TXLog.Last(d.Name).IsZero(); {
-		// Fence first: later writes would exist on this node only.
+		// Fence before closing, because later writes would not be replicated.
 		err := d.Fence(ctx)
 		if err == nil || errors.Is(err, dbfile.ErrForeign) || ctx.Err() != nil {
 			if err != nil {

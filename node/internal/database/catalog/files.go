@@ -21,8 +21,9 @@ func (s *Set) ArchivedName(name string) string {
 	return cmp.Or(s.Registry.File(name), s.FileName(name))
 }
 
-// NameFiles runs until ctx is done. It publishes the file names of databases that an earlier version
-// registered without one, and warns about local replicas whose file name differs from the cluster's.
+// NameFiles runs until ctx is done. Earlier versions did not store a database's file name in the cluster
+// state. NameFiles adds the missing name for files in the watched directory whose extension is not ".db".
+// It also warns about local replicas whose file name differs from the cluster's.
 func (s *Set) NameFiles(ctx context.Context) error {
 	// tried maps a database to the node that was primary when its file name was last published.
 	tried, warned := map[string]string{}, map[string]bool{}
@@ -41,7 +42,8 @@ func (s *Set) NameFiles(ctx context.Context) error {
 			if s.Registry.File(name) != "" || tried[name] == primary || filepath.Ext(at) == ".db" || !s.Registry.Found(name) {
 				continue
 			}
-			// Try once per primary, because a leader that runs an older version drops the file name.
+			// Try only once per primary: a leader that runs an older version discards the file name, so retrying would
+			// not help.
 			tried[name] = primary
 			if err := s.Cluster.NameFile(ctx, name, s.FileName(name)); err != nil && ctx.Err() == nil {
 				s.Shared.Logger.Warn("tell other nodes how a database's file is called", "database", name, "path", at, "error", err)

@@ -33,14 +33,16 @@ type Registry struct {
 	nested      bool                           // Subdirectories of the watched directory are watched too.
 	log         *slog.Logger
 
-	mu         sync.Mutex
-	flags      map[string]string // Paths by database name, from --db. Guarded by mu.
-	remembered map[string]string // Paths by database name that the node chose or found earlier. Persisted. Guarded by mu.
+	mu    sync.Mutex
+	flags map[string]string // Paths by database name, from --db. Guarded by mu.
+	// Maps a database name to the path that this node chose or found for it earlier. Persisted. Guarded by mu.
+	remembered map[string]string
 	added      map[string]string // Paths by database name, registered at run time. Persisted. Guarded by mu.
 	detached   map[string]bool   // Databases that were unregistered and closed on this node. Persisted. Guarded by mu.
 	found      map[string]string // Paths by database name, from the watched directory. Guarded by mu.
 	gone       map[string]bool   // Keys of the found map whose files were missing in the last scan. Guarded by mu.
-	// refused maps each name, file or directory that the last scan rejected to the reason. Guarded by mu.
+	// refused holds the reason for each database name, file or directory that the last scan rejected. Guarded
+	// by mu.
 	refused map[string]string
 	folders []string        // guarded by mu; directories visited by the last scan
 	changed notify.Notifier // notified when the set of databases changes
@@ -122,7 +124,7 @@ func (r *Registry) Declare(databases []config.Database) (added, moved, gone []st
 		case path != d.Path && config.FileIdentity(path) != config.FileIdentity(d.Path):
 			moved = append(moved, d.Name)
 		default:
-			r.flags[d.Name] = d.Path // the same file was already known
+			r.flags[d.Name] = d.Path // The database is already known with this file, possibly by another path.
 		}
 	}
 	for name := range r.flags {
@@ -199,9 +201,9 @@ func (r *Registry) AssignPath(name, file string) (string, error) {
 }
 
 // Misnamed reports whether a replica's file name differs from the cluster's file name for that database.
-// This happens because earlier versions named every replica NAME.db. Paths that were configured, registered
-// or are outside the default directory never count. Misnamed also returns the current path and the correct
-// one.
+// This happens because earlier versions named every replica NAME.db. It is false for a path that was
+// configured or registered, or is outside the default directory. Misnamed also returns the current path and
+// the correct one.
 func (r *Registry) Misnamed(name string) (at, want string, ok bool) {
 	file := r.File(name)
 	r.mu.Lock()
@@ -270,7 +272,7 @@ func (r *Registry) Register(name, path string) error {
 	}
 	for i, known := range []map[string]string{r.remembered, r.flags, r.added, r.found} {
 		for other, at := range known {
-			moved := i == 0 && other == name // a remembered path does not prevent registering a new one
+			moved := i == 0 && other == name // A database may be registered at a path other than the one in r.remembered.
 			if (other == name) != (at == path) && !moved {
 				return fmt.Errorf("%w: %s is at %s", api.ErrRefused, other, at)
 			}
@@ -324,7 +326,7 @@ func (r *Registry) Scan() error {
 	for name := range r.found {
 		r.gone[name] = true
 	}
-	// If two files map to the same name, prefer the one that was the database before.
+	// If two files map to the same database name, prefer the file that was used for that name before.
 	slices.SortStableFunc(files, func(a, b foundFile) int { return r.rankLocked(a) - r.rankLocked(b) })
 	fresh, placed := false, maps.Clone(r.remembered)
 	for _, f := range files {

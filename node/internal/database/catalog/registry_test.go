@@ -125,8 +125,8 @@ func TestVacantNames(t *testing.T) {
 	vacant(false)
 }
 
-// The mark that Detach sets survives a restart, and another file can take over the name of a detached
-// database.
+// A database stays detached (unregistered on this node) across a restart. Once its file is gone, another
+// file can take over its name.
 func TestLeftDatabases(t *testing.T) {
 	cfg := config.Config{DataDir: t.TempDir(), DBDir: t.TempDir()}
 	r := registryAt(t, cfg)

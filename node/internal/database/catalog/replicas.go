@@ -49,22 +49,23 @@ func (s *Set) SyncReplicas(ctx context.Context) {
 	}
 }
 
-// CreatePlaceholders prevents applications on a future follower from creating their own databases at the
-// replicas' paths.
+// CreatePlaceholders puts an empty read-only database at the path of each missing replica, so that
+// applications cannot create their own database there. Failures are only logged.
 func (s *Set) CreatePlaceholders() {
 	for _, name := range s.Missing() {
 		d, err := s.Get(name)
 		if err == nil {
 			err = d.CreatePlaceholder()
 		}
-		if err != nil { // not fatal: seeding is still attempted
+		if err != nil { // Not fatal: the replica can be created without a placeholder.
 			s.Shared.Logger.Warn("an application can make a database of its own where a copy is to be", "database", name,
 				"error", err)
 		}
 	}
 }
 
-// RemovePlaceholders undoes [Set.CreatePlaceholders] on a node that is not a cluster member.
+// RemovePlaceholders removes the empty read-only databases that [Set.CreatePlaceholders] created. It is for
+// a node that is not a cluster member.
 func (s *Set) RemovePlaceholders() {
 	for _, d := range s.All() {
 		if err := apply.RemovePlaceholder(d.Path); err != nil {

@@ -29,7 +29,8 @@ func (s *Set) Status(now time.Time) (all []api.Database) {
 // Writable reports whether every database that is expected to become writable on this primary has done so.
 func (s *Set) Writable() bool { return s.lastPending() == "" }
 
-// lastPending returns the last name, in sorted order, for which isPending is true, or "" if there is none.
+// lastPending returns the alphabetically last database that is expected to become writable but is not yet,
+// or "" if there is none.
 func (s *Set) lastPending() string {
 	for _, name := range slices.Backward(s.Names()) {
 		if s.isPending(name) {
@@ -59,7 +60,8 @@ func (s *Set) Dirs() []string {
 	for _, d := range s.All() {
 		dirs = append(dirs, filepath.Dir(d.Path))
 	}
-	// The first election after a start may come before any database is opened.
+	// Include databases that are not in the set yet, because the first election after a start may come before
+	// any is opened.
 	for _, name := range s.Names() {
 		if path, ok := s.Registry.Lookup(name); ok && s.Known(name) == nil {
 			dirs = append(dirs, filepath.Dir(path))

@@ -14,13 +14,13 @@ import (
 // ErrWitness indicates that an operation needs a database, but this node is a witness.
 var ErrWitness = errors.New("this node is a witness and keeps no databases")
 
-// WritablePollInterval is how often to check whether all databases are writable. There is no notification
-// for that.
+// WritablePollInterval is how often to check whether all databases are writable. No notification reports
+// that change, so waiters must poll.
 const WritablePollInterval = 10 * time.Millisecond
 
-// relistInterval is how long AwaitWritable polls a single database before it lists all databases again. It
-// polls the last pending database by name, which usually opens last. Listing again notices if that database
-// was removed.
+// relistInterval is how often AwaitWritable checks the whole list of databases, in order to notice removed
+// ones. In between, it polls only the alphabetically last database that is not writable yet, which usually
+// opens last.
 const relistInterval = 200 * time.Millisecond
 
 // Wait blocks until local readers see the given position of a database. It fails if the database is

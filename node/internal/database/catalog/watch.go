@@ -124,7 +124,8 @@ func (w *folderWatch) needsScan(events []byte) (rescan bool) {
 			return true
 		}
 		name, _, _ := bytes.Cut(events[unix.SizeofInotifyEvent:end], []byte{0})
-		if mask&unix.IN_IGNORED != 0 { // a directory was removed; watch it again if it reappears
+		// A watched directory was removed. Forget all watches, so that the next scan adds them again.
+		if mask&unix.IN_IGNORED != 0 {
 			clear(w.watched)
 		}
 		rescan = rescan || mask&(unix.IN_ISDIR|unix.IN_Q_OVERFLOW|unix.IN_IGNORED) != 0 || config.DatabaseFile(string(name))

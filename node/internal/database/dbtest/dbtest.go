@@ -74,8 +74,8 @@ func CreateTable(t *testing.T, path string) {
 	SQLite(t, path, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
 }
 
-// Application is a sqlite3 shell that keeps a database open, so that its WAL survives when lsnode closes
-// it.
+// Application is a sqlite3 shell that keeps a database open, so that SQLite does not delete the WAL when
+// lsnode closes the database.
 type Application struct {
 	t    *testing.T
 	cmd  *exec.Cmd
@@ -143,7 +143,7 @@ func (a *Application) Kill() {
 func (a *Application) Quit() {
 	a.t.Helper()
 	Must(a.t, a.in.Close())
-	_ = a.cmd.Wait() // the exit status only reflects earlier statements
+	_ = a.cmd.Wait() // Ignore the exit status, which only shows whether an earlier statement failed.
 }
 
 // Rows checks the database's integrity from another process, and returns the sorted values of table t,

@@ -55,9 +55,9 @@ type Disks struct {
 type probe struct {
 	dir      string
 	began    time.Time
-	previous error         // result of the previous probe
+	previous error         // result of the previous probe, reported while this one runs
 	done     chan struct{} // closed when the probe has finished
-	err      error         // valid once done is closed
+	err      error         // result of the probe; valid once done is closed
 }
 
 // New returns a monitor for the file systems of the directories that dirs returns.
@@ -67,7 +67,8 @@ func New(dirs func() []string) *Disks { return &Disks{dirs: dirs, check: checkWr
 func (d *Disks) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		d.startProbes()
-		full := d.Full() // also refreshes the result that Full falls back on if a measurement is slow
+		// Call Full even without Announce, to refresh the cached result that it returns when a measurement is slow.
+		full := d.Full()
 		if d.Announce != nil {
 			d.Announce(full)
 		}
@@ -107,7 +108,7 @@ func (d *Disks) startProbes() map[uint64]*probe {
 			t.previous = last.err
 		}
 		tries[s.device] = t
-		go func() { // exits when the disk responds
+		go func() { // This goroutine blocks for as long as the disk hangs.
 			defer close(t.done)
 			t.err = d.check(t.dir)
 		}()
@@ -155,7 +156,7 @@ func (d *Disks) Full() bool {
 	d.mu.Lock()
 	if d.measuring == nil {
 		d.measuring = make(chan struct{})
-		go d.measure() // ends when the disks respond
+		go d.measure() // This goroutine blocks for as long as a disk hangs.
 	}
 	measured := d.measuring
 	d.mu.Unlock()

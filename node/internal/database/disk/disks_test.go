@@ -83,7 +83,8 @@ func TestFull(t *testing.T) {
 		t.Skipf("mount a small file system: %v", err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
-	synctest.Test(t, func(t *testing.T) { // synctest's fake clock does not advance during system calls
+	// The fake clock does not advance during system calls, so a slow disk cannot make Full time out.
+	synctest.Test(t, func(t *testing.T) {
 		responds := make(chan struct{}, 1)
 		d := New(func() []string { <-responds; return []string{"/", dir} })
 		for _, used := range []int{0, 4 << 20, 0, 4 << 20} {

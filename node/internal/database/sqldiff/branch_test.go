@@ -44,8 +44,8 @@ func compareFrom(t *testing.T, branch, kept, now string, report *Report) *string
 	return &sql
 }
 
-// Running the SQL restores the lost changes and preserves later commits, for a range of schemas, names and
-// values.
+// The generated SQL restores the quarantined changes and preserves the cluster's later commits, for a range
+// of schemas, names and values.
 func TestLostComesBack(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ name, before, lost, later, query, want string }{
@@ -223,7 +223,8 @@ func TestRandomEdits(t *testing.T) {
 			}
 			if got[key] != in[key] && in[key] != was[key] {
 				conflicts++
-				if strings.HasPrefix(key, "ids") { // another row may have the unique value
+				// Table ids has a UNIQUE column, so a change can also conflict with another row.
+				if strings.HasPrefix(key, "ids") {
 					continue
 				}
 			}

@@ -91,12 +91,12 @@ func Compare(ctx context.Context, kept, now string, out Out, o Options) (report 
 
 // comparison is one run of [Compare].
 type comparison struct {
-	// The quarantined copy, the branch point and the current database. Without a separate branch point, branch
-	// == now.
+	// The three compared databases: the quarantined copy, the last state that both sides shared (the branch
+	// point), and the current database. If no branch point is available, branch == now.
 	kept, branch, now *side
 	out               Out
 	limit             int
-	branchUnknown     bool // the branch point is not known
+	branchUnknown     bool // Options.Branch could not reconstruct the last state that both sides shared.
 
 	schema            int
 	compared          int

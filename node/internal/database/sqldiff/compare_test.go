@@ -21,7 +21,8 @@ func sqlite(t *testing.T, path, sql string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// pair creates two databases that share the statements in both and then diverge.
+// pair creates two databases and returns their paths. It runs the first SQL argument on both, the second
+// only on the quarantined copy, and the third only on the current database.
 func pair(t *testing.T, both, kept, now string) (keptPath, nowPath string) {
 	t.Helper()
 	if _, err := exec.LookPath("sqlite3"); err != nil {

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/mattn/go-sqlite3" // also the driver "sqlite3"
+	"github.com/mattn/go-sqlite3" // also registers the database/sql driver "sqlite3"
 
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )

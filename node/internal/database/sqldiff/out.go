@@ -32,7 +32,7 @@ func (o Out) err() error {
 // Comment writes formatted text as SQL comments, with "-- " before every line.
 func (o Out) Comment(format string, args ...any) {
 	for line := range strings.Lines(fmt.Sprintf(format, args...)) {
-		_, _ = o.w.WriteString("-- " + printable(line) + "\n") // reported later by err or Flush
+		_, _ = o.w.WriteString("-- " + printable(line) + "\n") // Write errors are sticky, so Flush returns them later.
 	}
 }
 

@@ -22,8 +22,8 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 	default:
 		f.Changed++
 	}
-	// If both sides insert into a table without a key, unrelated rows get the same rowid. The lost row is then
-	// inserted with a new one.
+	// If both sides insert into a table without a key, unrelated rows can get the same rowid. The quarantined
+	// row is then inserted with a new rowid.
 	rowidCollision := t.implicitRowid && was == nil && now != nil && !t.baseUnknown
 	adds := kept != nil && was == nil && now == nil || rowidCollision
 	if t.dropped || !adds && (t.baseUnknown || !sameRow(was, now)) {
@@ -113,8 +113,8 @@ func (t *tableDiff) parents(row []any) (all []reference) {
 	return all
 }
 
-// assignments returns "column = value" for each column in which a and b differ, once with each row's
-// values.
+// assignments returns two lists of "column = value" for the columns in which rows a and b differ: one with
+// the values of a, and one with the values of b.
 func (t *tableDiff) assignments(a, b []any) (ofA, ofB []string) {
 	for i, c := range t.columns {
 		if !same(a[i], b[i]) {

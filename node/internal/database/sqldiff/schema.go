@@ -35,14 +35,14 @@ func withoutShadows(all []object) []object {
 	})
 }
 
-// compareSchemas adds steps for objects that exist only in the quarantined copy, and notes for other schema
-// differences.
+// compareSchemas generates CREATE statements for new objects that exist only in the quarantined copy, and
+// comments for other schema differences. It ignores changes that only the cluster made.
 func (c *comparison) compareSchemas() {
 	for _, o := range c.kept.schema {
 		now, there := find(c.now.schema, o.kind, o.name)
 		before, was := find(c.branch.schema, o.kind, o.name)
 		switch {
-		// identical, or changed only by the cluster
+		// The definition is the same in both databases, or only the cluster changed it.
 		case there && o.sql == now.sql, was && o.sql == before.sql && c.branch != c.now:
 			continue
 		case there:
@@ -71,8 +71,8 @@ func (c *comparison) compareSchemas() {
 	}
 }
 
-// tableNames returns the ordinary tables of the quarantined copy, and adds a note for each virtual table
-// that it skips.
+// tableNames returns the ordinary tables of the quarantined copy. It skips virtual tables, and adds a
+// comment to the output for each.
 func (c *comparison) tableNames() (names []string) {
 	for _, o := range c.kept.schema {
 		switch {
@@ -85,9 +85,10 @@ func (c *comparison) tableNames() (names []string) {
 	return names
 }
 
-// selectSuspendedTriggers selects the triggers that must not fire while the SQL runs: those on tables that
-// a step modifies. Triggers that mention a virtual table stay active, because no step covers that table's
-// rows. So do triggers whose definition is not safe to print.
+// selectSuspendedTriggers selects the triggers that the generated SQL drops and recreates, so that they do
+// not fire: those on the tables that it modifies. Triggers that mention a virtual table stay active,
+// because no statement is generated for that table's rows. So do triggers whose definition is not safe to
+// print.
 func (c *comparison) selectSuspendedTriggers() {
 	var virtual []*regexp.Regexp
 	for _, o := range c.now.schema {

@@ -83,7 +83,7 @@ func (s *side) objects(ctx context.Context) (all []object, err error) {
 // table describes a table's columns and keys in one database.
 type table struct {
 	name    string
-	columns []string // excluding generated columns
+	columns []string // column names, without generated columns
 	primary []string // columns of the declared primary key, in key order
 	rowid   string   // a name that selects the rowid, or "" if there is none
 	alias   bool     // the primary key is an alias for the rowid
@@ -118,7 +118,7 @@ func (s *side) table(ctx context.Context, name string) (t table, err error) {
 		}
 	}
 	if len(t.primary) == 1 && t.rowid != "" {
-		// Every primary key other than a rowid alias has an index.
+		// The primary key is a rowid alias if it has no index of its own.
 		err = s.conn.QueryRowContext(ctx, "SELECT NOT EXISTS(SELECT 1 FROM pragma_index_list(?) WHERE origin = 'pk')",
 			name).Scan(&t.alias)
 	}

@@ -12,31 +12,31 @@ import (
 	"github.com/mattn/go-sqlite3"
 )
 
-// Phases in which steps run. Deletes precede updates and inserts in order to free unique values. Objects
-// that depend on tables are created last.
+// Phases in which the generated SQL statements run. Deletes precede updates and inserts in order to free
+// unique values. Objects that depend on tables are created last.
 const (
-	createTables = iota // tables
+	createTables = iota
 	deletes
 	updates
 	inserts
 	createOthers // indexes, views, triggers
 )
 
-// step is a statement of the transaction.
+// step is one generated SQL statement.
 type step struct {
-	stats    *Table // the row's table; nil for a schema statement
+	stats    *Table // counters of the table that the statement modifies; nil for a schema statement
 	phase    int
 	about    string
 	sql      string
 	fallback string                  // alternative to try if sql is rejected, or ""
-	split    func() (string, string) // returns an equivalent DELETE and INSERT; may be nil
+	split    func() (string, string) // For an UPDATE, returns an equivalent DELETE and INSERT. May be nil.
 	row      reference
-	parents  []reference // rows that this row references
+	parents  []reference // rows that the written row references through foreign keys
 }
 
-// dropMisdirectedChildren turns a step into a comment if its row has a foreign key to a quarantined row
-// whose key belongs to a different row in the current database. The step would attach its row to the wrong
-// parent. The function repeats until it has covered all descendants.
+// dropMisdirectedChildren replaces a statement with a comment if it would attach a row to the wrong parent.
+// That happens if the row references a quarantined row whose key now belongs to a different row in the
+// current database. The function repeats until it has covered all descendants.
 func (c *comparison) dropMisdirectedChildren() {
 	for before := -1; before != len(c.steps); {
 		before = len(c.steps)
@@ -54,14 +54,15 @@ func (c *comparison) dropMisdirectedChildren() {
 	}
 }
 
-// trial runs the steps on the scratch copy of the database, in a transaction that is never committed.
+// trial runs the generated SQL statements on a temporary copy of the current database, in a transaction
+// that is never committed.
 type trial struct {
 	*comparison
 	conn *sql.Conn
 }
 
-// dryRun runs the steps on the scratch copy and turns those that fail into comments, for example when
-// another row now has a unique value.
+// dryRun runs the generated SQL statements on a temporary copy of the current database. It turns statements
+// that fail, for example on a UNIQUE constraint, into comments.
 func (c *comparison) dryRun(ctx context.Context, scratch string) (err error) {
 	c.dropMisdirectedChildren()
 	if len(c.steps) == 0 {
@@ -118,7 +119,7 @@ func (t *trial) run(ctx context.Context) error {
 // orphans counts foreign key violations, or returns 0 if it cannot.
 func (t *trial) orphans(ctx context.Context) (n int64) {
 	if t.mayHaveForeignKeys() {
-		// the count is only advisory
+		// Ignore errors, because the count is used only for a warning.
 		_ = t.conn.QueryRowContext(ctx, "SELECT count(*) FROM pragma_foreign_key_check").Scan(&n)
 	}
 	return n
@@ -129,9 +130,10 @@ func (c *comparison) mayHaveForeignKeys() bool {
 	return slices.ContainsFunc(c.now.schema, func(o object) bool { return strings.Contains(folded(o.sql), "references") })
 }
 
-// runPhase runs steps that may be reordered, and returns the successful ones in execution order. It retries
-// failed steps after the others, which may have freed a unique value. When no step succeeds any more, it
-// calls swap. If that fails too, it turns the remaining steps into comments.
+// runPhase runs SQL statements that may be reordered, and returns the successful ones in execution order.
+// It retries failed statements after the others, which may have freed a unique value. When none succeeds
+// any more, it tries to replace the remaining updates with deletes and inserts (see swap). If that fails
+// too, it turns the remaining statements into comments.
 func (t *trial) runPhase(ctx context.Context, steps []*step) (done []*step, err error) {
 	for {
 		var left []*step
@@ -168,8 +170,9 @@ func (t *trial) runPhase(ctx context.Context, steps []*step) (done []*step, err 
 	}
 }
 
-// do executes a step. If the database rejects it, do returns the reason as rejected and nothing has
-// changed. A step that needs a function, collation or module that lsnode lacks is assumed to succeed.
+// do executes one generated statement, and then its fallback if necessary. If the database rejects the
+// statement or it is not safe to print, do returns the reason as rejected. A statement that needs a
+// function, collation or module that lsnode lacks is assumed to succeed.
 func (t *trial) do(ctx context.Context, s *step) (rejected, err error) {
 	if !safeToPrint(s.sql) {
 		return errors.New("for a name with characters that can't be printed"), nil
@@ -193,8 +196,9 @@ func (t *trial) do(ctx context.Context, s *step) (rejected, err error) {
 // missingExtension matches SQLite's errors for features that the application provides and lsnode does not.
 var missingExtension = regexp.MustCompile("no such (module|function|collation)|unknown (function|tokenizer)")
 
-// swap resolves updates that block each other by deleting all their rows and then reinserting them. If that
-// fails too, it changes nothing and returns nil.
+// swap handles updates that block each other, such as two rows that exchange unique values. It deletes all
+// their rows, reinserts them, and returns those statements. If that fails too, it changes nothing and
+// returns nil.
 func (t *trial) swap(ctx context.Context, left []*step) (done []*step, err error) {
 	var reinserts []*step
 	for _, s := range left {
@@ -223,7 +227,7 @@ func (t *trial) swap(ctx context.Context, left []*step) (done []*step, err error
 	return done, err
 }
 
-// write writes the comments, then the steps as one transaction.
+// write outputs the comments, and then the generated SQL statements as one transaction.
 func (c *comparison) write() (Report, error) {
 	report := Report{Schema: c.schema, Compared: c.compared}
 	for _, note := range c.notes {
@@ -243,7 +247,8 @@ func (c *comparison) write() (Report, error) {
 	if len(c.steps) == 0 {
 		return report, c.out.err()
 	}
-	if c.mayHaveForeignKeys() { // Disable foreign keys, so that a delete cannot cascade to rows of later commits.
+	// Disable foreign keys, so that a delete cannot cascade to rows that the cluster committed later.
+	if c.mayHaveForeignKeys() {
 		c.out.statement("PRAGMA foreign_keys=OFF")
 	}
 	c.out.statement("BEGIN IMMEDIATE")

@@ -17,13 +17,17 @@ type tableDiff struct {
 	columns []string // columns to compare
 	// Rows are matched by implicit rowid, so new rows on different sides may share a key by chance.
 	implicitRowid bool
-	allColumns    bool              // Every column of the current table is compared.
-	dropped       bool              // the table is missing from the current database
-	baseUnknown   bool              // the table's state at the branch point is unknown
-	currentRow    *sql.Stmt         // finds a row in the current database; nil if no separate lookup is needed
-	foreignKeys   map[string]string // maps a foreign key column to the referenced table
-	statements    int               // rows that need a statement, including those over the limit
-	comments      int               // rows that need a comment, including those over the limit
+	// Set if the columns field includes all of the table's current columns, so a row can be deleted and
+	// reinserted.
+	allColumns  bool
+	dropped     bool // the table is missing from the current database
+	baseUnknown bool // Set if it is unknown what the table held before the two databases diverged.
+	// Looks up a row in the current database. It is nil if the table is missing there, or that database also
+	// serves as the branch point.
+	currentRow  *sql.Stmt
+	foreignKeys map[string]string // maps a foreign key column to the referenced table
+	statements  int               // rows that need a statement, including those over the limit
+	comments    int               // rows that need a comment, including those over the limit
 }
 
 // sideTable is a table in one of the compared databases.
@@ -76,7 +80,8 @@ func (t *tableDiff) run(ctx context.Context) error {
 	return t.byKey(ctx, all[0], all[1])
 }
 
-// match selects the columns that all sides have, and the key by which rows are matched.
+// match selects the columns that the table has in all compared databases, and the key by which rows are
+// matched.
 func (t *tableDiff) match(ctx context.Context, all []sideTable) error {
 	last := all[len(all)-1]
 	t.columns = last.columns
@@ -190,12 +195,12 @@ func (t *tableDiff) byRowid(ctx context.Context, kept, before sideTable) error {
 	return nil
 }
 
-// walker is a cursor over one side's rows in rowid order.
+// walker is a cursor over a table's rows in rowid order.
 type walker struct {
 	rows    *sql.Rows
 	columns int
 	id      int64
-	row     []any // nil at the end
+	row     []any // current row; nil after the last row
 }
 
 func (t *tableDiff) walk(ctx context.Context, of sideTable) (*walker, error) {
@@ -244,8 +249,8 @@ func (t *tableDiff) byKey(ctx context.Context, kept, before sideTable) error {
 	})
 }
 
-// lookUp iterates over the rows of one side. It passes the callback each row's key, the row, and the other
-// side's row with that key or nil.
+// lookUp iterates over the rows of the first table, and looks up each row by key in the second table. The
+// callback receives the key, the row, and the matching row or nil.
 func (t *tableDiff) lookUp(ctx context.Context, of, other sideTable, each func(key, row, found []any) error) error {
 	stmt, err := t.prepareLookup(ctx, other)
 	if err != nil {
