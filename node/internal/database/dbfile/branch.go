@@ -13,9 +13,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// branchPoint collects the data needed to reconstruct the database at an earlier position from the
-// quarantined snapshot. That data is the numbers of the pages that changed since then, and their earlier
-// images where the log still has them. The two positions are that earlier position and the end of the log.
+// branchPoint collects the data needed to turn a quarantined snapshot back into the database as it was
+// before the quarantined commits. It returns the numbers of the pages that changed, and their earlier
+// images where the log still has them. The first position is the one before those commits, and the second
+// is the end of the log.
 func (d *Database) branchPoint(ctx context.Context, from, last walstream.Position,
 	snapshot *sqlitedb.Snapshot) (quarantine.Branch, error) {
 	changed := map[uint32]bool{}

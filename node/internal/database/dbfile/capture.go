@@ -23,7 +23,8 @@ var ErrDisplaced = errors.New("the database's file was replaced or written over,
 	"this file is kept in quarantine and the copy made anew " +
 	"(to give the database another content, use sqlite3 PATH '.restore FILE' on the primary)")
 
-// ErrFencedCopy indicates that a file cannot be adopted because it is a fenced replica of some cluster.
+// ErrFencedCopy indicates that a new database cannot start from a file, because the file is a read-only
+// replica of some cluster.
 var ErrFencedCopy = errors.New("it is a fenced copy of a cluster's database: join that cluster (lsnode join --peers HOST:PORT), " +
 	"or make it an ordinary database again (lsnode release PATH)")
 
@@ -109,10 +110,11 @@ type CaptureOptions struct {
 	Sole  bool // no other node can become primary, so the file is authoritative
 }
 
-// Resume starts capture at the end of the log; the last argument is the log's final header. If the WAL
-// cannot prove that no commit was missed, Resume ships the differing pages as one transaction. That is safe
-// because the election has ensured that the file contains everything that was logged. If pages were changed
-// outside SQLite and another node can become primary, Resume returns [ErrDisplaced].
+// Resume starts capture at the end of the log; the last argument is the log's final header. If the WAL does
+// not continue from that point, commits may have been missed, so Resume compares all pages and ships the
+// difference as one transaction. That is safe because the election has ensured that the file contains
+// everything that was logged. If Resume detects pages that were changed outside SQLite and another node can
+// become primary, it returns [ErrDisplaced].
 func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.Header) (*capture.Capture, error) {
 	if w.Sole {
 		w.Sink = soleSink{Sink: w.Sink, d: d, last: last}

@@ -10,7 +10,7 @@ const maxListedPages = 4096
 
 // Report is the result of verifying a database's pages on disk.
 type Report struct {
-	Position     walstream.Position // position at which the last chunk was read
+	Position     walstream.Position // the database's log position when the latest pages were read
 	Read         uint32             // number of pages read so far
 	Total        uint32             // number of pages in the database
 	Damaged      map[uint32]string  // maps each damaged page to a description of the fault

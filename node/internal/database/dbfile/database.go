@@ -79,14 +79,15 @@ type Database struct {
 	lastPolled walstream.Position // end of the log at the last call of RecentlyActive
 	lastActive time.Time          // when RecentlyActive last saw that position change
 
-	// content is held while a follower changes the file's content, while the file is opened or closed, and
+	// content is locked while a follower changes the file's content, while the file is opened or closed, and
 	// while a snapshot starts.
 	content sync.Mutex
-	opened  *opened // guarded by content; nil while the database is closed
-	// The locked file while the hosts compare their files of a new database, or nil. Guarded by content.
+	opened  *opened // The checkpoint goroutine; nil while the database is closed. Guarded by content.
+	// This host's file of a new database, write-locked while it is compared with other hosts' files; otherwise
+	// nil. Guarded by content.
 	frozen        *frozenFile
 	capture       *capture.Capture // guarded by content; set while primary
-	reportedStats reportedStats    // guarded by content
+	reportedStats reportedStats    // statistics already added to the metrics; guarded by content
 	captureEnd    chan struct{}    // Closed when the running capture ends. Guarded by content.
 	// borrowers counts the users of the open file, such as snapshots and rollbacks. Close waits for them.
 	borrowers sync.WaitGroup
@@ -97,24 +98,26 @@ type Database struct {
 	// ClosedAt is the [Clock] time just before the fence was last lifted, which is the last moment at which the
 	// database was known to be fenced. It is 0 if this process has never lifted the fence.
 	ClosedAt atomic.Int64
-	handover atomic.Pointer[handoverRecord] // set by a switchover, cleared by Unfence
+	// The commits that a switchover gave to another node, or nil. Unfence clears it when it lifts the fence.
+	handover atomic.Pointer[handoverRecord]
 
-	// Set while all clients are locked out because the WAL or wal-index is unusable. Only the current role uses
-	// it.
+	// Set while all clients are locked out because the WAL or wal-index is unusable. Only the running follower
+	// or primary uses it.
 	unusable *unusable
 	// wasPrimary is set when the open file becomes writable. It is cleared when [Database.Settle] has turned
 	// the file into a replica again, or the database is closed.
 	wasPrimary atomic.Bool
-	// Set while writers are locked out of a file that has replaced the open one. Only the current role uses it.
+	// Set while writers are locked out of a file that has replaced the open one. Only the running follower or
+	// primary uses it.
 	replacement *replacement
-	// Set if a sole voter lost its WAL and could not restore it, until capture resumes. Only the current role
-	// uses it.
+	// Set if a sole voter lost its WAL and could not restore it, until capture resumes. Only the running
+	// primary uses it.
 	lostWAL bool
 
 	Parts
 }
 
-// Parts holds the components of an open database, for use by the role that drives it. Database opens and
+// Parts holds the components of an open database, for use by its follower or primary. Database opens and
 // closes them; they are nil while it is closed.
 type Parts struct {
 	File    *sqlitedb.DB
@@ -220,12 +223,15 @@ func (d *Database) closeFiles(ctx context.Context) error {
 	}
 	d.opened.stop()
 	<-d.opened.done
-	d.Progress.Checkpointed(nil) // clear the error; the next failed checkpoint reports it again
+	// Clear any checkpoint error from the status. The next failed checkpoint reports it again.
+	d.Progress.Checkpointed(nil)
 	d.borrowers.Wait()
 	d.updateMetricsLocked()
 	d.reportedStats.replica = apply.Stats{}
 	var err error
-	if d.Replica.Overwritten() { // Check now, because the periodic check may not have noticed a recent overwrite.
+	// Check for an overwritten file once more, because the follower's periodic check may have missed a recent
+	// overwrite.
+	if d.Replica.Overwritten() {
 		err = d.noteOverwritten(ctx)
 	}
 	d.wasPrimary.Store(false)
@@ -252,7 +258,8 @@ func (d *Database) AppliedPath() string { return filepath.Join(d.Dir, "applied")
 // write here until now, and is otherwise left alone until the node becomes a follower.
 func (d *Database) Fence(ctx context.Context) (err error) {
 	for range maxSteps {
-		// Retry if the wal-index had to be revoked. The next attempt treats the files as replaced.
+		// ErrRevoked means that the wal-index was made unusable in order to lock clients out. Retry: the next
+		// attempt treats the files as replaced.
 		if err = d.fenceOnce(ctx); !errors.Is(err, sqlitefile.ErrRevoked) {
 			break
 		}
@@ -262,8 +269,9 @@ func (d *Database) Fence(ctx context.Context) (err error) {
 
 func (d *Database) fenceOnce(ctx context.Context) error {
 	if d.writable.Load() && d.needsLockout() {
-		// Only lock writers out, because the next primary waits for this call. The next Fence, Settle or Close does
-		// the slow recovery. The database stays registered with the guard until then.
+		// The WAL or wal-index is unusable. Only lock writers out now, because the next primary waits for this
+		// call. The next Fence, Settle or Close does the slow recovery. The database stays registered with the
+		// guard until then.
 		if err := d.lockOut(ctx); err != nil {
 			return err
 		}
@@ -307,7 +315,7 @@ func (d *Database) openAndFence(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !d.IsOpen() { // markDirty removed a stale WAL and closed the database; the record is up to date now
+	if !d.IsOpen() { // markDirty removed the previous file's WAL and closed the database, so open it again.
 		return d.openAndFence(ctx)
 	}
 	return d.fenceOpenFile(ctx)
@@ -323,8 +331,9 @@ func (d *Database) CloseDisplaced(ctx context.Context) error {
 	return d.Close(ctx)
 }
 
-// fenceWithin is fenceOpenFile with a timeout. On timeout, the error names the process whose transaction
-// blocks the fence. A limit of 0 waits until ctx is done.
+// fenceWithin fences the open database, and waits at most limit for an application's transaction. On
+// timeout, the error names the process whose transaction blocks the fence. A limit of 0 waits until ctx is
+// done.
 func (d *Database) fenceWithin(ctx context.Context, limit time.Duration) error {
 	if limit == 0 {
 		return d.fenceOpenFile(ctx)
@@ -343,7 +352,8 @@ func (d *Database) fenceWithin(ctx context.Context, limit time.Duration) error {
 func (d *Database) fenceOpenFile(ctx context.Context) error {
 	open := !d.Replica.Fenced()
 	if err := d.Replica.Fence(ctx); err != nil && !(d.Replica.Fenced() && errors.Is(err, unix.EROFS)) {
-		// The disk is full. Tell the guard that the write lock blocks writers until a retry succeeds.
+		// The write lock is held, but the fence mark could not be written, typically because the disk is full. Tell
+		// the guard, so that it does not kill this node for holding the lock.
 		if d.Replica.Fenced() && d.writable.Load() {
 			err = errors.Join(err, d.Guard.Locked(guard.Database{Name: d.Name, Path: d.Path}))
 		}
@@ -377,7 +387,8 @@ func (d *Database) openReplica(ctx context.Context) error {
 		}
 		err = errors.Join(rerr, d.Close(ctx))
 	case d.isForeign(err):
-		err = nil // Ignore the open error and handle the file below as one that is not this cluster's.
+		// SQLite cannot use the file, and it was never this node's replica. The code below refuses or renames it.
+		err = nil
 	case unreadable(err) && d.TXLog.Last(d.Name).IsZero():
 		// The file is a corrupt replica or was put there by another program. No reader can use it.
 		d.Logger.Warn("what is in the copy's place is no database: it is put aside and the copy made anew",
@@ -426,7 +437,7 @@ func (d *Database) newAsidePath() string {
 // its WAL under the old name.
 func (d *Database) AsidePath() string {
 	last := ""
-	beside, err := os.ReadDir(filepath.Dir(d.Path)) // sorted by name, so a WAL follows its database
+	beside, err := os.ReadDir(filepath.Dir(d.Path)) // ReadDir sorts by name, so a -wal comes after its database file.
 	for _, file := range beside {
 		if strings.HasPrefix(file.Name(), filepath.Base(d.Path)+".replaced-") {
 			last = file.Name()

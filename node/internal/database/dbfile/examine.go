@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ExamineBytes is the size of the chunk that is verified under one snapshot. A snapshot prevents the WAL
-// from restarting, so each must be short.
+// ExamineBytes is the number of bytes that [Database.Examine] verifies under one snapshot. It is small
+// because an open snapshot prevents the WAL from restarting.
 const ExamineBytes = 4 << 20
 
 // SettleWait limits how long Examine waits while the replica is being reconciled with the log or repaired.
@@ -44,7 +44,7 @@ func (d *Database) Examine(ctx context.Context, rest func(context.Context, time.
 
 // Recheck rereads the damaged pages of an earlier report, and returns those that are still damaged.
 func (d *Database) Recheck(ctx context.Context, found *Report) (left *Report, err error) {
-	if found.Unlisted > 0 { // the list is incomplete, so verify everything
+	if found.Unlisted > 0 { // The report does not list all damaged pages, so verify the whole file.
 		return d.Examine(ctx, AtHalfSpeed)
 	}
 	fenced := d.mustBeFenced()

@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// ErrPromised indicates that a transaction was rejected because this node has promised a higher epoch than
-// the sender's.
+// ErrPromised indicates that a transaction was rejected because this node has promised a candidate to
+// ignore the sender's epoch, which is lower than the candidate's.
 var ErrPromised = errors.New("a higher epoch was promised")
 
 // Gate enforces the promise that a node makes when it reports its positions to a candidate: from then on it
@@ -21,14 +21,14 @@ type Gate struct {
 	order sync.RWMutex // read-locked while a transaction is being logged and applied
 
 	mu     sync.Mutex
-	epoch  walstream.Epoch // guarded by mu
+	epoch  walstream.Epoch // highest epoch passed to Promise; guarded by mu
 	raised notify.Notifier // notified when epoch grows
 }
 
 func NewGate() *Gate { return &Gate{} }
 
-// Promise rejects lower epochs from now on. It returns once all operations that entered earlier have
-// finished.
+// Promise makes [Gate.Enter] reject lower epochs from now on. It returns once all operations that Enter
+// admitted earlier have finished.
 func (g *Gate) Promise(epoch walstream.Epoch) {
 	g.mu.Lock()
 	if epoch > g.epoch {
@@ -36,7 +36,7 @@ func (g *Gate) Promise(epoch walstream.Epoch) {
 		g.raised.Notify()
 	}
 	g.mu.Unlock()
-	g.order.Lock() // wait for operations that have already entered
+	g.order.Lock() // wait for the operations that Enter has already admitted
 	defer g.order.Unlock()
 }
 
@@ -53,15 +53,16 @@ func (g *Gate) Enter(epoch walstream.Epoch) (release func(), err error) {
 	return g.order.RUnlock, nil
 }
 
-// Refuses reports whether a higher epoch was promised.
+// Refuses reports whether [Gate.Enter] would reject epoch, because [Gate.Promise] was called with a higher
+// one.
 func (g *Gate) Refuses(epoch walstream.Epoch) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return epoch < g.epoch
 }
 
-// WithEpoch returns a context that is canceled as soon as a higher epoch is promised, so that a stalled
-// sender cannot block the promise. The caller must call cancel.
+// WithEpoch returns a context that is canceled as soon as [Gate.Promise] is called with a higher epoch. A
+// stalled transfer then cannot block Promise. The caller must call cancel.
 func (g *Gate) WithEpoch(ctx context.Context, epoch walstream.Epoch) (_ context.Context, cancel context.CancelFunc) {
 	ctx, stop := context.WithCancelCause(ctx)
 	done := make(chan struct{})

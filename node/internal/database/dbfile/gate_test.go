@@ -33,7 +33,7 @@ func TestGateRefusesLowerEpochs(t *testing.T) {
 	if _, err := g.Enter(5); !errors.Is(err, ErrPromised) {
 		t.Errorf("epoch 5 after promising 6: %v", err)
 	}
-	g.Promise(4) // a delayed request must not lower the promise
+	g.Promise(4) // A later call with a lower epoch must not let epoch 5 in again.
 	if _, err := g.Enter(5); !errors.Is(err, ErrPromised) {
 		t.Errorf("epoch 5 after promising 4 late: %v", err)
 	}

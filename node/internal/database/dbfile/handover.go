@@ -33,11 +33,11 @@ func (d *Database) AwaitCapture(ctx context.Context) *capture.Capture {
 	}
 }
 
-// handoverRecord records that a switchover gave another node all commits from the last unfencing up to a
-// position.
+// handoverRecord describes a switchover: another node received every commit made between the time since and
+// the position end.
 type handoverRecord struct {
 	end   walstream.Position
-	since int64 // value of [Database.ClosedAt] at the switchover
+	since int64 // [Clock] time at which this node last made the database writable
 }
 
 // RecordHandover records that another node has everything that was committed here before the database was
@@ -59,8 +59,8 @@ func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 // FenceHeld fences a database whose write lock the caller already holds. All commits must be in the log.
 func (d *Database) FenceHeld(ctx context.Context, lock *sqlitedb.WriteLock) error {
 	if err := d.Replica.FenceHeld(ctx, lock); err != nil {
-		// A revoked wal-index blocks writers too. The database stays registered with the guard until Fence has made
-		// that durable.
+		// ErrRevoked means that the wal-index was made unusable instead, which also blocks writers. The database
+		// stays registered with the guard until Fence has made it durably read-only.
 		return ignore(err, sqlitefile.ErrRevoked)
 	}
 	if end := d.TXLog.Last(d.Name); d.tableAt(end) != nil && !d.Replica.Record().Odd {
@@ -71,9 +71,9 @@ func (d *Database) FenceHeld(ctx context.Context, lock *sqlitedb.WriteLock) erro
 	return d.Guard.Closed(d.Name)
 }
 
-// UnfenceHeld undoes [Database.FenceHeld], even if that failed or was never called. It lifts a fence only
-// if valid returns true. If FenceHeld could not write the fence mark because the disk was full, UnfenceHeld
-// does not try to write it.
+// UnfenceHeld makes the database writable again after an abandoned switchover. It works whether
+// [Database.FenceHeld] succeeded, failed or was never called, and even if the disk was too full for the
+// fence mark. It lifts a fence only if valid returns true.
 func (d *Database) UnfenceHeld(ctx context.Context, lock *sqlitedb.WriteLock, valid func() bool) error {
 	if !d.Replica.Fenced() {
 		return lock.Release()

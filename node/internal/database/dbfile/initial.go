@@ -37,15 +37,16 @@ type comparisonRecord struct {
 
 const comparisonVersion = 1
 
-// InitialFile describes a file that is not part of the cluster yet.
+// InitialFile describes a host's existing file of a database that is not replicated yet.
 type InitialFile struct {
 	Size     int64     `json:"size"`
 	Modified time.Time `json:"modified"`
-	// Checksum is the checksum that the database would have if this file were adopted.
+	// Checksum is the checksum that the database would have if replication started from this file.
 	Checksum uint64 `json:"checksum"`
 }
 
-// frozenFile is an initial file whose write lock this node holds.
+// frozenFile is a file that is not replicated yet, and whose write lock this node holds to keep it
+// unchanged.
 type frozenFile struct {
 	*sqlitedb.Frozen
 	InitialFile
@@ -83,7 +84,8 @@ func (d *Database) updateComparisonLocked(change func(*comparisonRecord)) error 
 	return durable.WriteJSON(d.comparisonPath(), r, 0o600)
 }
 
-// Comparison returns the comparison in progress, or nil.
+// Comparison returns the record of the hosts' ongoing comparison of their files for this new database, or
+// nil if there is none.
 func (d *Database) Comparison() (*Comparison, error) {
 	if !d.TXLog.Last(d.Name).IsZero() {
 		return nil, nil
@@ -95,7 +97,8 @@ func (d *Database) Comparison() (*Comparison, error) {
 	return &r.Comparison, nil
 }
 
-// RecordComparison durably records a comparison in progress.
+// RecordComparison durably records that the hosts are comparing their files for this new database. It does
+// nothing if the database already has a log.
 func (d *Database) RecordComparison(c Comparison) error {
 	defer d.LockContent()()
 	return d.updateComparisonLocked(func(r *comparisonRecord) { r.Comparison = c })
@@ -141,7 +144,7 @@ func (d *Database) freezeLocked(ctx context.Context) error {
 	return nil
 }
 
-// frozenLocked reports whether this node holds the write lock of the file at the path in d.frozen. If the
+// frozenLocked reports whether d.frozen holds the write lock of the file at the database's path. If the
 // locked file was moved or overwritten, it releases the lock and returns false.
 func (d *Database) frozenLocked() bool {
 	if d.frozen != nil && d.frozen.Stale() {
@@ -164,9 +167,9 @@ func (d *Database) thawLocked() error {
 	return f.Close()
 }
 
-// ResolveComparison acts on the outcome of a comparison once the cluster has adopted another host's file. If this
-// host's file is equal, it becomes the replica. If it was compared and not chosen, it is renamed. A file that has
-// changed since the comparison is left alone.
+// ResolveComparison handles this host's own file after the hosts compared their files for a new database
+// and the primary chose another host's. If this host's file is equal, it becomes the replica. If it was
+// compared and not chosen, it is renamed. A file that has changed since the comparison is left alone.
 func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup) error {
 	r, err := d.readComparison()
 	if err != nil || r.Version == 0 {

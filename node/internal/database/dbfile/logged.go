@@ -27,8 +27,8 @@ func (d *Database) rollForward(ctx context.Context, s *observation) (repair bool
 		if d.Replica.Applied() != s.matched {
 			d.Replica.Settle(s.matched)
 		}
-		// If the checksum table is still out of date afterwards, it was lost or a repair was interrupted, so
-		// rebuild it.
+		// If the checksum table is still out of date after applying the log, the table was lost or a repair was
+		// interrupted, so rebuild it.
 		if err = d.applyRest(ctx, s.last); err == nil && d.tableAt(s.last) == nil {
 			if err = d.Rescan(ctx); err == nil && d.tableAt(s.last) == nil {
 				err = apply.ErrChecksum

@@ -20,11 +20,12 @@ func (d *Database) RecentlyActive() bool {
 	return time.Since(d.lastActive) < ActivityWindow
 }
 
-// ActivityWindow is how long after a commit the WAL may still be checkpointed.
+// ActivityWindow is how long a database counts as active after a commit. Its WAL may still be checkpointed
+// during that time.
 const ActivityWindow = 15 * time.Second
 
-// RefreshStats updates the metrics and the WAL size in the status. It does nothing if another operation
-// holds the content lock.
+// RefreshStats updates the metrics and the WAL size in the status. It does nothing if another goroutine
+// holds d.content.
 func (d *Database) RefreshStats() {
 	if !d.content.TryLock() {
 		return
@@ -45,7 +46,7 @@ func (d *Database) RefreshStats() {
 type reportedStats struct {
 	capture capture.Stats
 	replica apply.Stats
-	hold    time.Duration // longest write-lock hold across all captures
+	hold    time.Duration // longest time that any capture has held the write lock
 }
 
 // updateMetricsLocked adds the new capture and replica statistics to the metrics. It must also be called

@@ -23,9 +23,10 @@ const samplePages = 16
 // details needed to perform the chosen step.
 type observation struct {
 	reconcile.Observation
-	last, cut walstream.Position // end of the log, and its last position on the cluster's timeline
+	// last is the end of the log. cut is the last logged position that is on the cluster's timeline.
+	last, cut walstream.Position
 	commits   int                // lower bound on the application commits beyond the end of the log
-	exact     bool               // commits is an exact count, taken from the WAL
+	exact     bool               // The commits field is an exact count, not only a lower bound.
 	matched   walstream.Position // log position that the file's content matches; zero if none was found
 	// abandoned is set if the file is already marked for repair (see [apply.Replica.Forget]), so it needs no
 	// quarantine.
@@ -58,8 +59,8 @@ func (d *Database) observe(ctx context.Context, q *settleRequest) (s observation
 			}
 			return s, nil
 		case !s.last.IsZero() && !q.waited && !d.matchesRecord() && !sqlitedb.Still(d.Path, d.Path+"-wal"):
-			// Another program may be restoring a backup. Opening the file now would create a WAL that conflicts with
-			// the one it copies next.
+			// The file is unknown and still changing, so another program may be restoring a backup. Opening it now
+			// would create a WAL that conflicts with the backup's WAL.
 			s.Quiescent = false
 			return s, nil
 		}
@@ -147,7 +148,8 @@ func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *obse
 		}
 		if s.CapturedIntact {
 			if s.CapturedIntact, err = d.firstPageMatches(ctx, table); s.CapturedIntact || err != nil {
-				s.Content = reconcile.AtLogEnd // at most lsnode's own fence commit follows the end of the log
+				// The WAL has no application commits beyond the log, only possibly lsnode's own fence mark.
+				s.Content = reconcile.AtLogEnd
 				return err
 			}
 		}
@@ -200,8 +202,9 @@ func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 		// instead.
 		s.DivergedTail = s.DivergedTail && !s.cut.IsZero()
 		return nil
-	// Trust the recorded position unless the whole file is in doubt. After a power loss the file may be ahead
-	// of the record, and replaying from there would move readers back in time.
+	// The file is behind the log. Trust its recorded position, unless a full scan is required (DoubtAll). After
+	// a power loss, for example, the file may be ahead of the record, and replaying from there would move
+	// readers back in time.
 	case !at.IsZero() && at != s.last && d.Replica.Doubt() != apply.DoubtAll:
 		s.Content, s.matched, s.LogSuffices = reconcile.EarlierState, at, true
 		return nil
@@ -247,7 +250,8 @@ func (d *Database) compareWithLog(ctx context.Context, s *observation, known boo
 	}
 	sum := found.Update().Checksum()
 	if sum == s.last.Checksum {
-		var wrong []uint32 // corrupt pages of the main file that the WAL hides from readers until it restarts
+		// Corrupt pages in the main file. Readers see the WAL's version of them only until the WAL restarts.
+		var wrong []uint32
 		if copied := d.File.Index().Backfill(); known && copied > 0 && copied < snapshot.Header().MaxFrame {
 			wrong, err = d.mismatchedPages(ctx, math.MaxUint32)
 		}
@@ -289,8 +293,7 @@ func (d *Database) tableAt(last walstream.Position) *pagesum.Table {
 	return d.Table
 }
 
-// firstPageMatches reports whether page 1 matches the checksum table. It returns true if table is nil,
-// since there is then no evidence to the contrary.
+// firstPageMatches reports whether page 1 matches the checksum table. It returns true if table is nil.
 func (d *Database) firstPageMatches(ctx context.Context, table *pagesum.Table) (bool, error) {
 	if table == nil {
 		return true, nil

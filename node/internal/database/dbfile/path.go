@@ -35,18 +35,19 @@ const replacedFenceTimeout = 2 * time.Second
 
 // FenceReplaced fences an open file that was removed or replaced, and quarantines it if it has commits that
 // other nodes may lack. They would otherwise be lost, because the file is unreachable and the log is not a
-// complete database. The caller may only close the database afterwards.
+// complete database. It does nothing if the database has no log, and only logs failures. Afterwards, the
+// caller must not use the database except to close it.
 func (d *Database) FenceReplaced(ctx context.Context) {
 	if d.TXLog.Last(d.Name).IsZero() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, replacedFenceTimeout)
 	defer cancel()
-	// Fence replicas too: a process that opened the new file beside the old WAL writes to that WAL, and would
-	// continue after it is unlinked.
+	// Fence even a replica, which was read-only already. A process that opened the new file may be using the
+	// old WAL, and could keep writing to that WAL after it is unlinked.
 	err := ignore(d.Replica.Fence(ctx), sqlitefile.ErrRevoked)
-	// The disk is full, so only the write lock blocks writers. Revoke the wal-index, because closing the file
-	// releases that lock.
+	// The fence mark could not be written, typically because the disk is full, so only the write lock blocks
+	// writers. Closing the file releases that lock, so make the wal-index unusable instead.
 	if err != nil && d.Replica.Fenced() {
 		err = d.Replica.Revoke(ctx)
 	}
@@ -70,7 +71,7 @@ func (d *Database) quarantineOpenFiles(ctx context.Context) error {
 	s.Tampered = record.Odd
 	if err := d.observeWritten(ctx, new(settleRequest), &s, record); err != nil {
 		d.Logger.Debug("count the commits in a file that was replaced", "database", d.Name, "error", err)
-		s.commits, s.exact = 1, false // count unknown: quarantine whatever is readable
+		s.commits, s.exact = 1, false // The commits could not be counted. Assume one, so that the file is quarantined.
 	}
 	from := d.replicatedUpTo(s.last)
 	// A sole voter keeps all of its logged commits, so only uncaptured ones need quarantine.
@@ -129,7 +130,9 @@ func (d *Database) closeIfReplaced(ctx context.Context) error {
 	}
 	d.FenceReplaced(ctx)
 	d.RemoveStaleWAL()
-	waitErr := d.AwaitReplacement(ctx) // Wait before Close, which stops locking writers out of the new file.
+	// Wait for the replacement to finish before calling Close, because Close stops locking writers out of the
+	// new file.
+	waitErr := d.AwaitReplacement(ctx)
 	// The file's content may no longer be the replica's, so Close must not record it as clean.
 	if err := errors.Join(d.Replica.Suspect(), d.Close(ctx)); err != nil {
 		return fmt.Errorf("close a copy that was replaced: %w", err)
@@ -161,8 +164,9 @@ func (d *Database) CheckTampering(ctx context.Context) (many bool, err error) {
 // tamperCheckPages is the maximum number of pages that CheckTampering compares.
 const tamperCheckPages = 4096
 
-// fenceIfRowless fences the file and returns true if it has no rows. Such files are common: an application
-// that starts on every host creates its tables wherever they are missing.
+// fenceIfRowless fences the file and returns true if the file has no rows. Otherwise it returns false.
+// Files without rows are common: an application that starts on every host creates its tables wherever they
+// are missing.
 func (d *Database) fenceIfRowless(ctx context.Context) (bool, error) {
 	rowless, err := d.Rowless(ctx)
 	if err != nil || !rowless {
@@ -171,7 +175,8 @@ func (d *Database) fenceIfRowless(ctx context.Context) (bool, error) {
 	if err := d.Replica.Fence(ctx); err != nil {
 		return false, err
 	}
-	if rowless, err = d.Rowless(ctx); err != nil || !rowless { // a writer inserted rows before the fence
+	// Check again, because a writer may have inserted rows just before the fence.
+	if rowless, err = d.Rowless(ctx); err != nil || !rowless {
 		_, back := d.Replica.Unfence(ctx)
 		return false, errors.Join(err, back)
 	}
@@ -217,7 +222,8 @@ func (d *Database) Unadopted(ctx context.Context) bool {
 		var err error
 		file, err = sqlitedb.Open(ctx, d.Path, sqlitedb.Options{Shared: d.Embedded})
 		if err != nil {
-			reason := sqlitedb.Refused(err) // a file that an application has locked may have rows
+			// A file that an application has locked cannot be checked, so assume that it has rows.
+			reason := sqlitedb.Refused(err)
 			return reason == sqlitedb.Exclusive || reason == sqlitedb.NotWAL && !sqlitedb.Rowless(d.Path)
 		}
 		defer file.Close() // the error can be ignored: nothing was written

@@ -32,10 +32,13 @@ type Progress struct {
 	committed        walstream.Position
 	committedChanged notify.Notifier    // notified when committed advances
 	tip              walstream.Position // newest known position of the primary
-	// A position that the primary reported. When it becomes visible, Current advances to markAt.
-	mark        walstream.Position
-	markAt      time.Time       // When the primary reported the position in mark.
-	Current     time.Time       // latest time at which this node is known to have matched the primary
+	// A position that the primary reported before this replica had reached it, used to measure lag. When
+	// readers see it, Current advances to markAt.
+	mark   walstream.Position
+	markAt time.Time // When the primary reported the position in mark.
+	// Latest time at which the primary is known to have had no commit that this replica lacks. Lag is measured
+	// from it.
+	Current     time.Time
 	wal         int64           // WAL size in bytes
 	quarantined int             // number of quarantined commits
 	damaged     int             // number of damaged pages not yet repaired
@@ -142,8 +145,8 @@ func (p *Progress) ObservePrimary(pos walstream.Position, at time.Time) {
 		if at.After(p.Current) {
 			p.Current = at
 		}
-	// Replace p.mark only after the replica has reached it. Otherwise a replica that is always slightly behind
-	// could never measure its lag.
+	// Keep the earlier position in p.mark until the replica has reached it. Otherwise a replica that is always
+	// slightly behind would never reach p.mark, and its lag would grow forever.
 	case p.mark.Compare(p.visible) <= 0:
 		p.mark, p.markAt = pos, at
 	}
@@ -160,8 +163,9 @@ func (p *Progress) SetSynced(epoch walstream.Epoch, t walstream.TXID) {
 	}
 }
 
-// Committed returns the epoch and TXID up to which no failover can undo commits, and a channel that is
-// closed when they advance. The result applies only to a log that contains a record of that epoch.
+// Committed returns the epoch and TXID of the last commit that no failover can undo, and a channel that is
+// closed when they advance. The TXID is meaningful only for a log that has reached that epoch, because an
+// older log may have a different commit with the same TXID.
 func (p *Progress) Committed() (walstream.Position, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -214,8 +218,8 @@ func (p *Progress) Position() (walstream.Position, <-chan struct{}) {
 	return p.visible, p.advanced.Next()
 }
 
-// AheadOfFor returns how long the database has been observed to be ahead of txid, measured from the first
-// call with that txid. Callers pass the last archived commit to measure archive lag.
+// AheadOfFor returns how long the caller has been passing the same txid, measured from the first such call.
+// To measure archive lag, callers pass the last archived commit while the database has newer ones.
 func (p *Progress) AheadOfFor(txid walstream.TXID, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -30,7 +30,8 @@ func TestLag(t *testing.T) {
 	check("at the tip", second(1), 0, 0)
 	check("and nothing heard since", second(3), 2*time.Second, 0)
 	p.ObservePrimary(dbtest.At(1, 12), second(4))
-	// This must not replace position 12 as the reference for the lag, which the replica has not reached yet.
+	// The replica has not reached position 12 yet, so this newer report must not replace it as the reference
+	// for the lag.
 	p.ObservePrimary(dbtest.At(1, 15), second(5))
 	check("behind", second(6), 5*time.Second, 5)
 	p.SetVisible(dbtest.At(1, 12))
@@ -38,7 +39,7 @@ func TestLag(t *testing.T) {
 	p.ObservePrimary(dbtest.At(1, 15), second(7))
 	p.SetVisible(dbtest.At(1, 15))
 	check("caught up", second(7), 0, 0)
-	p.ObservePrimary(dbtest.At(1, 14), second(8)) // an older position of the primary
+	p.ObservePrimary(dbtest.At(1, 14), second(8)) // The replica is already past this position, so its lag is zero.
 	check("beyond what was heard", second(8), 0, 0)
 	p.ObservePrimary(dbtest.At(1, 15), second(6)) // a delayed report must not increase the lag
 	check("after a late word", second(8), 0, 0)

@@ -31,8 +31,8 @@ func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Positi
 	if err := d.setEntryTimes(&entry, from); err != nil {
 		return err
 	}
-	// The timeline does not yet show which of these commits the cluster has, so report a lower bound of one
-	// commit.
+	// It is not known yet which of the logged commits the cluster also has, so report only "at least one
+	// commit".
 	if logged > 0 && from != s.cut {
 		entry.Logged, entry.Exact = uint64(1-min(s.commits, 1)), false
 	}
@@ -44,7 +44,9 @@ func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Positi
 	if err == nil {
 		err = d.Quarantine.KeepBranch(filepath.Base(path), branch)
 	}
-	if err != nil { // not fatal: the commits are saved, but are harder to tell apart from later changes
+	// Not fatal: the commits are saved. Without the earlier state, they are only harder to tell apart from the
+	// cluster's later changes.
+	if err != nil {
 		d.Logger.Warn("it is not kept what the database was before these commits", "database", d.Name, "error", err)
 	}
 	d.RefreshQuarantined()
@@ -90,7 +92,7 @@ func (d *Database) setEntryTimes(entry *quarantine.Entry, cut walstream.Position
 	if entry.Logged > 0 {
 		for txn, err := range d.TXLog.Since(d.Name, cut) {
 			if err != nil {
-				// Only the timestamp is lost, and quarantining the file matters more.
+				// Continue without the timestamp, because quarantining the file matters more.
 				d.Logger.Warn("the log does not say when the first of these commits was made", "database", d.Name, "error", err)
 				break
 			}

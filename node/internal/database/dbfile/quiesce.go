@@ -11,8 +11,9 @@ import (
 
 const (
 	pathPollInterval = 50 * time.Millisecond
-	// Timeouts for waiting until another program has finished replacing or overwriting the file. The first is
-	// shorter because an application can keep writing to a new file indefinitely, but not to a replica.
+	// replaceTimeout and overwriteTimeout limit the wait until another program has finished replacing or
+	// overwriting the file. replaceTimeout is shorter, because applications can write to a new file, which then
+	// may never stop changing.
 	replaceTimeout   = 3 * time.Second
 	overwriteTimeout = 10 * time.Second
 )

@@ -15,6 +15,7 @@ import (
 )
 
 // record returns the state record for the file at the database's path, whether or not the database is open.
+// The record stores the file's log position and whether applications may have written to it.
 func (d *Database) record() (apply.Record, error) {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -45,7 +46,8 @@ func (d *Database) doubt() (string, error) {
 	return strings.TrimSpace(string(text)), err
 }
 
-// migrateDoubt transfers the "doubt" file of an earlier version into the state record, and then removes it.
+// migrateDoubt reads the "doubt" file, which earlier versions wrote while a database could differ from its
+// log. It stores that fact in the state record and removes the file.
 func (d *Database) migrateDoubt(ctx context.Context, r *apply.Replica) error {
 	why, err := d.doubt()
 	if err != nil || why == "" {

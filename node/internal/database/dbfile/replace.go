@@ -60,7 +60,7 @@ func (d *Database) ReplaceForeign(ctx context.Context) error {
 // unfenceAside removes the fence mark from a renamed file by restoring the given header byte. It fails if a
 // process may have the file open.
 func (d *Database) unfenceAside(ctx context.Context, aside string, mark byte) error {
-	if d.Embedded { // closing any descriptor of the file would drop the application's locks
+	if d.Embedded { // The application shares this process, and closing any descriptor of the file would drop its locks.
 		return errors.New("the application in this process may have it open")
 	}
 	if err := checkUnopened(aside); err != nil {
@@ -73,8 +73,9 @@ func (d *Database) unfenceAside(ctx context.Context, aside string, mark byte) er
 	return errors.Join(f.SetMark(ctx, mark), f.Close(), durable.Remove(aside+"-shm"))
 }
 
-// checkUnopened returns nil if no process has a file open. SQLite's locks do not show that, because a connection
-// acquires none before its first statement. The kernel grants a write lease only to the sole opener of a file.
+// checkUnopened returns nil if no process has the file at path open. SQLite's locks do not show that,
+// because a connection acquires none before its first statement. So it requests a Linux file lease
+// (F_SETLEASE), which the kernel grants only to the sole opener of a file.
 func checkUnopened(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -91,7 +92,8 @@ func checkUnopened(path string) error {
 		case attempt == childRetries:
 			return errors.New("a process has it open")
 		}
-		// Retry, because a child process that is starting briefly holds copies of this process's descriptors.
+		// Retry: between fork and exec, a child of this process has copies of its descriptors, which makes the file
+		// look open.
 		time.Sleep(childRetryInterval)
 	}
 }

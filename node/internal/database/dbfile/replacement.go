@@ -19,7 +19,9 @@ import (
 
 // replacement exists while a former primary locks writers out of any file that replaces its open database.
 type replacement struct {
-	lockout *sqlitedb.Lockout // nil while the path has the open file, a placeholder or nothing
+	// Locks clients out of the new file. It is nil while the path has the original file, a placeholder or no
+	// file.
+	lockout *sqlitedb.Lockout
 }
 
 // holdPath starts locking writers out of any file that replaces the open database, if this node was primary
@@ -47,7 +49,8 @@ func (d *Database) renewHold(ctx context.Context) error {
 	d.RemoveStaleWAL()
 	st, err := os.Stat(d.Path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return ignore(apply.Hold(d.Path, d.Create.FileMode), fs.ErrNotExist) // the directory may be gone as well
+		// Not an error if the directory was removed too.
+		return ignore(apply.Hold(d.Path, d.Create.FileMode), fs.ErrNotExist)
 	}
 	if err != nil || !st.Mode().IsRegular() || apply.Held(d.Path) {
 		return err
@@ -55,7 +58,7 @@ func (d *Database) renewHold(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, replacedFenceTimeout)
 	defer cancel()
 	if r.lockout, err = sqlitedb.LockOut(ctx, d.Path, d.Embedded); err != nil {
-		return ignore(err, fs.ErrNotExist) // the path has changed again, which the next call handles
+		return ignore(err, fs.ErrNotExist) // If the file has vanished again, the next call handles that.
 	}
 	// Also write the fence mark, because the lockout ends if this process dies.
 	return ignore(r.lockout.Mark(), sqlitefile.ErrNotDatabase)
@@ -82,7 +85,7 @@ func (d *Database) releasePath() error {
 func (d *Database) fenceDisplaced(ctx context.Context) error {
 	if err := d.holdPath(ctx); err != nil && ctx.Err() != nil || d.replacement == nil {
 		return err
-	} else if err != nil { // the open file can still be fenced, and the next poll retries
+	} else if err != nil { // Continue and fence the old file. pollPath retries locking the new one.
 		d.Logger.Warn("the file that replaced the database is not fenced yet", "database", d.Name, "error", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, replacedFenceTimeout)
@@ -90,5 +93,5 @@ func (d *Database) fenceDisplaced(ctx context.Context) error {
 	if err := d.Replica.Fence(ctx); err != nil && ctx.Err() != nil {
 		return fmt.Errorf("fence the replaced file of database %s: %w", d.Name, err)
 	}
-	return nil // FenceReplaced handles all other errors
+	return nil // Ignore errors other than a timeout: the caller calls FenceReplaced next, which fences again.
 }

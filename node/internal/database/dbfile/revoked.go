@@ -29,12 +29,12 @@ import (
 // unusable. It exists until the database is closed.
 type unusable struct {
 	lockout *sqlitedb.Lockout
-	emptied bool // the file was seen empty, so the WAL does not belong to its next content
+	emptied bool // The file was found empty, so the old WAL must not be used with whatever is copied into it next.
 	sole    bool // this node is the sole voter, so only uncaptured commits need a quarantine
 }
 
-// lockOut locks all clients out of an open database by revoking its wal-index (step 1 above). The lockout
-// lasts until the database is closed.
+// lockOut locks all clients out of an open database by making its wal-index unusable (revoking it). The
+// lockout lasts until the database is closed.
 func (d *Database) lockOut(ctx context.Context) error {
 	if d.unusable != nil {
 		return nil
@@ -57,8 +57,9 @@ func (d *Database) needsLockout() bool {
 	return d.IsOpen() && d.File.AtPath() && !d.TXLog.Last(d.Name).IsZero() && d.checkPath() != nil
 }
 
-// recoverUnusable locks clients out of an open database, quarantines its commits and closes it (steps 1 to
-// 4). It can be retried after an error.
+// recoverUnusable handles an open database whose WAL or wal-index is unusable. It locks clients out, waits
+// until the files stop changing, quarantines commits that other nodes may lack, and closes the database. It
+// can be retried after an error.
 func (d *Database) recoverUnusable(ctx context.Context) error {
 	if err := d.lockOut(ctx); err != nil {
 		return err
@@ -71,13 +72,13 @@ func (d *Database) recoverUnusable(ctx context.Context) error {
 	}
 	quarantineErr := d.quarantineOpenFiles(ctx)
 	if errors.Is(quarantineErr, unix.ENOSPC) {
-		return quarantineErr // the open files are the only place that has these commits
+		return quarantineErr // The disk is full. Stay open for a retry, because only the open files have these commits.
 	}
 	return d.closeUnusable(ctx, quarantineErr)
 }
 
-// closeUnusable closes the database and ends the lockout (step 4 above). It logs quarantineErr, the error
-// from quarantining the database's commits, if that is not nil.
+// closeUnusable closes a database whose clients are locked out, and ends the lockout. It logs
+// quarantineErr, the error from quarantining the database's commits, if that is not nil.
 func (d *Database) closeUnusable(ctx context.Context, quarantineErr error) (err error) {
 	u := d.unusable
 	d.unusable = nil
@@ -132,7 +133,8 @@ func (d *Database) emptied() bool {
 	return err == nil && st.Mode().IsRegular() && st.Size() == 0
 }
 
-// awaitRefilled is like [Database.AwaitReplacement], but first gives an empty file some time to be filled.
+// awaitRefilled waits up to replaceTimeout for another program to write to an empty database file, and then
+// waits until the files stop changing.
 func (d *Database) awaitRefilled(ctx context.Context, lockout *sqlitedb.Lockout) error {
 	began := time.Now()
 	refilled := func() bool { return !lockout.AtPath() || !d.emptied() || time.Since(began) >= replaceTimeout }
@@ -142,9 +144,9 @@ func (d *Database) awaitRefilled(ctx context.Context, lockout *sqlitedb.Lockout)
 	return d.AwaitReplacement(ctx)
 }
 
-// endLockout unlinks the revoked wal-index (step 4 above). Before that, it renames the file if it is not a
-// database, or writes the fence mark if the state record refers to it. Any other file stays unfenced until
-// [Database.markDirty] has handled it.
+// endLockout lets clients open the database again, by unlinking the wal-index that was made unusable.
+// Before that, it renames the file if it is not a database, or fences a WAL-mode file that the state record
+// refers to. Any other file stays unfenced until [Database.markDirty] has handled it.
 //
 // The database must be closed. If the state record refers to this file, it must say that applications may
 // have written to it.

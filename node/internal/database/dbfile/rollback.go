@@ -104,7 +104,7 @@ func (d *Database) writeDifference(ctx context.Context, w *sqlitefile.Writer, to
 }
 
 // borrowCapture returns the running capture, or nil, and keeps the file open until release is called. The
-// returned context is canceled when capture stops, because Close waits for the borrower.
+// returned context is canceled when capture stops, so that the caller does not block Close for long.
 func (d *Database) borrowCapture(ctx context.Context) (c *capture.Capture, bounded context.Context, release func()) {
 	d.content.Lock()
 	defer d.content.Unlock()

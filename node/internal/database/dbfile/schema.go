@@ -16,7 +16,9 @@ import (
 // must be fenced and contain the whole log.
 func (d *Database) RenewSchema(ctx context.Context, epoch walstream.Epoch, last walstream.Header,
 	ship func(*walstream.Txn) error) (walstream.Header, error) {
-	if !d.Replica.Fenced() { // the database was reopened after a failed attempt
+	// This node does not hold the write lock, for example because it reopened the database after a failed start
+	// of capture.
+	if !d.Replica.Fenced() {
 		if mark, err := d.Replica.Mark(); err != nil || mark <= sqlitefile.MarkWAL {
 			return last, err
 		}

@@ -1,7 +1,8 @@
 package dbfile
 
-// This file handles a sole voter whose file no longer continues its log. The file is authoritative, with two exceptions:
-// commits that went missing with the WAL are restored from the log, and a malformed file is not shipped.
+// This file handles a sole voter whose database file no longer matches its log. The node accepts the
+// database file as it is, with two exceptions: commits that went missing with the WAL are restored from the
+// log, and a malformed file is not shipped.
 
 import (
 	"context"
@@ -38,7 +39,8 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 	var err error
 	if intact {
 		if err = d.repairSole(ctx); err != nil {
-			// The failed repair rebuilt the table from the file. Reset it, or capture would find no difference to ship.
+			// The failed repair may have rebuilt the checksum table from the file. Reset the table, or capture would
+			// find no difference to ship.
 			d.Table.Reset()
 		}
 		d.lostWAL = err != nil
@@ -105,7 +107,8 @@ type malformedError struct{ error }
 // Unwrap returns the underlying error.
 func (e *malformedError) Unwrap() error { return e.error }
 
-// Ship implements [capture.Sink]. The error wraps [sqlitedb.ErrMalformed] if the file must not be shipped.
+// Ship implements [capture.Sink]. Before it forwards a transaction that was found by comparing pages, it
+// checks the file's integrity. The error wraps [sqlitedb.ErrMalformed] if the file is corrupt.
 func (s soleSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 	if !txn.Uncounted {
 		return s.Sink.Ship(ctx, txn)

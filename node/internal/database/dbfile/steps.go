@@ -35,8 +35,8 @@ func (d *Database) Settle(ctx context.Context, line state.Line) (repair bool, er
 // is about to become primary. The limit argument is the timeout for an application's open transaction.
 //
 // If the next term starts at the end of this node's log, the caller passes a callback that reports whether
-// no other reachable node has a replica. Commits beyond the log are then left in the file for this node to
-// capture. Otherwise the callback must be nil.
+// no other reachable node has a replica. Commits that verifiably continue the log are then left in the file
+// for this node to capture. Otherwise the callback must be nil.
 func (d *Database) SettleCandidate(ctx context.Context, line state.Line, limit time.Duration,
 	alone func(context.Context) bool) (repair bool, err error) {
 	return d.settle(ctx, settleRequest{line: line, limit: limit, alone: alone})
@@ -52,7 +52,8 @@ var errKeepsChanging = errors.New("the file was another one each time it was loo
 func (d *Database) settle(ctx context.Context, q settleRequest) (repair bool, err error) {
 	for range maxSteps {
 		s, err := d.observe(ctx, &q)
-		if errors.Is(err, sqlitefile.ErrRevoked) { // the next observation finds the files replaced
+		// The wal-index was made unusable to lock clients out. Observe again, which treats the files as replaced.
+		if errors.Is(err, sqlitefile.ErrRevoked) {
 			continue
 		}
 		if err != nil {
@@ -80,7 +81,8 @@ func (d *Database) settle(ctx context.Context, q settleRequest) (repair bool, er
 	return false, fmt.Errorf("settle %s: %w", d.Path, errKeepsChanging)
 }
 
-// step performs an action after which the file must be observed again.
+// step performs one action that [reconcile.Decide] chose, other than a repair or fetch. The caller must
+// then observe the file again.
 func (d *Database) step(ctx context.Context, a reconcile.Action, q *settleRequest, s *observation) error {
 	switch a {
 	case reconcile.Wait:
@@ -141,7 +143,9 @@ func (d *Database) noteOverwritten(ctx context.Context) error {
 	if h, ok := d.File.Index().Header(); ok && d.File.Index().Backfill() == h.MaxFrame {
 		err = d.File.RemoveWAL()
 	}
-	if _, serr := d.recordDirty(ctx); serr != nil { // the new content may be incomplete or no database
+	// recordDirty can fail if the new content is incomplete or not a database. Record the file as modified
+	// anyway.
+	if _, serr := d.recordDirty(ctx); serr != nil {
 		err = errors.Join(err, d.Replica.Suspect())
 	}
 	// Connections that still use the unlinked WAL could commit through it once the write lock is released.
@@ -166,7 +170,7 @@ func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 	}
 	if salt := sqlitefile.Salt(last.Place.Salt); salt != (sqlitefile.Salt{}) && header.Salt == salt &&
 		last.Place.Inode != d.File.Identity().Inode {
-		stray = true // this WAL was captured from a different inode
+		stray = true // The log's last commit was captured from this WAL, but for another database file (inode).
 	}
 	if !stray {
 		return false, d.Replica.Suspect()
@@ -211,7 +215,8 @@ func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error
 	return nil
 }
 
-// hasTail reports whether the file contains every transaction in the log.
+// hasTail reports whether the file is taken to contain every logged transaction, including those that are
+// not on the timeline.
 func (s *observation) hasTail() bool {
 	is := reconcile.Classify(s.Observation)
 	return !s.MaybeDirty && is != reconcile.Other || is == reconcile.Equal || is == reconcile.Ahead && s.WALContinues

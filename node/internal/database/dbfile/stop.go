@@ -12,7 +12,8 @@ import (
 // moved over the replica, it fences that file too, and records it so that the next start quarantines it. An
 // error means that the file at the path may be writable.
 func (d *Database) CloseFenced(ctx context.Context) error {
-	// A database without a log needs no fence. If it is still unfenced, an earlier attempt has already failed.
+	// A database without a log needs no fence. A database that is still writable has already failed to be
+	// fenced, so do not try again.
 	if d.TXLog.Last(d.Name).IsZero() || d.Unfenced() {
 		return d.Close(ctx)
 	}
@@ -44,7 +45,7 @@ func (d *Database) fenceClosed(ctx context.Context) error {
 	err := d.openAndFence(ctx)
 	switch sqlitedb.Refused(err) {
 	case sqlitedb.NotDatabase, sqlitedb.Encrypted, sqlitedb.TooNew, sqlitedb.NotRegular:
-		return nil // SQLite cannot write to it
+		return nil // SQLite cannot write to such a file, so it needs no fence.
 	}
 	return err
 }

@@ -1,7 +1,7 @@
 package dbfile
 
-// Undecided is the error of a new database until the primary has chosen which host's file the cluster
-// starts from.
+// Undecided is the error that a new database reports while several hosts may each have a file for it, and
+// the primary has not yet chosen the file to start from.
 type Undecided struct {
 	Reason   string
 	Conflict bool // The hosts' files differ. The status then shows the database as refused instead of fenced.

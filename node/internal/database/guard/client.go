@@ -42,7 +42,7 @@ type Config struct {
 	DataDir string         // the node's data directory; required
 	Timing  cluster.Timing // the node's configured timing
 	Output  io.Writer      // receives the guard's standard error; discarded by default
-	Logger  *slog.Logger   // default none
+	Logger  *slog.Logger   // logs are discarded if nil
 }
 
 // Status describes the state of a node's guard.
@@ -54,23 +54,23 @@ type Status struct {
 	Late     Late   // Times that a guard fenced too late, including in earlier runs of the node.
 }
 
-// Client is the node's side of the guard. It publishes the lease and the writable databases, and keeps a
-// guard process running. It is safe for concurrent use. A nil *Client does nothing and reports no epoch as
-// fenced.
+// Client is the node's interface to its guard process. It publishes the lease and the writable databases in
+// shared memory, and keeps the guard running. It is safe for concurrent use. A nil *Client does nothing and
+// reports no epoch as fenced.
 type Client struct {
 	config Config
 	page   *page
 	self   *os.File // a pidfd of this process
 
 	mu     sync.Mutex
-	slot   slot        // The values that were last published in the shared page. Guarded by mu.
-	tables tableWriter // guarded by mu
-	table  table       // the last table written; guarded by mu
+	slot   slot        // The epoch, deadline and other values last written to shared memory. Guarded by mu.
+	tables tableWriter // writes the table to shared memory; guarded by mu
+	table  table       // The lists of writable databases and voters last written to shared memory. Guarded by mu.
 	status Status      // guarded by mu
 	alarm  *os.File    // pipe that wakes the guard, or nil; guarded by mu
 }
 
-// Open creates the shared page. The guard process is not started until Run.
+// Open creates the memory that the node shares with its guard. The guard process is not started until Run.
 func Open(config Config) (_ *Client, err error) {
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	fd, err := unix.PidfdOpen(os.Getpid(), 0)
@@ -103,7 +103,9 @@ func (c *Client) LeaseTiming(epoch uint64, deadline time.Duration, timing lease.
 	c.slot.epoch, c.slot.deadline = epoch, deadline
 	c.slot.lease, c.slot.margin = timing.Lease, timing.Margin
 	c.page.put(c.slot)
-	if begins { // Wake the guard, because it polls slowly while the lease is unlimited.
+	// The lease was unlimited (sole voter) and now has a deadline. Wake the guard, which has been polling
+	// slowly.
+	if begins {
 		c.wakeLocked()
 	}
 }
@@ -162,8 +164,8 @@ func (c *Client) updateTable(do func(*table)) error {
 	return nil
 }
 
-// wakeLocked makes the guard, if any, read the page now. It never blocks: if the pipe is full, a wake-up is
-// already pending.
+// wakeLocked makes the guard, if any, reread the shared memory. It never blocks: if the pipe is full, a
+// wake-up is already pending.
 func (c *Client) wakeLocked() {
 	if c.alarm == nil {
 		return
@@ -195,8 +197,8 @@ func (c *Client) Group(pgid int) {
 	c.page.put(c.slot)
 }
 
-// Worker sets the process group that runs client SQL, or 0 for none. The guard kills it before locking the
-// databases, so it must tolerate being killed at any time.
+// Worker sets the process group that runs client SQL, or 0 for none. The guard kills that group before it
+// locks the databases, so those processes must tolerate being killed at any time.
 func (c *Client) Worker(pgid int) {
 	if c != nil {
 		c.page.setWorker(pgid)
@@ -221,7 +223,7 @@ func (c *Client) Status() Status {
 	return s
 }
 
-// processStatus returns the status without Late, which requires reading a file.
+// processStatus returns the guard's status without the Late field, which would require reading a file.
 func (c *Client) processStatus() Status {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -241,7 +243,7 @@ func (c *Client) Await(ctx context.Context) {
 		if s := c.processStatus(); s.Alive || s.Err != "" {
 			return
 		}
-		if !backoff.Sleep(ctx, 2*time.Millisecond) { // shared memory has to be polled
+		if !backoff.Sleep(ctx, 2*time.Millisecond) { // The heartbeat is in shared memory, which offers no notification.
 			return
 		}
 	}
@@ -348,7 +350,7 @@ func (c *Client) shutdown(cmd *exec.Cmd, alarm *os.File, ended <-chan error) {
 	if open {
 		c.config.Logger.Warn("not all databases are closed to writers: the guard stays until they are",
 			"pid", cmd.Process.Pid)
-		return // the process that inherits the guard will reap it
+		return // The guard outlives this process, and its new parent will reap it.
 	}
 	select {
 	case <-ended:

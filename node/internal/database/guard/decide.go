@@ -9,18 +9,19 @@ const (
 	stepWait  step = iota // release any locks, and sleep for decision.wait or until woken
 	stepHold              // block writers with the write lock, and check again after decision.wait
 	stepFence             // fence all writable databases and notify the voters
-	stepExit              // exit
+	stepExit
 )
 
 const (
-	// pollInterval is the longest time between two reads of the shared page while a database may have to be
-	// fenced. Polling is needed because the deadline can move earlier when voters are added. That happens only
-	// after each of them has promised to honor the lease.
+	// pollInterval is the longest time between two reads of the shared memory while a database may have to be
+	// fenced. The guard cannot simply sleep until the lease deadline, because adding voters can move the
+	// deadline earlier. That happens only after each new voter has promised to honor the lease.
 	pollInterval = 100 * time.Millisecond
-	// holdPollInterval applies while writers are blocked. It is short so that they resume soon after a renewal.
+	// holdPollInterval is how often the guard checks the lease while it blocks writers. It is short so that
+	// they resume soon after a renewal.
 	holdPollInterval = 2 * time.Millisecond
-	// idlePollInterval applies while no database is writable or the lease is unlimited. The node wakes the
-	// guard when that changes.
+	// idlePollInterval is how often the guard polls while no database is writable or the lease never expires.
+	// The node wakes the guard when that changes.
 	idlePollInterval = time.Second
 )
 
@@ -105,8 +106,9 @@ func (l *lastLease) remaining(epoch uint64, at time.Duration) time.Duration {
 	return l.deadline - at
 }
 
-// handledSet accumulates the databases that the guard has handled in one epoch. That can take several
-// rounds, because a node may still be registering databases when fencing starts.
+// handledSet holds the databases that the guard has already fenced, or tried to fence, in one epoch. The
+// guard may fence several times in an epoch, because the node may still be registering databases when
+// fencing starts.
 type handledSet struct {
 	epoch uint64
 	names map[string]bool

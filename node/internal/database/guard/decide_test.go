@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// Each database is handled once per epoch, however the node's list changes, and again in the next epoch.
+// The guard selects each database for fencing once per epoch, even if the node registers more in between,
+// and again in the next epoch.
 func TestEachIsDealtWithOnce(t *testing.T) {
 	g := &guard{}
 	publish := func(epoch uint64, names ...string) (left []string) {
@@ -42,7 +43,7 @@ func TestEachIsDealtWithOnce(t *testing.T) {
 }
 
 // If the node registers a database after the guard's last read but before the guard records the epoch as
-// fenced, the guard includes that database in its targets.
+// fenced, the guard still includes it in the databases to fence.
 func TestOpenedWhileTheEpochEnds(t *testing.T) {
 	node, shared := newTestPage(t)
 	var writer tableWriter

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// outcome is the result of fencing one database or all of them. A round's outcome is the highest of its
-// jobs' outcomes.
+// outcome is the result of fencing one database or several. The outcome for several databases is the
+// highest of their individual outcomes.
 type outcome int
 
 const (
@@ -23,12 +23,14 @@ const (
 )
 
 const (
-	// superviseInterval is how often the guard checks whether the node is obstructing a fence.
+	// superviseInterval is how often the guard, while fencing, checks whether the node has restarted, has
+	// fenced a database itself, or hangs while holding a write lock.
 	superviseInterval = 5 * time.Millisecond
 	// retryInterval is the delay after a failed attempt to fence.
 	retryInterval = 200 * time.Millisecond
-	// maxFenceOps limits concurrent opens and, separately, concurrent mark writes, because each occupies a
-	// thread. A database that waits for its mark is already write-locked.
+	// maxFenceOps limits how many databases are opened at once and, separately, how many fence marks are
+	// written at once, because each operation occupies a thread. The guard takes a database's write lock before
+	// it queues to write the mark, so that wait lets no writer in.
 	maxFenceOps = 32
 )
 
@@ -48,7 +50,7 @@ type job struct {
 	*target
 	stop      context.CancelFunc
 	done      chan struct{} // closed when the job has finished
-	end       outcome       // valid once done is closed
+	end       outcome       // result of the job; valid once done is closed
 	blockedAt time.Duration // when writers were blocked; valid once done is closed, if end is fencedAll
 }
 
@@ -100,8 +102,8 @@ func (w *fenceRound) run() outcome {
 }
 
 // fence fences one database, retrying until ctx is done. If the write lock is already held, it makes an
-// attempt even if ctx is done. Without the mark, writers stay out only while this process has the files
-// open, so the job continues until the mark is durable or the node takes over.
+// attempt even if ctx is done. Until the read-only mark is on disk, only this process's locks keep writers
+// out, so it must not give up. It also returns if the path is missing or is not a regular file.
 func (w *fenceRound) fence(ctx context.Context, j *job) outcome {
 	j.await(ctx)
 	warned := ""
@@ -153,7 +155,8 @@ func (j *job) await(ctx context.Context) {
 func (w *fenceRound) tryFence(ctx context.Context, j *job) error {
 	if j.heldAt == 0 {
 		if err := withToken(w.opening, func() error { return j.fence.Open(ctx) }); err != nil {
-			return j.fence.Fence(ctx) // Fence also handles files that cannot be opened
+			// Continue without the write lock: Fence can block writers even if the files cannot be opened.
+			return j.fence.Fence(ctx)
 		}
 		if err := j.fence.Hold(ctx); err != nil {
 			return err
@@ -161,7 +164,8 @@ func (w *fenceRound) tryFence(ctx context.Context, j *job) error {
 		j.heldAt = bootTime()
 	}
 	j.blockedAt, j.heldAt = j.heldAt, 0
-	// the write lock is held, so this waits for no writer
+	// The guard already holds the write lock, so Fence does not wait for an application while it occupies a
+	// slot.
 	return withToken(w.marking, func() error { return j.fence.Fence(ctx) })
 }
 
@@ -211,8 +215,8 @@ func (w *fenceRound) supervise() (superseded bool) {
 	return false
 }
 
-// close closes the files of the round's databases. A database that becomes writable again gets a new
-// target.
+// close closes the files of all databases in this round. If a database becomes writable again, the guard
+// opens it again.
 func (w *fenceRound) close() {
 	for _, j := range w.jobs {
 		if err := j.fence.Close(); err != nil {

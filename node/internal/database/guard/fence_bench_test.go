@@ -163,7 +163,8 @@ func (s *fixture) signalAndAwaitLocks(ctx context.Context, sig syscall.Signal, p
 			if err != nil {
 				s.t.Fatal(err)
 			}
-			return held && pid == -1 // an open file description lock, which SQLite does not use
+			// PID -1 means an open file description (OFD) lock, which the guard uses and applications do not.
+			return held && pid == -1
 		})
 		if len(unlocked) == 0 {
 			return signaled, bootTime()

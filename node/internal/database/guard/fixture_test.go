@@ -107,7 +107,7 @@ func beNode(options, dir, path string) error {
 // testNode renews a lease under the control of a test.
 type testNode struct {
 	client *Client
-	ahead  time.Duration // duration of each renewal
+	ahead  time.Duration // how far ahead each renewal sets the deadline
 	sole   bool          // the lease never expires
 	lost   bool          // renewals have stopped
 }
@@ -126,7 +126,7 @@ func (n *testNode) renew() {
 // Other lines are only acknowledged.
 func (n *testNode) serveCommands(in io.Reader) error {
 	lines := make(chan string)
-	go func() { // exits with the process
+	go func() { // This goroutine ends when the process exits.
 		defer close(lines)
 		for s := bufio.NewScanner(in); s.Scan(); {
 			lines <- s.Text()
@@ -171,7 +171,7 @@ type fixture struct {
 	node  *exec.Cmd
 	input io.WriteCloser
 	out   *bufio.Reader
-	page  *page // shared by the node and its guard
+	page  *page // memory shared by the node and its guard
 	ended chan struct{}
 }
 
@@ -294,7 +294,7 @@ func (s *fixture) wantAlive() {
 // awaitPoll waits until the guard has run a poll that started after this call.
 func (s *fixture) awaitPoll() {
 	s.t.Helper()
-	for range 2 { // the first poll may have started earlier
+	for range 2 { // Wait for two heartbeats, because the first may belong to a poll that started before this call.
 		before := s.page.beat()
 		s.eventually("the guard looks", func() bool { return s.page.beat() != before })
 	}
@@ -399,7 +399,7 @@ const (
 	busy     = "locked"   // another process holds the write lock
 )
 
-// write tries to write once.
+// write attempts one INSERT and returns the constant written, readonly or busy.
 func (s *fixture) write() string {
 	s.t.Helper()
 	out, err := s.sql("INSERT INTO item VALUES(1)")

@@ -24,7 +24,7 @@ func TestLapses(t *testing.T) {
 			for i := range rounds {
 				t.Run(fmt.Sprintf("%d%%", percent), func(t *testing.T) {
 					t.Parallel()
-					// Spread the pauses over the renewal interval.
+					// Start each round's pause at a different point between two lease renewals.
 					if lapse(t, testTiming.Renewal*time.Duration(i)/rounds, testTiming.Lease*time.Duration(percent)/100) {
 						kept[percent].Add(1)
 					}

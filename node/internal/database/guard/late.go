@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// lateFile is the file in the data directory that records late fences. The guard writes it, usually after
-// its node has died, and later runs of the node read it.
+// lateFile is the file in the data directory that records when a guard blocked writers too late (see
+// [Late]). The guard writes it, usually after its node has died, and later runs of the node read it.
 const (
 	lateFile    = "guard-late.json"
 	lateVersion = 1
@@ -23,7 +23,7 @@ type Late struct {
 	Last  time.Time     `json:"last"`
 }
 
-// lateRecord is the file's content.
+// lateRecord is the content of guard-late.json.
 type lateRecord struct {
 	Version int `json:"version"`
 	Late
@@ -42,7 +42,8 @@ func readLate(dataDir string) (Late, error) {
 	return r.Late, nil
 }
 
-// addLate durably records one late fence. If the file is unreadable, the count restarts from zero.
+// addLate durably records that the guard blocked writers too late, and by how much. If the file is
+// unreadable, the count restarts from zero.
 func addLate(dataDir string, late time.Duration, at time.Time) error {
 	was, _ := readLate(dataDir)
 	r := lateRecord{Version: lateVersion, Late: Late{Count: was.Count + 1, Worst: max(was.Worst, late), Last: at.Round(0)}}

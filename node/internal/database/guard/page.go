@@ -26,7 +26,7 @@ import (
 //
 // Tables follow the page in the same file, in two regions that also alternate.
 const (
-	pageMagic   = 0x4452_4155_474e_534c // "LSNGUARD"
+	pageMagic   = 0x4452_4155_474e_534c // "LSNGUARD" in little-endian ASCII
 	pageVersion = 3
 	pageSize    = 4096
 	pageWords   = pageSize / 8
@@ -48,16 +48,16 @@ const forever = time.Duration(math.MaxInt64)
 // errPage is wrapped when the shared memory is corrupt or has another version.
 var errPage = errors.New("not a page that this program knows")
 
-// slot holds the fields of the page that change often.
+// slot holds the values in shared memory that change often, such as the lease deadline.
 type slot struct {
 	epoch    uint64
-	deadline time.Duration // on CLOCK_BOOTTIME; forever for a sole voter
+	deadline time.Duration // end of the lease on CLOCK_BOOTTIME; forever for a sole voter
 	leaving  bool          // the node is shutting down cleanly, so the guard can exit
 	group    int           // process group to kill when the node dies, or 0
-	offset   int64         // position of the table in the file
+	offset   int64         // offset of the JSON table of databases in the shared file
 	length   int
 	sum      uint32
-	number   uint64 // sequence number of the table
+	number   uint64 // incremented each time the table of databases is written
 	// The lease duration and margin that apply to the deadline. Unless lease is zero, they override the values
 	// in the table.
 	lease, margin time.Duration
@@ -67,7 +67,7 @@ type slot struct {
 type page struct {
 	file  *os.File
 	data  []byte
-	words *[pageWords]uint64 // aliases data
+	words *[pageWords]uint64 // the same memory as data, viewed as 64-bit words
 
 	// cached is the table that was read last, and number is its sequence number. They save the guard from
 	// decoding the table on every poll.
@@ -133,8 +133,8 @@ func (p *page) close() error {
 func (p *page) load(i int) uint64     { return atomic.LoadUint64(&p.words[i]) }
 func (p *page) store(i int, v uint64) { atomic.StoreUint64(&p.words[i], v) }
 
-// put writes s to the inactive slot and then makes that slot current. Only the node calls it, and never
-// concurrently.
+// put publishes s to the guard. The page has two slots: put writes the inactive one and then makes it
+// current. Only the node calls put, and never concurrently.
 func (p *page) put(s slot) {
 	turn := p.load(wordTurn) + 1
 	at := wordSlots + slotWords*int(turn%2)
@@ -159,7 +159,8 @@ func (p *page) get() slot {
 			offset: int64(p.load(at + 4)), length: int(p.load(at + 5)), sum: uint32(p.load(at + 6)), number: p.load(at + 7),
 			lease: time.Duration(p.load(at + 8)), margin: time.Duration(p.load(at + 9)),
 		}
-		// The copy is consistent if turn is unchanged, because the node writes only to the inactive slot.
+		// If the node has not switched slots meanwhile, the copy is consistent, because the node writes only to the
+		// inactive slot.
 		if p.load(wordTurn) == turn {
 			return s
 		}
@@ -197,13 +198,15 @@ func (p *page) readTable(s slot) ([]byte, error) {
 	return b, nil
 }
 
-// view is a consistent snapshot of the current slot and its table.
+// view is a consistent snapshot of everything that the node has published: its lease and its table of
+// databases.
 type view struct {
 	slot
 	table table
 }
 
-// newView combines a slot with its table.
+// newView combines a slot with its table. If the slot has a lease duration, the slot's duration and margin
+// override the table's.
 func newView(s slot, t table) view {
 	if s.lease > 0 {
 		t.Lease, t.Margin = s.lease, s.margin
@@ -232,7 +235,8 @@ func (p *page) read() (view, error) {
 			p.cached, p.number = v.table, s.number
 			return newView(s, v.table), nil
 		}
-		if p.load(wordTurn) == turn { // The page did not change during the read, so the error is real.
+		// A concurrent update can make a read fail, and then the loop retries. Without an update, report the error.
+		if p.load(wordTurn) == turn {
 			return view{slot: s}, err
 		}
 	}
@@ -265,7 +269,7 @@ func (t *tableWriter) write(p *page, s *slot, v table) error {
 	if _, err := p.file.WriteAt(b, region.offset); err != nil {
 		return fmt.Errorf("write table of databases: %w", err)
 	}
-	t.turn = turn // switch only on success, so that a retry does not overwrite the current table
+	t.turn = turn // Switch regions only on success, so that a retry does not overwrite the current table.
 	t.number++
 	s.offset, s.length, s.sum, s.number = region.offset, len(b), crc32.ChecksumIEEE(b), t.number
 	return nil
@@ -275,7 +279,7 @@ func (t *tableWriter) write(p *page, s *slot, v table) error {
 func bootTime() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-		panic("guard: read CLOCK_BOOTTIME: " + err.Error()) // Linux has had it since 2.6.39
+		panic("guard: read CLOCK_BOOTTIME: " + err.Error()) // unreachable: Linux has had this clock since 2.6.39
 	}
 	return time.Duration(ts.Nano())
 }

@@ -44,7 +44,7 @@ func TestPage(t *testing.T) {
 		t.Errorf("before anything was said: %+v, %v", v, err)
 	}
 	var writer tableWriter
-	for i := range 20 { // tables that grow and shrink
+	for i := range 20 { // Vary the table's size, so that it both grows and shrinks.
 		want := view{slot: slot{epoch: uint64(i), deadline: time.Duration(i) * time.Second, group: i, leaving: i%2 == 1}}
 		want.table = table{Node: "a", Margin: 1, Lease: 2, Voters: []cluster.Peer{{ID: "b", Address: "h:1"}}}
 		want.table.Databases = []Database{{Name: "app", Path: "/" + strings.Repeat("x", (i*7919)%5000)}}
@@ -77,7 +77,7 @@ func TestPageOfDeadWriter(t *testing.T) {
 	if err := writer.write(node, &next, table{Node: "second"}); err != nil {
 		t.Fatal(err)
 	}
-	// Start writing the inactive slot, but do not advance the turn.
+	// Simulate a death in mid-update: write to the inactive slot, but do not make it current.
 	at := wordSlots + slotWords*int((node.load(wordTurn)+1)%2)
 	node.store(at, 2)
 	if v, err := guard.read(); err != nil || v.epoch != 1 || v.table.Node != "first" {
@@ -85,10 +85,10 @@ func TestPageOfDeadWriter(t *testing.T) {
 	}
 }
 
-// A reader never sees a mixture of two states, however fast they change.
+// A reader of the shared memory never sees parts of two different updates, however fast the writer is.
 func TestPageIsReadWhole(t *testing.T) {
 	node, guard := newTestPage(t)
-	const each = 100 // Slot updates per table update. Slot updates are fast, so the state changes often.
+	const each = 100 // The writer rewrites the table only once in this many updates, so that most updates are fast.
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -114,7 +114,8 @@ func TestPageIsReadWhole(t *testing.T) {
 	})
 	last, states := uint64(0), 0
 	end := time.Now().Add(30 * time.Second)
-	// Also wait for 20 distinct states, because on one CPU the reader and the writer take turns.
+	// Continue until the reader has also seen 20 different updates. On one CPU, many reads can pass without the
+	// writer running.
 	for reads := 0; reads < 500_000 || states < 20; reads++ {
 		if reads%1000 == 0 && time.Now().After(end) {
 			t.Fatalf("%d reads have seen %d states", reads, states)

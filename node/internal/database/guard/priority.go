@@ -103,7 +103,8 @@ func everyThread(do func(tid int) error) error {
 			if err := do(tid); err != nil && !errors.Is(err, unix.ESRCH) {
 				return err
 			}
-			seen[tid], again = true, true // the thread may have created another one before do ran
+			// List the threads again, because this one may have started another before do ran.
+			seen[tid], again = true, true
 		}
 	}
 	return nil

@@ -31,7 +31,8 @@ func (t table) has(name string) bool {
 	return slices.ContainsFunc(t.Databases, func(d Database) bool { return d.Name == name })
 }
 
-// locked reports whether the node holds a database's write lock on purpose.
+// locked reports whether the node has announced, with [Client.Locked], that it holds the database's write
+// lock to keep writers out.
 func (t table) locked(name string) bool {
 	return slices.ContainsFunc(t.Databases, func(d Database) bool { return d.Name == name && d.Locked })
 }

@@ -13,8 +13,8 @@ const (
 	reopenInterval = time.Second
 	// maxPrepares limits how many databases are opened in advance concurrently, because each occupies a thread.
 	maxPrepares = 2
-	// replaceTimeout limits the wait for a file replacement to finish, because an application may already be
-	// writing to the new file.
+	// replaceTimeout limits how long the guard waits for another program to finish replacing a database file.
+	// The files may never stop changing, because an application may already be writing to the new one.
 	replaceTimeout = 3 * time.Second
 )
 
@@ -36,13 +36,14 @@ type target struct {
 	closed   chan struct{} // Closed when the close method has finished closing the files.
 }
 
-// asyncOp is a background operation that has exclusive use of a target's fence.
+// asyncOp is a goroutine that opens a database or waits for its write lock. While it runs, no other
+// goroutine may use target.fence.
 type asyncOp struct {
 	stop context.CancelFunc
 	done chan struct{} // closed when the operation has finished
 	at   time.Duration // completion time; like err, valid once done is closed
 	err  error
-	hold bool // the operation acquires the write lock
+	hold bool // true if the operation takes the write lock, false if it opens the files
 }
 
 // newTarget returns a target for db. It opens the files in the background, after the channel argument is
@@ -54,7 +55,8 @@ func newTarget(db Database, before <-chan struct{}, tokens chan struct{}) *targe
 	return t
 }
 
-// startOp runs do in the background with exclusive use of the fence.
+// startOp runs do in a new goroutine, which has exclusive use of t.fence until it ends. hold is true if do
+// takes the write lock.
 func (t *target) startOp(hold bool, do func(context.Context) error) {
 	ctx, stop := context.WithCancel(context.Background())
 	l := &asyncOp{stop: stop, done: make(chan struct{}), hold: hold}
@@ -100,7 +102,7 @@ func (t *target) idle() bool {
 	t.op = nil
 	l.stop()
 	switch {
-	case l.err != nil: // a persistent error is logged when the database is fenced
+	case l.err != nil: // Do not log the error here. If it persists, it is logged when the guard fences the database.
 		t.opened = false
 	case l.hold:
 		t.opened, t.heldAt = true, l.at
@@ -163,7 +165,7 @@ func (t *target) close() {
 		t.op.stop()
 	}
 	op := t.op
-	go func() { // only a later target for the same path waits for this
+	go func() { // Only newTarget, when it reopens the same path, waits for this goroutine.
 		defer close(t.closed)
 		if op != nil {
 			<-op.done

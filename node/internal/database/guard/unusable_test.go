@@ -42,7 +42,9 @@ func TestFenceUnusableFiles(t *testing.T) {
 				_, err := s.sql("PRAGMA user_version=1")
 				return err != nil
 			})
-			if name == "index emptied" { // until the index is rebuilt, the application would die of SIGBUS
+			// Wait until the -shm file is rebuilt. The application has it mapped, and would die of SIGBUS while it is
+			// empty.
+			if name == "index emptied" {
 				s.eventually("the index is rebuilt", s.fenced)
 			}
 			s.eventually("the open connection cannot commit", func() bool {

@@ -20,7 +20,7 @@ import (
 
 // File descriptors that the guard inherits from its node.
 const (
-	fdPage  = 3 // the shared page
+	fdPage  = 3 // the memory shared with the node
 	fdNode  = 4 // a pidfd of the node
 	fdAlarm = 5 // a pipe that the node writes to or closes to wake the guard
 )
@@ -31,7 +31,8 @@ var ErrNotStarted = errors.New("a guard is started by its node, not by hand")
 // lingerTime limits how long a guard waits for its node to restart.
 const lingerTime = time.Minute
 
-// wakeDelay is how long the guard waits after a wake-up, to batch further ones.
+// wakeDelay is how long the guard pauses after the node wakes it, so that it handles a burst of wake-ups at
+// once.
 const wakeDelay = 20 * time.Millisecond
 
 // notifyTimeout limits the time spent notifying the voters.
@@ -43,9 +44,10 @@ type guard struct {
 	node    process
 	alarm   int // read end of the wake-up pipe; -1 after EOF or an error
 	dataDir string
-	table   table              // the last table read
+	table   table              // the table of databases last read from shared memory
 	targets map[string]*target // writable databases, by name
-	// Maps the path of a dropped target to a channel that is closed once its files are closed.
+	// For each path that the guard stopped watching, a channel that is closed once the guard has closed its
+	// files.
 	closing         map[string]chan struct{}
 	opening         chan struct{} // semaphore that limits concurrent opens
 	restorePriority func()        // undoes boostThreads; nil if not boosted
@@ -53,9 +55,11 @@ type guard struct {
 	handled         handledSet    // databases already passed to fenceAll
 	lease           lastLease
 	notifications   sync.WaitGroup // voter notifications in progress
-	linger          []*fenceRound  // Finished rounds whose files stay open until the node restarts or lingerTime passes.
-	runID           string         // result of currentRunID when the guard started
-	log             *slog.Logger
+	// Databases fenced after the node died. Their files stay open until the node restarts or lingerTime passes.
+	linger []*fenceRound
+	// Identifies the run of the node that started this guard, in order to detect a restart.
+	runID string
+	log   *slog.Logger
 }
 
 // Watch is the main function of the guard process. It uses the descriptors that [Client] passes, and
@@ -170,7 +174,8 @@ func (g *guard) stopped(now time.Duration, v view) bool {
 	return v.needsGuard() && now >= v.deadline-stoppedEarly(v.table) && g.node.stopped()
 }
 
-// held reports whether there are targets and the guard holds the write lock of each.
+// held reports whether the guard holds the write lock of every database that it may have to fence. It is
+// false if there are none.
 func (g *guard) held() bool {
 	for _, t := range g.targets {
 		if !t.idle() || t.heldAt == 0 {
@@ -180,14 +185,15 @@ func (g *guard) held() bool {
 	return len(g.targets) > 0
 }
 
-// targetsKey changes whenever the set of targets may need to change.
+// targetsKey holds the values that determine which databases the guard keeps open. When it changes,
+// guard.targets is updated.
 type targetsKey struct {
 	table        uint64 // sequence number of the table
 	needsGuard   bool
-	handledEpoch uint64 // last epoch in which databases were handled
+	handledEpoch uint64 // last epoch in which the guard ran fenceAll
 }
 
-// maintainTargets keeps exactly those databases prepared that may have to be fenced.
+// maintainTargets opens in advance the databases that may have to be fenced, and closes all others.
 func (g *guard) maintainTargets(now time.Duration, v view) {
 	if f := (targetsKey{table: v.number, needsGuard: v.needsGuard(), handledEpoch: g.handled.epoch}); f != g.targetsKey {
 		g.targetsKey = f
@@ -197,12 +203,12 @@ func (g *guard) maintainTargets(now time.Duration, v view) {
 		t.retryOpen(now)
 	}
 	for _, t := range g.targets {
-		t.checkReplaced() // Check one target per poll. The random map order covers all targets over time.
+		t.checkReplaced() // Check only one database per poll. Map order is random, so all are checked over time.
 		break
 	}
 }
 
-// syncTargets closes and creates targets to match the databases in v.
+// syncTargets starts opening the databases in v that may have to be fenced, and closes the others.
 func (g *guard) syncTargets(v view) {
 	open := map[string]Database{}
 	if v.needsGuard() {
@@ -238,8 +244,8 @@ func (g *guard) release() {
 	}
 }
 
-// unhandled returns the databases in v that have not been handled in its epoch. A handled database cannot
-// be unfenced again in the same epoch.
+// unhandled returns the databases in v that the guard has not yet tried to fence in v's epoch. The others
+// need no second attempt, because the node cannot unfence them in the same epoch.
 func (g *guard) unhandled(v view) []Database {
 	if v.epoch != g.handled.epoch {
 		return v.table.Databases
@@ -272,11 +278,11 @@ func (g *guard) sleep(wait time.Duration) {
 	_, _ = unix.Ppoll(fds[:1], &ts, nil)
 	var calls [1024]byte
 	if n, err := unix.Read(g.alarm, calls[:]); n <= 0 && !errors.Is(err, unix.EINTR) && !errors.Is(err, unix.EAGAIN) {
-		g.alarm = -1 // closed or broken; Ppoll ignores negative descriptors
+		g.alarm = -1 // The pipe is closed or broken, so stop polling it. Ppoll ignores negative descriptors.
 	}
 }
 
-// unboost undoes boostThreads, if it is in effect.
+// unboost returns the guard's other threads to normal priority, if boostThreads has raised it.
 func (g *guard) unboost() {
 	if g.restorePriority != nil {
 		g.restorePriority()
@@ -299,7 +305,8 @@ func (g *guard) seal(v view) view {
 	return v
 }
 
-// fenceAll fences all targets. It notifies the voters only if the guard itself fenced every one.
+// fenceAll fences all databases in g.targets. It notifies the voters only if the guard itself fenced every
+// one.
 func (g *guard) fenceAll(v view) {
 	began := time.Now()
 	dead := g.node.dead()

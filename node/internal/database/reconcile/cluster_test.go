@@ -25,7 +25,8 @@ func (w *world) elect() {
 	}
 	up = slices.DeleteFunc(up, func(n *node) bool { return n.witness })
 	w.turn = (up[0].id + 1) % len(w.nodes)
-	for _, n := range w.nodes { // the old lease has expired, so the guards have fenced
+	// An election starts only after the old lease has expired, so by now each guard has fenced its node's file.
+	for _, n := range w.nodes {
 		w.fenceByGuard(n)
 	}
 	w.target = 0
@@ -42,7 +43,8 @@ func (w *world) elect() {
 	w.tracef("n%d stands, to begin after %d", up[0].id, w.target)
 }
 
-// stuck counts a candidate's failed attempt, and ends its candidacy after the fourth.
+// stuck records that a candidate could not bring its file up to date, and ends its candidacy after the
+// fourth such failure. It does nothing for other nodes.
 func (w *world) stuck(n *node) {
 	if n.role != candidate {
 		return
@@ -53,19 +55,18 @@ func (w *world) stuck(n *node) {
 	}
 }
 
-// promote starts a term. Commits beyond the log are captured as its first transaction, after which the WAL
-// proves continuity.
+// promote makes the node primary in a new epoch. Commits that its file has beyond the log become the term's
+// first transaction.
 func (w *world) promote(n *node, o Observation) {
 	if w.synced != 0 && !w.isAncestor(w.synced, n.log.end) {
 		w.fail("a synced commit is lost: n%d leads from %d, without %d", n.id, n.log.end, w.synced)
 	}
 	w.epoch++
 	w.terms = append(w.terms, term{w.epoch, n.log.end})
-	// Do not require commits that have just left the timeline to survive, because the file that has them may be
-	// damaged.
+	// Allow commits that the new term excludes to be lost, because the only file that has them may be damaged.
 	w.checkCommits(true)
 	last := w.entries[n.log.end]
-	at := w.endOf(n) // the file is still fenced
+	at := w.endOf(n) // The file is still fenced, so no application can extend the WAL.
 	n.log.end = w.newEntry(entry{parent: n.log.end, epoch: w.epoch, txid: last.txid + 1, after: last.after, place: at})
 	n.role, n.captured = primary, at
 	w.primary, w.candidate = n.id, none

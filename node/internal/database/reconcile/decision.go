@@ -19,7 +19,7 @@ func (r Relation) String() string {
 	return []string{"absent", "unreadable", "equal", "behind", "ahead", "damaged", "other"}[r]
 }
 
-// Classify returns the first relation that matches the observation.
+// Classify returns how the observed file relates to the node's log.
 func Classify(o Observation) Relation {
 	switch {
 	case o.Path == NoFile, o.Path == Placeholder:
@@ -36,8 +36,9 @@ func Classify(o Observation) Relation {
 		return Ahead
 	case o.MaybeDirty && o.WALContinues && !o.CapturedIntact && !o.ExtraCommits && o.Content == FewPagesDiffer:
 		return Damaged
-	// The WAL no longer proves where the commits came from. Accept the file only if an operator released it, or
-	// if neither another node nor the log can restore the database.
+	// The WAL does not continue from the log, so the extra data may come from another database. Treat it as new
+	// commits only if an operator ran "lsnode release" on the file, or if neither another node nor the log can
+	// restore the database.
 	case o.MaybeDirty && !o.WALContinues && o.HadFullLog && o.CountersPlausible && (o.Released || o.OnlyReplica && !o.LogSuffices):
 		return Ahead
 	case !o.MaybeDirty && o.Fenced && o.MatchesRecord:
@@ -60,7 +61,7 @@ const (
 	MoveAside                       // rename the file and create a placeholder
 	MarkDirty                       // record that applications may have written to the file
 	Fence                           // make the file read-only for applications
-	Quarantine                      // quarantine the file, then truncate the log's diverged tail
+	Quarantine                      // quarantine the file, then drop logged commits that are not on the timeline
 	Repair                          // repair the file from the log or from another node
 	MarkClean                       // record that the file has no commits that the log lacks
 )
@@ -98,7 +99,8 @@ func Decide(o Observation) Action {
 	case relation == Unreadable:
 		return MoveAside
 	case !o.Fenced && !o.MaybeDirty:
-		// Record this before fencing. Otherwise a crash could leave a fenced file that looks like a clean replica.
+		// Record that applications may have written to the file before fencing it. Otherwise a crash could leave a
+		// fenced file that looks like a clean replica.
 		return MarkDirty
 	case !o.Fenced:
 		return Fence
@@ -109,8 +111,8 @@ func Decide(o Observation) Action {
 	case o.MaybeDirty, relation == Other:
 		return Quarantine
 	case relation != Equal && o.LogSuffices:
-		// This also applies logged commits that are not on the timeline, so that they can be quarantined as a
-		// complete database.
+		// Repair from the log first. That also applies logged commits that are not on the timeline, so that a later
+		// step can quarantine them as a complete database.
 		return Repair
 	case o.DivergedTail:
 		return Quarantine
@@ -132,7 +134,7 @@ func DecidePrimary(o Observation, sole bool) Action {
 	case sole && o.Path == SameFile && (relation == Damaged || relation == Unreadable):
 		return ReportDamage
 	case sole:
-		return Capture // a sole voter's file is authoritative, whatever it contains
+		return Capture // No other node can take over, so the file's content becomes the database.
 	case relation == Damaged && o.Path == SameFile:
 		return HandOver
 	}

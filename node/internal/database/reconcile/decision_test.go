@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// TestTable checks each row of the table in docs/guarantees.md.
+// TestTable checks that Classify, Decide and DecidePrimary return the expected result for each kind of file
+// in the table in docs/guarantees.md.
 func TestTable(t *testing.T) {
 	copied := Observation{Quiescent: true, Readable: true, Fenced: true, MatchesRecord: true}
 	with := func(o Observation, change func(*Observation)) Observation { change(&o); return o }
@@ -60,7 +61,8 @@ type random struct{ *rand.Rand }
 
 func (r random) pick(n int) int { return r.IntN(n) }
 
-// randomSchedule runs one random schedule, in which external events are interleaved with the nodes' steps.
+// randomSchedule runs one simulation (a schedule): a random sequence of node steps and external events,
+// determined by seed.
 func randomSchedule(seed uint64, r *rules, trace func(string)) *world {
 	c := random{rand.New(rand.NewPCG(seed, 11))}
 	w := newWorld(r, c, seed%3 == 0, trace)
@@ -68,10 +70,11 @@ func randomSchedule(seed uint64, r *rules, trace func(string)) *world {
 	return w.runRandom(c)
 }
 
-// runRandom runs random steps and events, and then lets the cluster settle.
+// runRandom runs random node steps and external events. It then stops the events and checks that the
+// cluster recovers.
 func (w *world) runRandom(c random) *world {
 	length, often := 20+c.IntN(120), 2+c.IntN(8)
-	favourite := c.IntN(3) // one node gets most of the events
+	favourite := c.IntN(3) // This node gets most of the external events.
 	for range length {
 		if w.violation != "" || w.over {
 			return w
@@ -101,23 +104,24 @@ func (w *world) runRandom(c random) *world {
 // long reports whether LSNODE_LONG=1 has enabled the long test runs.
 func long() bool { return os.Getenv("LSNODE_LONG") == "1" }
 
-// logSchedule reruns a schedule and logs its trace.
+// logSchedule reruns the simulation for a seed and logs each step.
 func logSchedule(t *testing.T, seed uint64, r *rules) {
 	t.Helper()
 	randomSchedule(seed, r, func(line string) { t.Log(line) })
 }
 
-// Under any mix of operator actions, applications, crashes and disk faults, no accepted commit vanishes, no
-// foreign content enters the cluster, readers never see a mixed state, and every node recovers soon after
-// the faults stop.
+// Random simulations mix operator actions, application commits, crashes and disk faults. In each, lsnode's
+// own steps must not lose a commit or replicate content from another database, and readers must not see a
+// mixture of states. After the faults stop, every node must recover, unless no node can rebuild the
+// database. A simulation ends early if a node captures a replaced file that it cannot detect.
 func TestNoViolation(t *testing.T) {
 	if total := tryMany(t, randomSchedule, 10_000, 3_000_000); total.terms < total.schedules {
 		t.Errorf("there were few terms: %+v", total)
 	}
 }
 
-// tryMany runs one schedule per seed and fails at the first violation. The two counts are the number of
-// seeds for a normal run and for a run with LSNODE_LONG=1.
+// tryMany runs one simulation per seed and fails at the first violated invariant. The two counts are the
+// number of seeds for a normal run and for a run with LSNODE_LONG=1.
 func tryMany(t *testing.T, schedule func(uint64, *rules, func(string)) *world, short, many uint64) counts {
 	t.Helper()
 	n := short
@@ -139,7 +143,7 @@ func tryMany(t *testing.T, schedule func(uint64, *rules, func(string)) *world, s
 	return total
 }
 
-// TestTell logs the trace of the schedule whose seed is in LSNODE_SEED.
+// TestTell is a debugging aid: it logs each step of the simulation whose seed is in LSNODE_SEED.
 func TestTell(t *testing.T) {
 	seed, err := strconv.ParseUint(os.Getenv("LSNODE_SEED"), 10, 64)
 	if err != nil {

@@ -6,8 +6,8 @@ type event struct {
 	do   func(w *world, n *node) bool // returns false if the event is not possible now
 }
 
-// busy is the number of leading entries in events that are application commits, which are chosen more
-// often.
+// busy is the number of application commit events at the start of the events slice. The simulation picks
+// them more often than the others.
 const busy = 3
 
 var events = []event{
@@ -159,8 +159,8 @@ func (w *world) other() int {
 	switch kind := w.pick(4); {
 	case kind == 0 && w.backup != (content{}): // an old backup
 		return w.makeFile(databaseFile{pages: w.backup, fenced: w.backupClosed, foreign: true})
-	// A backup that was then written to. If it is fenced, it stands for another host's file that the guard has
-	// fenced.
+	// A backup that was then written to. The fenced variant models a file copied from another host after that
+	// host's guard fenced it.
 	case kind == 1 && w.backup != (content{}):
 		to := w.backup
 		to[1] = w.newImage()
@@ -219,7 +219,8 @@ func (w *world) restoreBackup(n *node) bool {
 		if n.atPath.file != file {
 			return
 		}
-		if n.atPath.wal >= 0 && n.open == n.atPath { // lsnode's wal-index does not know of the new frames
+		// lsnode opened the file before the backup's WAL arrived, so its wal-index hides that WAL's commit.
+		if n.atPath.wal >= 0 && n.open == n.atPath {
 			w.states[later].excused = true
 			w.fail("a backup's WAL is not seen: n%d has opened the first file", n.id)
 			return

@@ -8,7 +8,8 @@ const pageCount = 3
 
 type content [pageCount]int32
 
-// Special file numbers: none means no file, and held means a placeholder.
+// Special values for an index into world.files: none means no file, and held means lsnode's placeholder
+// file.
 const (
 	none = -1
 	held = -2
@@ -33,20 +34,24 @@ type databaseFile struct {
 
 // walFile models a -wal file and its -shm.
 type walFile struct {
-	salt    int32 // incremented at each restart; different WALs have distant values
+	salt    int32 // Incremented when the WAL restarts. Different WALs start far apart, so their salts differ.
 	commits []commit
 	copied  int // number of commits checkpointed into the database file
 	synced  int // number of commits that are durable
-	of      int // file that the WAL belongs to, or none if mixed up; used only by the invariant checks
+	// Index of the database file that this WAL belongs to, or none if it was used with another file's content.
+	// Only the invariant checks use it.
+	of int
 
-	disagrees bool // the index lists frames that the WAL lacks: the mark cannot be committed
-	revoked   bool // no connection can use the index
-	fenced    bool // a node or guard fenced it while it disagreed; used only by the invariant checks
+	disagrees bool // The wal-index lists frames that the WAL lacks, so lsnode cannot commit the fence mark.
+	revoked   bool // lsnode made the wal-index unusable, to lock all connections out
+	// The node or its guard tried to fence this WAL while disagrees was set. No application may commit
+	// afterwards.
+	fenced bool
 }
 
 // commit is one transaction in a WAL.
 type commit struct {
-	id     int32 // stands in for the running checksum
+	id     int32 // unique ID, which models the WAL's running checksum
 	mask   uint8 // bit set of the pages written
 	pages  content
 	fenced bool // Whether page 0 carries the fence mark; meaningful only if the commit writes page 0.
@@ -85,7 +90,7 @@ func view(f *databaseFile, l *walFile) (c content, closed bool) {
 	return c, closed
 }
 
-// viewOf is view for a pair, whose WAL may be missing.
+// viewOf returns the content and fence mark that SQLite reads from the files in p. The WAL may be missing.
 func (w *world) viewOf(p pair) (c content, closed bool) {
 	if p.wal < 0 {
 		return view(&w.files[p.file], nil)
@@ -93,8 +98,8 @@ func (w *world) viewOf(p pair) (c content, closed bool) {
 	return view(&w.files[p.file], &w.wals[p.wal])
 }
 
-// checkpoint copies the WAL into the file as far as readers allow. It skips pages that have a newer image
-// beyond that point.
+// checkpoint copies the WAL's commits into the database file, but none that is newer than an open reader's
+// snapshot. It skips pages that a later commit writes again.
 func (w *world) checkpoint(p pair) bool {
 	f, l := &w.files[p.file], &w.wals[p.wal]
 	to := len(l.commits)
@@ -164,7 +169,7 @@ type state struct {
 	parent   int32 // Index of the parent in world.states; 0 if there is none.
 	content  content
 	accepted bool // An application was told that this commit succeeded, so it must not vanish.
-	excused  bool // An operator or a disk fault destroyed this state, so its loss is not a violation.
+	excused  bool // The model allows this state to be lost, for example because an operator or a disk fault destroyed it.
 }
 
 // commit simulates an application writing one page, plus page 0 if header is true.
@@ -180,7 +185,7 @@ func (w *world) commit(p pair, page int, header, keep bool) {
 	if w.wals[p.wal].of != p.file {
 		w.wals[p.wal].of = none
 	}
-	// The commit need not survive if it builds on unknown content, or if the WAL belongs to another file.
+	// Require this commit to survive only if it builds on a known state and the WAL belongs to this file.
 	w.newState(parent, to, parent != 0 && w.wals[p.wal].of != none)
 	w.write(p.wal, commit{mask: differing(from, to), pages: to}, keep)
 }

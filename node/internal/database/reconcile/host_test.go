@@ -22,7 +22,8 @@ func (w *world) application(n *node, page int, header, ends bool) bool {
 		n.app = n.atPath
 	}
 	p := n.app
-	// the connection has an unlinked file open with the new file's WAL
+	// The application's file was replaced, and its WAL now belongs to another file. The application
+	// disconnects.
 	if w.wals[p.wal].of != p.file && p.file != n.atPath.file {
 		n.app = nothing
 		return false
@@ -58,11 +59,11 @@ func (w *world) application(n *node, page int, header, ends bool) bool {
 func (w *world) disconnect(n *node) bool {
 	p := n.app
 	n.app = nothing
-	// not the last connection
+	// lsnode, its guard or a reader still has the files open, so the WAL stays.
 	if n.up && n.open.file == p.file || n.guard && n.guarded.file == p.file || n.reader.wal == p.wal {
 		return true
 	}
-	if w.wals[p.wal].revoked { // it can neither checkpoint nor remove the WAL
+	if w.wals[p.wal].revoked { // With an unusable wal-index, the connection can neither checkpoint nor remove the WAL.
 		return true
 	}
 	w.checkpoint(p)

@@ -20,8 +20,9 @@ var disagreement = event{"WAL and index disagree", byOperator(func(w *world, n *
 	return true
 })}
 
-// randomScheduleWithDisagreement is randomSchedule plus the disagreement event. It is a separate kind of
-// schedule so that the seeds recorded for the other kinds stay valid.
+// randomScheduleWithDisagreement runs one random simulation in which a WAL may also be truncated while its
+// wal-index is in use. It is separate from randomSchedule so that the seeds recorded for that function stay
+// valid.
 func randomScheduleWithDisagreement(seed uint64, r *rules, trace func(string)) *world {
 	c := random{rand.New(rand.NewPCG(seed, 13))}
 	w := newWorld(r, c, seed%3 == 0, trace)
@@ -30,13 +31,14 @@ func randomScheduleWithDisagreement(seed uint64, r *rules, trace func(string)) *
 	return w.runRandom(c)
 }
 
-// revoke fences a WAL to which the mark cannot be committed.
+// revoke locks all connections out of a WAL by making its wal-index unusable. It is used when the fence
+// mark cannot be committed.
 func (w *world) revoke(wal int) {
 	w.wals[wal].fenced, w.wals[wal].revoked = true, !w.rules.noRevoke
 }
 
-// closeDisagreeing is closeReplaced for a file that is still at its path but whose WAL disagrees with its
-// index. Each call performs one step, so a crash can follow any of them.
+// closeDisagreeing locks clients out of, quarantines and closes a file whose WAL lacks frames that its
+// wal-index lists. Each call performs one step, so a crash can follow any of them.
 func (w *world) closeDisagreeing(n *node) {
 	c, _ := w.viewOf(n.open)
 	switch {
@@ -53,8 +55,8 @@ func (w *world) closeDisagreeing(n *node) {
 	}
 }
 
-// No application commits after its node or guard has fenced, even if WAL and index disagree, and all other invariants
-// of TestNoViolation hold.
+// No application commits after its node or guard has fenced, even if the WAL was truncated while its
+// wal-index was in use. All other invariants of TestNoViolation also hold.
 func TestWALAndIndexDisagree(t *testing.T) {
 	tryMany(t, randomScheduleWithDisagreement, 3_000, 1_000_000)
 }

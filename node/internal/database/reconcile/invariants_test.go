@@ -21,8 +21,7 @@ func (w *world) checkCommits(excuse bool) {
 	w.checkAllFound(excuse)
 }
 
-// ownOnly reports whether only lsnode has written to a WAL. If so, the main file alone is the content that
-// was put at the path.
+// ownOnly reports whether all commits in a WAL were written by lsnode, and none by an application.
 func (w *world) ownOnly(wal int) bool {
 	return !slices.ContainsFunc(w.wals[wal].commits, func(c commit) bool { return !c.own })
 }
@@ -44,8 +43,8 @@ func (w *world) resetFound() {
 	}
 }
 
-// markRecoverable adds to w.found the content of a node's file, and the states to which its own log or a
-// log on the timeline can roll that file forward.
+// markRecoverable records in w.found the states that can be recovered from a node's file. Those are the
+// file's own content, and the states to which the node's log, or another log on the timeline, can bring it.
 func (w *world) markRecoverable(of *node, p pair, stays bool) {
 	if w.files[p.file].garbage {
 		return
@@ -60,7 +59,7 @@ func (w *world) markRecoverable(of *node, p pair, stays bool) {
 	if !w.files[p.file].mixed {
 		w.markFound(c)
 	}
-	if w.files[p.file].resized { // no log has pages of that size
+	if w.files[p.file].resized { // The logs have another page size, so none can update this file.
 		return
 	}
 	for _, n := range w.living() {
@@ -72,15 +71,15 @@ func (w *world) markRecoverable(of *node, p pair, stays bool) {
 	}
 }
 
-// markFound marks content c and all its ancestors as found.
+// markFound records in w.found that content c, and every state that it was derived from, still exists.
 func (w *world) markFound(c content) {
 	for s := w.byContent[c]; s != 0; s = w.states[s].parent {
 		w.found[s] = true
 	}
 }
 
-// markFoundByPages handles saved content that matches no state because it was damaged first. It adds to
-// w.found each commit whose pages survive in c.
+// markFoundByPages handles a quarantined or renamed file whose content c matches no known state, because it
+// is damaged. Each commit whose pages survive in c is recorded in w.found as still existing.
 func (w *world) markFoundByPages(c content) {
 	if w.byContent[c] != 0 {
 		return
@@ -113,8 +112,8 @@ func (w *world) excuseHidden(c content) {
 	}
 }
 
-// checkReaders checks that readers see a logged state on every ready follower whose file has not been
-// tampered with since.
+// checkReaders checks that readers of each caught-up follower see a state that was logged. It skips
+// followers whose files were changed externally after they caught up.
 func (w *world) checkReaders() {
 	for _, n := range w.nodes {
 		if !n.up || !n.ready || n.acts != n.acted || n.role != follower || n.atPath.file < 0 {
@@ -127,8 +126,9 @@ func (w *world) checkReaders() {
 	}
 }
 
-// finalCheck runs at the end of a schedule. It checks that no commit was lost, and counts commits that are
-// outside the cluster's history and unnecessary quarantine entries.
+// finalCheck runs at the end of a simulation. It checks that no synced commit was lost and, if all nodes
+// survived, that every other required commit still exists somewhere. It also counts the commits outside the
+// cluster's history, and the unnecessary quarantine entries.
 func (w *world) finalCheck() {
 	w.resetFound()
 	if len(w.living()) == len(w.nodes) {

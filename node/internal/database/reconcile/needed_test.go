@@ -6,12 +6,12 @@ import (
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
 )
 
-// search is the number of schedules to try when looking for a violation.
+// search is the number of seeds to try when looking for a simulation that violates an invariant.
 const search = 400_000
 
-// Disabling any one of these rules must lead to a violation in some schedule. A short run starts with the
-// recorded seed. If a change to the model has invalidated that seed, it searches like a long run and
-// reports a new one.
+// Each safety rule in this table is necessary: with the rule disabled, some simulation must violate an
+// invariant. A short run starts with the recorded seed. If a change to the model has invalidated that seed,
+// it searches like a long run and reports a new one.
 func TestEachRuleIsNeeded(t *testing.T) {
 	for name, c := range map[string]struct {
 		found uint64 // first seed that produces a violation
@@ -47,8 +47,9 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
-// Some rules serve convenience, not safety. Disabling one must increase the number of operator decisions,
-// unnecessary quarantine entries, or commits outside the cluster's history.
+// Some rules serve convenience, not safety. Disabling one must increase one of three counts: simulations
+// that need an operator to recover, unnecessary quarantine entries, or commits outside the cluster's
+// history.
 func TestEachRuleHelps(t *testing.T) {
 	tried := func(r rules) (total counts) {
 		for seed := range uint64(4000) {

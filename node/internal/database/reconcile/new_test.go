@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// adopt makes the first node a primary that has just adopted an application's file. No other node has a
-// log, a record or a file yet.
+// adopt makes the first node a primary that has just started to replicate an application's file. No other
+// node has a log, a state record or a file yet.
 func (w *world) adopt() {
 	for _, n := range w.nodes[1:] {
 		n.log, n.rec, n.atPath = logFile{}, record{file: none}, nothing
@@ -19,7 +19,8 @@ func (w *world) adopt() {
 	w.entries[p.log.end].place = p.captured
 }
 
-// randomScheduleForNewDatabase is [randomSchedule] for a database that was just adopted.
+// randomScheduleForNewDatabase runs one random simulation that starts with a new database, which only the
+// primary has.
 func randomScheduleForNewDatabase(seed uint64, r *rules, trace func(string)) *world {
 	c := random{rand.New(rand.NewPCG(seed, 12))}
 	w := newWorld(r, c, seed%3 == 0, trace)

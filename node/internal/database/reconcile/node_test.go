@@ -12,7 +12,7 @@ const (
 
 // record models the state record, the only durable metadata about a database file.
 type record struct {
-	file       int   // the file that the record refers to
+	file       int   // index in world.files of the file that the record describes
 	maybeDirty bool  // applications may have written to the file
 	tampered   bool  // as primary, the node found changes that no application had committed
 	end        int32 // end of the log at the last clean shutdown
@@ -30,30 +30,35 @@ type node struct {
 	atPath     pair // the files at the database's path
 
 	// State of the host.
-	app             pair   // files that the application has open; nothing if it is not connected
-	reader          pair   // files that a long-running reader has open
-	mark            int    // number of WAL commits in that reader's snapshot
-	unnoticedChange bool   // an operator changed the file, and lsnode has not dealt with it yet
-	guard           bool   // lsnode has died, and its guard will fence the files in guarded
-	guarded         pair   //
-	witness         bool   // votes, but has no database
-	dead            bool   // permanently down
-	boot            int32  // boot ID of the host
-	corrupt         bool   // the primary's file has undetected corruption; checkpoints, which would hide it, are suppressed
-	secondStep      func() // pending second step of an operator's action
-	acts            int    // number of external changes to the files
+	app             pair  // files that the application has open; nothing if it is not connected
+	reader          pair  // files that a long-running reader has open
+	mark            int   // Number of WAL commits that the long-running reader sees. Checkpoints stop there.
+	unnoticedChange bool  // an operator changed the file, and lsnode has not dealt with it yet
+	guard           bool  // lsnode has died, and its guard has yet to fence the files in the guarded field.
+	guarded         pair  //
+	witness         bool  // votes, but has no database
+	dead            bool  // permanently down
+	boot            int32 // boot ID of the host
+	corrupt         bool  // the primary's file has undetected corruption; checkpoints, which would hide it, are suppressed
+	// The unfinished half of an operator's action, such as copying a backup's WAL after its database file; or
+	// nil.
+	secondStep func()
+	acts       int // number of external changes to the files
 
 	// State of the lsnode process.
 	up              bool
 	role            role
 	open            pair        // files that lsnode has open
-	locked          bool        // lsnode holds SQLite's write lock on them
+	locked          bool        // lsnode holds SQLite's write lock on the open files
 	captured        walPosition // how far the WAL has been captured
 	unproven        bool        // Set while a new primary captures a file whose WAL does not continue from the log.
 	lastQuarantined content     // content most recently quarantined
-	repairedTo      int32       // Log entry to which the file was repaired, until the log restarts there; otherwise 0.
-	ready           bool
-	acted           int // Number of external changes (acts) at the time the node became ready.
+	// Log entry whose content a repair or seed wrote to the file. The node's next step restarts the log there
+	// and resets this field to 0.
+	repairedTo int32
+	ready      bool
+	// Value of acts when the follower last caught up. If acts differs, the files were changed externally since.
+	acted int
 }
 
 func (w *world) end(n *node) content { return w.entries[n.log.end].after }
@@ -76,7 +81,9 @@ func (w *world) observe(n *node) (o Observation, c content, marked bool) {
 		o.Readable = false
 		return w.rules.weakenObservation(o), c, false
 	case n.open == nothing && !o.Quiescent && !w.rules.noWait:
-		return o, c, false // opening the file would create a WAL that conflicts with the operator's second step
+		// An operator is still replacing the files. Opening the database now would create a WAL that conflicts with
+		// the one being copied.
+		return o, c, false
 	}
 	if n.open == nothing {
 		if n.atPath.wal < 0 {
@@ -115,8 +122,8 @@ func (w *world) observe(n *node) (o Observation, c content, marked bool) {
 	return w.rules.weakenObservation(o), c, marked
 }
 
-// continues reports whether the WAL continues from the end of the log, and whether the captured pages
-// beneath it are intact.
+// continues reports whether the WAL is the one that the log's last entry was captured from, and whether the
+// pages captured so far are still intact.
 func (w *world) continues(n *node) (continues, below bool) {
 	f, l, at := &w.files[n.open.file], &w.wals[n.open.wal], w.capturedUpTo(n)
 	switch {
@@ -136,10 +143,13 @@ func (w *world) continues(n *node) (continues, below bool) {
 		for i, c := range l.commits {
 			switch {
 			case c.mask&(1<<page) == 0:
-			case i >= at.count: // the page may have been checkpointed, even before a power loss
+			// This commit is uncaptured, but may have been checkpointed, so its page image is also valid in the file.
+			case i >= at.count:
 				right = right || f.pages[page] == c.pages[page]
 			default:
-				want, right = c.pages[page], right || i >= l.copied // if not checkpointed, the page is read from the WAL
+				// This commit is captured. Until it is checkpointed, SQLite reads the page from the WAL, so the file's
+				// image does not matter.
+				want, right = c.pages[page], right || i >= l.copied
 			}
 		}
 		if !right && f.pages[page] != want {
@@ -157,8 +167,8 @@ func (w *world) capturedUpTo(n *node) walPosition {
 	return w.lastHere(n)
 }
 
-// lastHere returns the WAL position at which the end of the log was captured. It skips other hosts' terms
-// that had no writes.
+// lastHere returns the WAL position at which the log's last entry was captured. It skips trailing entries
+// that changed no page and only started another host's term.
 func (w *world) lastHere(n *node) walPosition {
 	e := n.log.end
 	for e != n.log.begin && w.entries[e].mask == 0 && w.entries[e].place.boot/100 != n.boot/100 {
@@ -185,7 +195,7 @@ func (w *world) step(n *node) {
 	}
 	a := w.rules.weakenAction(o, Decide(o))
 	if n.role == follower && w.primary == none && a != CloseReplaced && a != MarkDirty && a != Fence && a != CreatePlaceholder {
-		return // without a primary, the timeline is unknown
+		return // Without a primary the timeline is unknown, so the remaining actions must wait.
 	}
 	w.traceAction(n, o, a, c)
 	if a != Proceed {
@@ -256,7 +266,7 @@ func (w *world) lead(n *node, o Observation, c content) {
 		}
 		n.rec.tampered = true
 		if o.LogSuffices || slices.ContainsFunc(w.nodes[:], func(f *node) bool { return f != n && f.ready && !f.witness }) {
-			w.resign(n) // once fenced, the file is repaired and the node may be elected again
+			w.resign(n) // Step down, so that the file is fenced and can be repaired. The node may be elected again.
 		} else {
 			n.ready, n.corrupt = true, true
 		}
@@ -280,7 +290,8 @@ func (w *world) strayWAL(n *node, o Observation, marked bool) bool {
 	return !w.rules.keepWAL && (marked && !own || o.WALContinues && !o.MatchesRecord)
 }
 
-// recordOf returns a record for the file that the node has open.
+// recordOf returns a state record for the file that the node has open. The bool argument says whether
+// applications may have written to the file.
 func (w *world) recordOf(n *node, open bool) record {
 	r := record{file: n.open.file, maybeDirty: open}
 	if n.rec.file == n.open.file {
@@ -289,8 +300,8 @@ func (w *world) recordOf(n *node, open bool) record {
 	return r
 }
 
-// mark commits page 0 with or without the fence mark. The mark is also written to the main file, so that a
-// file that later replaces it can be detected.
+// mark fences or unfences the files by committing page 0 with or without the fence mark. Fencing also
+// writes the mark to the main file, so that a file that later replaces it can be detected.
 func (w *world) mark(p pair, closed bool) {
 	if w.wals[p.wal].disagrees {
 		w.revoke(p.wal)
@@ -322,8 +333,8 @@ func (w *world) closeReplaced(n *node) {
 	}
 }
 
-// elsewhere reports whether content c survives without this node's file: c is a state in a log that is on
-// the timeline, and another running node can supply a replica.
+// elsewhere reports whether content c survives without this node's file. That requires that c is a state in
+// the node's log, the whole log is on the timeline, and another running node can supply a replica.
 func (w *world) elsewhere(n *node, c content) bool {
 	is, _ := w.compare(n.log, c)
 	return is >= EarlierState && w.cutOf(n.log) == n.log.end && (w.source(n) != nil || w.rules.trustDead)

@@ -42,13 +42,16 @@ type Observation struct {
 	Released bool // Released is set if an operator has unfenced the file with "lsnode release".
 	// HadFullLog is set if the file is known to have contained every logged commit, either at a clean shutdown
 	// or since the host last booted.
-	HadFullLog   bool
-	WALContinues bool // WALContinues is set if the WAL's salts and checksums continue from the end of the log.
-	// CapturedIntact is set if the pages that precede the uncaptured WAL frames still match what was captured.
+	HadFullLog bool
+	// WALContinues is set if the WAL is the one that the last logged commit was captured from, as shown by its
+	// salts and checksums.
+	WALContinues bool
+	// CapturedIntact is set if the pages that were already captured are unchanged, apart from later commits in
+	// the WAL.
 	CapturedIntact bool
 	ExtraCommits   bool // ExtraCommits is set if the file has commits beyond the end of the log.
-	// CountersPlausible is set if the change counter and schema cookie could have evolved from those in the
-	// log.
+	// CountersPlausible is set if the change counter and schema cookie in the file's header could result from
+	// further commits to the logged database. Lower values indicate an old backup or another database.
 	CountersPlausible bool
 	Content           Content
 	LogSuffices       bool // LogSuffices is set if the log has every page in which the file differs from the end of the log.

@@ -15,8 +15,8 @@ func (w *world) alone(n *node) bool {
 	return true
 }
 
-// source returns the most advanced node that can serve a full replica and has everything that n's log has
-// on the timeline.
+// source returns the most advanced node that n can copy a full replica from, or nil. That node must have
+// every commit in n's log that is on the timeline.
 func (w *world) source(n *node) (best *node) {
 	for _, s := range w.nodes {
 		if s == n || !s.up || s.open == nothing || s.log.end == 0 || best != nil && !w.further(s.log.end, best.log.end) {
@@ -54,7 +54,7 @@ func (w *world) fetch(n *node) {
 		return
 	}
 	made := w.makeFile(databaseFile{pages: w.entries[from].after, fenced: true})
-	n.rec = record{file: made} // the record is written before the file appears
+	n.rec = record{file: made} // Like the real code, write the state record before the file appears at its path.
 	if n.atPath.wal >= 0 {
 		c, _ := view(&databaseFile{}, &w.wals[n.atPath.wal])
 		n.aside = append(n.aside, c)
@@ -67,7 +67,8 @@ func (w *world) fetch(n *node) {
 func (w *world) repair(n *node, o Observation, c content) {
 	if n.log.end != 0 && !o.MaybeDirty && !w.files[n.open.file].foreign && w.descendsFrom(w.byContent[c], w.byContent[w.end(n)]) {
 		for s := w.byContent[c]; s != w.byContent[w.end(n)]; s = w.states[s].parent {
-			w.states[s].excused = true // a power loss left the replica ahead of its log; the node reports that
+			// A power loss left the replica ahead of its log. The repair may discard these extra commits.
+			w.states[s].excused = true
 		}
 	}
 	switch {
@@ -91,12 +92,12 @@ func (w *world) copyFrom(n *node, c content) {
 	w.apply(n, w.entries[from].after, c)
 }
 
-// apply writes the differing pages as one commit.
+// apply changes a replica from one content to another, by writing the differing pages as one WAL commit.
 func (w *world) apply(n *node, to, from content) {
 	w.markHealed(n)
 	mask := differing(from, to)
 	if l := &w.wals[n.open.wal]; l.copied == len(l.commits) && !w.rules.bareWAL {
-		mask |= 1 // every WAL of a replica starts with the fence mark
+		mask |= 1 // The first commit in a replica's WAL must include page 0, which has the fence mark.
 	}
 	w.write(n.open.wal, commit{mask: mask, pages: to, fenced: true, own: true}, false)
 }
@@ -130,13 +131,14 @@ func (w *world) endOf(n *node) walPosition {
 	return p
 }
 
-// proceed takes a normal step for a follower or candidate whose file needs no action.
+// proceed advances a node whose file matches its log. A follower pulls from the primary. A candidate
+// catches up, becomes primary or gives up.
 func (w *world) proceed(n *node, o Observation) {
 	switch {
 	case n.role == candidate && n.log.end == w.target:
 		w.promote(n, o)
 	case n.role == candidate && !w.isAncestor(n.log.end, w.target):
-		w.tries = 3 // a more advanced node has come back: give up
+		w.tries = 3 // The candidate's log does not lead to the entry that it must reach, so end its candidacy now.
 		w.stuck(n)
 	case n.role == candidate:
 		w.follow(n, w.target)

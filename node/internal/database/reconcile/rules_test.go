@@ -1,16 +1,18 @@
 package reconcile
 
-// rules has one switch for each rule of the algorithm. Setting a field disables that rule in the model.
+// rules has one switch for each safety or convenience rule that lsnode follows when it reconciles a file.
+// Setting a field disables that rule in the model, so that tests can show that the rule is needed.
 type rules struct {
 	noEarlier, anyCounters, giveWayDamaged, noHold, noWait, noSuspect, cutAtOnce, captureNothing bool
 	anyClosed, noKeep, trustPath, anyWhole, forgetOdd, noLast, lateRecord, anyCommits            bool
 
-	// Each of these disables a check in observing the file.
+	// Each of these fields disables one of the checks that a node makes when it inspects its file.
 	anySalt, anyFrame, notBelow, markInWAL, keepWAL bool
-	// Each of these disables a precaution in performing a step.
+	// Each of these fields disables one of the precautions that a node takes when it fences, closes or repairs
+	// its file.
 	dropNameless, bareWAL, trustDead, staleWAL, closeAny, repairOpen, markInWALAlone bool
 
-	noRevoke bool // fencing gives up if the mark cannot be committed
+	noRevoke bool // If the fence mark cannot be committed, give up instead of making the wal-index unusable.
 }
 
 // weakenObservation alters an observation to hide what the disabled rules would have detected.

@@ -3,7 +3,8 @@ package reconcile
 // The model assumes that elections, leases and the timeline are correct. The cluster's own simulation tests
 // those.
 
-// entry is a logged transaction. Entries form a tree, and a log is a path between two of them.
+// entry is a logged transaction. Each entry links to its predecessor, so the entries of all nodes form a
+// tree, and one node's log is a path in that tree.
 type entry struct {
 	parent int32
 	epoch  int32
@@ -13,11 +14,11 @@ type entry struct {
 	place  walPosition
 }
 
-// walPosition is the point in a WAL at which an entry ends.
+// walPosition is the point in a WAL at which a logged transaction ends.
 type walPosition struct {
 	salt  int32
-	count int   // number of commits up to that point
-	id    int32 // ID of the last of those commits, standing in for the checksum
+	count int   // number of commits in the WAL up to this position
+	id    int32 // ID of the last commit before this position, which models the WAL checksum
 	file  int
 	boot  int32 // Boot ID: boot/100 identifies the host, and boot%100 counts its reboots.
 }
@@ -39,7 +40,8 @@ func (w *world) isAncestor(e, to int32) bool {
 	return e != 0 && e == to
 }
 
-// onTimeline reports whether an entry is consistent with the start of every later term.
+// onTimeline reports whether a log entry is part of the cluster's history: every later term must start from
+// it or from one of its descendants.
 func (w *world) onTimeline(e int32) bool {
 	for _, t := range w.terms {
 		if t.epoch > w.entries[e].epoch && !w.isAncestor(e, t.start) {
@@ -66,7 +68,7 @@ func (w *world) inLog(l logFile, e int32) bool {
 	return e != 0 && l.end != 0 && w.isAncestor(e, l.end) && w.entries[e].txid >= w.entries[l.begin].txid
 }
 
-// next returns the child of the first entry on the path to the second.
+// next returns the log entry that follows e on the way to the second entry.
 func (w *world) next(e, to int32) int32 {
 	for to != 0 && w.entries[to].parent != e {
 		to = w.entries[to].parent
@@ -74,7 +76,7 @@ func (w *world) next(e, to int32) int32 {
 	return to
 }
 
-// further reports whether entry a is more advanced than entry b.
+// further reports whether log entry a has a higher epoch than b, or the same epoch and a higher TXID.
 func (w *world) further(a, b int32) bool {
 	x, y := w.entries[a], w.entries[b]
 	return x.epoch > y.epoch || x.epoch == y.epoch && x.txid > y.txid

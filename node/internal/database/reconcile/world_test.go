@@ -8,7 +8,7 @@ import (
 // chooser makes the model's nondeterministic choices.
 type chooser interface{ pick(n int) int }
 
-// world is the state of the model during one schedule.
+// world is the state of the three simulated nodes and their files during one simulation.
 type world struct {
 	rules *rules
 	chooser
@@ -18,38 +18,41 @@ type world struct {
 	wals      []walFile
 	states    []state
 	byContent map[content]int32
-	counters  map[int32]int32 // change counter of each image of page 0
+	counters  map[int32]int32 // Maps each version of page 0 to the SQLite change counter in its header.
 	images    int32
 	serial    int32
 
 	entries  []entry
 	terms    []term
 	epoch    int32
-	synced   int32 // newest entry that a sync has acknowledged
+	synced   int32 // newest log entry that is confirmed to be on disk on a quorum
 	archived int32 // last archived entry
 
 	nodes        [3]*node
 	primary      int
 	candidate    int   // ID of the candidate, or none
-	target       int32 // entry that the candidate must reach
+	target       int32 // log entry that the candidate must reach before it becomes primary
 	turn, tries  int
 	backup       content
 	backupClosed bool
 	found        []bool
 
-	violation  string
-	over       bool // the schedule has left the scope of the guarantees
+	violation string
+	// Ends the simulation: a node captured a replaced file that it cannot detect, which is a documented
+	// limitation.
+	over       bool
 	lastTraced [3]string
 	counts     counts
 	trace      func(string) // receives trace lines; may be nil
 }
 
-// counts holds statistics about schedules.
+// counts holds statistics about one or more simulations.
 type counts struct {
 	schedules, steps, events, terms, synced, captured, kept int
 
-	lost     int // schedules after which an operator must choose the authoritative file
-	gap      int // undetectable foreign files that were captured
+	// Simulations in which no node could rebuild the database, so that an operator would have to choose a file.
+	lost     int
+	gap      int // Times that a primary captured a replaced file because it could not detect the replacement.
 	off      int // commits that are not in the cluster's final history
 	needless int // quarantine entries whose content the cluster also has
 }
@@ -158,7 +161,8 @@ func (w *world) intactCount() (count int) {
 	return count
 }
 
-// intact reports whether a node's disk can supply everything up to the end of its log.
+// intact reports whether a node's own file and log are enough to rebuild the database as of the end of that
+// log.
 func (w *world) intact(n *node) bool {
 	if n.witness || n.dead || n.atPath.file < 0 || n.secondStep != nil || n.log.end == 0 {
 		return false
@@ -193,12 +197,13 @@ func (w *world) reaches(n *node, goal int32) bool {
 	return true
 }
 
-// settle stops all external events and checks that every node soon becomes ready.
+// settle stops all external events and checks that every surviving node soon catches up. If no node can
+// rebuild the database, it counts that in w.counts.lost instead of failing.
 func (w *world) settle() {
 	w.tracef("people stop")
 	if w.nodes[2].witness && w.pick(2) == 0 {
 		n := w.nodes[w.pick(2)]
-		// lose a node permanently only if the other has an intact database
+		// Simulate the permanent loss of one data node, but only if the other data node has an intact database.
 		if n.dead = w.intact(w.nodes[1-n.id]); n.dead && n.up {
 			w.die(n, false)
 		}
