@@ -30,9 +30,9 @@ func NewBootstrap(r *role.Roles, a *Archives) *Bootstrap {
 	return &Bootstrap{Roles: r, archives: a}
 }
 
-// createCluster creates a one-node cluster, either empty or restored from the archive. It fails if
-// databases are neither configured nor found in the archive. That keeps a node from forming a cluster of
-// its own when the operator meant it to join one.
+// createCluster creates a one-node cluster, either empty or restored from the archive. It fails unless a
+// database or a watched directory is configured, or the archive has a database. That keeps a node from
+// forming a cluster of its own when the operator meant it to join one.
 func (b *Bootstrap) createCluster(ctx context.Context) error {
 	if err := b.Databases.Registry.Scan(); err != nil {
 		return err

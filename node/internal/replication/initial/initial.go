@@ -101,8 +101,8 @@ func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holde
 	if pending == nil || ctx.Err() != nil {
 		return v.source, ctx.Err()
 	}
-	// Block the whole node only for a cluster's first databases. A database that is added later must not take
-	// the others out of service.
+	// Blocking keeps the primary from reporting itself as writable. Set it only for a cluster's first
+	// databases, because a database that is added later must not take the others out of service.
 	o := outcome{Database: d.Name, Pending: pending, Wait: v.wait, Conflict: v.conflict,
 		Blocking: pending.Bootstrap || len(f.Cluster.State().Databases) == 0}
 	if v.source.ID != "" {
