@@ -13,18 +13,18 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// File layout, with all integers big-endian:
+// File layout. All integers are big-endian, and numbers in parentheses are sizes in bytes.
 //
-//	0     slot 0: 4096 bytes, of which 60 are used
-//	4096  slot 1
-//	8192  entries: 8 bytes per page, starting with page 1
+//	offset 0     header slot 0 (4096, of which 60 are used)
+//	offset 4096  header slot 1 (4096)
+//	offset 8192  entries: one checksum (8) per page, starting with page 1
 //
-//	slot: magic 8 │ version 2 │ 2 zeros │ page size 4 │ page count 4 │ sequence 8 │
-//	      epoch 8 │ TXID 8 │ checksum 8 │ zeros 4 │ CRC-32C of the preceding 56 bytes 4
+//	slot: magic (8) | version (2) | zeros (2) | page size (4) | page count (4) | sequence (8) |
+//	      epoch (8) | TXID (8) | checksum (8) | zeros (4) | CRC-32C of the preceding 56 bytes (4)
 //
 // The valid slot with the highest sequence number is the current one. Entries beyond its page count are
 // ignored. Entries have no CRC of their own: their XOR is the database checksum, which can be compared with
-// the log's.
+// the checksum in the transaction log.
 const (
 	magic        = "LSNSUMS\x00"
 	version      = 1
@@ -44,7 +44,8 @@ var (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// slot is one of the file's two alternating headers.
+// slot is one of the file's two headers. Flushes overwrite them alternately, so that a torn write leaves
+// one intact.
 type slot struct {
 	pageSize  uint32
 	pageCount uint32
@@ -89,11 +90,11 @@ func parseSlot(b []byte) (slot, error) {
 type file struct {
 	path   string
 	f      *os.File // nil while the file is not open
-	last   slot     // the newest slot on disk
-	closed bool     // the table is closed, so open fails
+	last   slot     // the header that was written last
+	closed bool     // set by Table.Close; makes the open method fail
 }
 
-// openFile opens or creates the file, and returns its newest slot and that slot's entries.
+// openFile opens or creates a table's file. It returns the newest valid header and the page checksums.
 func openFile(path string) (_ *file, _ slot, _ []walstream.Checksum, err error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -111,8 +112,8 @@ func openFile(path string) (_ *file, _ slot, _ []walstream.Checksum, err error) 
 	if err != nil {
 		return nil, slot{}, nil, err
 	}
-	// Check the page count against the file's size before allocating. The file of an empty table may end after
-	// a slot.
+	// Check the page count against the file's size before allocating. An empty table is exempt, because its
+	// file may end right after a header.
 	if newest.pageCount > 0 && st.Size() < entriesAt+int64(newest.pageCount)*entrySize {
 		return nil, slot{}, nil, fmt.Errorf("%w: %d bytes are too few for %d pages", ErrCorrupt, st.Size(), newest.pageCount)
 	}
@@ -123,8 +124,8 @@ func openFile(path string) (_ *file, _ slot, _ []walstream.Checksum, err error) 
 	return &file{path: path, last: newest}, newest, sums, nil
 }
 
-// readSlots returns the newest valid slot. If no flush has ever completed, it returns the zero slot, which
-// denotes an empty table.
+// readSlots reads the file's two headers and returns the newest valid one. If no flush has ever completed,
+// it returns the zero slot, which denotes an empty table.
 func readSlots(f *os.File) (slot, error) {
 	var newest slot
 	var errs [2]error
@@ -144,8 +145,8 @@ func readSlots(f *os.File) (slot, error) {
 		}
 	}
 	if newest.sequence == 0 && blank < 2 {
-		// The first flush writes slot 1. If that slot is torn and slot 0 is blank, no flush has completed and
-		// nothing is lost. In every other case the file has lost its state.
+		// Neither header is valid. The first flush writes slot 1, so a torn slot 1 and a blank slot 0 mean that no
+		// flush has completed, and the table is empty. Any other combination is an error.
 		if blank == 1 && errors.Is(errs[1], ErrCorrupt) {
 			return slot{}, nil
 		}
@@ -181,7 +182,8 @@ func (f *file) writeBlock(n uint32, sums []walstream.Checksum) error {
 	return nil
 }
 
-// commit syncs the written blocks, then writes s over the older slot and syncs again.
+// commit completes a flush. It syncs the checksums written so far, overwrites the older of the two headers
+// with s, and syncs again.
 func (f *file) commit(s slot) error {
 	if err := f.f.Sync(); err != nil {
 		return fmt.Errorf("sync entries: %w", err)

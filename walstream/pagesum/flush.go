@@ -18,8 +18,9 @@ func (t *Table) Flush(pos walstream.Position) error {
 }
 
 // FlushCurrent makes the table durable at the position [Table.Current]. Unlike [Table.Flush], it is safe
-// while other goroutines commit. Before writing anything, it calls the function synced, if not nil, which
-// must block until that position is durable in the log.
+// while other goroutines commit. If the callback synced is not nil, FlushCurrent calls it before writing
+// anything, and it must block until that position is durable in the log. If it returns an error, nothing is
+// written. FlushCurrent does nothing if the table has no file or the file is up to date.
 func (t *Table) FlushCurrent(synced func(walstream.Position) error) error {
 	return t.flush(func() walstream.Position { return t.mu.current }, synced)
 }
@@ -54,7 +55,8 @@ func (t *Table) flush(at func() walstream.Position, synced func(walstream.Positi
 	return nil
 }
 
-// collectDirty copies the blocks changed since the last flush and marks them clean.
+// collectDirty copies the blocks of checksums that changed since the last flush, and marks them clean. It
+// calls at while holding t.mu to get the position that the flush will store.
 func (t *Table) collectDirty(at func() walstream.Position) flushBatch {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -37,9 +37,11 @@ const (
 	foldBytes = 8 * foldWords
 )
 
-// fold eliminates the 64 words of s by XORing them into the next 64 words, b, and stores the result in s.
+// fold advances the CRC computation by one block. It XORs each of the 64 words of s into the words 60, 61,
+// 63 and 64 positions later (see [ISO]). Nearly all of those are in the next block, b. The modified copy of
+// b replaces s.
 func fold(s *[foldWords]uint64, b *[foldBytes]byte) {
-	// The first four words also affect words within s.
+	// For the first four words, some of the target words are still within s.
 	s[60] ^= s[0]
 	s[61] ^= s[0] ^ s[1]
 	s[62] ^= s[1] ^ s[2]
@@ -60,9 +62,9 @@ func fold(s *[foldWords]uint64, b *[foldBytes]byte) {
 	s[63] = binary.LittleEndian.Uint64(b[504:]) ^ a3
 }
 
-// remainder reduces the final 64 words to the CRC, using the identity above with d = 8, then 2, then 1. A
-// word's lowest bit is its highest power of x, so multiplication shifts right, and the bits shifted out
-// belong to the preceding word.
+// remainder reduces the final 64 words to the CRC. It applies the identity given at [ISO] with d = 8, then
+// 2, then 1. A word's lowest bit is its highest power of x, so multiplication shifts right, and the bits
+// shifted out belong to the preceding word.
 func remainder(s *[foldWords]uint64) uint64 {
 	for i := range foldWords - 8 {
 		v := s[i]

@@ -8,14 +8,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// markOffset is the offset of the write version in page 1, which differs between a writable database and
-// its fenced replicas.
+// markOffset is the offset of SQLite's write version byte in page 1. lsnode changes that byte to make a
+// replica read-only, so it differs between otherwise identical databases.
 const markOffset = 18
 
-// Page returns the checksum of one page, compatible with LTX's ChecksumPage. The page size is len(data).
-// Page 1 is hashed as if byte 18, which holds the fence mark, had the value of an ordinary WAL database;
-// data is not modified. Page returns 0 for the lock-byte page, which is excluded from the database
-// checksum.
+// Page returns the checksum of one page, compatible with ChecksumPage of the LTX library. The page size is
+// len(data).
+//
+// lsnode makes a replica read-only by changing byte 18 of page 1. That must not change the checksum, so the
+// byte is hashed with the value that it has in an ordinary WAL database; data is not modified. Page returns
+// 0 for SQLite's lock-byte page, which is excluded from the database checksum.
 func Page(no uint32, data []byte) walstream.Checksum {
 	if sqlitefile.ValidPageSize(uint32(len(data))) && no == sqlitefile.LockBytePage(uint32(len(data))) {
 		return 0
@@ -25,7 +27,7 @@ func Page(no uint32, data []byte) walstream.Checksum {
 	crc := ISO(0, head[:])
 	if no == 1 && sqlitefile.Mark(data) > sqlitefile.MarkWAL && sqlitefile.Checked(data) {
 		data = slices.Clone(data)
-		sqlitefile.Normalise(data) // also updates the page's embedded checksum
+		sqlitefile.Normalise(data) // Reset byte 18, and update the checksum stored within the page to match.
 	}
 	if no == 1 && len(data) > markOffset {
 		crc = ISO(crc, data[:markOffset])

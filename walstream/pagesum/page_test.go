@@ -18,8 +18,8 @@ func randomPage(rnd *rand.Rand, size int) []byte {
 	return b
 }
 
-// Page agrees with the LTX library for every page size, apart from its special handling of page 1 and the
-// lock-byte page.
+// For every page size, Page returns the same checksum as the LTX library. The exceptions are page 1, which
+// it normalizes first, and the lock-byte page, for which it returns 0.
 func TestPage(t *testing.T) {
 	rnd := rand.New(rand.NewSource(1))
 	for size := sqlitefile.MinPageSize; size <= sqlitefile.MaxPageSize; size *= 2 {
@@ -58,7 +58,8 @@ func TestISO(t *testing.T) {
 	}
 }
 
-// A fenced replica has the same checksum as the writable database.
+// Byte 18 of page 1, which makes a replica read-only, does not affect the page's checksum. The same byte of
+// page 2 does.
 func TestPageMark(t *testing.T) {
 	data := randomPage(rand.New(rand.NewSource(2)), 4096)
 	sqlitefile.SetMark(data, sqlitefile.MarkWAL)

@@ -16,8 +16,8 @@ const MaxPages = 0xfffffffe
 // makes it unusable.
 var ErrPageSize = errors.New("table has another page size")
 
-// Table holds the checksums of all pages of one database. It is safe for concurrent use, but of several
-// Updates begun from the same state only one may be committed.
+// Table holds the checksums of all pages of one database. It is safe for concurrent use. However, if
+// several [Update] values are pending at the same time, only one of them may be committed.
 type Table struct {
 	pageSize uint32
 	flushing sync.Mutex // serializes flushes; acquired before mu
@@ -29,7 +29,7 @@ type Table struct {
 		checksum walstream.Checksum   // XOR of sums
 		position walstream.Position   // position of the last flush
 		current  walstream.Position   // position of the last commit, initially that of the file
-		dirty    map[uint32]struct{}  // blocks changed since the last flush
+		dirty    map[uint32]struct{}  // numbers of the file's 4 KiB blocks of checksums that need flushing
 	}
 }
 

@@ -91,8 +91,8 @@ func (x txn) apply(table *pagesum.Table, pos walstream.Position) {
 	u.Commit(pos)
 }
 
-// The table matches the model after every update. After a crash at any point in a flush, replaying from the
-// file's position restores the same table.
+// After every random update, the table matches an in-memory model. After a simulated crash during a flush,
+// replaying the updates since the position stored in the file restores the same table.
 func TestTableCrashes(t *testing.T) {
 	seed := time.Now().UnixNano()
 	t.Logf("seed %d", seed)
@@ -133,8 +133,8 @@ func TestTableCrashes(t *testing.T) {
 	}
 }
 
-// torn returns a file that an interrupted flush could leave: any subset of the changed blocks, and the new
-// slot only if all blocks were written.
+// torn returns the file content that an interrupted flush could leave. It has a random subset of the
+// changed blocks, and can have the new header only if it has all of them.
 func torn(rnd *rand.Rand, before, after []byte) []byte {
 	const block = 4096
 	b := append([]byte(nil), before...)
@@ -151,7 +151,7 @@ func torn(rnd *rand.Rand, before, after []byte) []byte {
 		copy(b[off:end], after[off:end])
 	}
 	if all && rnd.Intn(2) == 0 {
-		slots := after[:min(2*block, len(after))] // the file of an empty table can be shorter
+		slots := after[:min(2*block, len(after))] // the file of an empty table can end within its two headers
 		b = append(b, make([]byte, max(len(slots)-len(b), 0))...)
 		copy(b, slots)
 	}
@@ -195,7 +195,8 @@ func TestUpdateDropped(t *testing.T) {
 	}
 }
 
-// Open rejects each kind of damage with the right error, but tolerates one damaged slot.
+// Open rejects each kind of damage with the right error, but succeeds if only one of the file's two headers
+// is damaged.
 func TestOpenDamaged(t *testing.T) {
 	good := filepath.Join(t.TempDir(), "sums")
 	table := open(t, good)
@@ -205,7 +206,7 @@ func TestOpenDamaged(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	b := read(t, good) // slot 1 at position 1, slot 0 at position 2
+	b := read(t, good) // The header at offset 4096 holds position 1, and the one at offset 0 holds position 2.
 	for name, c := range map[string]struct {
 		change func([]byte) []byte
 		err    error

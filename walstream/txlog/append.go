@@ -10,9 +10,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// Append appends a transaction or an epoch record; for a base record it calls [Log.Base]. encoded holds the
-// records as produced by [walstream.Encode]; if encoded is empty, Append encodes t itself. The transaction
-// is written when Append returns, and durable after [Log.Sync].
+// Append appends a transaction or an epoch record, which starts a new epoch without changing any page. If
+// t.Kind is KindBase, it calls [Log.Base] instead. encoded holds the records as produced by
+// [walstream.Encode]; if encoded is empty, Append encodes t itself. The transaction is written when Append
+// returns, and durable after [Log.Sync].
 //
 // A transaction that does not follow the database's last one is rejected with [ErrGap]. After any other
 // error, such as a full disk, no part of the transaction is visible and Append may be retried, unless the
@@ -42,9 +43,12 @@ func (l *Log) Append(t *walstream.Txn, encoded [][]byte) error {
 	return nil
 }
 
-// AppendStream appends a large transaction one record at a time while iterating over pages, so memory use
-// is limited. Appends to other databases may be interleaved. The iterator may set h.Post.Checksum.
-// AppendStream returns the position after the transaction. It is atomic; see [Log.Append] for errors.
+// AppendStream appends the transaction with header h and returns the position after it. It writes one
+// record at a time while it iterates over pages, so a large transaction needs little memory. Appends to
+// other databases may be interleaved.
+//
+// If the database checksum is not known in advance, the pages iterator may set h.Post.Checksum before it
+// ends. The append is atomic; see [Log.Append] for errors.
 func (l *Log) AppendStream(h *walstream.Header, pages walstream.Pages) (walstream.Position, error) {
 	t := &walstream.Txn{Header: *h}
 	t.Pages = func(yield func(walstream.Page, error) bool) {
@@ -167,15 +171,16 @@ func (l *Log) putVoid(v *format.Void) error {
 	})
 }
 
-// txnWriter writes the records of one transaction to the log. Its user holds the database's writer lock.
+// txnWriter writes the records of one transaction to the log. The caller must hold the database's writer
+// lock (see lockWriter) while using it.
 type txnWriter struct {
 	log         *Log
 	name        string
 	seq         walstream.Sequence
 	start       format.Location // location of the first record; zero until it is written
-	written     uint64          // records written
-	countBefore uint64          // value of Log.write.count before the first record
-	done        bool            // the last record is written
+	written     uint64          // number of records written so far
+	countBefore uint64          // number of frames that the log had written before the first record
+	done        bool            // the transaction's final record has been passed to add
 	post        walstream.Position
 }
 
@@ -218,9 +223,10 @@ func (s *txnWriter) add(record []byte) error {
 	})
 }
 
-// finish ends the transaction. It returns nil if the last record was written and err is nil. Otherwise it
-// returns an error. It then also truncates the written records to reclaim their space, unless another frame
-// was written after the first of them. Readers ignore an incomplete transaction in any case.
+// finish ends the transaction. It returns nil if the final record was written and err is nil.
+//
+// Otherwise it returns an error, and truncates the transaction's records to reclaim their space. It leaves
+// them in place if other frames were written between or after them; readers skip incomplete transactions.
 func (s *txnWriter) finish(err error) error {
 	if err == nil && s.done {
 		return nil

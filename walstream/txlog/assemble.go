@@ -19,9 +19,9 @@ type recordRef struct {
 type storedTxn struct {
 	header walstream.Header
 	start  format.Location // location of its first record
-	parts  []recordRef     // nil if the transaction is a single record
+	parts  []recordRef     // where each record is stored; nil if there is only one record
 	single rawRecord       // the single record, if parts is nil
-	buf    *[]byte         // buffer for one record, shared with the assembler's other transactions
+	buf    *[]byte         // read buffer for one record; reused for later transactions
 }
 
 // rawRecord is a record in both encoded and decoded form.
@@ -30,8 +30,8 @@ type rawRecord struct {
 	record *walstream.Record
 }
 
-// assembler groups the records of one database into transactions. It skips an incomplete transaction, which
-// it detects on reaching the first record of the next transaction or the end of the scan.
+// assembler groups the records of one database into transactions. It skips a transaction whose final record
+// is missing, such as one that an append abandoned.
 type assembler struct {
 	scan      *scanner
 	name      string
@@ -41,7 +41,8 @@ type assembler struct {
 	recordBuf []byte // buffer for one record of a large transaction
 }
 
-// next returns the next complete transaction or base record, or io.EOF.
+// next returns the database's next complete transaction or base record (see [Log.Base]). It returns io.EOF
+// at the end of the scan.
 func (a *assembler) next() (*storedTxn, error) {
 	a.parts = nil
 	for {
@@ -63,8 +64,8 @@ func (a *assembler) next() (*storedTxn, error) {
 	}
 }
 
-// matchesName reports whether the record belongs to this database rather than to another with the same name
-// hash. It does not verify the CRC; that happens when the record is decoded.
+// matchesName reports whether the record f carries the database name a.name. Comparing name hashes is not
+// enough, because they can collide. The record's CRC is not verified until the record is decoded.
 func (a *assembler) matchesName(f *frame) (bool, error) {
 	at, want := walstream.RecordHeaderSize, walstream.RecordHeaderSize+1+len(a.name)
 	if f.size < want {
@@ -81,7 +82,8 @@ func (a *assembler) isVoid(at format.Location) bool {
 	return slices.ContainsFunc(a.voids, func(v format.Interval) bool { return !at.Before(v.From) && at.Before(v.To) })
 }
 
-// add consumes a record of this database. It returns the transaction that the record completes, or nil.
+// add consumes the next record of the database. If that record completes a transaction, add returns the
+// transaction; otherwise it returns nil.
 func (a *assembler) add(f frame) (*storedTxn, error) {
 	p, n := recordRef{f.at, f.size}, int(f.part())
 	switch {

@@ -26,8 +26,8 @@ type history struct {
 	states []dbState
 }
 
-// dbState is one possible state of a database: the transactions txns, which follow the position begin. The
-// log may have trimmed the transactions up to maxBase.
+// dbState is one possible state of a database's log: it starts at the position begin and holds the
+// transactions txns. Transactions up to the position maxBase may be missing because they were trimmed.
 type dbState struct {
 	begin   walstream.Position
 	txns    []*walstream.Txn
@@ -74,7 +74,7 @@ func TestCrash(t *testing.T) {
 		}
 		old := c.log
 		c.fs = c.crashed()
-		_ = old.Close() // affects only the old disk, not the crash image
+		_ = old.Close() // Closing cannot affect c.fs, which is a copy of the disk taken at the crash.
 	}
 }
 
@@ -232,8 +232,8 @@ func (c *crasher) trim(t *testing.T) {
 		p.maxBase = d.To
 		h.push(p)
 	}
-	// Apply the trim to the earlier states too. Trim syncs before it deletes, but the test does not rely on
-	// that.
+	// Allow the trimmed transactions to be missing from the earlier possible states too. Trim syncs before it
+	// deletes, which rules those states out, but the test does not rely on that.
 	for _, h := range c.dbs {
 		for i := range h.states {
 			h.states[i].maxBase = maxPosition(h.states[i].maxBase, h.current().maxBase)
@@ -253,8 +253,8 @@ func (c *crasher) sync(t *testing.T) {
 	c.forgetOldStates()
 }
 
-// forgetOldStates discards all but the current state after a sync, unless the crash happened before the
-// sync finished.
+// forgetOldStates is called after a sync, which leaves the current state as the only valid result of
+// recovery. It discards the older states, unless the simulated crash has already happened.
 func (c *crasher) forgetOldStates() {
 	if c.crashed() != nil {
 		return

@@ -194,8 +194,8 @@ func flipBit(t *testing.T, name string, off int64) {
 	}
 }
 
-// Damage to durable data is detected on read in a sealed segment, and by Open in the last segment. It is
-// never mistaken for a torn tail.
+// Damage to durable data is reported as corruption, not truncated like an interrupted write. Open reports a
+// damaged last segment or a missing one; damage in an older segment is reported when it is read.
 func TestDamage(t *testing.T) {
 	rnd := newRand(t, 1)
 	dir := t.TempDir()
@@ -243,7 +243,8 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// Data in a newer format version is rejected, not mistaken for a torn tail.
+// Open rejects a record, segment or control frame with a newer format version, instead of truncating it
+// like an interrupted write.
 func TestUnknownVersion(t *testing.T) {
 	crcOf := func(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 	rnd := newRand(t, 1)
@@ -288,7 +289,7 @@ func TestUnknownVersion(t *testing.T) {
 	refused("control frame of version 2")
 }
 
-// Wherever the tail is torn, the complete transactions before that point survive.
+// Wherever a crash cuts off the log file, the transactions that are complete before that point survive.
 func TestTornTail(t *testing.T) {
 	rnd := newRand(t, 1)
 	dir := t.TempDir()
@@ -355,7 +356,7 @@ func TestTornFooter(t *testing.T) {
 		l = openLog(t, dir, o)
 		expect(t, l, "a", walstream.Position{}, want)
 		want = append(want, fill(t, l, rnd, "a", 3)...)
-		if err := l.Close(); err != nil { // Close waits until the footer has been written again
+		if err := l.Close(); err != nil { // the log must have rewritten the torn footer by the time Close returns
 			t.Fatal(err)
 		}
 		if after, err := os.Stat(name); err != nil || after.Size() < info.Size() {

@@ -24,17 +24,19 @@ type Log struct {
 	logger      *slog.Logger
 	synced      func(time.Duration)
 
-	// Lock order: the database's writer lock, write, files, mu.
+	// Locks are acquired in this order: a database's writer lock (see lockWriter), write, files, mu.
 
 	// write is held while writing to the active segment. It determines the order of frames.
 	write struct {
 		sync.Mutex
-		buf   []byte          // scratch space to write a mark frame and the next frame in one call
+		// Reused buffer that joins a mark frame, which records how far the log is durable, and the next frame into
+		// one write.
+		buf   []byte
 		mark  format.Location // how far the log was durable according to the last mark frame written
-		count uint64          // frames written
+		count uint64          // number of frames that put has written
 	}
 	prealloc preallocator
-	// files is held while files are synced, sealed, truncated or removed.
+	// files is held while segment files are synced, given their footer, truncated or removed.
 	files sync.Mutex
 	// mu guards the in-memory state. It is never held during I/O.
 	mu struct {
@@ -43,9 +45,10 @@ type Log struct {
 		segs    []*segment      // segments in order, without gaps; never empty; the last is being appended to
 		durable format.Location // everything before this location is on disk
 		failed  error
-		dirty   map[string]struct{}       // databases with changes that no completed sync covers
+		dirty   map[string]struct{}       // databases with changes that are not durable yet
 		streams map[string]format.Partial // partly written transactions, by database
-		notify  map[string]chan struct{}  // by database; closed at its next change
+		// Channels returned by Notify, by database. Each is closed when that database's log next changes.
+		notify  map[string]chan struct{}
 		tails   map[*Tail]struct{}
 		writers map[string]*sync.Mutex // serializes appends per database
 		round   *syncBatch             // the next fsync; nil if no caller is waiting for it
@@ -55,10 +58,13 @@ type Log struct {
 	done       chan struct{} // closed when syncLoop has exited
 }
 
-// Open opens the log in dir, creating the directory if necessary. Only one process may have the log open.
-// Open truncates any incomplete or torn tail left by a crash, and makes everything that remains durable.
+// Open opens the log in dir, creating the directory if necessary. The caller must ensure that only one
+// process has the log open. Open truncates a torn tail left by a crash, and makes everything that remains
+// durable.
 //
-// If data that was durable is damaged, Open returns a [CorruptError] and leaves the directory unchanged.
+// If Open finds damage in data that was durable, it returns a [CorruptError] instead of truncating. It does
+// not verify the records of segments that have a valid footer; damage there is reported when the records
+// are read.
 func Open(dir string, o Options) (*Log, error) {
 	o = o.withDefaults(dir)
 	if err := makeDir(dir); err != nil {
@@ -83,7 +89,7 @@ func Open(dir string, o Options) (*Log, error) {
 	return l, nil
 }
 
-// makeDir creates dir if it does not exist, and syncs its parent.
+// makeDir creates dir and syncs its parent. It does nothing if dir exists.
 func makeDir(dir string) error {
 	if _, err := os.Stat(dir); err == nil {
 		return nil
@@ -94,8 +100,8 @@ func makeDir(dir string) error {
 	return durable.SyncDir(filepath.Dir(dir))
 }
 
-// Close syncs the log and closes its files. Calls in progress fail with [ErrClosed], but an iteration that
-// has already started may run to its end.
+// Close syncs the log and closes its files. Afterwards, appends, syncs and new iterations fail with
+// [ErrClosed]. An iteration that has already started may run to its end.
 func (l *Log) Close() error {
 	err := l.Sync(context.Background())
 	if errors.Is(err, ErrClosed) {
@@ -120,7 +126,7 @@ func (l *Log) Close() error {
 	if tail := l.mu.segs[len(l.mu.segs)-1]; tail.preallocEnd > tail.end && err == nil {
 		err = tail.file.Truncate(tail.end)
 	}
-	for _, s := range l.mu.segs { // segs no longer changes, so mu is not needed
+	for _, s := range l.mu.segs { // Reading segs without l.mu is safe: the log is closed, so the slice no longer changes.
 		err = errors.Join(err, s.release())
 	}
 	if err != nil {
@@ -136,8 +142,8 @@ func (l *Log) Last(db string) walstream.Position {
 	return h.Post
 }
 
-// LastHeader returns the header of the last transaction, epoch record or base record of db. It returns
-// false if there is none.
+// LastHeader returns the header of the last entry in the log of db, whether that is a transaction, an epoch
+// change or a restart by [Log.Base]. It returns false if there is none.
 func (l *Log) LastHeader(db string) (walstream.Header, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -157,8 +163,9 @@ func (l *Log) Durable(db string) walstream.Position {
 	return walstream.Position{}
 }
 
-// Moves returns a counter that changes whenever the result of [Log.Durable] changes for any database. Read
-// it before calling Durable, so that no change is missed.
+// Moves returns a counter that changes whenever the result of [Log.Durable] changes for any database. A
+// caller that polls Durable can skip the poll while the counter stays the same. It must read the counter
+// before calling Durable, so that no change is missed.
 func (l *Log) Moves() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -183,7 +190,8 @@ func (l *Log) Databases() []string {
 	return l.mu.index.Names()
 }
 
-// anyDatabase makes [Log.Notify] watch all databases. It is not a valid database name.
+// anyDatabase, passed to [Log.Notify], requests notification of a change to any database. It is not a valid
+// database name.
 const anyDatabase = ""
 
 // Notify returns a channel that is closed at the next change to the log of db. Call it before reading to
@@ -199,8 +207,8 @@ func (l *Log) Notify(db string) <-chan struct{} {
 	return ch
 }
 
-// changedLocked records that a frame in the active segment changed the log of db, and closes the channels
-// that Notify has returned for db.
+// changedLocked is called after a frame has changed the log of db. It marks db as unsynced, notes db for
+// the active segment's footer, and wakes the callers of Notify.
 func (l *Log) changedLocked(db string) {
 	l.tailLocked().touched[db] = struct{}{}
 	l.mu.dirty[db] = struct{}{}
@@ -225,7 +233,8 @@ func (l *Log) fail(err error) error {
 	return l.mu.failed
 }
 
-// lockWriter acquires the writer lock of db and returns it for the caller to unlock.
+// lockWriter acquires the mutex that serializes changes to the log of db, and returns it for the caller to
+// unlock.
 func (l *Log) lockWriter(db string) *sync.Mutex {
 	l.mu.Lock()
 	w := l.mu.writers[db]

@@ -289,7 +289,7 @@ func TestTrim(t *testing.T) {
 	if size > 12<<10 || len(left) >= len(files) || len(left) < 2 {
 		t.Errorf("%d of %d files left, %d bytes", len(left), len(files), size)
 	}
-	for range 2 { // a fully trimmed database retains its position, also after reopening
+	for range 2 { // A database whose transactions were all trimmed keeps its last position, also after reopening.
 		if l.Last("quiet") != quiet.Post || l.First("quiet") != quiet.Post {
 			t.Errorf("quiet: %v to %v", l.First("quiet"), l.Last("quiet"))
 		}
@@ -340,7 +340,7 @@ func TestSameHash(t *testing.T) {
 
 // A large transaction is written and read without being buffered in memory.
 func TestLargeTransactionInLittleMemory(t *testing.T) {
-	const n = 24 << 10 // pages: 24 MiB
+	const n = 24 << 10 // number of 1 KiB pages, 24 MiB in total
 	rnd := newRand(t, 1)
 	l := openLog(t, t.TempDir(), Options{SegmentSize: 4 << 20})
 	x := txn(rnd, "a", walstream.Position{}, n)

@@ -18,7 +18,7 @@ import (
 type memFS struct {
 	mu      sync.Mutex
 	files   map[string]*memFile
-	durable map[string]*memFile // the names as of the last SyncDir
+	durable map[string]*memFile // the directory's entries as of the last SyncDir
 
 	freeBytes int   // bytes that can still be written; negative means unlimited
 	syncErr   error // returned by Sync
@@ -27,7 +27,7 @@ type memFS struct {
 	syncTime time.Duration // duration of each Sync
 	syncs    int           // number of Sync calls
 
-	countdown int        // operations until the crash; 0: none planned
+	countdown int        // mutating operations left until the simulated crash; 0 if none is planned
 	rnd       *rand.Rand // decides which data survives a crash
 	crashed   *memFS     // disk image left by the planned crash
 }
@@ -42,7 +42,7 @@ func newMemFS(rnd *rand.Rand) *memFS {
 type memFile struct {
 	fs     *memFS
 	data   []byte
-	synced []byte // as of the last Sync
+	synced []byte // the content as of the last successful Sync
 	// lost holds the offsets of bytes dropped by a failed Sync. As in the kernel's page cache, they remain
 	// readable but no later Sync writes them.
 	lost map[int]bool

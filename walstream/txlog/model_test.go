@@ -28,7 +28,8 @@ type model struct {
 // timeline is the expected log of one database.
 type timeline struct {
 	base walstream.Position
-	head walstream.Header // header of the record ending at base; Kind is 0 if there is none
+	// Header of the record that ends at the position base. Its Kind is 0 if there is no such record.
+	head walstream.Header
 	txns []*walstream.Txn
 }
 
@@ -39,7 +40,7 @@ func (n *timeline) last() walstream.Position {
 	return n.txns[len(n.txns)-1].Post
 }
 
-// positions returns base and every position after it.
+// positions returns the log's starting position, followed by the position after each transaction.
 func (n *timeline) positions() []walstream.Position {
 	out := []walstream.Position{n.base}
 	for _, x := range n.txns {

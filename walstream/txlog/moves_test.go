@@ -25,7 +25,7 @@ func TestMoves(t *testing.T) {
 	}
 	for i, step := range []struct {
 		do    func() error
-		moves bool // whether a durable position changes
+		moves bool // whether the step is expected to change a durable position
 	}{
 		{sync, false},
 		{write("a"), false}, {sync, true}, {sync, false},

@@ -9,14 +9,16 @@ import (
 
 // Options configure a log.
 type Options struct {
-	// SegmentSize is the number of bytes after which a new segment file is started. A segment can exceed it by
-	// its last record. It also limits how much Open normally has to scan. The default is 64 MiB.
+	// SegmentSize is the number of bytes after which a new segment file is started. A segment can exceed this
+	// size by its last record. Open normally scans only the last segment, so a smaller size makes Open faster.
+	// The default is 64 MiB.
 	SegmentSize int64
-	// Logger receives reports of truncated tails and failed writes. By default nothing is logged.
+	// Logger receives a report when Open truncates a torn tail, when a segment's footer cannot be written, and
+	// when the log fails (see [ErrFailed]). By default nothing is logged.
 	Logger *slog.Logger
 
-	// Synced, if set, is called with the duration of each successful fsync of the active segment that a caller
-	// of Sync requested. It must not block.
+	// Synced, if set, receives the duration of each successful fsync that serves calls to [Log.Sync]. The time
+	// spent on finishing full segments is not included. It must not block.
 	Synced func(time.Duration)
 
 	fs fileSystem // defaults to the real directory
@@ -40,7 +42,7 @@ func (o Options) withDefaults(dir string) Options {
 var (
 	// ErrGap means that the transaction does not start at the database's last position.
 	ErrGap = errors.New("transaction does not follow the log's last")
-	// ErrTruncated means that the transactions after the position are no longer in the log.
+	// ErrTruncated means that the requested position is older than the oldest one that the log still holds.
 	ErrTruncated = errors.New("position is older than the log")
 	// ErrNotOnLine means that the position is not in the database's history: the log never contained it, or
 	// [Log.Void] has discarded it.

@@ -9,27 +9,28 @@ import (
 const (
 	// preallocSize is how many bytes of a segment are filled with zeros at a time.
 	preallocSize = 256 << 10
-	// smallSyncLimit is the threshold for preallocation: if an fsync covered fewer bytes, the following appends
-	// are assumed to be small and synced too.
+	// smallSyncLimit decides whether to preallocate. After an fsync of fewer bytes than this, the log expects
+	// more small, individually synced appends, and preallocates space for them.
 	smallSyncLimit = 64 << 10
 )
 
-// preallocator writes zeros after the last record, for later records to overwrite. An fsync then has no
+// preallocator writes zeros after the last record, for later records to overwrite. An fsync then has no new
 // file size or block allocation to persist, which halves its duration on a shared disk. Bulk appends skip
-// preallocation because it would write every byte twice. All fields except small are guarded by Log.write.
+// preallocation because it would write every byte twice. The field zeros is guarded by Log.write.
 type preallocator struct {
-	small atomic.Bool // the last fsync covered less than smallSyncLimit
+	small atomic.Bool // the last fsync covered fewer than smallSyncLimit bytes
 	zeros []byte
 }
 
-// synced notes whether the fsync that covered the range between from and to was small.
+// synced is called after an fsync has made the log between from and to durable. It enables preallocation if
+// that range is smaller than smallSyncLimit and within one segment, and disables it otherwise.
 func (r *preallocator) synced(from, to format.Location) {
 	r.small.Store(from.Seg == to.Seg && to.Off-from.Off < smallSyncLimit)
 }
 
-// extend writes more zeros after end if the workload is small appends and the previous zeros are used up.
-// If that write fails, for example on a full disk, extend undoes it and returns an error only if undoing
-// fails.
+// extend writes preallocSize zeros to s at offset end, if preallocation is enabled and the records have
+// used up the previous zeros. If the write fails, for example on a full disk, extend truncates the file
+// back to end. It returns an error only if that truncation fails.
 func (r *preallocator) extend(s *segment, end int64) error {
 	if end <= s.preallocEnd || !r.small.Load() {
 		return nil

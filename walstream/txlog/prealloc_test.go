@@ -35,7 +35,7 @@ func TestPreallocation(t *testing.T) {
 		all = append(all, fill(t, l, rnd, "a", 1)...)
 		sync()
 		if filled == 0 {
-			filled = size() // preallocation starts only after the first sync
+			filled = size() // The first append precedes any sync, so no preallocation is expected yet.
 		} else if now := size(); now < preallocSize || filled >= preallocSize && now != filled {
 			t.Errorf("the file has %d bytes, %d before", now, filled)
 		} else {

@@ -86,9 +86,9 @@ func (l *Log) At(db string, txid walstream.TXID) (walstream.Position, bool) {
 	return l.floor(db, func(p walstream.Position) bool { return p.TXID <= txid })
 }
 
-// Floor returns the last position in the log that is at or before limit, ordered by (epoch, TXID). Unlike
-// [Log.At], it excludes records of later epochs. It returns false if the log does not reach back that far
-// or cannot be read.
+// Floor returns the last position in the log of db that is at or before limit, comparing epochs first and
+// then TXIDs. Unlike [Log.At], it never returns a position from an epoch after limit's. It returns false if
+// the log does not reach back that far or cannot be read.
 func (l *Log) Floor(db string, limit walstream.Position) (walstream.Position, bool) {
 	return l.floor(db, func(p walstream.Position) bool { return p.Compare(limit) <= 0 })
 }
@@ -137,8 +137,8 @@ func (l *Log) floor(db string, within func(walstream.Position) bool) (walstream.
 	return best, ok
 }
 
-// view is a reader's snapshot of a range of the log. It includes the intervals in which Void has discarded
-// the database's records.
+// view is a reader's snapshot of part of the log for one database. It records where each segment ended, and
+// which of the database's records were discarded, when the view was created.
 type view struct {
 	log      *Log
 	segs     []*segment
@@ -164,7 +164,7 @@ func (l *Log) newViewLocked(st *index.State, from format.Location) *view {
 		v.segs, v.ends = append(v.segs, s), append(v.ends, end)
 	}
 	if from.Off < format.HeadSize || len(v.segs) == 0 || v.segs[0].no != from.Seg {
-		v.close() // only possible with an invalid index
+		v.close() // The index points outside the log, which should not happen. Return an empty view.
 		v.segs, v.ends = nil, nil
 	}
 	scan := &scanner{segs: v.segs, ends: v.ends, at: from}
@@ -174,7 +174,7 @@ func (l *Log) newViewLocked(st *index.State, from format.Location) *view {
 
 func (v *view) close() {
 	for _, s := range v.segs {
-		_ = s.release() // close errors do not matter to a reader
+		_ = s.release() // a failure to close the file does not affect the data already read
 	}
 }
 
@@ -185,10 +185,10 @@ func (v *view) changed() bool {
 	return v.st.Line != v.timeline
 }
 
-// walk calls visit for each transaction after the given position, until visit returns false. If an error
-// occurs, it calls visit with the error and stops. If Void or Base changes the database's history
-// meanwhile, walk resumes from the position reached with a new view. If transient is set, buffers are
-// reused and the arguments of visit are valid only during the call.
+// walk calls visit for each transaction of db after the given position, until visit returns false. If an
+// error occurs, it calls visit with the error and stops. If Void or Base discards transactions of db
+// meanwhile, walk looks up the last visited position again and continues from there. If transient is set,
+// buffers are reused and the arguments of visit are valid only during the call.
 func (l *Log) walk(db string, after walstream.Position, transient bool, visit func(*storedTxn, []*segment, error) bool) {
 	for {
 		v, err := l.viewAfter(db, after)
@@ -234,8 +234,9 @@ func (l *Log) viewAfter(db string, after walstream.Position) (*view, error) {
 	return l.newViewLocked(st, from), nil
 }
 
-// walk visits the transactions after the given position. It returns the position reached, and whether the
-// view became stale so that the caller must resume with a new one.
+// walk calls visit for each transaction in the view after the given position, and returns the position
+// reached. The boolean result is true if Void or Base has made the view stale; the caller must then resume
+// with a new view.
 func (v *view) walk(after walstream.Position,
 	visit func(*storedTxn, []*segment, error) bool) (walstream.Position, bool, error) {
 	found := false

@@ -30,10 +30,11 @@ type segmentFile struct {
 	seg     *segment
 }
 
-// recover opens all segments and rebuilds the index, from the footers of sealed segments and by scanning
-// the others. It truncates a tail torn by a crash. It then rewrites and syncs all data that is not known to
-// be durable, because after a failed writeback the kernel may treat a cached page as clean although it
-// never reached the disk.
+// recover opens all segments and rebuilds the index. It reads a segment's footer if there is a valid one,
+// and otherwise scans the segment. It truncates a tail torn by a crash.
+//
+// It then rewrites and syncs all data that is not known to be durable. Syncing alone is not enough: after a
+// failed writeback, the kernel may treat a cached page as clean although it never reached the disk.
 func (l *Log) recover() error {
 	r := &recovery{log: l, index: index.New(), partial: map[string]format.Partial{}}
 	err := r.list()
@@ -138,8 +139,9 @@ func (r *recovery) loadSegment(i int) error {
 	return nil
 }
 
-// loadRoster reads the segment's roster, the last header of each database before the segment, and returns
-// the offset at which the roster ends. The roster of the oldest segment initializes the index.
+// loadRoster reads the roster frames at the start of the segment, and returns the offset at which they end.
+// Each holds the header of one database's last transaction before the segment. If f is the oldest segment,
+// these headers become the databases' starting positions in the index.
 func (r *recovery) loadRoster(f *segmentFile) (int64, error) {
 	s := &scanner{segs: []*segment{f.seg}, ends: []int64{f.size}, at: format.Location{Seg: f.no, Off: format.HeadSize}}
 	headers, err := readRoster(s, f.head.Rosters)
@@ -168,7 +170,8 @@ func readRoster(s *scanner, n uint32) ([]walstream.Header, error) {
 	return out, nil
 }
 
-// nextControl returns the next frame, which must be a control frame.
+// nextControl reads the next frame, which must be a control frame rather than a record, and returns its
+// kind and body.
 func nextControl(s *scanner) (byte, []byte, error) {
 	f, err := s.next()
 	if errors.Is(err, io.EOF) {
@@ -285,7 +288,7 @@ func (r *recovery) indexRecord(seg *segment, f frame, record *walstream.Record) 
 	case record.First:
 		p = format.Partial{Start: f.at}
 	case !known && f.at.Seg == r.files[0].no:
-		// the transaction's first records may have been in a deleted segment
+		// This record continues a transaction that may have begun in a segment that Trim has deleted.
 		p = format.Partial{Parts: uint32(record.Part)}
 	case !known || int(p.Parts) != record.Part:
 		delete(r.partial, name)
@@ -316,5 +319,6 @@ func (r *recovery) indexRecord(seg *segment, f frame, record *walstream.Record) 
 	return nil
 }
 
-// errChain reports a gap between transactions, which a torn write cannot cause.
+// errChain means that a stored transaction does not start where the previous one ended. A torn write cannot
+// cause that, so recovery fails instead of truncating the log.
 var errChain = fmt.Errorf("%w: gap", walstream.ErrCorrupt)

@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// handleDamage handles a segment that is unreadable from off onward. It truncates a tail torn by a crash,
-// and returns an error in every other case.
+// handleDamage is called when reading the i-th segment fails with err at offset off. If the failure can be
+// explained by a write that a crash interrupted, it truncates the log there. Otherwise it returns an error.
 func (r *recovery) handleDamage(i int, off int64, err error) error {
 	if !isDamage(err) || errors.Is(err, walstream.ErrVersion) || errors.Is(err, errChain) {
 		return err
@@ -32,7 +32,7 @@ func (r *recovery) truncate(i int, off int64, cause error) error {
 			return err
 		}
 	}
-	if !blank { // a tail of preallocated zeros is not data loss
+	if !blank { // A tail of only zeros is unused preallocated space, and is truncated without checks or a warning.
 		if err := r.dropFrom(i+1, at, cause); err != nil {
 			return err
 		}
@@ -57,7 +57,8 @@ func (f *segmentFile) zeroFrom(from int64) (bool, error) {
 // dropFrom removes the i-th and all later segments, because the valid log ends at the given location. It
 // returns an error instead if the log is known to have been durable beyond that location.
 func (r *recovery) dropFrom(i int, at format.Location, cause error) error {
-	// The oldest file can be incomplete only if it is segment 1, after a crash while the log was being created.
+	// A crash can leave the oldest file incomplete only while the log is being created, that is, if the file is
+	// segment 1. Any other oldest file was durable, so it is damaged.
 	beyond := i == 0 && at.Seg != 1
 	size := int64(0)
 	for j := max(0, i-1); j < len(r.files) && !beyond; j++ {
@@ -98,8 +99,9 @@ func (r *recovery) remove(i int) error {
 	return nil
 }
 
-// durableBeyond reports whether f proves that the log was durable beyond the location at. The proof is a
-// mark frame at or after offset from, or the footer of a later segment.
+// durableBeyond reports whether f shows that the log was once durable beyond the location at. There are two
+// kinds of evidence: a mark frame, at or after offset from, that records a later durable location; or a
+// footer, if f is a later segment than at.Seg.
 func (r *recovery) durableBeyond(f *segmentFile, from int64, at format.Location) (bool, error) {
 	const chunk = 1 << 20
 	if f.no > at.Seg && f.size >= format.HeadSize+format.FooterTail {
@@ -155,7 +157,8 @@ func (r *recovery) finish() error {
 	return nil
 }
 
-// startSegment creates the segment that follows n sealed ones, or the first segment if n is 0.
+// startSegment creates a new active segment after the n existing ones, which are all full. If n is 0, it
+// creates segment 1.
 func (r *recovery) startSegment(n int) error {
 	r.log.mu.index = r.index
 	head, frames := format.Head{No: 1}, []byte(nil)

@@ -19,24 +19,24 @@ type segment struct {
 	no    uint64
 	file  file
 	head  format.Head
-	begin int64        // offset of the first frame after the segment's header and roster frames
-	refs  atomic.Int32 // references from the log and readers; the file is closed at 0
+	begin int64        // offset of the first frame after the header and the list of starting positions (roster)
+	refs  atomic.Int32 // reference count, held by the log and its readers; the file is closed at 0
 
 	// end is the offset at which the records end. It is guarded by Log.mu. Bytes before it never change, except
 	// when an incomplete transaction, which no reader has seen, is rolled back.
 	end int64
 
-	// preallocEnd is the offset at which the preallocated zeros end, if it is greater than end. It is guarded
-	// by Log.write.
+	// preallocEnd is the offset at which the preallocated zeros after the records end. There are no such zeros
+	// if it is not greater than end. It is guarded by Log.write.
 	preallocEnd int64
 
 	// sealed and nameDurable are guarded by Log.files.
 	sealed      bool // the segment is full and synced, and has a footer unless writing it failed
 	nameDurable bool // the directory entry has been synced
 
-	// touched is the set of databases whose log was changed by a frame in this segment. footer is the segment's
-	// index; it is built when the next segment is created, and written when this one is sealed. touched, footer
-	// and footerSize are guarded by Log.mu.
+	// The following three fields are guarded by Log.mu. touched is the set of databases whose log was changed
+	// by a frame in this segment. footer is the segment's encoded index. It is built when the next segment is
+	// created, and held until seal writes it to the file.
 	touched    map[string]struct{}
 	footer     []byte
 	footerSize int64
@@ -98,8 +98,8 @@ func isDamage(err error) bool {
 		errors.Is(err, walstream.ErrVersion)
 }
 
-// frame is a record or control frame whose length is known but whose content has not been read or verified
-// yet.
+// frame is one entry in a segment: a transaction record, or a control frame with the log's own metadata.
+// Only its start has been read, so its length is known but its content is not verified yet.
 type frame struct {
 	at   format.Location
 	size int
@@ -126,7 +126,7 @@ type scanner struct {
 	buf         []byte          // read-ahead buffer
 	bufAt       format.Location // location of the first byte of buf
 	bufRetained bool            // a caller may still refer to buf, so it must not be reused
-	transient   bool            // callers do not retain returned bytes past the next call
+	transient   bool            // set if callers discard returned bytes before the next call, so buf can be reused
 	failed      error
 }
 
@@ -182,8 +182,8 @@ func (s *scanner) load(f *frame) ([]byte, error) {
 	return b, nil
 }
 
-// prefix returns the first n bytes of the frame last returned by next. The read may overwrite the buffer
-// behind f.head, so prefix points f.head into the returned bytes.
+// prefix returns the first n bytes of f, which must be the frame last returned by next. Reading may
+// overwrite the buffer that f.head refers to, so prefix also updates f.head.
 func (s *scanner) prefix(f *frame, n int) ([]byte, error) {
 	after := s.at
 	s.at = f.at

@@ -49,8 +49,8 @@ func (l *Log) syncedLocked() bool {
 	return format.Location{Seg: tail.no, Off: tail.end} == l.mu.durable
 }
 
-// syncLoop runs fsyncs for waiting callers and seals full segments. Open starts it; Close stops it and
-// waits for it to exit.
+// syncLoop runs fsyncs for the callers of Sync, and syncs full segments and writes their footers. Open
+// starts it; Close stops it and waits for it to exit.
 func (l *Log) syncLoop(ctx context.Context) {
 	defer close(l.done)
 	for {
@@ -71,8 +71,8 @@ func (l *Log) syncLoop(ctx context.Context) {
 	}
 }
 
-// syncRound seals full segments and runs the pending fsync, if any. Callers of Sync that arrive meanwhile
-// wait for the next round.
+// syncRound syncs any full segments and writes their footers. If callers of Sync are waiting, it also syncs
+// the active segment and wakes them. Callers that arrive meanwhile wait for the next round.
 func (l *Log) syncRound() {
 	l.files.Lock()
 	defer l.files.Unlock()
@@ -109,7 +109,7 @@ func (l *Log) syncRound() {
 }
 
 // markDurableLocked advances the durable position of each database that the completed fsync covered, and
-// records the change in every Tail.
+// queues those databases' names for every [Tail] to report.
 func (l *Log) markDurableLocked() {
 	l.mu.index.Moves++
 	for name := range l.mu.dirty {
@@ -128,9 +128,11 @@ func (l *Log) markDurableLocked() {
 	}
 }
 
-// syncFiles syncs and seals the full segments in order, and then syncs the active segment if tail is set.
-// It syncs the directory first, because recovery treats a footer as proof that nothing before it is
-// missing. The caller holds l.files.
+// syncFiles syncs each full segment in order and writes its footer. If tail is set, it then syncs the
+// active segment.
+//
+// If the newest segment's name is not durable yet, it syncs the directory first, because recovery treats a
+// footer as proof that no earlier segment is missing. The caller holds l.files.
 func (l *Log) syncFiles(segs []*segment, tail bool) error {
 	last := segs[len(segs)-1]
 	if !last.nameDurable {
@@ -159,8 +161,8 @@ func (l *Log) syncFiles(segs []*segment, tail bool) error {
 }
 
 // seal syncs the records of a full segment and then appends its footer. Failing to write the footer, for
-// example on a full disk, is not an error: the next Open scans the segment, and the footer is written after
-// that. The caller holds l.files.
+// example on a full disk, is only logged: the next Open rebuilds the footer by scanning the segment. The
+// caller holds l.files.
 func (l *Log) seal(s *segment) error {
 	name := segmentName(s.no)
 	if err := s.file.Sync(); err != nil {

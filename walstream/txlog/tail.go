@@ -53,7 +53,8 @@ func (t *Tail) Next(ctx context.Context) ([]string, error) {
 	}
 }
 
-// drain returns and clears the unreported names, and reports whether everything appended is durable.
+// drain returns and clears the names of the databases that Next has yet to report. synced reports whether
+// everything appended to the log is durable.
 func (t *Tail) drain() (names []string, synced bool) {
 	t.log.mu.Lock()
 	defer t.log.mu.Unlock()

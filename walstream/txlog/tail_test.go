@@ -29,7 +29,7 @@ func TestTail(t *testing.T) {
 			}
 		}
 	}
-	next("a") // reported because it was not yet durable when the Tail was created
+	next("a") // The append to "a" is reported because it was not yet durable when the Tail was created.
 	fill(t, l, rnd, "c", 2)
 	fill(t, l, rnd, "b", 1)
 	next("b", "c")

@@ -16,7 +16,7 @@ type Dropped struct {
 	Database string
 	From, To walstream.Position // result of Log.First before and after trimming
 	Keep     walstream.Position // the caller asked to retain everything after this position
-	Early    bool               // the size limit forced out transactions after Keep
+	Early    bool               // Trim's size limit forced it to delete transactions after Keep
 }
 
 // Trim deletes whole segments, oldest first. A segment is deleted if, for every database, its transactions
@@ -49,7 +49,7 @@ func (l *Log) Exceeds(maxBytes int64) bool {
 	if err != nil || oldest == nil {
 		return false
 	}
-	_ = next.release() // close errors do not matter to a reader
+	_ = next.release() // a failure to close the file does not affect the result
 	return size > maxBytes
 }
 
@@ -80,7 +80,7 @@ func (l *Log) trimOne(keep func(string) walstream.Position, maxBytes int64, drop
 	if err != nil || oldest == nil {
 		return false, err
 	}
-	defer func() { _ = next.release() }() // close errors do not matter to a reader
+	defer func() { _ = next.release() }() // a failure to close the file does not affect the result
 	roster, err := next.roster()
 	if err != nil {
 		return false, err
@@ -93,8 +93,8 @@ func (l *Log) trimOne(keep func(string) walstream.Position, maxBytes int64, drop
 	if !early && !l.canDropBefore(next.no, roster, kept) {
 		return false, nil
 	}
-	// Once the oldest segment is deleted, only the next segment's roster frames record each database's earlier
-	// position. Make them durable first.
+	// Once the oldest segment is deleted, the frames at the start of the next segment are the only record of
+	// each database's position at that point. Make them durable first.
 	if err := l.Sync(context.Background()); err != nil {
 		return false, err
 	}
@@ -102,7 +102,8 @@ func (l *Log) trimOne(keep func(string) walstream.Position, maxBytes int64, drop
 }
 
 // oldest returns the oldest segment, its successor and the total size of the log. The caller must release
-// the successor. Both segments are nil if the oldest cannot be deleted.
+// the successor. Both segments are nil if the log has failed or is closed, if it has only one segment, or
+// if a transaction still being written began in the oldest.
 func (l *Log) oldest() (oldest, next *segment, size int64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -122,8 +123,8 @@ func (l *Log) oldest() (oldest, next *segment, size int64, err error) {
 	return segs[0], segs[1], size, nil
 }
 
-// roster reads the last header of each database before this segment, from the frames at the segment's
-// start. The result is keyed by database name.
+// roster reads the frames at the start of the segment. For each database name, it returns the header of the
+// last transaction before the segment.
 func (s *segment) roster() (map[string]walstream.Header, error) {
 	scan := &scanner{segs: []*segment{s}, ends: []int64{s.begin}, at: format.Location{Seg: s.no, Off: format.HeadSize}}
 	headers, err := readRoster(scan, s.head.Rosters)

@@ -9,8 +9,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// put appends one frame. If more of the log has become durable, it first writes a mark frame that records
-// this. On success it calls publish with the frame's location while holding l.mu. On error the frame is not
+// put appends one frame to the log, starting a new segment if the active one is full. If more of the log
+// has become durable, it first writes a mark frame, which records the durable location for crash recovery.
+//
+// On success it calls publish with the frame's start and end while holding l.mu. On error the frame is not
 // visible. The caller holds l.write.
 func (l *Log) put(frame []byte, publish func(at, end format.Location)) error {
 	l.mu.Lock()
@@ -60,8 +62,8 @@ func (l *Log) writeAt(s *segment, b []byte, end int64) error {
 	return err
 }
 
-// writeMark records the durable location, so that the next Open need not rewrite the data before it. The
-// caller holds l.write.
+// writeMark appends a frame that records how far the log is durable, unless the last such frame is up to
+// date. The next Open then need not rewrite the data before that location. The caller holds l.write.
 func (l *Log) writeMark() error {
 	l.mu.Lock()
 	err, tail, durable := l.mu.failed, l.tailLocked(), l.mu.durable
@@ -80,7 +82,8 @@ func (l *Log) writeMark() error {
 	return nil
 }
 
-// rotate starts a new segment and wakes syncLoop to seal the old one. The caller holds l.write.
+// rotate starts a new segment, and wakes syncLoop to sync the old one and write its footer. The caller
+// holds l.write.
 func (l *Log) rotate(old *segment) (*segment, error) {
 	l.mu.Lock()
 	roster := l.rosterLocked()

@@ -26,7 +26,7 @@ const (
 	// KindVoid discards the records of one database between a given location and the void frame itself.
 	KindVoid = 2
 	// KindRoster frames begin a segment. Each holds the header of one database's last transaction before the
-	// segment, so that older segments can be deleted.
+	// segment. The database's position thus stays known after older segments are deleted.
 	KindRoster = 3
 
 	// MarkSize is the length of a frame of KindMark.
@@ -94,7 +94,8 @@ func ParseMark(body []byte) (durable Location, ok bool) {
 	return parseLocation(body), true
 }
 
-// MarkBeyond reports whether b contains, at any offset, a valid mark whose durable location is after at.
+// MarkBeyond searches b at every offset for a valid [KindMark] frame. It reports whether one of them
+// records that the log was durable beyond the location at.
 func MarkBeyond(b []byte, at Location) bool {
 	for {
 		i := bytes.Index(b, []byte(controlMagic))
@@ -132,11 +133,11 @@ func parseLocation(b []byte) Location {
 type Void struct {
 	Database string
 	From     Location         // location of the first discarded record
-	Last     walstream.Header // header of the new last transaction; Kind is 0 if there is none
+	Last     walstream.Header // Header of the newest transaction that remains. Its Kind is 0 if there is none.
 	Forget   bool             // discard the database's entire log
 }
 
-// AppendVoid appends a void frame.
+// AppendVoid appends a [KindVoid] frame with the content v to b.
 func AppendVoid(b []byte, v *Void) []byte {
 	flags := byte(0)
 	if v.Forget {
@@ -148,7 +149,7 @@ func AppendVoid(b []byte, v *Void) []byte {
 	return appendControl(b, KindVoid, body)
 }
 
-// ParseVoid reads the body of a void frame.
+// ParseVoid parses the body of a [KindVoid] frame.
 func ParseVoid(b []byte) (*Void, error) {
 	if len(b) < 18 || len(b) < 18+int(b[17]) || b[16] > 1 {
 		return nil, fmt.Errorf("void frame: %w", walstream.ErrCorrupt)

@@ -7,7 +7,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// FuzzControl checks that parsing never panics and that valid void frames round-trip.
+// FuzzControl checks that parsing a control frame never panics, and that a valid [KindVoid] frame is
+// unchanged after being encoded and parsed again.
 func FuzzControl(f *testing.F) {
 	last := walstream.Header{
 		Database: "a", Kind: walstream.KindBase, PageSize: 4096, PageCount: 9, Time: time.UnixMilli(5).UTC(),

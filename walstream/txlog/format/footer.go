@@ -7,23 +7,23 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A sealed segment ends in a footer, an index that saves scanning the segment when the log is opened. The
+// A full segment ends in a footer, an index that saves scanning the segment when the log is opened. The
 // footer is written after the records are durable. It is only an optimization: a torn or missing footer
-// loses no data.
+// loses no data. Numbers in parentheses are sizes in bytes.
 //
-//	┌──────┬────────────┬────────────┬──────────┬──────────────┬──────────────────────┐
-//	│ body │ "LSLGFOOT" │ offset (8) │ size (4) │ body CRC (4) │ CRC of last 24 B (4) │
-//	└──────┴────────────┴────────────┴──────────┴──────────────┴──────────────────────┘
+//	body | "LSLGFOOT" | body offset (8) | body size (4) | body CRC (4) | CRC of the preceding 24 bytes (4)
 //
-// The body has one entry for each database that has a transaction, base record or void ending in the
-// segment, or a transaction continuing in the next one:
+// The body has one [Entry] for each database whose log changed in the segment, or that has a transaction
+// continuing in the next one. Its fields are stored in this order, and each header is preceded by its
+// length (2):
 //
-//	name, as a length (1) and bytes; flags (1): the database exists afterwards
-//	base header, last header, straddle header, each with a length (2)
-//	location of the base (16), end of the last record (16)
-//	continuing transaction: location (16), number of records so far (4)
-//	number of anchors (4), each: position before (24), location (16)
-//	number of voids in the segment (4), each: from (16), to (16), header
+//	Name: length (1) and bytes
+//	Exists (1)
+//	the headers Base, Last and Span.Straddle
+//	BaseAt (16), End (16)
+//	Open: Start (16), Parts (4)
+//	number of Span.Anchors (4), and for each: Pre (24), At (16)
+//	number of Voids (4), and for each: From (16), To (16), the header Last
 const (
 	footerMagic = "LSLGFOOT"
 	// FooterTail is the length of the fixed-size trailer after a footer's body.
@@ -35,13 +35,13 @@ const (
 // Interval is a range of the log in which one database's records have been discarded.
 type Interval struct {
 	From, To Location
-	Last     walstream.Header // header of the last transaction before the interval
+	Last     walstream.Header // header of the database's last transaction before the discarded range
 }
 
 // Span indexes the transactions of one database that end in one segment.
 type Span struct {
-	// Anchors locate a subset of the transactions, always including the first. If the first transaction starts
-	// in an earlier segment, Straddle is its header.
+	// Anchors give the locations of some of the span's transactions, always including the first. If the first
+	// transaction starts in an earlier segment, Straddle is its header.
 	Anchors  []Anchor
 	Straddle walstream.Header
 }
@@ -56,11 +56,12 @@ type Anchor struct {
 type Entry struct {
 	Name   string
 	Exists bool // the database has a log at the end of the segment
-	// Base is the header before the oldest retained transaction; Last is the header of the newest.
+	// Base.Post is the position before the database's oldest retained transaction. Last is the header of its
+	// newest transaction.
 	Base, Last  walstream.Header
-	BaseAt, End Location // the database's records outside this range are ignored
+	BaseAt, End Location // The database's retained records all lie between these two locations.
 	Span        Span
-	Voids       []Interval // discarded ranges whose void frame is in this segment
+	Voids       []Interval // Ranges of the database's records that were discarded by a KindVoid frame in this segment.
 	Open        Partial    // transaction that continues in the next segment, or zero
 }
 
@@ -70,8 +71,8 @@ type Partial struct {
 	Parts uint32
 }
 
-// AppendFooter appends the footer whose body begins at the given offset of the
-// file.
+// AppendFooter appends a footer with the given entries to b. offset is where the footer will start in the
+// segment file.
 func AppendFooter(b []byte, offset int64, entries []Entry) []byte {
 	start := len(b)
 	for i := range entries {

@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// footer returns the footer body of a segment that has seen every kind of index operation.
+// footer returns the footer body of a sample segment with added, discarded and incomplete transactions.
 func footer(t testing.TB) []byte {
 	x := New()
 	at := func(off int64) format.Location { return format.Location{Seg: 1, Off: off} }

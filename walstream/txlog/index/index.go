@@ -14,8 +14,8 @@ import (
 // segment. It limits how far a reader scans to reach a transaction.
 const anchorEvery = 128 << 10
 
-// recentAnchors is how many of a database's latest transactions keep an individual index entry when the
-// list of such entries is shortened. The list grows to twice this length.
+// recentAnchors is how many of a database's latest transactions are kept individually indexed in
+// State.recent. That list grows to twice this length before its older half is dropped.
 const recentAnchors = 64
 
 // Index locates the transactions of each database. It lives in memory and is guarded by the log's lock.
@@ -31,16 +31,21 @@ type Index struct {
 
 // State is the index's record of one database. Other packages must treat its fields as read-only.
 type State struct {
-	Name    string
-	Base    walstream.Header   // Base.Post is the position before the oldest retained transaction; Kind may be 0.
-	BaseAt  format.Location    // records before this location are ignored
-	Last    walstream.Header   // header of the last transaction; Kind is 0 if there is none
-	End     format.Location    // end of the last frame that changed the database's log
-	Voids   []format.Interval  // ranges of discarded records; copy-on-write, so readers can retain the slice
-	Line    uint64             // incremented by each Void or Rebase, so that readers notice the changed history
-	Durable walstream.Position // position covered by the last completed sync
-	pending walstream.Position // position covered by the sync in progress
-	recent  []format.Anchor    // anchors of the latest transactions, since most readers are near the end
+	Name string
+	// Base.Post is the position before the oldest retained transaction. Base.Kind is 0 if no record is known to
+	// end there.
+	Base   walstream.Header
+	BaseAt format.Location   // the database's records before this location are ignored
+	Last   walstream.Header  // header of the last transaction; Kind is 0 if there is none
+	End    format.Location   // end of the last frame that changed the database's log
+	Voids  []format.Interval // ranges of discarded records; copy-on-write, so readers can retain the slice
+	// Incremented by Index.Void and Index.Rebase, so that a reader can detect that transactions were discarded.
+	Line    uint64
+	Durable walstream.Position // the database's log is on disk up to this position
+	pending walstream.Position // becomes Durable when the sync in progress completes
+	// Locations of the latest transactions. They spare a scan for most readers, which are near the end of the
+	// log.
+	recent []format.Anchor
 }
 
 // BeginSync records that a sync covering the database's current position has started.
@@ -107,8 +112,8 @@ func (x *Index) span(seg uint64, name string) *format.Span {
 	return sp
 }
 
-// Rebase restarts a database's log at h.Post. The base record occupies the range from at to end, and the
-// database's earlier records are ignored from then on.
+// Rebase restarts a database's log at h.Post, and ignores the database's earlier records from then on. The
+// record with the header h is stored between the locations at and end.
 func (x *Index) Rebase(h *walstream.Header, at, end format.Location) {
 	x.Moves++
 	st := x.dbs[h.Database]
@@ -122,8 +127,8 @@ func (x *Index) Rebase(h *walstream.Header, at, end format.Location) {
 	st.Durable, st.pending = walstream.Position{}, walstream.Position{}
 }
 
-// Void discards the transactions that the void frame v names, or the database's whole log if v.Forget is
-// set. The frame itself occupies the range from at to end.
+// Void discards the transactions of v.Database from the location v.From onward, or the database's whole log
+// if v.Forget is set. The frame that holds v is stored between the locations at and end.
 func (x *Index) Void(v *format.Void, at, end format.Location) {
 	x.Moves++
 	st := x.dbs[v.Database]
@@ -155,7 +160,7 @@ func (x *Index) Void(v *format.Void, at, end format.Location) {
 	}
 }
 
-// prune removes the database's anchors at or after from.
+// prune removes the index entries of the database's transactions that start at or after the location from.
 func (x *Index) prune(name string, from format.Location) {
 	for _, spans := range x.spans {
 		sp := spans[name]
@@ -172,8 +177,8 @@ func (x *Index) prune(name string, from format.Location) {
 	}
 }
 
-// DropBefore removes all segments before seg from the index. roster holds each database's last header as of
-// the start of seg.
+// DropBefore removes all segments before seg from the index. roster maps each database to the header of its
+// last transaction before seg.
 func (x *Index) DropBefore(seg uint64, roster map[string]walstream.Header) {
 	for no := range x.spans {
 		if no < seg {
@@ -193,9 +198,10 @@ func (x *Index) DropBefore(seg uint64, roster map[string]walstream.Header) {
 	}
 }
 
-// BaseAfterDrop returns the base that the database would have if the segments before seg were deleted: the
+// BaseAfterDrop returns the value that st.Base would have if the segments before seg were deleted: the
 // header of the last transaction that would be wholly or partly lost. It also returns the segment in which
-// that base takes effect, which is seg unless the transaction ends in a later one.
+// the database's remaining log would start. That is seg, unless the lost transaction ends in a later
+// segment.
 func (x *Index) BaseAfterDrop(st *State, seg uint64, roster map[string]walstream.Header) (walstream.Header, uint64) {
 	edge := format.Location{Seg: seg}
 	for no, spans := range x.spans {
@@ -203,8 +209,8 @@ func (x *Index) BaseAfterDrop(st *State, seg uint64, roster map[string]walstream
 			return sp.Straddle, no
 		}
 	}
-	// If a discarded range starts before seg and ends in or after it, the header in the roster was discarded
-	// too.
+	// roster names the last transaction as of the start of seg, but that transaction may have been discarded
+	// since. In that case, use the last transaction before the discarded range.
 	var over *format.Interval
 	for i, v := range st.Voids {
 		if v.From.Before(edge) && !v.To.Before(edge) && (over == nil || v.From.Before(over.From)) {
@@ -217,7 +223,8 @@ func (x *Index) BaseAfterDrop(st *State, seg uint64, roster map[string]walstream
 	return roster[st.Name], seg
 }
 
-// cutStraddle removes the anchor of a transaction that starts in a deleted segment, that is, before seg.
+// cutStraddle is called after the segments before seg were deleted. It removes the index entry of a
+// transaction that starts in one of them and ends in a remaining segment.
 func (x *Index) cutStraddle(name string, seg uint64) {
 	for _, spans := range x.spans {
 		sp := spans[name]
@@ -230,8 +237,9 @@ func (x *Index) cutStraddle(name string, seg uint64) {
 	}
 }
 
-// Orphan handles a transaction whose first records were in a deleted segment. It cannot be read, so the
-// database's log starts after it. Its last record ends at the location end.
+// Orphan records a transaction, with header h, whose first records were in a deleted segment. The
+// transaction cannot be read, so the database's log starts after it. end is the location after its final
+// record.
 func (x *Index) Orphan(h *walstream.Header, end format.Location) {
 	st := x.dbs[h.Database]
 	if st == nil {
@@ -242,8 +250,8 @@ func (x *Index) Orphan(h *walstream.Header, end format.Location) {
 }
 
 // Anchor returns the location from which to scan for the transaction that follows pos or, if strict is set,
-// the one that ends at pos. It returns false if there is no anchor at or before pos (strictly before, if
-// strict is set).
+// the one that ends at pos. Only some transactions are indexed, so the scan may pass others first. Anchor
+// returns false if no indexed transaction starts at or before pos (strictly before, if strict is set).
 func (x *Index) Anchor(name string, pos walstream.Position, strict bool) (format.Location, bool) {
 	limit := 1
 	if strict {
@@ -265,8 +273,8 @@ func (x *Index) Anchor(name string, pos walstream.Position, strict bool) (format
 	return best, best != format.Location{}
 }
 
-// anchorBefore returns the location of the last anchor for which Pre.Compare(pos) < limit. anchors must be
-// sorted in ascending order.
+// anchorBefore returns the location of the last anchor whose position is before pos if limit is 0, or at or
+// before pos if limit is 1. It returns false if there is none. anchors must be sorted in ascending order.
 func anchorBefore(anchors []format.Anchor, pos walstream.Position, limit int) (format.Location, bool) {
 	i := sort.Search(len(anchors), func(i int) bool { return anchors[i].Pre.Compare(pos) >= limit })
 	if i == 0 {
