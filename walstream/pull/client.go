@@ -29,9 +29,9 @@ type ClientConfig struct {
 
 // Client pulls from one node. It is safe for concurrent use, and concurrent calls use separate connections.
 //
-// After a [Client.Since] without Follow, the connection is kept briefly for reuse. When a new primary is
-// elected, a follower sends a request for each of its possibly thousands of databases, and a handshake
-// costs more than the response.
+// After a successful [Client.Since] without Follow, the connection is kept briefly for reuse. This matters
+// after an election, when a follower sends one request for each of possibly thousands of databases, and a
+// new connection would cost more than each response.
 type Client struct {
 	cfg ClientConfig
 
@@ -97,7 +97,8 @@ func (c *Client) request(ctx context.Context, t frameType, payload []byte, handl
 func (c *Client) requestPooled(ctx context.Context, t frameType, payload []byte, handle func(*link) error) (err error) {
 	l := c.takeIdle()
 	if l != nil && closeOnCancel(ctx, l, func(l *link) error { return sendRequest(l, t, payload) }) != nil {
-		l.conn.Close() // probably closed by the peer; older servers close after one response
+		// The idle connection is unusable, so dial a new one. Older servers close a connection after one response.
+		l.conn.Close()
 		l = nil
 	}
 	if l == nil {
@@ -152,14 +153,16 @@ func (c *Client) connect(ctx context.Context, t frameType, payload []byte) (*lin
 func closeOnCancel(ctx context.Context, l *link, do func(*link) error) error {
 	defer context.AfterFunc(ctx, func() { l.conn.Close() })()
 	err := do(l)
-	// keep errStopped, so that Since does not yield after a break
+	// errStopped must reach Since unchanged. Otherwise Since would yield an error to a loop that has already
+	// exited.
 	if ctx.Err() != nil && err != nil && err != errStopped {
 		return context.Cause(ctx)
 	}
 	return err
 }
 
-// sendRequest sends a hello and a request, and verifies the protocol version in the server's hello.
+// sendRequest sends a hello frame, which names the protocol version, and then a request. It reads the
+// server's hello and verifies that the versions match.
 func sendRequest(l *link, t frameType, payload []byte) error {
 	// Send the request together with the hello, to save a round trip.
 	if err := l.send(frameHello, encodeHello(protocolVersion, protocolVersion)); err != nil {

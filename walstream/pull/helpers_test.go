@@ -24,7 +24,7 @@ type memDB struct {
 	seeds       []uint64 // seeds[i] generates page i+1
 	table       *pagesum.Table
 	opened      atomic.Int64 // number of open snapshots
-	corruptPage uint32       // a page whose content does not match the table, or 0
+	corruptPage uint32       // number of a page that snapshots return corrupted, or 0
 }
 
 func newMemDB(r *mathrand.Rand, pageSize uint32, pages int) *memDB {
@@ -95,7 +95,9 @@ func (d *memDB) snapshot(_ context.Context, db string) (*Snapshot, error) {
 					buf[100] ^= 1
 				}
 				if no == 1 {
-					buf[18] = 76 // the fence mark, which the server must normalize
+					// Mark page 1 as that of a read-only replica. The server must reset this byte before sending the
+					// page.
+					buf[18] = 76
 				}
 				buf = buf[d.pageSize:]
 			}

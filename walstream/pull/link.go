@@ -14,15 +14,17 @@ import (
 )
 
 const (
-	frameHeaderSize = 9 // length 4, CRC 4, type 1
+	frameHeaderSize = 9 // payload length (4 bytes), CRC (4) and type (1)
 	linkBuffer      = 64 << 10
-	maxControl      = 4 << 10  // size limit for frames that carry no records or pages
-	frameTarget     = 64 << 10 // target size of a frame of pages; small, because a partly received frame is lost
+	maxControl      = 4 << 10 // payload limit, in bytes, for small frames such as requests and hellos
+	// Target size in bytes of a frame of pages. It is small because a broken connection loses the whole frame
+	// in transit.
+	frameTarget = 64 << 10
 )
 
-// link sends and receives the frames of the pull protocol:
+// link sends and receives the frames of the pull protocol. A frame has this layout, with sizes in bytes:
 //
-//	payload length 4 | CRC-32C of type and payload 4 | type 1 | payload
+//	payload length (4) | CRC-32C of type and payload (4) | type (1) | payload
 //
 // One goroutine may send while another receives. Sending or receiving a frame fails if it takes longer than
 // the stall timeout.

@@ -67,12 +67,14 @@ var (
 	ErrUnknownDatabase = errors.New("unknown database")
 	// ErrBusy means that the node is serving its maximum number of repairs. Retry later or use another node.
 	ErrBusy = errors.New("node is busy")
-	// ErrExpired means that the server held a snapshot for too long and released it. The pages received remain
-	// valid, and the client resumes automatically.
+	// ErrExpired means that a repair took so long that the server released its snapshot; see
+	// [ServerConfig.SnapshotAge]. The pages received remain valid, and [Client.Repair] resumes with a new
+	// snapshot.
 	ErrExpired = errors.New("snapshot expired")
 	// ErrRefused means that the node did not understand the request.
 	ErrRefused = errors.New("request refused")
-	// ErrPeer means that the node failed for another reason, described in the error's text.
+	// ErrPeer means that the serving node failed for a reason that has no error of its own. The error's text
+	// gives the reason.
 	ErrPeer = errors.New("node failed")
 	// ErrProtocol means that the peer violated the protocol.
 	ErrProtocol = errors.New("protocol violated")
@@ -126,7 +128,7 @@ func decodeError(b []byte) error {
 	}
 	sentinel, ok := codes()[code]
 	if !ok {
-		sentinel = ErrPeer // a code from a newer version
+		sentinel = ErrPeer // unknown code, presumably from a newer version
 	}
 	return &RemoteError{Text: string(r.B), kind: sentinel}
 }
@@ -163,7 +165,7 @@ func decodeHello(b []byte) (from, to uint16, err error) {
 type sinceRequest struct {
 	database string
 	after    walstream.Position
-	until    walstream.Position // zero means the end of the log
+	until    walstream.Position // position to stop at; zero means the end of the log
 	follow   bool               // keep streaming records as they are appended
 }
 
@@ -193,7 +195,9 @@ func decodeSince(b []byte) (*sinceRequest, error) {
 // repairRequest requests the pages that differ from the client's.
 type repairRequest struct {
 	database string
-	expired  uint8 // number of snapshots that have expired during this repair
+	// How many of the server's snapshots have timed out during this repair. The server holds the next one
+	// longer.
+	expired uint8
 }
 
 func (q *repairRequest) encode() []byte { return append(wire.AppendName(nil, q.database), q.expired) }

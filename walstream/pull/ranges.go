@@ -8,10 +8,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Checksum tables are compared in ranges of rangePages pages, one window of windowRanges ranges at a time.
-// The client sends a hash of each range, the server responds with the ranges that differ, and the client
-// sends the page checksums of those ranges. A matching range costs 16 bytes, and the server holds at most
-// one window (1 MiB) of the client's table.
+// A repair compares the client's and the server's page checksums in two steps. The pages are divided into
+// ranges of rangePages pages, and windowRanges ranges form a window, which is compared in one exchange.
+//
+// The client sends a hash of each range in the window. The server responds with the ranges that differ, and
+// the client then sends the page checksums of those. A matching range thus costs 16 bytes, and the server
+// holds at most one window (1 MiB) of the client's checksums.
 const (
 	rangePages   = 256
 	windowRanges = 512
@@ -38,7 +40,8 @@ func rangeCount(pages uint32) uint32 {
 	return uint32((uint64(pages) + rangePages - 1) / rangePages)
 }
 
-// rangeFirst returns the first page of range n.
+// rangeFirst returns the number of the first page in range n. Ranges have rangePages pages and are numbered
+// from 0.
 func rangeFirst(n uint32) uint32 { return n*rangePages + 1 }
 
 // rangeLast returns the last page of range n in a database with the given number of pages.
@@ -52,8 +55,8 @@ func rangeSums(s Sums, n uint32) []walstream.Checksum {
 	return sums[:s.Entries(rangeFirst(n), sums)]
 }
 
-// rangeHash hashes the checksums of a range. It uses a cryptographic hash because differences can cancel
-// out in an XOR of CRCs.
+// rangeHash hashes the page checksums of one range. It uses SHA-256 rather than XOR, in which the changes
+// to two pages could cancel each other out.
 func rangeHash(sums []walstream.Checksum) [hashSize]byte {
 	b := make([]byte, 0, rangePages*8)
 	for _, sum := range sums {
@@ -66,7 +69,8 @@ func rangeHash(sums []walstream.Checksum) [hashSize]byte {
 // isLockByte reports whether no is SQLite's lock-byte page, which has no checksum and is never sent.
 func isLockByte(no, pageSize uint32) bool { return no == sqlitefile.LockBytePage(pageSize) }
 
-// bitmap has one bit for each range of a window.
+// bitmap records which page ranges differ between client and server. It has one bit for each range being
+// compared.
 type bitmap []byte
 
 func newBitmap(n int) bitmap      { return make(bitmap, (n+7)/8) }

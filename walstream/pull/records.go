@@ -13,12 +13,12 @@ const bufferBytes = 4 << 20
 // log. Its memory is reused for the next transaction.
 type RecordBuffer struct {
 	records [][]byte
-	All     bool // every record seen so far is buffered
+	All     bool // false if a record did not fit in the buffer or could not be read
 	spare   [][]byte
 }
 
-// While resets the buffer and returns an iterator that yields the given records unchanged and buffers
-// copies of them. If a record does not fit or is an error, All becomes false.
+// While resets the buffer and wraps records in an iterator that yields the same records and buffers a copy
+// of each. It sets All to false if a record does not fit or records yields an error.
 func (k *RecordBuffer) While(records iter.Seq2[[]byte, error]) iter.Seq2[[]byte, error] {
 	k.spare, k.records, k.All = append(k.spare, k.records...), k.records[:0], true
 	return func(yield func([]byte, error) bool) {

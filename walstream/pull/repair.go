@@ -19,7 +19,7 @@ import (
 // database checksum. Either the caller's checksum table or the node's is wrong.
 var ErrChecksum = errors.New("checksum of the database differs")
 
-// Repair describes a request to repair or seed a replica.
+// Repair describes a request to fetch the pages that a replica lacks, or all pages to seed a new replica.
 type Repair struct {
 	Database string
 	// Have is the checksum table of the caller's replica. It must not change until Repair returns. Leave it nil
@@ -37,10 +37,11 @@ type Repair struct {
 // Progress describes how far a repair has advanced.
 type Progress struct {
 	Done, Total uint32 // Done counts the pages that are up to date so far, of Total pages in the database.
-	Received    uint64 // pages received by this call, including duplicates
+	Received    uint64 // pages received by this call to Repair; a page received twice counts twice
 }
 
-// maxEmptyRetries limits the consecutive retries of a repair that receive no pages.
+// maxEmptyRetries is how many times in a row a repair is retried without receiving any page before it
+// fails.
 const maxEmptyRetries = 3
 
 // Repair fetches the pages needed to make the caller's replica equal to the node's database. It compares
@@ -93,7 +94,7 @@ func retryable(err error) bool {
 	return !slices.ContainsFunc(permanent, func(one error) bool { return errors.Is(err, one) })
 }
 
-// ErrLocal means that the spool could not be written.
+// ErrLocal means that the received pages could not be written to the local [Spool].
 var ErrLocal = errors.New("spool fails")
 
 // repairReceiver is the client side of one repair, which may span several connections.
@@ -101,10 +102,10 @@ type repairReceiver struct {
 	q        Repair
 	received uint64
 
-	// State of the current attempt.
+	// The remaining fields belong to the current connection, and are reset for each retry.
 	l      *link
 	header walstream.Header // describes the node's snapshot
-	have   overlay          // checksums of the caller's replica, overlaid with the spool's
+	have   overlay          // page checksums of the caller's replica, updated with the pages received
 	last   uint32           // number of the last page received
 }
 
@@ -193,8 +194,9 @@ func (a *repairReceiver) window(first uint32, n int) error {
 	return a.receivePages(rangeLast(first+uint32(n)-1, a.header.PageCount))
 }
 
-// receivePages receives the pages of one window, whose numbers are at most upTo. It flushes the received
-// pages to the spool even if it fails.
+// receivePages stores pages in the spool until the server has sent all differing pages of the ranges just
+// compared. It rejects page numbers above upTo. The pages received are written to the spool even if it
+// fails.
 func (a *repairReceiver) receivePages(upTo uint32) (err error) {
 	defer func() {
 		if ferr := a.q.Spool.flush(); ferr != nil {
@@ -238,7 +240,8 @@ func (a *repairReceiver) report(done uint32) {
 	}
 }
 
-// verify checks that the caller's pages and the spool together have the node's database checksum.
+// verify checks that the caller's replica, once updated with the received pages, will have the same
+// database checksum as the server's snapshot.
 func (a *repairReceiver) verify() error {
 	sum := walstream.ChecksumFlag
 	for n := range rangeCount(a.header.PageCount) {

@@ -92,7 +92,8 @@ func TestRepairOfAnotherSize(t *testing.T) {
 			own.Resize(uint32(test.own))
 			for no := uint32(1); no <= uint32(test.own); no++ {
 				if own.Get(no) == 0 || no%97 == 1 {
-					own.Set(no, walstream.ChecksumFlag|walstream.Checksum(no)) // differs from the server's page
+					// give the client a checksum that differs from the server's
+					own.Set(no, walstream.ChecksumFlag|walstream.Checksum(no))
 				}
 			}
 			_, c := serve(t, ServerConfig{Snapshot: db.snapshot})
@@ -112,7 +113,8 @@ func TestSeedingSurvivesInterruptions(t *testing.T) {
 	// Connections break after at most 200 KiB, so that seeding needs more than three of them.
 	m := &wiretest.Meter{Limit: func() int64 { return 1 + r.Int64N(200<<10) }}
 	port, _ := serve(t, ServerConfig{Snapshot: db.snapshot})
-	// Each simulated process gets a few connections, which all break, and then dies.
+	// Each simulated client process may open a few connections, which break early. Its next dial cancels the
+	// repair, as if the process had died.
 	var die context.CancelFunc
 	connsLeft := 0
 	dial := func(ctx context.Context) (net.Conn, error) {
@@ -183,7 +185,8 @@ func damage(t *testing.T, r *mathrand.Rand, dir string) {
 	}
 }
 
-// Seeding completes from newer snapshots when snapshots expire and the database keeps changing.
+// Fetching a whole database completes even though the server's snapshots keep expiring and the database
+// changes between them.
 func TestSnapshotsExpireAndSeedingGoesOn(t *testing.T) {
 	r := wiretest.Seeded(t)
 	db := newMemDB(r, 4096, 4000)

@@ -14,8 +14,8 @@ import (
 )
 
 // repair compares the client's checksum table with that of a snapshot, and sends the pages that differ. If
-// MaxRepairs are already running, it waits briefly before returning ErrBusy, because most repairs finish
-// quickly and waiting is cheaper than a retry.
+// MaxRepairs repairs are already running, it waits up to a tenth of the stall timeout for one to end, and
+// then returns ErrBusy. Most repairs finish quickly, so waiting is cheaper than a retry.
 func (s *Server) repair(ctx context.Context, l *link, q *repairRequest) (err error) {
 	db := q.database
 	busy := time.NewTimer(s.cfg.Stall / 10)
@@ -51,14 +51,15 @@ const repairReadBytes = 256 << 10
 // maxDoublings limits how many times SnapshotAge is doubled for a client whose earlier snapshots expired.
 const maxDoublings = 8
 
-// repairSender is the server side of a repair. It sends one client the pages that differ from one snapshot.
+// repairSender is the server side of a repair. It sends a client the pages of one snapshot that differ from
+// the client's replica.
 type repairSender struct {
 	l      *link
 	snap   *Snapshot
 	expiry time.Time // when the snapshot expires
 
 	buf   []byte // read buffer for pages
-	batch []byte // the pages frame being filled
+	batch []byte // payload of the next frame of pages, sent when it is full
 	pack  walstream.Packer
 }
 
@@ -109,7 +110,8 @@ func (d *repairSender) window(ctx context.Context, first uint32, n int) error {
 	return d.l.sendNow(frameSettled, nil)
 }
 
-// compare receives the hashes of a window's ranges and returns the set of ranges that differ.
+// compare receives the client's hashes of n page ranges, starting at range number first. It returns the set
+// of ranges whose hash differs from the snapshot's.
 func (d *repairSender) compare(first uint32, n int) (bitmap, error) {
 	payload, err := d.l.expect(frameCompare, 6+windowRanges*hashSize)
 	if err != nil {
@@ -132,8 +134,9 @@ func (d *repairSender) compare(first uint32, n int) (bitmap, error) {
 	return differ, r.End()
 }
 
-// localSums returns the snapshot's checksums for range n. A missing checksum is an error, because it would
-// compare equal to a page that the client does not have.
+// localSums returns the snapshot's page checksums for range n. A checksum of 0 is an error, except for the
+// lock-byte page. A client reports 0 for a page that it lacks, so such a page would seem to match and would
+// never be sent.
 func (d *repairSender) localSums(n uint32) ([]walstream.Checksum, error) {
 	sums := rangeSums(d.snap.Sums, n)
 	for i, sum := range sums {
@@ -197,8 +200,9 @@ func (d *repairSender) sendRange(ctx context.Context, n uint32, theirs []walstre
 	return nil
 }
 
-// addPages reads consecutive pages into the batch, and sends the batch whenever it is full. It verifies
-// each page against the checksum table, so that corruption does not spread to other nodes.
+// addPages reads consecutive pages, starting at page first, and adds them to d.batch, which it sends
+// whenever it is full. It verifies each page against sums, so that corruption does not spread to other
+// nodes. It returns ErrExpired if the snapshot has expired after sending a batch.
 func (d *repairSender) addPages(first uint32, sums []walstream.Checksum) error {
 	size := int(d.snap.PageSize)
 	buf := d.buf[:len(sums)*size]

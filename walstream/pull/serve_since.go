@@ -45,7 +45,8 @@ type feed struct {
 
 func (f *feed) run(ctx context.Context) error {
 	for {
-		appended := f.cfg.Log.Notify(f.q.database) // before reading, so that no append is missed
+		// Register for notification before reading the log, so that no append is missed.
+		appended := f.cfg.Log.Notify(f.q.database)
 		done, err := f.sendRecords(ctx)
 		if err != nil {
 			return err
@@ -121,8 +122,8 @@ func (f *feed) wait(ctx context.Context, appended <-chan struct{}) error {
 	}
 }
 
-// ping sends a ping if the client follows the log and a ping is due. It returns an error if an earlier ping
-// has been unanswered for twice the stall timeout.
+// ping sends a ping if the request has follow set and PingInterval has passed since the last one. It
+// returns an error instead if an earlier ping has been unanswered for twice the stall timeout.
 func (f *feed) ping(now time.Time) error {
 	if !f.q.follow || now.Sub(f.pinged) < f.cfg.PingInterval {
 		return nil
@@ -135,8 +136,9 @@ func (f *feed) ping(now time.Time) error {
 	return f.l.send(framePing, nil)
 }
 
-// readPongs reads the client's pongs until the connection fails, and returns the error. Any pong clears
-// f.pending, even if a later ping is still unanswered; a stall is then detected from the next ping.
+// readPongs reads the client's responses to pings until the connection fails or another frame arrives, and
+// returns the error. A response counts for all pings sent so far, so the timeout restarts with the next
+// ping.
 func (f *feed) readPongs() error {
 	if err := f.l.conn.SetReadDeadline(time.Time{}); err != nil {
 		return err

@@ -40,7 +40,7 @@ type Snapshot struct {
 	Time      time.Time // time of the newest commit, if known
 	PageSize  uint32
 	PageCount uint32
-	// Sums are the checksums of all its pages.
+	// Sums holds the checksum of every page in the snapshot.
 	Sums Sums
 	// ReadPages fills buf with consecutive pages, starting at page first.
 	ReadPages func(first uint32, buf []byte) error

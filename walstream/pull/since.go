@@ -14,19 +14,21 @@ type Since struct {
 	Database string
 	// After is the caller's current position. Zero means the beginning.
 	After walstream.Position
-	// Until is the position to stop at, compared by epoch and TXID. If it lies within a transaction, that whole
-	// transaction is included. The default is the end of the node's log.
+	// Until is the position to stop at, compared by epoch and TXID. A logged transaction can span several
+	// TXIDs; if Until lies within one, that whole transaction is included. The default is the end of the node's
+	// log.
 	Until walstream.Position
 	// Follow keeps the request open and streams transactions as the node appends them, until Until is reached
 	// or indefinitely if Until is zero. By default only the transactions already in the log are sent.
 	Follow bool
 }
 
-// Pulled is one transaction pulled from a log. Its Pre equals the previous transaction's Post. It is valid
-// until the next iteration.
+// Pulled is one transaction pulled from a log. It starts at the position where the previous one ended, and
+// is valid until the next iteration.
 type Pulled struct {
-	// Txn is the transaction. If Record is nil, its pages are streamed from the connection: the caller can
-	// iterate over either Txn.Pages or Records, only once, and Post.Checksum is set only afterwards.
+	// Txn is the transaction. If Record is nil, its pages are streamed from the connection. The caller can then
+	// iterate only once, over either Txn.Pages or [Pulled.Records], and Txn.Post.Checksum is set only after
+	// that iteration completes.
 	Txn *walstream.Txn
 	// Record is the encoded transaction, as stored in the log, if it consists of a single record.
 	Record []byte
@@ -122,7 +124,8 @@ func (p *puller) record() (*walstream.Record, []byte, error) {
 	}
 }
 
-// checkEnd verifies that the position in the server's end frame matches the position received.
+// checkEnd verifies that the final position reported by the server equals the position after the last
+// transaction received.
 func (p *puller) checkEnd(payload []byte) error {
 	r := &wire.Reader{B: payload}
 	at := r.Position()

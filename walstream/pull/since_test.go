@@ -45,7 +45,7 @@ func TestSinceRangesAndErrors(t *testing.T) {
 	for _, test := range []struct {
 		name        string
 		q           Since
-		first, last walstream.TXID // expected range; 0 if none
+		first, last walstream.TXID // first and last TXID expected; 0 if no transaction is expected
 		err         error
 	}{
 		{"from the oldest", Since{Database: "db", After: wiretest.At(1, 2)}, 3, 10, nil},

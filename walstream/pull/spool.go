@@ -31,15 +31,17 @@ import (
 type Spool struct {
 	dir      string
 	database string
-	pageSize uint32 // 0 until the first snapshot header arrives
+	pageSize uint32 // page size in bytes; 0 until it is learned from the server or the meta file
 	pages    *os.File
 	sums     *os.File
 
-	// blocks is a sparse checksum table, so that a very high page number from a peer allocates only one block.
+	// blocks holds the checksums of the stored pages, in groups of blockPages. It is a map so that a very high
+	// page number from a peer allocates only one group.
 	blocks map[uint32]*sumBlock
-	count  int // pages held
+	count  int // number of pages stored
 
-	// A run of consecutive pages, starting at first, that put has buffered but flush has not written.
+	// Write buffer: run holds consecutive pages, starting at page number first, and runSums holds their
+	// checksums. put fills the buffer and flush writes it.
 	first   uint32
 	run     []byte
 	runSums []walstream.Checksum
@@ -205,7 +207,8 @@ func (s *Spool) load() error {
 	}
 }
 
-// loadBlock records each checksum in sums whose page is intact. The first checksum is for page first+1.
+// loadBlock verifies the stored pages against sums, which is part of the checksum file, and registers the
+// pages that match. The first checksum is for page first+1. page is a scratch buffer.
 func (s *Spool) loadBlock(first uint64, sums, page []byte) error {
 	for i := 0; i < len(sums); i += 8 {
 		sum := walstream.Checksum(binary.BigEndian.Uint64(sums[i:]))
@@ -224,8 +227,8 @@ func (s *Spool) loadBlock(first uint64, sums, page []byte) error {
 	return nil
 }
 
-// put buffers a page, so that consecutive pages are written together. The page counts as held once flush
-// has written it.
+// put buffers a page, so that consecutive pages are written together. The page is not part of the spool
+// until flush has written it.
 func (s *Spool) put(no uint32, data []byte) error {
 	if len(s.run) > 0 && (no != s.first+uint32(len(s.runSums)) || len(s.run)+len(data) > spoolRun) {
 		if err := s.flush(); err != nil {
@@ -240,7 +243,8 @@ func (s *Spool) put(no uint32, data []byte) error {
 	return nil
 }
 
-// flush writes the buffered pages. If it fails, older images of those pages no longer count as held either.
+// flush writes the buffered pages. If it fails, those pages count as absent, even if the spool held an
+// older version of them.
 func (s *Spool) flush() error {
 	if len(s.run) == 0 {
 		return nil
@@ -266,8 +270,9 @@ func (s *Spool) flush() error {
 	return nil
 }
 
-// startWriteback starts asynchronous writeback after every writeOutBytes of consecutive pages. Such long
-// runs usually form a new replica, which has to be synced eventually.
+// startWriteback is called after each write to the pages file. Once writeOutBytes of consecutive pages have
+// accumulated, it asks the kernel to start writing them to disk. So many pages usually form a new replica,
+// which has to be synced eventually.
 func (s *Spool) startWriteback(off, length int64) {
 	if off != s.outTo {
 		s.outFrom = off
@@ -333,7 +338,8 @@ func (s *Spool) read(no uint32, sum walstream.Checksum, buf []byte) error {
 	return nil
 }
 
-// overlay is a checksum table in which the spool's pages take precedence over the caller's.
+// overlay is the checksum table that the caller's replica will have once the spooled pages are applied to
+// it.
 type overlay struct {
 	Sums
 	spool *Spool

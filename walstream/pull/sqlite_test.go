@@ -18,8 +18,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// snapshots returns a function that opens snapshots of a live database. Unlike a node, it computes the
-// checksum table each time.
+// snapshots returns a function that opens snapshots of the live SQLite database at path. It computes the
+// page checksums afresh for each snapshot.
 func snapshots(t testing.TB, path string) func(context.Context, string) (*Snapshot, error) {
 	db, err := sqlitedb.Open(t.Context(), path, sqlitedb.Options{})
 	if err != nil {
@@ -49,8 +49,9 @@ func snapshots(t testing.TB, path string) func(context.Context, string) (*Snapsh
 	}
 }
 
-// Seeding from a SQLite database that an application keeps changing yields a consistent replica, even
-// across several snapshots. A second repair makes the replica equal to the final database.
+// Copying a SQLite database while an application keeps changing it yields a consistent replica, even if the
+// copy spans several snapshots. After the writes stop, a second repair makes the replica equal to the
+// database.
 func TestSeedFromLiveSQLite(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")

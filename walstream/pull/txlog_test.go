@@ -68,7 +68,7 @@ func TestLogIsCopiedToAnotherNode(t *testing.T) {
 		}
 	})
 
-	breakAt := wiretest.Seeded(t) // a second generator, because the writer goroutine uses r
+	breakAt := wiretest.Seeded(t) // a separate random source, because the writer goroutine uses r
 	port, _ := serve(t, ServerConfig{Log: from})
 	m := &wiretest.Meter{Limit: func() int64 { return 10_000 + breakAt.Int64N(2<<20) }}
 	c := NewClient(ClientConfig{Dial: m.Dialer(port.Dial)})
@@ -93,7 +93,7 @@ func TestLogIsCopiedToAnotherNode(t *testing.T) {
 		}
 	}
 	t.Logf("copied over %d connections that broke", breaks)
-	if breaks < 2 { // the transfer is about 6 MB, and a connection carries at most about 2 MB
+	if breaks < 2 { // The log is about 6 MB and a connection breaks after at most about 2 MB, so at least two must break.
 		t.Error("the connections were too good")
 	}
 	if to.Last("db") != from.Last("db") {

@@ -18,9 +18,11 @@ type comparison struct {
 	before, after      *dbState
 	oldTable, newTable *Table
 	from               []int // For each new column, its index in the old table or -1; nil if the definition is unchanged.
-	sameRecords        bool  // Identical record bytes in both versions mean identical rows.
-	canPrune           bool  // Identical pages in both versions mean identical rows, so common subtrees can be skipped.
-	pruned             bool  // At least one subtree common to both trees was skipped.
+	sameRecords        bool  // True if equal record bytes decode to equal rows in the old and the new table.
+	// True if an unchanged page holds the same rows in the old and the new table, so that common subtrees can
+	// be skipped.
+	canPrune bool
+	pruned   bool // At least one subtree common to both trees was skipped.
 }
 
 // diffTrees compares the b-trees with the given roots and emits the row changes. A root of 0 means that the
@@ -46,11 +48,12 @@ func (c *comparison) diffTrees(before, after uint32) error {
 			return err
 		}
 	}
-	// left counts the pages that each tree may still visit, which stops cycles in a corrupt database.
+	// left is how many more pages may be read from the old and the new tree. The limit stops cycles in a
+	// corrupt database.
 	left := [2]int64{int64(c.before.count), int64(c.after.count)}
 	for h := max(ho, hn); ; h-- {
 		level := c.canPrune && h <= min(ho, hn)
-		var inOld, inNew []bool // whether each item is also in the other tree
+		var inOld, inNew []bool // for each item of olds and news, whether the other tree has it too
 		if level {
 			olds, news, inOld, inNew = c.align(olds, news)
 		}
@@ -136,11 +139,11 @@ func (c *comparison) align(olds, news []item) (a, b []item, inOld, inNew []bool)
 	return a, b, inOld, inNew
 }
 
-// expand descends one level. It replaces each interior page in the list with its children and, in an index
-// b-tree, its cells. If a page is in both trees and was not itself written, both trees have the same
-// children there. expand then keeps only the children and cells that lead to a written page.
+// expand descends one level of a b-tree. It replaces each interior page in all with its children and, in a
+// WITHOUT ROWID table, its cells. If a page is in both trees and was not itself written, only the children
+// and cells that lead to a written page are kept; the others cannot differ.
 //
-// expand also queues updates to the owner map. isNew is true when s is the new state.
+// expand also queues updates to Tracker.owners. isNew is true when s is the state after the commits.
 func (c *comparison) expand(s *dbState, all []item, both []bool, isNew bool, left *int64) ([]item, error) {
 	var out []item
 	for i, it := range all {

@@ -18,7 +18,8 @@ import (
 // describeTable asks SQLite for the table that a CREATE TABLE statement defines, in a database with the
 // given text encoding.
 func describeTable(name, sql string, root uint32, text encoding) (*Table, error) {
-	// Accept only CREATE TABLE. A virtual table's module would run as soon as its columns are requested.
+	// Accept only CREATE TABLE. For CREATE VIRTUAL TABLE, SQLite would run the module's code to list the
+	// columns.
 	if all, err := tokens(sql); err != nil || len(all) < 2 || !all[0].is("create") || !all[1].is("table") {
 		return nil, fmt.Errorf("%w: table %q is defined by %.80q", ErrCorrupt, name, sql)
 	}
@@ -57,7 +58,8 @@ func openScratch(text encoding) (scratch, error) {
 	return db, nil
 }
 
-// define replaces the definition of the table. If the statement is invalid, the next query fails.
+// define overwrites the name and CREATE statement of the scratch database's only table in sqlite_schema. If
+// the statement is invalid, the next query fails.
 func (db scratch) define(name, sql string) error {
 	_, err := db.conn.Exec("PRAGMA writable_schema=ON; UPDATE sqlite_schema SET name=?, tbl_name=?, sql=?; "+
 		"PRAGMA writable_schema=RESET", []driver.Value{name, name, sql})
@@ -106,12 +108,13 @@ func (db scratch) pragma(name, table string) ([][]Value, error) {
 	return db.query("PRAGMA main." + name + "('" + strings.ReplaceAll(table, "'", "''") + "')")
 }
 
-// describe fills in t from its name and SQL.
+// describe loads the definition t.SQL under the name t.Name, and fills in t's columns, primary key, record
+// layout and defaults from what SQLite reports.
 func (db scratch) describe(t *Table) error {
 	if err := db.define(t.Name, t.SQL); err != nil {
 		return err
 	}
-	list, err := db.pragma("table_list", t.Name) // schema, name, type, ncol, wr, strict
+	list, err := db.pragma("table_list", t.Name) // result columns: schema, name, type, ncol, wr (WITHOUT ROWID), strict
 	if err != nil {
 		return err
 	}
@@ -137,13 +140,14 @@ func (db scratch) describe(t *Table) error {
 // readColumns sets t.Columns and t.Primary. stored maps SQLite's column IDs to indices of t.Columns, and
 // defaults has the text of each column's default expression.
 func (db scratch) readColumns(t *Table) (stored map[int64]int, defaults []string, err error) {
-	const virtualColumn = 2                       // Value of the "hidden" field in table_xinfo.
-	info, err := db.pragma("table_xinfo", t.Name) // cid, name, type, notnull, dflt_value, pk, hidden
+	// PRAGMA table_xinfo reports this value of "hidden" for a virtual generated column.
+	const virtualColumn = 2
+	info, err := db.pragma("table_xinfo", t.Name) // result columns: cid, name, type, notnull, dflt_value, pk, hidden
 	if err != nil {
 		return nil, nil, err
 	}
 	stored = map[int64]int{}
-	primary := map[int64]int{} // Column index, keyed by position in the primary key.
+	primary := map[int64]int{} // maps a position in the primary key to an index of t.Columns
 	for _, row := range info {
 		if row[6].Int == virtualColumn {
 			continue
@@ -168,7 +172,7 @@ func (db scratch) readRowidLayout(t *Table) error {
 	for i := range t.Columns {
 		t.record = append(t.record, i)
 	}
-	indexes, err := db.pragma("index_list", t.Name) // seq, name, unique, origin, partial
+	indexes, err := db.pragma("index_list", t.Name) // result columns: seq, name, unique, origin, partial
 	indexed := slices.ContainsFunc(indexes, func(row []Value) bool { return string(row[3].Bytes) == "pk" })
 	if len(t.Primary) == 1 && !indexed {
 		t.Alias = t.Primary[0]
@@ -178,7 +182,7 @@ func (db scratch) readRowidLayout(t *Table) error {
 
 // readIndexLayout sets the record layout of a WITHOUT ROWID table, which is that of its primary key index.
 func (db scratch) readIndexLayout(t *Table, stored map[int64]int) error {
-	fields, err := db.pragma("index_xinfo", t.Name) // seqno, cid, name, desc, coll, key
+	fields, err := db.pragma("index_xinfo", t.Name) // result columns: seqno, cid, name, desc, coll, key
 	for _, field := range fields {
 		column, ok := stored[field[1].Int]
 		if !ok {
@@ -197,10 +201,11 @@ func (db scratch) readIndexLayout(t *Table, stored map[int64]int) error {
 var typeOfAffinity = map[byte]string{affBlob: "BLOB", affText: "TEXT", affNumeric: "NUMERIC",
 	affInteger: "INTEGER", affReal: "REAL"}
 
-// readDefaults sets each column's Default to the value that SQLite reads from a record that lacks the
-// column. It appends a column with the same affinity and default to the scratch table, and reads the row.
+// readDefaults sets each column's Default to the value that SQLite reads from a row written before the
+// column was added. To find that value, it redefines the scratch table with an extra column of the same
+// affinity and default, and reads the table's existing row.
 //
-// The result can differ from the value that an INSERT stores. For a missing field SQLite folds only
+// The result can differ from the value that an INSERT stores. For such an old row, SQLite evaluates only
 // literals, signs and casts, calls no functions, and reads any other expression as NULL.
 func (db scratch) readDefaults(t *Table, defaults []string) error {
 	for i, expression := range defaults {

@@ -32,7 +32,8 @@ func TestDefaults(t *testing.T) {
 			for i, d := range defaults {
 				w.must(fmt.Sprintf("ALTER TABLE t ADD COLUMN c%d %s DEFAULT %s", i, typ, d))
 			}
-			// ops also compares the tracked rows with SQLite's.
+			// Besides running the statement, ops checks that the decoded rows, including their defaults, equal those
+			// that SQLite returns.
 			w.ops("ALTER TABLE t ADD COLUMN team REFERENCES t ON DELETE SET DEFAULT ON UPDATE CASCADE")
 			table := w.tracker.Tables()[0]
 			parsed, err := parseTable(table.Name, table.SQL, table.Root)
@@ -94,8 +95,8 @@ func TestApplicationDefinitions(t *testing.T) {
 	}
 }
 
-// TestDefinitionIsNotExecuted checks that text from sqlite_schema can neither run statements nor consume
-// unbounded resources.
+// TestDefinitionIsNotExecuted checks that describeTable executes no SQL from a table's definition. It must
+// reject extra statements and endless queries, and must not call the functions in a default.
 func TestDefinitionIsNotExecuted(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "created")
 	const endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n) SELECT max(i) FROM n"

@@ -24,8 +24,8 @@ type image [][]byte
 func (m image) PageCount() uint32              { return uint32(len(m)) }
 func (m image) Page(no uint32) ([]byte, error) { return m[no-1], nil }
 
-// readImage reads a database file. It also returns the numbers of the pages that differ from the previous
-// image, last.
+// readImage reads a database file. It also returns the numbers of the pages that differ from those in the
+// image last.
 func readImage(t testing.TB, path string, size int, last image) (image, []uint32) {
 	t.Helper()
 	b, err := os.ReadFile(path)
@@ -49,8 +49,9 @@ func readImage(t testing.TB, path string, size int, last image) (image, []uint32
 	return now, changed
 }
 
-// readWAL applies the WAL frames committed since the previous call and returns the new image and the
-// written pages. As in WAL capture, these include pages that were written mid-transaction and later freed.
+// readWAL applies the WAL frames committed since the previous call, and returns the new image and the
+// numbers of the written pages. As on a real primary, these include pages that a transaction wrote and
+// later freed.
 func (w *fixture) readWAL() (image, []uint32) {
 	w.t.Helper()
 	shm, err := os.ReadFile(w.path + "-shm")
@@ -322,7 +323,7 @@ type fixture struct {
 	names   *Names
 	wal     bool // read changes from the WAL instead of the database file
 	frame   int64
-	fresh   bool // also check that a new tracker emits the same events
+	fresh   bool // also check that a newly created Tracker emits the same events as the long-lived one
 	log     []string
 	stats   struct{ txns, events, named, touched, scans int }
 }
@@ -395,8 +396,8 @@ func (w *fixture) reserve(bytes int) {
 	}
 }
 
-// step processes the commits since the previous step and verifies the mirrors. extra lists additional pages
-// to report as written.
+// step passes the commits since the previous call to the tracker, and checks that the tables rebuilt from
+// its events match the database. extra lists additional pages to report as written.
 func (w *fixture) step(extra ...uint32) (events []Event, err error) {
 	var now image
 	var changed []uint32

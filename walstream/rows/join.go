@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// cursor iterates over the rows in a list of items, in b-tree order.
+// cursor iterates over the rows in a list of leaf pages and individual cells, in b-tree order.
 type cursor struct {
 	*dbState
 	kind  byte // expected page type of the leaves
@@ -62,8 +62,9 @@ func newCursor(s *dbState, t *Table, items []item) *cursor {
 	return c
 }
 
-// join compares the rows that remain after pruning. For a rowid table it is a merge join on the rowid;
-// joinByKey handles WITHOUT ROWID tables.
+// join compares the rows in olds and news, the parts of the old and the new b-tree that may differ, and
+// emits the changes. For a rowid table it is a merge join on the rowid; joinByKey handles WITHOUT ROWID
+// tables.
 //
 // VACUUM may renumber the rows of a table without a primary key, which a merge join would report as changes
 // to all of them. If all leaves of such a table were written and the rows only got the rowids 1, 2, 3 and
@@ -133,19 +134,19 @@ func (c *comparison) join(olds, news []item) error {
 	return nil
 }
 
-// allWritten reports whether leaves is not empty and every page in it was written, as in a VACUUM. It uses
-// c.written rather than c.marks, which depends on this node's owner map, so that all nodes emit the same
-// events for the same commits.
+// allWritten reports whether leaves is not empty and every page in it was written, as in a VACUUM. It
+// checks c.written rather than c.marks, because c.marks can differ between nodes, and all nodes must emit
+// the same events for the same commits.
 func (c *comparison) allWritten(leaves []item) bool {
 	return len(leaves) > 0 && !slices.ContainsFunc(leaves, func(i item) bool { return !c.written.has(i.page) })
 }
 
-// setOwner queues an owner map update for an overflow page.
+// setOwner queues an update to Tracker.owners: the page owner points to the overflow page no.
 func (c *comparison) setOwner(no, owner uint32) {
 	c.ownerUpdates = append(c.ownerUpdates, ownership{no, owner})
 }
 
-// clearOwner queues the removal of an overflow page from the owner map.
+// clearOwner queues an update to Tracker.owners: no page points to the overflow page no anymore.
 func (c *comparison) clearOwner(no, _ uint32) {
 	c.ownerUpdates = append(c.ownerUpdates, ownership{no, 0})
 }
@@ -207,8 +208,8 @@ func (c *comparison) diffRow(a, b *cell, was *Table) error {
 	return c.emit(e)
 }
 
-// joinByKey compares the rows of a WITHOUT ROWID table and emits deletions first. It reads the rows twice:
-// once for their keys, and again after a matcher has paired them.
+// joinByKey compares the old and new rows of a WITHOUT ROWID table and emits the changes, deletions first.
+// It reads the rows twice: first to pair old and new rows by key, and then to compare each pair.
 func (c *comparison) joinByKey(a, b *cursor, was *Table) error {
 	m := newMatcher(c.TempDir)
 	defer m.close()

@@ -15,22 +15,24 @@ import (
 // replica. The empty Cursor precedes the first row.
 type Cursor string
 
-// A cursor starts with a checksum of the table's sort order, which is followed by one of two forms.
+// A [Cursor] starts with a checksum of the table's sort order. One of these two bytes follows, and selects
+// the form of the rest.
 //
-// A key cursor holds the row's key, so a read can seek to it even after the row was deleted. That requires
-// a short key that this package can order. Only the BINARY collation qualifies: an application can define
-// its own collations, and can redefine NOCASE.
+// A key cursor holds the row's key, so a read can seek to it even after the row was deleted. It is used if
+// the key is short and all its text fields use the BINARY collation. This package cannot order text by
+// other collations, because an application can define its own and can redefine NOCASE.
 //
-// Other rows get a hash cursor. It holds a hash of the row's key, a hash of an earlier key in case the row
-// is deleted, and the row's path in the b-tree, which is where the search for those hashes starts.
+// Other rows get a hash cursor. It holds a hash of the row's key, a hash of an earlier key to fall back on
+// if the row is deleted, and the row's path in the b-tree. The search for the hashes starts at that path.
 const (
 	keyCursor  = 'k'
 	hashCursor = 'h'
 
-	maxCursorKey = 96 // limit on the encoded key in a key cursor, in bytes
+	maxCursorKey = 96 // A longer encoded key, in bytes, is stored in a Cursor only as a hash.
 )
 
-// keyHash identifies a key in a hash cursor. The zero value stands for no key.
+// keyHash is a truncated SHA-256 hash of a row's key, for a Cursor that cannot hold the key itself. The
+// zero value stands for no key.
 type keyHash [12]byte
 
 // keyOrder is the sort order of one key field of a WITHOUT ROWID table.
@@ -57,7 +59,8 @@ func (s *dbState) orderChecksum(t *Table) []byte {
 	return binary.BigEndian.AppendUint32(nil, sum)
 }
 
-// appendKeyCursor appends the key cursor for key. ok is false if the row needs a hash cursor.
+// appendKeyCursor appends to b the form of a Cursor that holds the key itself. ok is false if the key is
+// too long or has text with a collation other than BINARY.
 func (t *Table) appendKeyCursor(b []byte, key []Value) (_ []byte, ok bool) {
 	b = append(b, keyCursor)
 	start := len(b)
@@ -78,7 +81,8 @@ func appendHashCursor(b []byte, row, earlier keyHash, path []int) []byte {
 	return b
 }
 
-// parseHashCursor decodes the part of a hash cursor that follows the hashCursor byte.
+// parseHashCursor decodes the part of a Cursor that follows the hashCursor byte: the hashes of the row's
+// key and of an earlier key, and the row's path in the b-tree.
 func parseHashCursor(b []byte) (hashes [2]keyHash, path []int, ok bool) {
 	const size = len(keyHash{})
 	if len(b) < 2*size+2 || len(b) > 2*size+2*(maxHeight+1) {
@@ -107,7 +111,7 @@ func (s *dbState) compareKeys(t *Table, a, b []Value) int {
 // compareValues orders values as SQLite does: NULL, numbers, text, blobs.
 func compareValues(a, b Value) int {
 	switch {
-	case a.Kind == Integer && b.Kind == Real: // a float64 cannot hold every int64
+	case a.Kind == Integer && b.Kind == Real: // compare exactly, because a float64 cannot hold every int64
 		return new(big.Float).SetInt64(a.Int).Cmp(big.NewFloat(b.Real))
 	case a.Kind == Real && b.Kind == Integer:
 		return -compareValues(b, a)

@@ -43,16 +43,19 @@ func (t *Tracker) ReadByKey(p Pages, table *Table, after Cursor,
 
 // keyScan traverses the b-tree of a WITHOUT ROWID table, which has rows in interior pages too.
 //
-// A path locates a row: it lists the child index at each level from the root, and then the cell index.
-// A traversal that starts at a path descends along it, and takes the leftmost child where the path ends.
+// A path locates a row: it lists the child index at each level from the root, and then the cell index. If a
+// traversal starts from a path that ends above the leaves, it takes the leftmost child at each remaining
+// level.
 type keyScan struct {
 	*dbState
 	table    *Table
-	checksum []byte    // Checksum of the table's sort order; the prefix of every cursor.
-	path     []int     // path of the current row
-	parents  []node    // the page at each level of path
-	earlier  []keyHash // For each level, the cached key hash of the cell before the one on path; zero if not computed.
-	pages    int64     // pages that the traversal may still visit; guards against cycles
+	checksum []byte // Checksum of the table's sort order; the prefix of every cursor.
+	path     []int  // path of the current row
+	parents  []node // the page at each level of path
+	// For each level of path, the key hash of the preceding cell in that page. It is zero until
+	// precedingSeparator computes it.
+	earlier []keyHash
+	pages   int64 // pages that the traversal may still visit; guards against cycles
 }
 
 // resume returns the path at which a read continues after a cursor. It returns nil, which means the first
@@ -103,8 +106,9 @@ func (r *keyScan) seek(key []Value) (path []int, err error) {
 	}
 }
 
-// search returns the path after the row whose key has the given hash, or nil if there is no such row. Rows
-// rarely move far, so it searches the page at hint first, and then ever larger subtrees around that page.
+// search finds the row whose key has the given hash, and returns the b-tree path just after it, or nil if
+// there is no such row. hint is the path at which the row was last seen. Rows rarely move far, so search
+// tries that page first, and then ever larger subtrees around it.
 func (r *keyScan) search(hash keyHash, hint []int) (found []int, err error) {
 	for depth := len(hint) - 1; depth >= 0 && hash != (keyHash{}) && found == nil && err == nil; depth-- {
 		err = r.walk(hint[:depth], func(record []byte) (bool, error) {
@@ -119,7 +123,8 @@ func (r *keyScan) search(hash keyHash, hint []int) (found []int, err error) {
 	return found, err
 }
 
-// walk calls visit with the record of each row from the path start on, until visit returns false.
+// walk calls visit with the record of each row in key order, until visit returns false. It begins at the
+// b-tree path start, or at the first row if start is nil.
 func (r *keyScan) walk(start []int, visit func(record []byte) (bool, error)) error {
 	r.path, r.parents, r.earlier = r.path[:0], r.parents[:0], r.earlier[:0]
 	r.pages = int64(r.count)
@@ -180,8 +185,9 @@ func (r *keyScan) cursor(record []byte) (Cursor, error) {
 	return Cursor(appendHashCursor(slices.Clip(r.checksum), hashKey(key), earlier, r.path)), err
 }
 
-// precedingSeparator returns the key hash of the nearest row before the current one that is stored in an
-// interior page of its path, or zero if there is none.
+// precedingSeparator returns the key hash of an earlier row, from which a read can resume if the current
+// row is deleted. It picks the nearest earlier row stored in an interior page on the current path, and
+// returns zero if there is none.
 func (r *keyScan) precedingSeparator() (keyHash, error) {
 	for depth, i := range slices.Backward(r.path) {
 		if i == 0 || r.parents[depth].leaf() {

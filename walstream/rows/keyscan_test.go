@@ -29,7 +29,8 @@ func (w *fixture) readByKey(after Cursor, limit int) (ids []int64, cursors []Cur
 }
 
 // TestReadByKey reads tables in chunks while rows are inserted and deleted. Every row that exists
-// throughout must be read. Rows may repeat only if the read resumes from the hash cursor of a deleted row.
+// throughout must be read. Rows may repeat only if the read resumes from a deleted row whose cursor holds
+// just a hash of its key.
 func TestReadByKey(t *testing.T) {
 	const mixed = "CASE i%5 WHEN 0 THEN i*7919%3001-1500 WHEN 1 THEN i*7919%3001-1500.5 WHEN 2 THEN char(i*7919%3001+65) " +
 		"WHEN 3 THEN CAST(i*7919 AS BLOB) ELSE 9007199254740992+i END"

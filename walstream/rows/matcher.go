@@ -5,15 +5,17 @@ import (
 	"encoding/binary"
 )
 
-// matcher pairs the old and new versions of rows by key, in bounded memory. Callers identify each version
-// by a nonzero reference.
+// matcher pairs the old and new versions of rows by key, in bounded memory. The caller identifies each
+// version by a nonzero number of its choice, called a reference.
 //
-// It sorts twice. The first sort, by a 192-bit hash of the key, makes the two versions of a row adjacent
-// without any knowledge of collations. The second sort puts the pairs back in the order in which they were
-// added. That order determines the event IDs, so it must not depend on whether the sort spilled, and must
-// not change between releases.
+// The matcher sorts twice. The first sort, by a 192-bit hash of the key, makes the two versions of a row
+// adjacent without any knowledge of collations. The second sort orders the pairs by when their versions
+// were added; see pairOrder. That order determines the IDs of the published events, so it must be the same
+// with and without temporary files, and must not change between releases.
 type matcher struct {
-	byKey sorter // Each tuple holds three words of the key's hash, a sequence number and the reference.
+	// Sorts the added row versions. Each tuple holds the key's hash (three words), a sequence number and the
+	// caller's reference.
+	byKey sorter
 	added uint64
 }
 
@@ -45,10 +47,13 @@ func (m *matcher) add(key string, isNew bool, ref uint64) error {
 // a missing version is 0. Deleted rows come first, in the order of their old versions.
 func (m *matcher) pairs(order pairOrder, each func(old, now uint64) error) error {
 	const sequence, ref = 3, 4
-	// Each tuple holds 0 for a delete or else 1, a sequence number, and the old and new references.
+	// ordered sorts the pairs into output order. Each tuple holds 0 for a deleted row or 1 otherwise, a
+	// sequence number, and the references of the old and new versions.
 	ordered := sorter{runs: spill{dir: m.byKey.runs.dir}}
 	defer ordered.reset()
-	var old tuple // an old version whose new version may come next; zero if there is none
+	// The last old row version seen, held until the next tuple shows whether the row has a new version. It is
+	// zero if there is none.
+	var old tuple
 	deleted := func() error {
 		if old[ref] == 0 {
 			return nil
@@ -60,7 +65,8 @@ func (m *matcher) pairs(order pairOrder, each func(old, now uint64) error) error
 		if isNew && old[ref] != 0 && [3]uint64(old[:]) == [3]uint64(t[:]) {
 			pair := tuple{1, t[sequence], old[ref], t[ref]}
 			if order == updatesFirst {
-				// An old version's sequence number lacks the newVersion bit, so it sorts before all inserted rows.
+				// Sort the update by its old version's sequence number. That number lacks the newVersion bit, so all
+				// updates precede the inserted rows.
 				pair[1] = old[sequence]
 			}
 			old = tuple{}

@@ -14,8 +14,8 @@ import (
 // changed table without returning an error. It may include a table whose rows only moved or whose index
 // changed. It is not safe for concurrent use.
 //
-// Names follows an owner map from each written page up to a b-tree root, and looks that root up in the
-// schema.
+// Names records which page points to each page. It follows these links from each written page up to a
+// b-tree root, and looks that root up in the schema.
 type Names struct {
 	pageSize int
 	// For each page, the page that points to it. Entries may be stale, so each is verified before use.
@@ -24,13 +24,14 @@ type Names struct {
 	roots   map[uint32]string // table name by b-tree root page
 }
 
-// maxNamed is the page count from which a database is too large for Names. At that size, the next-page
-// pointer at the start of an overflow page can be mistaken for a b-tree page header.
+// maxNamed is the smallest page count that is too large for Names. An overflow page starts with the number
+// of the next page. From 2^25 on, the first byte of that number can equal a b-tree page type, so the two
+// kinds of page could be confused.
 const maxNamed = 1 << 25
 
 var (
-	// ErrUnread is returned when a written page cannot be attributed to a table until [Names.Read] has scanned
-	// the database. Overflow pages do not record which row they belong to.
+	// ErrUnread is returned when the table of a written page is unknown, typically because it is an overflow
+	// page. Call [Names.Read] to scan the database, and then retry.
 	ErrUnread = errors.New("it is not known to which table a page belongs")
 	// ErrLarge is returned when a database has too many pages for [Names].
 	ErrLarge = fmt.Errorf("tables are named in databases of up to %d pages", maxNamed)
@@ -59,8 +60,9 @@ func (n *Names) open(p Pages) (*dbState, error) {
 	return s, err
 }
 
-// Read scans all pages and rebuilds the owner map. The pages need not be a consistent snapshot, provided
-// that the following call to Next lists every page written since the scan started.
+// Read scans all pages to learn which page points to each, so that [Names.Next] no longer fails with
+// [ErrUnread]. The pages need not be a consistent snapshot, provided that the following call to Next lists
+// every page written since the scan started.
 func (n *Names) Read(p Pages) error {
 	s, err := n.open(p)
 	if err != nil || s.count == 0 {
@@ -130,7 +132,8 @@ func (n *Names) Next(after Pages, changed []uint32) ([]string, error) {
 		if err = n.readSchema(s); err == nil && !maps.Equal(was, n.objects) {
 			addSchemaChanges(was, n.objects, touched)
 			addSchemaChanges(n.objects, was, touched)
-			unknown, _, err = n.resolveTables(s, unknown, touched) // the pages may belong to new tables
+			// Retry the unattributed pages with the new schema, because they may belong to new tables.
+			unknown, _, err = n.resolveTables(s, unknown, touched)
 		}
 	}
 	if err != nil {
@@ -170,7 +173,8 @@ func (n *Names) resolveTables(s *dbState, changed []uint32, touched map[string]b
 	return unknown, schema, nil
 }
 
-// addSchemaChanges adds to touched the table of every object that is in a but not in b.
+// addSchemaChanges compares two sets of sqlite_schema rows. For each row that is in a but not in b, it adds
+// the row's table to touched.
 func addSchemaChanges(a, b map[object]bool, touched map[string]bool) {
 	for o := range a {
 		if !b[o] {
@@ -179,8 +183,8 @@ func addSchemaChanges(a, b map[object]bool, touched map[string]bool) {
 	}
 }
 
-// addVirtualTable adds o to touched if o is a virtual table and one of its shadow tables may have been
-// touched. Any table whose name starts with o's name and "_" counts.
+// addVirtualTable adds o to touched if o is a virtual table and touched contains a table that may store its
+// content. Any table whose name starts with o's name and "_" counts.
 func (o object) addVirtualTable(touched map[string]bool) {
 	if !o.virtual() || touched[o.table] {
 		return
@@ -193,7 +197,7 @@ func (o object) addVirtualTable(touched map[string]bool) {
 	}
 }
 
-// recordChildren records the given written page as the owner of every page that it points to.
+// recordChildren reads page no, and records it in n.owners as the parent of every page that it points to.
 func (n *Names) recordChildren(s *dbState, no uint32) error {
 	set := func(no, owner uint32) {
 		if no != 0 && no <= s.count {
@@ -213,8 +217,9 @@ func (n *Names) recordChildren(s *dbState, no uint32) error {
 	return nil
 }
 
-// root returns the root of the b-tree that contains page no, or 0 if the owner map leads to none. known
-// caches results for the current state, because large blobs have long overflow chains.
+// root follows n.owners from page no up to the root of its b-tree and returns that root, or 0 if a link is
+// missing or stale. known caches the results for the state s, because large blobs have long overflow
+// chains.
 func (n *Names) root(s *dbState, no uint32, known map[uint32]uint32) (uint32, error) {
 	var path []uint32
 	root := uint32(0)
@@ -227,7 +232,7 @@ func (n *Names) root(s *dbState, no uint32, known map[uint32]uint32) (uint32, er
 			root = r
 			break
 		}
-		known[no] = 0 // provisional result, which also ends cycles
+		known[no] = 0 // Record "no root" for now, so that a cycle ends when it returns to this page.
 		path = append(path, no)
 		owner := n.owners[no]
 		if owner == 0 || owner > s.count {
@@ -248,7 +253,7 @@ func (n *Names) root(s *dbState, no uint32, known map[uint32]uint32) (uint32, er
 	return root, nil
 }
 
-// refers reports whether the first page points to the second.
+// refers reports whether page number from points to page number to, as a b-tree child or an overflow page.
 func (s *dbState) refers(from, to uint32) (refers bool, err error) {
 	b, err := s.page(from)
 	if err != nil {

@@ -261,14 +261,16 @@ func (r *sqlGenerator) transaction() {
 	if r.IntN(8) == 0 {
 		tables, kinds := r.tables, r.kinds
 		_ = r.w.try("ROLLBACK")
-		r.tables, r.kinds = tables, kinds // names may now be stale; SQLite just rejects statements that use them
+		// The rollback may have undone a CREATE or a rename. SQLite just rejects later statements that use a stale
+		// table name.
+		r.tables, r.kinds = tables, kinds
 		return
 	}
 	_ = r.w.try("COMMIT")
 }
 
-// TestRandom checks that applying the events of random transactions keeps a mirror identical to the real
-// tables.
+// TestRandom runs random transactions, and checks that tables rebuilt from the emitted events stay
+// identical to the real tables.
 func TestRandom(t *testing.T) {
 	var txns, events, named, touched, scans atomic.Int64
 	began := time.Now()
@@ -298,7 +300,8 @@ func TestRandom(t *testing.T) {
 	t.Logf("names: %d tables had changes, %d were named; all pages were read %d times", touched.Load(), named.Load(), scans.Load())
 }
 
-// historyCount returns the number of random histories to run: n, or at most two with -short.
+// historyCount returns how many random sequences of transactions a test runs: n, or at most two with
+// -short.
 func historyCount(n int) uint64 {
 	if testing.Short() {
 		n = min(n, 2)
@@ -334,7 +337,7 @@ func runRandomHistory(t *testing.T, seed uint64) *fixture {
 	} {
 		w.must(strings.Replace(sql, "new_id()", "(SELECT max(rowid)-20 FROM log)", 1))
 	}
-	if r.IntN(3) == 0 { // shadow tables are tracked like ordinary tables
+	if r.IntN(3) == 0 { // Sometimes add virtual tables. The tables that store their content are tracked like any other.
 		w.must("CREATE VIRTUAL TABLE words USING fts4(title, body)")
 		w.must("CREATE VIRTUAL TABLE boxes USING rtree(id, x0, x1)")
 		w.must("CREATE TRIGGER c AFTER INSERT ON parent BEGIN INSERT INTO words VALUES('row '||new.id, new.v); INSERT OR REPLACE INTO boxes VALUES(new.id, 1, random()&255|1); DELETE FROM words WHERE docid%7=new.id%7 AND docid<20; END")
@@ -346,7 +349,8 @@ func runRandomHistory(t *testing.T, seed uint64) *fixture {
 		if w.wal && w.frame*int64(w.size) > 200<<20 {
 			break
 		}
-		for range []int{1, 1, 1, 1, 2, 5}[r.IntN(6)] { // WAL capture may merge several transactions into one step
+		// Run one or more transactions per comparison, because a primary may capture several as one.
+		for range []int{1, 1, 1, 1, 2, 5}[r.IntN(6)] {
 			g.transaction()
 		}
 		var extra []uint32
@@ -358,7 +362,7 @@ func runRandomHistory(t *testing.T, seed uint64) *fixture {
 		w.fresh = step%4 == 3
 		_, err := w.step(extra...)
 		if err == nil && step%10 == 9 && w.try("VACUUM") == nil {
-			all := make([]uint32, 0, len(w.image)) // VACUUM writes every page
+			all := make([]uint32, 0, len(w.image)) // report every page as written, as VACUUM does
 			for no := range w.image {
 				all = append(all, uint32(no+1))
 			}
@@ -380,7 +384,8 @@ func runRandomHistory(t *testing.T, seed uint64) *fixture {
 	return w
 }
 
-// checkOwners checks that the tracker's owner map matches freshly built maps for all table pages.
+// checkOwners checks that the tracker records the right parent for every table page. It compares
+// tracker.owners with the results of walk and scan.
 func (w *fixture) checkOwners() error {
 	s, err := openState(w.image, w.size)
 	if err != nil || s.count == 0 {

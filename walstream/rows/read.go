@@ -16,8 +16,8 @@ func (t *Tracker) Tables() []*Table {
 }
 
 // Read passes the rows of table to the callback, until the callback returns false or an error. Rowid tables
-// are read in rowid order. If after is not nil, the read starts after that rowid. Use [Tracker.ReadByKey]
-// to resume reading a WITHOUT ROWID table.
+// are read in rowid order, starting after the rowid *after if after is not nil. For a WITHOUT ROWID table,
+// after is ignored; use [Tracker.ReadByKey] to resume such a read.
 func (t *Tracker) Read(p Pages, table *Table, after *int64,
 	each func(rowid int64, row []Value) (more bool, err error)) error {
 	s, err := openState(p, t.pageSize)
@@ -73,14 +73,15 @@ func (r *tableScan) child(n *node, i, depth int) (bool, error) {
 	return r.tree(child, depth+1)
 }
 
-// canSkip reports whether all rowids under cell i of an interior page are at or before the resume point.
+// canSkip reports whether the child of cell i of the interior page n holds only rowids up to *r.after, so
+// that it need not be read.
 func (r *tableScan) canSkip(n *node, i int) bool {
 	if r.after == nil || n.kind != tableInterior {
 		return false
 	}
 	b, err := n.cellBytes(i)
 	if err != nil {
-		return false // reading the child reports the error
+		return false // the caller then reads this cell and reports the error
 	}
 	last, used := varint(b[4:])
 	return used > 0 && int64(last) <= *r.after

@@ -31,8 +31,9 @@ func IsShadowTable(virtual, sql, table string) bool {
 	return shadow
 }
 
-// isShadowTable reports whether table is certainly a shadow table of a virtual table in s. The tables of an
-// unknown module count as ordinary: reporting too much is better than hiding an application's table.
+// isShadowTable reports whether table certainly stores the content of one of the virtual tables in s. It
+// returns false if the virtual table's module is unknown, because reporting extra changes is better than
+// hiding an application's table.
 func (s *schema) isShadowTable(table string) bool {
 	if !strings.Contains(table, "_") {
 		return false
@@ -63,8 +64,9 @@ func shadowTable(virtual, sql, table string) (shadow, certain bool) {
 	return suffixes != nil && suffixes.MatchString(suffix) && !optionOmits(module, options, suffix), true
 }
 
-// optionOmits reports whether the options of a full-text table prevent the creation of the shadow table
-// with the given suffix. The name is then free, and is a natural choice for an external content table.
+// optionOmits reports whether the options of a full-text table make SQLite omit the shadow table with the
+// given name suffix. An application may then have an ordinary table of that name, typically one that holds
+// the indexed text.
 func optionOmits(module string, options map[string]string, suffix string) bool {
 	_, external := options["content"]
 	switch module + " " + suffix {

@@ -21,9 +21,9 @@ var runLength = 1 << 17
 // sorter is an external merge sort. It writes sorted runs of runLength tuples to a buffer that overflows to
 // disk. It then merges all runs in one pass, with a small read buffer for each.
 type sorter struct {
-	tuples []tuple // the current run, unsorted
+	tuples []tuple // tuples added since the last sorted run was written
 	runs   spill
-	ends   []int64 // end offset of each run in runs
+	ends   []int64 // the offset in s.runs at which each sorted run ends
 }
 
 func (s *sorter) add(t tuple) error {
@@ -99,7 +99,7 @@ func (s *sorter) reset() {
 	s.runs.reset()
 }
 
-// run reads one sorted run.
+// run reads one of the sorted sequences of tuples that a sorter merges.
 type run struct {
 	from   *bufio.Reader
 	head   tuple // smallest tuple that has not been merged
@@ -117,7 +117,7 @@ func (r *run) advance() error {
 	return nil
 }
 
-// runHeap implements [heap.Interface]. It orders runs by their heads.
+// runHeap implements [heap.Interface]. It orders runs by their next tuple.
 type runHeap []*run
 
 func (h runHeap) Len() int           { return len(h) }

@@ -16,12 +16,13 @@ type spill struct {
 	file    *os.File // nil until the buffer overflows
 	linked  bool     // The file could not be unlinked yet, so reset must remove it.
 	flushed int64    // bytes in the file
-	tail    []byte   // bytes that follow those in the file
+	tail    []byte   // the newest bytes, held in memory; they follow those in the file
 }
 
 func (s *spill) size() int64 { return s.flushed + int64(len(s.tail)) }
 
-// overflow moves the tail to the file if it has outgrown spillMemory. Call it after appending to the tail.
+// overflow moves the in-memory bytes, s.tail, to the temporary file once they have reached spillMemory.
+// Call it after appending to s.tail.
 func (s *spill) overflow() (err error) {
 	if len(s.tail) < spillMemory {
 		return nil
@@ -60,7 +61,7 @@ func (s *spill) ReadAt(b []byte, at int64) (n int, err error) {
 // reset discards the content and releases the memory and the file.
 func (s *spill) reset() {
 	if s.file != nil {
-		_ = s.file.Close() // the content is no longer needed
+		_ = s.file.Close() // ignore the error, because the content is no longer needed
 		if s.linked {
 			_ = os.Remove(s.file.Name())
 		}
@@ -91,7 +92,7 @@ func (s *spill) addRow(rowid int64, row []Value) (ref uint64, err error) {
 // requested in the order in which they were added.
 type rowReader struct {
 	spill  *spill
-	window []byte // Read-ahead buffer, which begins at the offset in start.
+	window []byte // read-ahead buffer; its first byte is at offset r.start of the spill
 	start  int64
 }
 

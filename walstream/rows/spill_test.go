@@ -43,8 +43,9 @@ func TestEventOrder(t *testing.T) {
 	t.Run("disk", check)
 }
 
-// checkKeyedOrder shuffles keys among rowids. It expects deletes and then updates in the old order, followed
-// by creates in the new order.
+// checkKeyedOrder passes Keyed a series of updates that shuffle primary keys among rowids. It expects the
+// deletes and then the updates in the order of the old rows, followed by the creates in the order of the
+// new rows.
 func checkKeyedOrder(t *testing.T) {
 	const n = 300
 	table := &Table{Name: "t", Alias: -1, Primary: []int{0}}
@@ -92,8 +93,8 @@ func liveHeap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// TestMemoryIsBounded checks that a change to rows with 20 MB of keys has grown the live heap by at most 8
-// MiB when the first event is emitted.
+// TestMemoryIsBounded updates rows whose keys total 20 MB. When the first event is emitted, the live heap
+// must have grown by at most 8 MiB.
 func TestMemoryIsBounded(t *testing.T) {
 	for _, options := range []string{"", "WITHOUT ROWID"} {
 		w := newFixture(t, 4096)

@@ -17,8 +17,8 @@ import (
 
 // BrokerConfig configures a [Broker].
 type BrokerConfig struct {
-	// MaxPending is the number of bytes buffered for a follower that is falling behind. Above three quarters of
-	// it, messages to that follower are dropped and it sees a gap. The default is 32 MiB.
+	// MaxPending limits the number of bytes buffered for a follower that is falling behind. Once the buffer is
+	// three quarters full, messages to that follower are dropped. The default is 32 MiB.
 	MaxPending int64
 	// StallTimeout is how long one write to a follower may take before its
 	// connection is closed. Default 5s.
@@ -57,7 +57,7 @@ func NewBroker(cfg BrokerConfig) (*Broker, error) {
 		DontListen:          true,
 		NoSigs:              true,
 		NoLog:               true, // logging is enabled by SetLoggerV2 below
-		NoSystemAccount:     true, // no statistics messages, no account timers
+		NoSystemAccount:     true, // lsnode does not use the statistics and timers of NATS's system account
 		NoHeaderSupport:     true,
 		MaxPayload:          wire.MaxMessage,
 		MaxPending:          cfg.MaxPending,

@@ -73,11 +73,11 @@ const (
 	queueBytes = 16 << 20
 	// redialWait is the delay between connection attempts.
 	redialWait = 500 * time.Millisecond
-	// maxReconnects is how many times the NATS client retries each known server, including discovered ones,
-	// before we replace the client. A new client rereads the login files and reports why connecting fails.
+	// maxReconnects is how many times the NATS client retries each server that it knows of. After that, the
+	// publisher creates a new client, which rereads the login files and reports why connecting fails.
 	maxReconnects = 8
-	// reconnectAfterPolls is the number of polls after which the publisher reconnects to a server whose
-	// max_payload is too small. The server does not notify connected clients of a new limit.
+	// reconnectAfterPolls is how many poll intervals the publisher waits before it reconnects to a server whose
+	// max_payload is too small. Reconnecting is how it learns whether the limit has been raised.
 	reconnectAfterPolls = 5
 )
 
@@ -88,7 +88,7 @@ type externalConn struct {
 	queue        *sendQueue
 	stop         context.CancelFunc
 	done         chan struct{}             // closed when the goroutine has exited
-	firstAttempt chan struct{}             // closed after the first connection attempt, which queued messages wait for
+	firstAttempt chan struct{}             // closed after the first connection attempt; queued messages wait until then
 	nc           atomic.Pointer[nats.Conn] // nil until the first successful connection
 
 	// sending is held while a message is published and while nc is replaced, to preserve message order.
@@ -123,9 +123,11 @@ func (o *externalConn) fits(record int) bool {
 	return nc == nil || int64(record+sealOverhead) <= nc.MaxPayload()
 }
 
-// close makes a brief attempt to send the queued messages, and closes the connection.
+// close makes a brief attempt to send the queued messages, closes the connection and waits for the
+// goroutines to exit.
 func (o *externalConn) close() {
-	late := time.AfterFunc(flushTimeout, o.stop) // abort the first connection attempt if it is still blocking the queue
+	// Queued messages wait for the first connection attempt, so cancel that attempt if it takes too long.
+	late := time.AfterFunc(flushTimeout, o.stop)
 	defer late.Stop()
 	o.queue.close()
 	if nc := o.nc.Load(); nc != nil {
@@ -177,13 +179,14 @@ func (o *externalConn) connect(ctx context.Context, lost chan struct{}) (*nats.C
 	return o.cfg.Login.Dial(ctx, o.cfg.URL, externalTimeout,
 		nats.Name("lsnode publisher"), nats.FlusherTimeout(externalTimeout),
 		nats.MaxReconnects(maxReconnects), nats.ReconnectWait(redialWait),
-		nats.ReconnectBufSize(-1), // do not buffer while disconnected: late messages are useless
+		// Do not buffer messages while disconnected, because followers pull the missed transactions.
+		nats.ReconnectBufSize(-1),
 		nats.NoCallbacksAfterClientClose(),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) {
 			if err == nil {
 				err = nats.ErrDisconnected
 			}
-			if ctx.Err() == nil { // not a deliberate shutdown
+			if ctx.Err() == nil { // a disconnect during shutdown is not a problem to report
 				o.cfg.Troubles.report(opConnect, err, remedyFor(err))
 			}
 		}),
@@ -193,8 +196,9 @@ func (o *externalConn) connect(ctx context.Context, lost chan struct{}) (*nats.C
 	)
 }
 
-// watch monitors a connection. It returns true when the connection is lost or ctx is done, and false when
-// the connection still works but should be replaced to refresh the server's max_payload.
+// watch periodically checks the server's message size limit and retries denied subjects. It returns true
+// when the connection is lost or ctx is done. It returns false if the server's max_payload is too small and
+// the caller should reconnect to see whether it was raised.
 func (o *externalConn) watch(ctx context.Context, nc *nats.Conn, lost <-chan struct{}) (gone bool) {
 	ticker := time.NewTicker(o.cfg.pollInterval)
 	defer ticker.Stop()
@@ -214,8 +218,8 @@ func (o *externalConn) watch(ctx context.Context, nc *nats.Conn, lost <-chan str
 	}
 }
 
-// checkPayloadLimit reports whether the server's limit is below MaxMessage, and updates Troubles
-// accordingly.
+// checkPayloadLimit reports whether limit, the server's max_payload, is too small for the largest message.
+// It records or clears that problem in Troubles.
 func (o *externalConn) checkPayloadLimit(limit int64) bool {
 	if limit >= MaxMessage {
 		o.cfg.Troubles.resolve(opPublishLarge)
@@ -248,9 +252,9 @@ func permissionRemedy(cluster string) string {
 	return fmt.Sprintf("allow this node's user there to publish and to subscribe to %s", subjectAll(cluster))
 }
 
-// probeDenied checks whether publishing on the denied subjects is now allowed, because the server does not
-// announce permission changes. The probe is a heartbeat ([Standing]) with a zero position, which followers
-// ignore.
+// probeDenied checks whether the server now allows publishing on the subjects that it denied earlier,
+// because it does not announce permission changes. It publishes a [Standing] message with a zero position
+// on each, which followers ignore, and stops at the first failure.
 func (o *externalConn) probeDenied(nc *nats.Conn) {
 	o.mu.Lock()
 	denied := slices.Collect(maps.Keys(o.denied))

@@ -167,8 +167,8 @@ func TestExternalNATSSeesNothingAndChangesNothing(t *testing.T) {
 	}
 	try("another key's under our ID", msg.Subject, s.seal(nil, "db", x.Post, encodeWhole(nil, record)))
 
-	// The subscriber cannot detect a replay, but the replayed message still carries its original position and
-	// epoch.
+	// A replayed message is delivered again, but with its original positions, which lets the handler recognize
+	// it.
 	before := in.count()
 	if err := eve.Publish(msg.Subject, msg.Data); err != nil {
 		t.Fatal(err)
@@ -211,7 +211,8 @@ func TestExternalNATSGoneAndBack(t *testing.T) {
 		t.Errorf("Run ended with %v", err)
 	}
 	for range 1000 {
-		_ = p.Standing("db", wiretest.At(1, 2)) // must not block; the drop may or may not be reported as an error
+		// Publishing must not block while the server is down. It may or may not return an error.
+		_ = p.Standing("db", wiretest.At(1, 2))
 	}
 	wiretest.Eventually(t, "drops counted", func() bool { return p.dropped.Load() > 0 })
 

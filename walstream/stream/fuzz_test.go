@@ -42,7 +42,8 @@ func FuzzSealed(f *testing.F) {
 	f.Add(good)
 	f.Add(good[:sealedHead+24])
 	f.Fuzz(func(t *testing.T, b []byte) {
-		// Each fuzz worker seals with its own nonce, so compare the content rather than the bytes.
+		// Only the seed message may decrypt successfully. Its bytes differ between fuzz workers because the nonce
+		// is random, so compare the decoded content.
 		if m, err := s.open(b, "db"); err == nil && (m.Kind != Standing || m.Header.Post != h.Post) {
 			t.Errorf("%x opened", b)
 		}

@@ -29,7 +29,7 @@ const codeMaxMsgSize jetstream.ErrorCode = 10054
 
 // Keeper publishes messages to JetStream streams on an external NATS server. It is safe for concurrent use.
 type Keeper struct {
-	ctx   context.Context // canceling it closes the connection
+	ctx   context.Context // the connection is closed when this context is done
 	url   string
 	login Login
 
@@ -62,7 +62,8 @@ func (k *Keeper) connect() (jetstream.JetStream, error) {
 	return k.js, nil
 }
 
-// Most returns the maximum size of a message's data, in bytes.
+// Most returns the maximum size in bytes of the data that [Keeper.Keep] can publish: the server's payload
+// limit minus room for headers. It connects to the server if necessary.
 func (k *Keeper) Most() (int, error) {
 	js, err := k.connect()
 	if err != nil {

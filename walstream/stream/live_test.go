@@ -183,7 +183,8 @@ func TestStalledFollowerDisturbsNobody(t *testing.T) {
 	wiretest.Eventually(t, "stalled connection dropped", func() bool { return served.Load() == 1 })
 }
 
-// stallConn is a connection whose reads block until Close once stalled is closed.
+// stallConn simulates a follower that stops reading. Once the channel stalled is closed, Read blocks until
+// Close is called.
 type stallConn struct {
 	net.Conn
 	stalled, closed chan struct{}

@@ -15,9 +15,9 @@ import (
 // Login names the files used for authentication between this node and an external NATS server. They are
 // reread for each connection, so they can be replaced while the node runs. The zero value uses no files.
 type Login struct {
-	Credentials string // optional file with a user's JWT and nkey seed, as written by nsc
-	Nkey        string // optional file with a user's nkey seed
-	CA          string // PEM file of CAs for the server's certificate; defaults to the system's
+	Credentials string // optional NATS .creds file with a user's JWT and private key
+	Nkey        string // optional file with a NATS user's private key (nkey seed)
+	CA          string // optional PEM file of CAs that verify the server; default: the system's CAs
 }
 
 // Check returns an error if any of the files is currently unreadable or invalid.
@@ -124,8 +124,8 @@ func (c *ctxConn) Close() error {
 	return c.Conn.Close()
 }
 
-// PublicURL removes the user name and password from text, which is a possibly malformed URL or list of
-// URLs.
+// PublicURL hides the credentials in text, a possibly malformed URL or list of URLs, so that it can be
+// logged. It replaces everything between the first scheme and the last "@" with an ellipsis.
 func PublicURL(text string) string {
 	at := strings.LastIndex(text, "@")
 	if at < 0 {

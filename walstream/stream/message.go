@@ -18,11 +18,12 @@ const (
 	// Announced reports that the sender's log contains a transaction too large for a message. The receiver
 	// pulls the range from Header.Pre to Header.Post.
 	Announced MessageKind = 2
-	// Standing is a heartbeat that reports the sender's position in Header.Post. It lets an idle receiver
-	// detect a lost final message and measure its lag. Only Database and Post of the header are meaningful.
+	// Standing is a heartbeat that reports the sender's position in Header.Post and carries no transaction.
+	// Only Database and Post of the header are meaningful. A [Publisher] sends it only with a zero position, to
+	// test its permissions on an external server.
 	Standing MessageKind = 3
 
-	sealedKind MessageKind = 0x80 // an encrypted message of any other kind; see seal.go
+	sealedKind MessageKind = 0x80 // wraps an encrypted message of another kind; see sealedHead
 )
 
 // Message is one message of the live stream.
@@ -35,10 +36,10 @@ type Message struct {
 
 const messageVersion = 1
 
-// encodeWhole appends a Whole message to b. The unencrypted form of every message is as follows, with all
-// integers big-endian:
+// encodeWhole appends a Whole message to b. Every unencrypted message has this layout, with sizes in bytes
+// and all integers big-endian:
 //
-//	version 1 | kind 1 | body
+//	version (1) | kind (1) | body
 //
 // The body of Whole is a log record, which has its own CRC. The body of the other kinds is a header
 // (walstream.AppendHeader) followed by a CRC-32C of all preceding bytes.
@@ -52,7 +53,7 @@ func encodeNotice(b []byte, kind MessageKind, h *walstream.Header) []byte {
 	start := len(b)
 	b = append(b, messageVersion, byte(kind))
 	clean := *h
-	clean.Place = walstream.Place{} // the WAL location is meaningless on another node
+	clean.Place = walstream.Place{} // a location in this node's WAL is meaningless to the receiver
 	b = walstream.AppendHeader(b, &clean)
 	return binary.BigEndian.AppendUint32(b, wire.CRC(b[start:]))
 }

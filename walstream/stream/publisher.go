@@ -31,7 +31,7 @@ type Publisher struct {
 	nc       *nats.Conn    // connection to the embedded broker; nil if external is set
 	external *externalConn // connection to an external server; nil if nc is set
 
-	dropped atomic.Uint64 // messages lost before reaching NATS
+	dropped atomic.Uint64 // number of messages that could not be handed to NATS
 }
 
 // Publisher returns an in-process publisher on b for the given cluster. Close it before closing b.
@@ -41,7 +41,8 @@ func (b *Broker) Publisher(cluster string) (*Publisher, error) {
 	}
 	nc, err := nats.Connect("", nats.InProcessServer(b.srv), nats.Name("publisher"),
 		nats.MaxReconnects(-1), nats.ReconnectWait(10*time.Millisecond), nats.ReconnectBufSize(-1),
-		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})) // publishOn counts dropped messages
+		// Ignore asynchronous errors. publishOn counts the messages that cannot be sent.
+		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
 	if err != nil {
 		return nil, fmt.Errorf("connect publisher to message broker: %w", err)
 	}
@@ -93,11 +94,11 @@ const flushTimeout = 2 * time.Second
 
 func flush(nc *nats.Conn) {
 	if nc.IsConnected() {
-		_ = nc.FlushTimeout(flushTimeout) // followers pull any lost transactions
+		_ = nc.FlushTimeout(flushTimeout) // ignore the error: followers pull any lost transactions
 	}
 }
 
-// send publishes a message on the embedded broker, or seals and queues it for an external server.
+// send publishes a message on the embedded broker, or encrypts it and queues it for an external server.
 func (p *Publisher) send(h *walstream.Header, plain []byte) error {
 	if !walstream.ValidName(h.Database) {
 		return fmt.Errorf("publish: database name %q is not valid", h.Database)
@@ -105,8 +106,8 @@ func (p *Publisher) send(h *walstream.Header, plain []byte) error {
 	subj := subject(p.cluster, h.Database)
 	if p.external == nil {
 		err := p.publishOn(p.nc, subj, plain)
-		// The NATS client writes from its own goroutine. Yield so that it runs now on this thread, instead of
-		// waiting for the caller to block or another thread to wake.
+		// The NATS client sends the message from a goroutine of its own. Yield the processor so that this goroutine
+		// can run immediately, which lowers replication latency.
 		runtime.Gosched()
 		return err
 	}

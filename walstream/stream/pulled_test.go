@@ -96,12 +96,13 @@ func TestFollowerReconnectsAndCatchesUp(t *testing.T) {
 	log := wiretest.NewMemLog("db")
 	c := serveLog(t, log)
 	p := publisher(t, b)
-	// The transactions are published in batches (parts), each after a new connection is established. A batch
-	// exceeds any connection's byte limit, so a connection breaks during every batch.
+	// The transactions are published in 4 batches of 100, each after the follower has reconnected. A batch is
+	// larger than the number of bytes after which the test breaks a connection, so a connection breaks during
+	// every batch.
 	const parts, part = 4, 100
 	const n = parts * part
 	connected := make(chan struct{}, parts)
-	var have walstream.Position // owned by the follower's goroutine
+	var have walstream.Position // the follower's position; used only by its goroutine
 	runs := 0
 	ctx, cancel := context.WithCancel(wiretest.TimeoutContext(t))
 	defer cancel()
@@ -115,14 +116,14 @@ func TestFollowerReconnectsAndCatchesUp(t *testing.T) {
 		}
 		select {
 		case connected <- struct{}{}:
-		default: // the writer needs no more signals
+		default: // the channel already holds enough signals for all batches
 		}
 	}
 	m := &wiretest.Meter{Limit: func() int64 { return 5_000 + breakAt.Int64N(500_000) }}
 	s, err := NewSubscriber(SubscriberConfig{Cluster: cluster, Dial: m.Dialer(live.Dial), Ready: catchUp,
 		Handle: func(_ context.Context, m *Message) error {
 			switch {
-			case m.Header.Post.Compare(have) <= 0: // already pulled
+			case m.Header.Post.Compare(have) <= 0: // the follower already has this transaction
 			case m.Header.Pre == have:
 				have = m.Header.Post
 			default:
@@ -153,7 +154,8 @@ func TestFollowerReconnectsAndCatchesUp(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		for ctx.Err() == nil { // republish the last message, which may also be lost
+		// Keep republishing the last transaction until the follower has it, because any message may be lost.
+		for ctx.Err() == nil {
 			_ = p.Publish(&log.Txns[n-1].Header, log.Txns[n-1].Records[0])
 			time.Sleep(time.Millisecond)
 		}

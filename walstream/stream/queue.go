@@ -18,7 +18,7 @@ type sendQueue struct {
 		bytes   int // total size of the messages waiting or being published
 		closed  bool
 	}
-	wake chan struct{} // signaled when waiting or closed changes
+	wake chan struct{} // signaled when a message is queued or the queue is closed
 	done chan struct{} // closed when the goroutine has exited
 }
 
@@ -61,7 +61,7 @@ func (q *sendQueue) loop() {
 	for range q.wake {
 		batch, closed := q.drain()
 		for _, m := range batch {
-			// The publisher counts failed messages, and followers pull the missing transactions.
+			// Ignore the error: the publisher counts failed messages, and followers pull the missing transactions.
 			_ = q.publish(m.subject, m.data)
 			q.sent(len(m.data))
 		}

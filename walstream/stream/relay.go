@@ -43,10 +43,11 @@ func relay(ctx context.Context, conn, inner net.Conn, stall time.Duration) error
 	return errors.Join(in, out)
 }
 
-// pump copies from src to dst. It calls the function complete with every chunk that it reads, and buffers
-// the data until that function returns true or the buffer is full. It does not use io.Copy, whose buffer
-// size and use of ReadFrom or WriteTo depend on the connection types. A closed connection on either side is
-// not an error.
+// pump copies from src to dst until either fails or is closed; a closed connection is not an error. Each
+// write must finish within stall.
+//
+// pump passes every chunk that it reads to the callback complete, and delays writing until the callback
+// returns true or the buffer is full. It avoids io.Copy, whose buffering depends on the connection types.
 func pump(dst, src net.Conn, stall time.Duration, complete func([]byte) bool) error {
 	buf := make([]byte, relayBuffer)
 	held := 0
@@ -68,10 +69,12 @@ func pump(dst, src net.Conn, stall time.Duration, complete func([]byte) bool) er
 	}
 }
 
-// framer tracks message boundaries in the output of a NATS server. The protocol consists of lines; a MSG
-// line ends with a length and is followed by that many bytes and CRLF. The server writes one message in
-// several pieces. Forwarding each separately would cost a TLS record and a packet, and wake the follower
-// needlessly.
+// framer finds the message boundaries in the output of a NATS server, so that relay can forward whole
+// messages. The server writes one message in several pieces, and forwarding each separately would cost a
+// TLS record and a packet, and wake the follower needlessly.
+//
+// The NATS protocol consists of lines. A MSG line ends with a length, and is followed by that many bytes
+// and CRLF.
 type framer struct {
 	line []byte // the incomplete current line
 	body int    // remaining bytes of the current message's payload

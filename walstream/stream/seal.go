@@ -67,15 +67,17 @@ func (s *Sealer) SetKeys(keys ...Key) error {
 	return nil
 }
 
-// sealedHead is the length of a sealed message's header, up to the nonce. The layout, with sizes in bytes,
-// is:
+// sealedHead is the length of the fields that precede the nonce in an encrypted message. The layout, with
+// sizes in bytes, is:
 //
-//	version 1 | kind 0x80 1 | key ID 4 | Post position 24 | nonce 24 | encrypted message
+//	version (1) | kind (1) | key ID (4) | position (24) | nonce (24) | ciphertext
 //
-// The associated data is a fixed label, the header, and the length-prefixed cluster ID and database name.
+// The kind is always sealedKind, and the position is Header.Post of the enclosed message. The cipher also
+// authenticates a fixed label, the fields before the nonce, and the length-prefixed cluster ID and database
+// name.
 const sealedHead = 2 + 4 + 24
 
-// sealOverhead is how many bytes an encrypted [Whole] message is longer than the record that it carries.
+// sealOverhead is the size of an encrypted [Whole] message minus the size of the record that it carries.
 const sealOverhead = sealedHead + chacha20poly1305.NonceSizeX + 2 + chacha20poly1305.Overhead
 
 // MaxMessage is the maximum size in bytes of a message sent to an external NATS server.
@@ -95,7 +97,8 @@ func (s *Sealer) seal(b []byte, db string, post walstream.Position, plain []byte
 	return aead.Seal(append(b, nonce...), nonce, plain, aad)
 }
 
-// open decrypts, verifies and decodes a sealed message received on the subject of db.
+// open decrypts, authenticates and decodes the message b. db is the database named by the NATS subject on
+// which b arrived.
 func (s *Sealer) open(b []byte, db string) (*Message, error) {
 	if len(b) < sealedHead+chacha20poly1305.NonceSizeX || len(b) > wire.MaxMessage {
 		return nil, fmt.Errorf("open message of %d bytes: %w", len(b), walstream.ErrCorrupt)

@@ -34,12 +34,12 @@ type SubscriberConfig struct {
 	Troubles *Troubles
 	// Sealer decrypts and authenticates messages. It is required with URL, and not used otherwise.
 	Sealer *Sealer
-	// Handle is called for each message, sequentially and in order. Up to Pending bytes are buffered while it
-	// runs and further messages are dropped, so it should hand messages to per-database workers. If it returns
-	// an error, Run returns that error. Required.
+	// Handle is called for each valid message, sequentially and in order. While it runs, up to Pending bytes of
+	// messages are buffered and further ones are dropped, so it should pass slow work to other goroutines. If
+	// it returns an error, Run returns that error. Required.
 	Handle func(ctx context.Context, m *Message) error
-	// Ready, if set, is called once the broker has confirmed the subscription, so that later messages are
-	// delivered. Pull earlier transactions only after this call.
+	// Ready, if set, is called once the broker has confirmed the subscription. Pull earlier transactions only
+	// after this call, so that none falls between the pull and the live stream.
 	Ready func()
 	// Pending is how many bytes are buffered for Handle before messages are dropped. The default is 64 MiB.
 	Pending int
@@ -107,7 +107,8 @@ func (s *Subscriber) Run(ctx context.Context) error {
 	return err
 }
 
-// lostError wraps err in ErrLost. For an external server, it also records the problem in Troubles.
+// lostError wraps err in ErrLost. If the server is external and ctx is not done, it also records the
+// problem in Troubles.
 func (s *Subscriber) lostError(ctx context.Context, op string, err error) error {
 	switch {
 	case s.cfg.URL == "" || ctx.Err() != nil:
@@ -127,14 +128,16 @@ func (s *Subscriber) connect(ctx context.Context) (*nats.Conn, error) {
 		nats.PingInterval(s.cfg.PingInterval), nats.MaxPingsOutstanding(2),
 		nats.ErrorHandler(func(nc *nats.Conn, _ *nats.Subscription, err error) {
 			if errors.Is(err, nats.ErrPermissionViolation) {
-				nc.Close() // otherwise the denied subscription would block silently
+				// The server denied the subscription. Close the connection, or Run would wait forever for messages.
+				nc.Close()
 			}
 		}),
 	}
 	if s.cfg.URL != "" {
 		return s.cfg.Login.Dial(ctx, s.cfg.URL, s.cfg.Timeout, opts...)
 	}
-	// The dialer chooses the peer, so skip the DNS lookup, which could take longer than a failover.
+	// cfg.Dial chooses the peer and the host name below is a placeholder. Skip its DNS lookup, which could take
+	// longer than a failover.
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return s.cfg.Dial(ctx) }
 	opts = append(opts, nats.SkipHostLookup(), nats.SetCustomDialer(ctxDialer{ctx, s.cfg.Timeout, dial}))
 	return nats.Connect("nats://node", opts...)
@@ -150,7 +153,7 @@ func (s *Subscriber) subscribe(nc *nats.Conn) (*nats.Subscription, error) {
 		err = nc.FlushTimeout(s.cfg.Timeout)
 	}
 	if denied := nc.LastError(); errors.Is(denied, nats.ErrPermissionViolation) {
-		err = denied // a denial arrives before the flush completes
+		err = denied // If the server denies the subscription, its error arrives before the flush completes.
 	}
 	return sub, err
 }
@@ -191,9 +194,10 @@ func (s *Subscriber) receive(ctx context.Context, nc *nats.Conn) error {
 	}
 }
 
-// countDropped adds the messages dropped since the previous call to s.dropped. It takes the subscription's
-// previous total as counted and returns the new total. Relying on ErrSlowConsumer is not enough, because
-// the NATS client clears it as soon as a message fits again.
+// countDropped adds the newly dropped messages of sub to s.dropped and logs them. counted is the
+// subscription's total at the previous call, and the result is the new total. Waiting for ErrSlowConsumer
+// would miss drops, because the NATS client clears that error as soon as a message fits in its buffer
+// again.
 func (s *Subscriber) countDropped(sub *nats.Subscription, counted int) int {
 	n, err := sub.Dropped()
 	if err != nil || n == counted {

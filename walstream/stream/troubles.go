@@ -13,8 +13,8 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// Troubles tracks the current problems between this node and an external NATS server. It logs each problem
-// once when it starts and once when it clears. It is safe for concurrent use.
+// Troubles tracks the current problems between this node and an external NATS server. It logs a problem
+// when it starts, when the advice for fixing it changes, and when it clears. It is safe for concurrent use.
 type Troubles struct {
 	server string // the server's URL without credentials
 	log    *slog.Logger
@@ -28,7 +28,8 @@ type trouble struct {
 	remedy string
 }
 
-// The operations that can have a problem. opPublish covers all databases.
+// The operations for which Troubles records a problem. Each has at most one; opPublish is shared by all
+// databases.
 const (
 	opConnect      = "connect"
 	opPublish      = "publish"
@@ -69,15 +70,18 @@ func (t *Troubles) Silent() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for op := range t.all {
-		if op != opPublishLarge { // with a small max_payload, large transactions are still announced to followers
+		// A max_payload that is too small blocks nothing: large transactions are announced, and followers pull
+		// them.
+		if op != opPublishLarge {
 			return true
 		}
 	}
 	return false
 }
 
-// report records a problem with an operation. A repeated failure is logged again only if its remedy
-// differs, because the error text may contain a port number that changes with each attempt.
+// report records a problem with an operation; remedy is advice for the operator. A repeated failure is
+// logged again only if the advice differs. The error text is not compared, because it may contain a port
+// number that changes with each attempt.
 func (t *Troubles) report(op string, cause error, remedy string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

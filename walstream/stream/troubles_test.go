@@ -133,7 +133,7 @@ func (l *pubSub) waitForTrouble(troubles *Troubles, words ...string) {
 type passwordAuth struct {
 	mu       sync.Mutex
 	password string
-	refused  map[string]int // by client name
+	refused  map[string]int // number of rejected attempts, by client name
 }
 
 // Check implements server.Authentication.
@@ -179,7 +179,7 @@ func TestPasswordThatBecomesRight(t *testing.T) {
 	g.set("new")
 	l.waitHealthy()
 
-	// Change the password on the server first, and disconnect its clients.
+	// Now change the password on the server only, and disconnect the clients so that they must log in again.
 	g.set("newer")
 	conns, err := s.Connz(nil)
 	if err != nil {
