@@ -16,11 +16,12 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// laneConcurrency is the maximum number of concurrent jobs in each lane, across all databases.
+// laneConcurrency limits the number of concurrent jobs of each lane (uploads, maintenance, test restores),
+// across all databases.
 var laneConcurrency = [lanes]int{laneUpload: 4, laneMaintenance: 2, laneTest: 1}
 
-// Archiver archives a node's databases during one term. It is safe for concurrent use. Create one with
-// [New] and start it with [Archiver.Run].
+// Archiver archives a node's databases for as long as the node is primary, that is, for one Raft term. It
+// is safe for concurrent use. Create one with [New] and start it with [Archiver.Run].
 type Archiver struct {
 	cfg  Config
 	wake chan struct{}
@@ -28,8 +29,9 @@ type Archiver struct {
 	mu        sync.Mutex
 	databases map[string]*Database // guarded by mu
 	queue     queue                // tasks with a due time; guarded by mu
-	starved   [lanes][]*task       // due tasks waiting for a free slot; guarded by mu
-	running   [lanes]int           // guarded by mu
+	// Tasks that are due but wait because their lane is at its concurrency limit. Guarded by mu.
+	starved [lanes][]*task
+	running [lanes]int // guarded by mu
 }
 
 // Database holds the archiver's state for one database.
@@ -37,36 +39,40 @@ type Database struct {
 	a         *Archiver
 	name      string
 	touched   atomic.Bool   // A commit has been logged since the last upload began.
-	logged    atomic.Int64  // total bytes of all commits seen
-	reporting chan struct{} // semaphore, held while a report is being published
+	logged    atomic.Int64  // total size in bytes of the transactions reported to Touch
+	reporting chan struct{} // A semaphore that is held while archive progress is being reported to the cluster.
 	tasks     [lanes]*task
 
 	// Guarded by a.mu:
 	plan            *planner
 	forgotten       bool      // the database was removed by Forget
-	seen            time.Time // When the first commit after the start of the last upload was seen.
-	written         int64     // How many of the bytes counted in logged have been archived.
+	seen            time.Time // When Touch first reported a commit since the last upload started; zero if it has not.
+	written         int64     // The value that the logged counter had when the last successful upload started.
 	errs            [lanes]error
 	snapshotWaiters waiters          // callers waiting for a snapshot
 	flushWaiters    waiters          // callers waiting for an upload to finish
 	testWaiters     waiters          // callers waiting for a test restore to finish
 	uploadedSizes   map[string]int64 // sizes, by key, of the objects uploaded since the last restorability check
-	checked         checked          // the result of the last successful check, for [Archiver.FlushVerified]
+	// The result of the last successful restorability check, which [Archiver.FlushVerified] reuses.
+	checked checked
 
-	// Used only by the running job of the upload lane:
+	// Only this database's running upload job uses the next field, so it needs no lock.
 	retryEnd walstream.TXID // last TXID of a segment whose upload must be retried; 0 if none
-	// Used only by the running job of the maintenance lane:
-	heal   bool             // the archive is damaged, so build the next snapshot from the database
-	proven map[string]int64 // sizes, by key, of the objects that passed the last check
-	// Summary of the last checked restore plan; nil makes the next check list all objects.
-	outline        *restore.Outline
-	fullListAt     time.Time // time of the last full listing
-	rekeyRequested bool      // a snapshot for the current encryption recipients was requested
+	// Only this database's running maintenance job uses the following fields, so they need no lock.
+	heal   bool             // The archive is damaged, so the next snapshot must be read from the live database.
+	proven map[string]int64 // Sizes, by key, of the objects that passed the last restorability check.
+	// outline summarizes the restore plan of the last restorability check, so that the next check can list
+	// fewer objects. If it is nil, the next check lists all objects.
+	outline    *restore.Outline
+	fullListAt time.Time // when a periodic check last started to list all objects
+	// The encryption keys have changed, and a snapshot with the new keys has already been requested.
+	rekeyRequested bool
 
 	folder folder
 }
 
-// task is the scheduling state of one lane of one database.
+// task schedules the jobs of one lane (uploads, maintenance or test restores) for one database. It runs one
+// job at a time.
 type task struct {
 	d       *Database
 	lane    lane
@@ -108,8 +114,9 @@ func (a *Archiver) Database(name string) *Database {
 		d.touchLocked(now)
 	}
 	if lastReport.TXID != 0 {
-		// An idle database uploads nothing, so only a check shows that the store has it, with the right
-		// recipients if it is encrypted.
+		// The database was archived in an earlier term. If it stays idle, no upload will contact the store. So
+		// schedule an early check that the store still has the database, encrypted with the current keys if
+		// encryption is on.
 		d.plan.proveBy(now.Add(proveFirst + time.Duration(len(a.databases))*proveFirstEach))
 	}
 	a.scheduleLocked(d, now)
@@ -263,8 +270,8 @@ func (a *Archiver) do(ctx context.Context, d *Database, j job) error {
 	return fmt.Errorf("archive %s: there is no job %d", d.name, j)
 }
 
-// maintain runs a job that works on existing objects: compaction, a restorability check, a sweep or a
-// deletion.
+// maintain runs a job that works on existing objects: compaction, a restorability check, a search for
+// expired objects, or their deletion. The last two are postponed if the clocks disagree.
 func (a *Archiver) maintain(ctx context.Context, d *Database, j job) error {
 	s, err := a.cfg.Node.Store(ctx)
 	if err != nil {
@@ -290,7 +297,8 @@ func (a *Archiver) maintain(ctx context.Context, d *Database, j job) error {
 	return a.remove(ctx, s, d, now)
 }
 
-// scheduleLocked queues each idle lane of d for the time when its next job is due.
+// scheduleLocked queues each task of d that is neither running nor already due, for the time when its next
+// job is due. It does nothing if d was unregistered.
 func (a *Archiver) scheduleLocked(d *Database, now time.Time) {
 	if d.forgotten {
 		return
@@ -332,14 +340,15 @@ func (a *Archiver) publishReport(ctx context.Context, d *Database) error {
 	return nil
 }
 
-// update applies change to the planner of d while holding a.mu.
+// update calls the given function with d's planner and the current time, while holding a.mu.
 func (a *Archiver) update(d *Database, change func(p *planner, now time.Time)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	change(d.plan, time.Now())
 }
 
-// termFolder returns the folder that receives this term's objects for d.
+// termFolder returns the archive folder of the current epoch, into which new segments and snapshots of d
+// are uploaded.
 func (a *Archiver) termFolder(d *Database, s store.Store) layout.Folder {
 	return layout.EpochFolder(d.name, a.cfg.Epoch, s.Directory())
 }
@@ -357,8 +366,9 @@ type Status struct {
 	ProvenAt time.Time // When the last successful restorability check ran.
 	Tested   Proof     // the last successful test restore
 	Err      error     // errors of failed jobs and overdue checks, if any
-	// Found reports whether this archiver has itself found or written TXID in the store. If false, TXID comes
-	// from the last report to the cluster.
+	// Found reports whether this archiver has confirmed in the store that the database is archived, by an
+	// upload, a lookup or a restorability check. If false, TXID comes only from the progress recorded in the
+	// Raft state.
 	Found bool
 }
 

@@ -14,8 +14,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// TestArchive checks that constant writes produce about one segment per second, that segments are compacted
-// and restorable, and that a database causes no uploads or listings in ten idle hours.
+// TestArchive checks that constant writes produce about one segment per second, and that the segments are
+// compacted and restorable. In ten idle hours there must be no uploads and at most two list requests per
+// hour.
 func TestArchive(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -48,7 +49,7 @@ func TestArchive(t *testing.T) {
 		puts, lists := w.requestCount(store.KindPut), w.requestCount(store.KindList)
 		time.Sleep(10 * time.Hour)
 		puts, lists = w.requestCount(store.KindPut)-puts, w.requestCount(store.KindList)-lists
-		if puts != 0 || lists > 2*10 { // the hourly restorability check takes two lists
+		if puts != 0 || lists > 2*10 { // the hourly restorability check makes two list requests
 			t.Errorf("%d puts and %d lists in 10 idle hours", puts, lists)
 		}
 	})
@@ -62,11 +63,11 @@ func TestTerms(t *testing.T) {
 		for range 10 {
 			w.newTerm(testPolicy())
 			w.run(time.Duration(w.rnd.IntN(50))*100*time.Millisecond, 100*time.Millisecond)
-			w.stop() // may leave unarchived commits
+			w.stop() // Stop without a flush, so that the next term may find unarchived commits.
 			w.commit()
 		}
 		w.newTerm(testPolicy())
-		time.Sleep(time.Minute) // wait for the restorability check and the report
+		time.Sleep(time.Minute) // wait for the term's first restorability check and its progress report
 		w.wantRestored(restore.Target{}, w.pos.TXID)
 		if n := w.eventCount(KindSnapshot); n != 1 {
 			t.Errorf("%d snapshots, want the first one only", n)
@@ -267,7 +268,7 @@ func TestSnapshot(t *testing.T) {
 		if _, err := w.restored(restore.Target{}); err == nil {
 			t.Error("a damaged archive was restored")
 		}
-		time.Sleep(2 * time.Minute) // the next compaction reads it
+		time.Sleep(2 * time.Minute) // wait for the archiver to find and repair the damaged segment
 		w.wantRestored(restore.Target{}, w.pos.TXID)
 		w.commit()
 		time.Sleep(5 * time.Second)

@@ -9,17 +9,19 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// errClocks means that the clocks disagree, so the age of objects cannot be determined.
+// errClocks means that Config.Agree found a clock to be wrong, so the age of archived objects cannot be
+// determined.
 var errClocks = errors.New("clocks disagree")
 
 // retryClocks is how long deletions are postponed before the clocks are compared again.
 const retryClocks = time.Minute
 
-// storeTime returns the current time by the clock that timestamps objects: the store's, or this host's for
-// a directory. The error wraps [errClocks] if the clocks disagree, because a wrong clock could make the
-// only copy of the data look expired.
+// storeTime returns the current time by the clock that timestamps objects. That is the store's clock or,
+// for a local directory, this host's. The error wraps [errClocks] if Config.Agree rejects the clocks. The
+// caller must then delete nothing, because a wrong clock could make the only copy of the data look expired.
 func (a *Archiver) storeTime(ctx context.Context, s store.Store) (time.Time, error) {
-	here := time.Now() // Read the clock before calling Agree, so that Agree's check covers this reading.
+	// Read the local clock first. If it jumped before this reading, Agree below can still detect the jump.
+	here := time.Now()
 	now, err := store.Now(ctx, s)
 	if err != nil {
 		return now, err
@@ -33,7 +35,8 @@ func (a *Archiver) storeTime(ctx context.Context, s store.Store) (time.Time, err
 	return now.UTC(), nil
 }
 
-// postponeDeletes delays the sweeps and deletions of d by retryClocks.
+// postponeDeletes suspends both the search for expired objects of d and their deletion for the duration
+// retryClocks.
 func (a *Archiver) postponeDeletes(d *Database, why error) {
 	// Debug level is enough because the node's status reports the clock problem.
 	a.cfg.Logger.Debug("nothing is deleted from the archive", "database", d.name, "retry_in", retryClocks, "reason", why)

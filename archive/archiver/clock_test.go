@@ -61,8 +61,8 @@ func TestStoreTells(t *testing.T) {
 	})
 }
 
-// TestNothingGoesInDoubt checks that deletions stop whenever the clocks disagree and resume when they
-// agree.
+// TestNothingGoesInDoubt checks that no expired objects are deleted while Config.Agree reports a clock
+// error, and that deletions resume afterwards.
 func TestNothingGoesInDoubt(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")
@@ -93,8 +93,9 @@ func TestNothingGoesInDoubt(t *testing.T) {
 	})
 }
 
-// TestToldByAClockAhead checks that future timestamps in a report do not postpone snapshots, checks or test
-// restores. A deletion with a future timestamp must be decided again.
+// TestToldByAClockAhead starts a planner from a progress report whose timestamps are in the future.
+// Snapshots, restorability checks and test restores must not be postponed until then. A pending deletion
+// with a future timestamp must be discarded and not executed.
 func TestToldByAClockAhead(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	ahead := now.Add(40 * 24 * time.Hour)

@@ -25,15 +25,16 @@ type Node interface {
 	// Store returns the store after verifying that this cluster may write to it. It is called before each job
 	// that uses the store.
 	Store(ctx context.Context) (store.Store, error)
-	// Majority waits until the current position of a database is durable on a quorum, and returns that
-	// position. It fails if this node is no longer primary.
+	// Majority waits until the commits made so far to a database are durable on a quorum of voters, and returns
+	// the position after them. It fails if this node is no longer primary.
 	Majority(ctx context.Context, db string) (walstream.Position, error)
 	// Open opens a consistent view of a database for reading.
 	Open(ctx context.Context, db string) (*Source, error)
-	// Report returns the last report that the cluster received for a database, or the zero value if there is
-	// none.
+	// Report returns the archive progress of a database as recorded in the Raft state, or the zero value if
+	// there is none.
 	Report(db string) Report
-	// Tell publishes a report to the cluster. On success the report is durable on a quorum.
+	// Tell records a database's archive progress in the Raft state. On success the report is durable on a
+	// quorum.
 	Tell(ctx context.Context, db string, r Report) error
 }
 
@@ -43,7 +44,8 @@ type Source struct {
 	Time      time.Time // commit time at Position
 	PageSize  uint32
 	PageCount uint32
-	// Read copies a page into dst. Page 1 must not carry a replica's read-only mark.
+	// Read copies page number no into dst. Page 1 must have the header of a writable database, without the byte
+	// that makes a replica read-only.
 	Read  func(no uint32, dst []byte) error
 	Close func() error
 }
@@ -83,20 +85,22 @@ type Config struct {
 	Name    string                 // display name of this node; not recorded if empty
 	File    func(db string) string // returns a database's file name; by default none is recorded
 	Epoch   walstream.Epoch
-	// Encrypted means that the store encrypts objects. Early in the term, the archiver then checks that
-	// existing folders are encrypted for the current recipients.
+	// Encrypted means that the store encrypts objects. The archiver does not read this field: it asks the store
+	// itself whether existing folders are encrypted with the current keys.
 	Encrypted bool
-	Start     func(db string) walstream.Position // returns the position at which the term started, for the manifest
-	Dir       string                             // directory for unnamed temporary files
+	// Start returns the position that a database had when this node became primary. It is recorded in the
+	// epoch's manifest.
+	Start func(db string) walstream.Position
+	Dir   string // directory for unnamed temporary files
 	// Policy must have its defaults applied. SetPolicy changes it, so Archiver.mu guards it.
 	Policy  Policy
 	Observe func(Event) // called after each event; must not block
 	// Test runs a test restore of a database, as [restore.Source.Test] does, possibly on a less busy node. By
 	// default this node runs it, limited to Policy.TestRate.
 	Test func(ctx context.Context, db string) (restore.Result, error)
-	// Agree checks that the clocks agree. It receives the store's URL and the time on the store's clock, which
-	// is zero if the store has no clock. If Agree returns an error, expired objects are not deleted. By default
-	// all clocks are trusted.
+	// Agree returns an error if a clock that decides the age of objects may be wrong. Expired objects are then
+	// not deleted. Agree receives the store's URL and the time on the store's clock, which is zero if the store
+	// has no clock. By default all clocks are trusted.
 	Agree  func(store string, shows time.Time) error
 	Logger *slog.Logger
 }

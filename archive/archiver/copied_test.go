@@ -13,7 +13,8 @@ import (
 // TestGoesOnWithACopy checks that archiving continues after the archive was copied to another store by a
 // tool that drops object metadata.
 func TestGoesOnWithACopy(t *testing.T) {
-	for _, forgotten := range []bool{false, true} { // whether the cluster's report is lost too
+	// If forgotten is true, the archive progress in the Raft state is lost too.
+	for _, forgotten := range []bool{false, true} {
 		inWorld(t, func(w *world) {
 			w.newTerm(testPolicy())
 			w.run(2*time.Minute, time.Second)
@@ -44,7 +45,8 @@ func TestGoesOnWithACopy(t *testing.T) {
 			}
 			w.wantRestored(restore.Target{}, w.pos.TXID)
 			if !forgotten {
-				// Transactions after the last report are archived again, with different segment boundaries.
+				// The new primary archives the transactions after the last progress report again, with different
+				// segment boundaries. So expect a restore point near the old end, not exactly at it.
 				if got, err := w.restored(restore.Target{TXID: before, Before: true}); err != nil || got == 0 || got+20 < before {
 					w.t.Errorf("restored to %d of %d, %v", got, before, err)
 				}

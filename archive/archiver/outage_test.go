@@ -8,8 +8,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// TestAsFineAfterAnOutage checks that commits made during store outages get the usual restore granularity:
-// about a second, or the compaction interval once only merged segments remain.
+// TestAsFineAfterAnOutage checks that commits made while the store is unreachable can later be restored by
+// time as precisely as any others: to within two seconds, or within a minute once only merged segments
+// remain.
 func TestAsFineAfterAnOutage(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t

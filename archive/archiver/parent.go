@@ -31,7 +31,9 @@ func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) erro
 		}
 		if epoch == a.cfg.Epoch {
 			if err := a.resume(ctx, s, d); damaged(err) {
-				continue // The damaged manifest is rewritten later, and archiving resumes where the parent folder ends.
+				// This epoch's manifest is missing or damaged, so ignore its folder and search the older ones. A later
+				// upload writes the manifest again.
+				continue
 			} else if err != nil {
 				return fmt.Errorf("look for where the archive of %s ends: %w", d.name, err)
 			}
@@ -96,7 +98,7 @@ func (a *Archiver) unmerged(ctx context.Context, s store.Store, d *Database) (al
 			if err == nil {
 				c, err = layout.ParseContents(described.Meta)
 			}
-			if damaged(err) { // The restorability check finds and repairs the damage.
+			if damaged(err) { // Skip the segment. Repairing damage is the job of the restorability check.
 				continue
 			}
 			if err != nil {
@@ -141,8 +143,9 @@ func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Databa
 		pos := walstream.Position{Epoch: epoch, TXID: lastReport.TXID, Checksum: lastReport.Checksum}
 		return archiveEnd{epoch: epoch, pos: pos, at: lastReport.Time}, nil
 	}
-	// This term's folder holds segments of another timeline that reach at least as far as this node's log. A
-	// restore would choose them over this node's commits, so fail.
+	// No segment matches this node's log, so the segments belong to another timeline. Fail if they are in this
+	// epoch's own folder and reach at least as far as the log, because a restore would choose them over this
+	// node's commits.
 	if n := len(segments); epoch == a.cfg.Epoch && n > 0 && segments[n-1].Max >= a.cfg.Log.Last(d.name).TXID {
 		return archiveEnd{}, fmt.Errorf("look for where the archive of %s ends: %w: %s has other commits up to %d", d.name,
 			ErrForeign, f.Prefix, segments[n-1].Max)
@@ -150,8 +153,9 @@ func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Databa
 	return archiveEnd{}, nil
 }
 
-// newestConfirmed returns the end of the last segment whose checksum matches this node's log. It uses a
-// binary search, because all earlier segments are then on this node's timeline too.
+// newestConfirmed returns the end of the last segment whose database checksum matches this node's log, or
+// the zero value if none does. The segments must be sorted by their last TXID. A binary search suffices,
+// because if a segment matches, the earlier ones are on the same timeline.
 func (a *Archiver) newestConfirmed(ctx context.Context, s store.Store, d *Database, f layout.Folder,
 	segments []layout.Segment) (archiveEnd, error) {
 	var best archiveEnd
@@ -159,14 +163,15 @@ func (a *Archiver) newestConfirmed(ctx context.Context, s store.Store, d *Databa
 	for try := high - 1; low < high; try = (low + high) / 2 {
 		o, err := s.Stat(ctx, f.Key(segments[try]))
 		if err != nil {
-			if errors.Is(err, store.ErrNotFound) { // deleted since it was listed
+			if errors.Is(err, store.ErrNotFound) { // the segment was deleted after it was listed
 				segments = slices.Delete(segments, try, try+1)
 				high = min(high-1, len(segments))
 				continue
 			}
 			return archiveEnd{}, err
 		}
-		if layout.Lost(o.Meta) { // copied without metadata, so its checksum is unknown
+		// The segment was copied without its metadata, so its checksum is unknown. Treat it as a mismatch.
+		if layout.Lost(o.Meta) {
 			high = try
 			continue
 		}

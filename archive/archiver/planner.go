@@ -15,7 +15,7 @@ const (
 	jobNone     job = iota
 	jobUpload       // upload committed transactions
 	jobReport       // report progress to the cluster
-	jobCompact      // merge a level's segments into one of the next
+	jobCompact      // merge segments of one level into a single segment of the next level
 	jobSnapshot     // upload a snapshot
 	jobSweep        // find expired objects
 	jobRemove       // delete expired objects after the grace period
@@ -29,12 +29,13 @@ type lane int
 
 const (
 	laneUpload      lane = iota // jobUpload, jobReport
-	laneMaintenance             // all jobs that are in neither of the other lanes
+	laneMaintenance             // compaction, snapshots, restorability checks, finding and deleting expired objects
 	laneTest                    // jobTest
 	lanes
 )
 
-// Delays before a failed job is retried.
+// A failed job is retried with a backoff from retryFirst to retryLongest. A deletion that the store denied
+// is retried after retryDenied.
 const (
 	retryFirst   = time.Second
 	retryLongest = time.Minute
@@ -54,31 +55,38 @@ type planner struct {
 	policy Policy
 	began  time.Time // start of the term
 
-	dirty          time.Time          // when the oldest unarchived commit was seen; zero if none
-	flushRequested bool               // Flush was called, so the next upload does not wait for the segment interval.
-	folder         walstream.Epoch    // epoch of the folder in which the archive ends
-	archived       walstream.Position // end of the archive on this node's timeline; zero if unknown
-	at             time.Time          // Commit time of the last archived transaction.
-	restorePoint   walstream.TXID     // TXID at which a segment must end, as set by Keep; 0 if none.
+	dirty          time.Time       // when the oldest unarchived commit was seen; zero if none
+	flushRequested bool            // Flush was called, so the next upload does not wait for the segment interval.
+	folder         walstream.Epoch // epoch of the folder in which the archive ends
+	// Position of the last archived transaction that is in this node's history; zero if not yet known.
+	archived walstream.Position
+	at       time.Time // Commit time of the last archived transaction.
+	// The TXID last passed to Archiver.Keep; 0 if none. A segment must end exactly there, so that a restore can
+	// stop at it.
+	restorePoint walstream.TXID
 
-	pending [][]object  // by level, the segments not yet merged into the next level, in order
-	due     []time.Time // by level, when the next merge is due; zero if nothing is pending
+	// For each compaction level, the segments that are not yet merged into the next level, in TXID order.
+	pending [][]object
+	due     []time.Time // For each compaction level, when its next merge is due; zero if it has nothing to merge.
 
-	snapshot       time.Time          // when the newest snapshot was created
-	snapshotPos    walstream.Position // position of this term's newest snapshot
-	changed        bool               // transactions were archived after the newest snapshot
-	sweepAt        time.Time          // When to next search for expired objects; zero if not scheduled.
-	proveAt        time.Time          // next restorability check; zero if nothing is archived
-	proven         Proof              // the last successful restorability check
-	tests          testState          // state of test restores
-	distrusted     bool               // a test restore found damage, so build the next snapshot from the database
-	healAt         time.Time          // when an unrestorable archive gets a new snapshot; zero if it is restorable
-	healWait       time.Duration      // Delay before the next snapshot that repairs an unrestorable archive.
+	snapshot    time.Time          // when the newest snapshot was created
+	snapshotPos walstream.Position // position of this term's newest snapshot
+	changed     bool               // transactions were archived after the newest snapshot
+	sweepAt     time.Time          // When to next search for expired objects; zero if not scheduled.
+	proveAt     time.Time          // When the next restorability check is due; zero if nothing is archived.
+	proven      Proof              // the last successful restorability check
+	tests       testState          // state of test restores
+	// A test restore found damage, so the next snapshot must be read from the live database.
+	distrusted bool
+	// When to upload a snapshot to repair an unrestorable archive; zero if no repair is scheduled.
+	healAt time.Time
+	// Backoff before the next repair snapshot, should the archive be found unrestorable again.
+	healWait       time.Duration
 	deletes        []Range
 	removeAt       time.Time // Earliest time at which a pending deletion may run.
 	noDeletesUntil time.Time // deletions are suspended until this time
 	lastReport     Report
-	reportedAt     time.Time      // when lastReport was published; zero if not in this term
+	reportedAt     time.Time      // When lastReport was published; zero if it dates from before this planner was created.
 	wanted         bool           // a snapshot was requested
 	wantedTXID     walstream.TXID // the requested snapshot must include this transaction
 
@@ -87,8 +95,8 @@ type planner struct {
 	retry      [lanes]time.Time
 }
 
-// newPlanner returns a planner for the start of a term. lastReport is the last report that the cluster
-// received.
+// newPlanner returns a planner for a newly registered database. lastReport is the database's archive
+// progress as recorded in the Raft state.
 func newPlanner(p Policy, lastReport Report, now time.Time) *planner {
 	lastReport.Snapshot, lastReport.Proven.At, lastReport.Tested.At = clampToNow(lastReport.Snapshot, now), clampToNow(lastReport.Proven.At, now),
 		clampToNow(lastReport.Tested.At, now)
@@ -177,8 +185,8 @@ func (s *planner) reportAt() time.Time {
 // longAgo is the due time of a job that should run immediately.
 var longAgo = time.Unix(0, 0)
 
-// removeDue returns when the next deletion is due. It returns the zero time unless a pending deletion has
-// been reported to the cluster.
+// removeDue returns when expired objects are next due to be deleted. Deletions must first be reported to
+// the cluster, so it returns the zero time if none has been reported.
 func (s *planner) removeDue() time.Time {
 	if !slices.ContainsFunc(s.deletes, func(r Range) bool { return slices.Contains(s.lastReport.Deletes, r) }) {
 		return time.Time{}
@@ -230,7 +238,8 @@ func (s *planner) resume(waiting []object, now time.Time) {
 	}
 }
 
-// uploaded records that the upload lane has stored o.
+// uploaded records that the segment or snapshot o was uploaded, so that the archive now ends at pos. It
+// schedules a restorability check and, for a segment, compaction.
 func (s *planner) uploaded(folder walstream.Epoch, o object, pos walstream.Position, now time.Time) {
 	s.found(folder, pos, o.Time)
 	s.proveBy(now.Add(proveAfter))
@@ -246,7 +255,8 @@ func (s *planner) uploaded(folder walstream.Epoch, o object, pos walstream.Posit
 // upload was seen, or zero if there was none.
 func (s *planner) caughtUp(dirty time.Time) { s.dirty, s.flushRequested = dirty, false }
 
-// add schedules a sweep and, unless o is in the top level, queues o for merging into the next level.
+// add queues the new segment o for merging into the next level, unless it is in the top level. It also
+// schedules a search for expired objects if none is scheduled.
 func (s *planner) add(o object, now time.Time) {
 	l := int(o.Level)
 	if s.sweepAt.IsZero() {
@@ -280,8 +290,8 @@ func (s *planner) inputs(now time.Time) []object {
 	return nil
 }
 
-// compacted records that inputs were merged into o. If the policy limits how long their level is retained,
-// it schedules a sweep for when they expire.
+// compacted records that the input segments were merged into o. If the policy retains merged segments of
+// that level only for a limited time, it schedules a search for expired objects for the end of that time.
 func (s *planner) compacted(inputs []object, o object, now time.Time) {
 	s.dropPending(inputs, now)
 	s.add(o, now)
@@ -290,23 +300,24 @@ func (s *planner) compacted(inputs []object, o object, now time.Time) {
 	}
 }
 
-// sweepBy schedules a sweep no later than at.
+// sweepBy schedules a search for expired objects no later than the given time.
 func (s *planner) sweepBy(at time.Time) {
 	if s.sweepAt.IsZero() || at.Before(s.sweepAt) {
 		s.sweepAt = at
 	}
 }
 
-// backlog reports whether the pending segments of a level span at least two compaction intervals. They are
-// then merged one interval at a time, as they would have been without the delay.
+// backlog reports whether the unmerged segments of a level span at least two compaction intervals, as after
+// an outage. The planner then merges one interval at a time, so that the merged segments cover their usual
+// time span.
 func (s *planner) backlog(level int) bool {
 	all := s.pending[level]
 	return len(all) > 0 && all[len(all)-1].Time.Sub(all[0].Time) >= 2*s.policy.Compaction[level]
 }
 
-// dropPending removes inputs from the front of their level's pending list. Unless there is a backlog,
-// segments that arrived during the merge wait for the next interval, so that they are not merged on their
-// own.
+// dropPending removes the segments that were just merged from their level's queue, and schedules the
+// level's next merge. With a backlog, that merge is due immediately. Otherwise the remaining segments wait
+// for the end of the compaction interval, so that more can accumulate.
 func (s *planner) dropPending(inputs []object, now time.Time) {
 	l := int(inputs[0].Level)
 	s.pending[l] = slices.Clone(s.pending[l][len(inputs):])
@@ -329,7 +340,7 @@ func (s *planner) boundary(level int, now time.Time) time.Time {
 func (s *planner) wantSnapshot(txid walstream.TXID, now time.Time) {
 	s.wanted, s.wantedTXID = true, max(s.wantedTXID, txid)
 	if s.archived.IsZero() {
-		s.sawCommit(now) // Trigger an upload, which finds where the archive ends.
+		s.sawCommit(now) // A snapshot needs to know where the archive ends. Schedule an upload job, which looks that up.
 	}
 }
 
@@ -384,9 +395,10 @@ func (s *planner) swept(ranges []Range, next, now time.Time) {
 // maxDeletes limits the number of pending deletions, to keep the Raft state small.
 const maxDeletes = 100
 
-// removable returns the pending deletions that were reported to the cluster and whose grace period has
-// passed at now, by the store's clock. next is the delay until more may be ready. void lists deletions that
-// were decided in the future, by a clock that ran ahead; a later sweep must decide them again.
+// removable returns the pending deletions that may run now: they were reported to the cluster, and their
+// grace period has passed. The time now must come from the store's clock. The result next is the delay
+// until more deletions may be ready. The result void lists deletions whose decision time is in the future,
+// because a clock ran ahead. The caller must discard those.
 func (s *planner) removable(now time.Time) (ranges, void []Range, next time.Duration) {
 	next = s.policy.Grace
 	for _, r := range s.deletes {
@@ -403,13 +415,15 @@ func (s *planner) removable(now time.Time) (ranges, void []Range, next time.Dura
 	return ranges, void, next
 }
 
-// removed drops ranges from the pending deletions and schedules the next deletion for the time next.
+// removed drops the given ranges from the pending deletions and sets the time at which the remaining ones
+// are next tried.
 func (s *planner) removed(ranges []Range, next time.Time) {
 	s.deletes = slices.DeleteFunc(slices.Clone(s.deletes), func(r Range) bool { return slices.Contains(ranges, r) })
 	s.removeAt = next
 }
 
-// deleteDenied suspends deletions for retryDenied because the store denied one. Other jobs are unaffected.
+// deleteDenied records that the store refused a deletion for lack of permission, and suspends deletions for
+// the duration retryDenied. Other jobs are unaffected.
 func (s *planner) deleteDenied(now time.Time) { s.noDeletesUntil = now.Add(retryDenied) }
 
 // failed records a failed job and delays its lane with exponential backoff. A failed maintenance job may

@@ -21,10 +21,12 @@ type Report struct {
 	Checksum walstream.Checksum `json:"checksum"`          // database checksum at TXID
 	Time     time.Time          `json:"time"`              // commit time of TXID
 	Snapshot time.Time          `json:"snapshot,omitzero"` // when the newest snapshot was created
-	Keep     walstream.TXID     `json:"keep,omitzero"`     // unarchived transaction at which a segment must end
-	Deletes  []Range            `json:"deletes,omitempty"` // pending deletions
-	Proven   Proof              `json:"proven,omitzero"`   // the last successful restorability check
-	Tested   Proof              `json:"tested,omitzero"`   // the last successful test restore
+	// A transaction passed to Archiver.Keep that is not archived yet; 0 if none. A segment must end exactly
+	// there.
+	Keep    walstream.TXID `json:"keep,omitzero"`
+	Deletes []Range        `json:"deletes,omitempty"` // expired objects that are scheduled for deletion
+	Proven  Proof          `json:"proven,omitzero"`   // the last successful restorability check
+	Tested  Proof          `json:"tested,omitzero"`   // the last successful test restore
 }
 
 // Range identifies expired objects: those in one level of a folder that end at or before Max. It is
@@ -43,8 +45,9 @@ func (r Range) covers(o Range) bool {
 	return r.Epoch == o.Epoch && (r.Folder || !o.Folder && r.Level == o.Level && r.Max >= o.Max)
 }
 
-// same reports whether the newer report o need not be published after r. That is so if both have the same
-// position, snapshot time and deletions, and o has no check or test result worth reporting.
+// same reports whether the newer report o adds nothing worth publishing to r. Both must have the same
+// position, snapshot time and deletions. In addition, o must have no new restorability check or test
+// restore that [Proof.worthReporting] accepts.
 func (r Report) same(o Report) bool {
 	return r.Epoch == o.Epoch && r.TXID == o.TXID && r.Checksum == o.Checksum && r.Snapshot.Equal(o.Snapshot) &&
 		slices.Equal(r.Deletes, o.Deletes) &&
@@ -74,7 +77,8 @@ func ParseReport(b json.RawMessage) (Report, error) {
 	var head struct {
 		Version int `json:"v"`
 	}
-	if err := json.Unmarshal(b, &head); err != nil { // decode the version first: other fields may have changed
+	// Decode only the version first, because a later format may have changed the other fields.
+	if err := json.Unmarshal(b, &head); err != nil {
 		return Report{}, fmt.Errorf("decode archive report: %w", err)
 	}
 	if head.Version > reportVersion {

@@ -19,15 +19,15 @@ const (
 	// proofGrace is how long a restorability check may be overdue before the archive counts as failing. A test
 	// restore may be overdue by proofGrace or by its own interval, whichever is longer.
 	proofGrace = 6 * time.Hour
-	// proofReportInterval is the minimum time between two checks of the same transaction for the second result
-	// to trigger a report to the cluster.
+	// proofReportInterval limits the reports of an idle database. A check that reaches the same transaction as
+	// the last reported check triggers a report only if it is at least this much newer.
 	proofReportInterval = time.Hour
 )
 
-// Expired returns an error if the restorability check (due at least daily) or the test
-// restore is overdue by more than its grace period. A check that fell due before since, when no node could
-// run it, counts as due at since. A missing proof is not an error: the report comes from an earlier version
-// or from a new archive.
+// Expired returns an error if the restorability check (due at least daily) or the test restore is overdue
+// by more than its grace period. The argument since is the earliest time at which a node could have run
+// them, so neither counts as due before then. A check or test that has never succeeded is not an error,
+// because the report may come from an earlier version or from a new archive.
 func (r Report) Expired(p Policy, since, now time.Time) error {
 	return errors.Join(
 		r.Proven.expired("that the archive can be restored was last seen", proveIdle, proofGrace, since, now),

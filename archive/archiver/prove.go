@@ -15,19 +15,20 @@ import (
 const (
 	// proveAfter is the delay between an upload and the next restorability check.
 	proveAfter = 15 * time.Second
-	// proveFirst is the delay before a term's first check. Each further database adds proveFirstEach, so that a
-	// failover with many databases does not flood the store.
+	// proveFirst is the delay before the first restorability check of a database that was archived in an
+	// earlier term. It grows by proveFirstEach for each registered database, so that a failover with many
+	// databases does not flood the store.
 	proveFirst     = 2 * time.Second
 	proveFirstEach = 250 * time.Millisecond
-	// proveIdleEach is the interval between checks while nothing is being archived, per registered database, so
-	// that the rate of requests does not grow with the number of databases. proveIdle is the longest interval.
+	// An idle database gets a restorability check every proveIdleEach times the number of registered databases,
+	// but at least every proveIdle. The multiplication keeps the total rate of store requests low.
 	proveIdleEach = time.Hour
 	proveIdle     = 24 * time.Hour
-	// fullListInterval is how often a check lists all objects. Other checks list only the objects of the
-	// previous plan and newer ones.
+	// fullListInterval is how often a restorability check lists all of a database's objects. Checks in between
+	// list only the objects that the previous check's restore plan used, and newer ones.
 	fullListInterval = time.Hour
-	// healFirst and healLongest are the limits of the backoff between snapshots of an unrestorable archive. The
-	// delay doubles as long as the snapshots do not help.
+	// An archive that cannot be restored is repaired with a new snapshot. If that does not help, further
+	// snapshots follow with a backoff that doubles from healFirst to healLongest.
 	healFirst   = 15 * time.Second
 	healLongest = 6 * time.Hour
 )
@@ -73,8 +74,8 @@ func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error 
 	return errors.Join(err, a.renewManifests(ctx, s, plan), a.snapshotForNewRecipients(ctx, s, d, plan))
 }
 
-// expectedEnd returns the last transaction of this node's timeline that is known to have been archived, in this
-// term or an earlier one, or zero.
+// expectedEnd returns the last transaction that was archived, by this primary or an earlier one. It returns
+// zero if this node's log does not have that transaction with the same checksum.
 func (a *Archiver) expectedEnd(d *Database) walstream.TXID {
 	a.mu.Lock()
 	r := d.plan.report()
@@ -85,8 +86,9 @@ func (a *Archiver) expectedEnd(d *Database) walstream.TXID {
 	return r.TXID
 }
 
-// checkReaches returns an error if plan ends before a transaction that was archived. No object refers to the
-// newest objects, so only the archiver can notice their loss.
+// checkReaches returns an error if the restore plan ends before the transaction that is known to have been
+// archived. An archive that lost only its newest objects looks intact, so planning a restore does not
+// reveal the loss.
 func checkReaches(plan *restore.Plan, archived walstream.TXID) error {
 	if plan.TXID < archived {
 		return fmt.Errorf("%w: the archive ends at transaction %d, but %d was archived", restore.ErrMissing, plan.TXID,
@@ -100,9 +102,9 @@ func (a *Archiver) idleIntervalLocked() time.Duration {
 	return min(time.Duration(max(1, len(a.databases)))*proveIdleEach, proveIdle)
 }
 
-// trustedSizes returns the sizes, by key, of the objects that a check need not open if the store lists the
-// same size: those that passed the previous check and those uploaded since. It resets the latter set.
-// Compactions and test restores still read these objects in full.
+// trustedSizes returns the sizes, by key, of the objects that passed the previous restorability check or
+// were uploaded since. The next check does not open these objects unless their size has changed.
+// Compactions and test restores still read them in full. trustedSizes clears d.uploadedSizes.
 func (a *Archiver) trustedSizes(d *Database) map[string]int64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -115,8 +117,9 @@ func (a *Archiver) trustedSizes(d *Database) map[string]int64 {
 	return all
 }
 
-// renewManifests rewrites the plan's manifests once they are older than half the retention period, because
-// a store's lifecycle rules may delete objects older than the retention period.
+// renewManifests rewrites the manifest of each folder that the restore plan uses, if the manifest is older
+// than half the retention period. Otherwise a store's lifecycle rule, which deletes objects by age, could
+// delete a manifest that is still needed.
 func (a *Archiver) renewManifests(ctx context.Context, s store.Store, plan *restore.Plan) error {
 	renewed := map[string]bool{}
 	for _, step := range plan.Steps {
@@ -160,7 +163,9 @@ func (s *planner) proved(txid walstream.TXID, now time.Time) {
 	s.proven = Proof{TXID: txid, At: now.UTC()}
 	s.proveAt, s.healWait = now.Add(proveIdle), 0
 	if s.archived.IsZero() && !s.renewAt().After(now) {
-		s.sawCommit(now) // Trigger an upload, which finds where the archive ends.
+		// The snapshot is due for renewal, which needs to know where the archive ends. Schedule an upload job,
+		// which looks that up.
+		s.sawCommit(now)
 	}
 }
 
@@ -171,6 +176,8 @@ func (s *planner) broken(now time.Time) {
 	s.healWait = min(max(2*s.healWait, healFirst), healLongest)
 	s.proveAt = s.healAt.Add(proveAfter)
 	if s.archived.IsZero() {
-		s.sawCommit(now) // Trigger an upload, which finds where the archive ends even if the database is idle.
+		// The snapshot needs to know where the archive ends. Schedule an upload job, which looks that up even if
+		// the database is idle.
+		s.sawCommit(now)
 	}
 }

@@ -68,7 +68,7 @@ func TestHealsAtRest(t *testing.T) {
 func TestFewRequests(t *testing.T) {
 	inWorld(t, func(w *world) {
 		p := testPolicy()
-		// compactions and test restores would read segments
+		// Disable compaction and test restores, whose reads would be counted too.
 		p.Compaction, p.Detail, p.Test = []time.Duration{}, []time.Duration{}, -1
 		w.newTerm(p)
 		w.run(20*time.Second, 500*time.Millisecond)

@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// ErrForeign means that this term's folder contains an object that this term did not write. No other node
-// may write there.
+// ErrForeign means that the current epoch's folder contains an object that this primary did not write,
+// although only this primary may write there.
 var ErrForeign = errors.New("the archive has an object of this name with other content, which this node has not written")
 
 // putFile uploads f to a folder as a segment or snapshot. If the key exists, the object must be identical,
@@ -55,7 +55,8 @@ func verifyExisting(ctx context.Context, s store.Store, key string, size int64, 
 	return nil
 }
 
-// folder is the state of this term's folder for one database.
+// folder tracks the manifest and the parent of the archive folder that the current epoch writes for one
+// database.
 type folder struct {
 	mu          sync.Mutex
 	parent      archiveEnd // The point in an earlier epoch's folder from which this folder continues. Guarded by mu.
@@ -96,8 +97,8 @@ func (a *Archiver) ensureManifest(ctx context.Context, s store.Store, d *Databas
 	return nil
 }
 
-// invalidateManifest makes the next ensureManifest store the same manifest again if it is missing or
-// damaged. It reports whether the manifest's content is known.
+// invalidateManifest makes the next ensureManifest call check the stored manifest, and rewrite it if it is
+// missing or damaged. It reports whether f has the manifest's bytes to rewrite it from.
 func (f *folder) invalidateManifest() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -113,8 +114,9 @@ func (f *folder) resume(m layout.Epoch, text []byte) {
 	f.text, f.hasManifest = text, true
 }
 
-// setParent makes this folder continue from e, unless its manifest may already be stored. It reports
-// whether the folder now continues from e.
+// setParent records e as the point in an earlier epoch from which this folder continues. It changes nothing
+// once an upload of the manifest, which names the parent, has been attempted. It reports whether the folder
+// now continues from e.
 func (f *folder) setParent(e archiveEnd) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -165,7 +167,8 @@ func readManifest(ctx context.Context, s store.Store, key string) ([]byte, error
 	return text, nil
 }
 
-// archiveEnd is a segment boundary on this node's timeline, in any folder. The zero value means none.
+// archiveEnd is the point at which an archived segment or snapshot of this node's timeline ends, in any
+// epoch's folder. The zero value means that none was found.
 type archiveEnd struct {
 	epoch walstream.Epoch // epoch of the folder
 	pos   walstream.Position

@@ -11,12 +11,14 @@ import (
 
 // encrypting is implemented by stores that encrypt their objects.
 type encrypting interface {
-	// Current reports whether the manifest's folder is encrypted for exactly the current recipients.
+	// Current reports whether the folder with the given manifest key is encrypted for exactly the recipients
+	// (public keys) that are configured now.
 	Current(ctx context.Context, manifest string) (bool, error)
 }
 
-// snapshotForNewRecipients requests a snapshot if the store encrypts and the plan uses a folder that is not
-// encrypted for exactly the current recipients. It makes at most one request per registered database.
+// snapshotForNewRecipients requests a snapshot after the encryption recipients (public keys) have changed,
+// so that the new keys alone can restore the database. It does so if the restore plan uses a folder that is
+// not encrypted for exactly the current recipients, and at most once per registered database.
 func (a *Archiver) snapshotForNewRecipients(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
 	e, ok := s.(encrypting)
 	if !ok || d.rekeyRequested {

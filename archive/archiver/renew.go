@@ -11,14 +11,15 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// renewAt returns when the snapshot of an idle database is rewritten. A store's lifecycle rules may delete
-// old objects, and nothing else would replace the snapshot.
+// renewAt returns when the snapshot of an idle database is due to be uploaded again. An idle database gets
+// no new snapshots, so a store's lifecycle rule, which deletes objects by age, could otherwise delete its
+// only one.
 func (s *planner) renewAt() time.Time {
 	return s.snapshot.Add(max(s.policy.Retention, s.policy.Snapshot))
 }
 
-// levelSpare holds a temporary copy of a snapshot while the original is replaced. Readers accept a complete
-// database from any level.
+// levelSpare is the compaction level that holds a temporary copy of a snapshot while the original is
+// replaced. A restore can start from the copy, because it accepts a complete database at any level.
 const levelSpare = layout.LevelSnapshot - 1
 
 // replaceSnapshot uploads a snapshot even if one exists for the same transaction. Objects are never

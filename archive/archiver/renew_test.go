@@ -52,7 +52,7 @@ func TestOtherRecipients(t *testing.T) {
 			var ends []walstream.TXID
 			for i, keys := range []*sealed.Keys{
 				nil, first.keys(t), second.keys(t, first),
-				third.keys(t), // the older keys are lost
+				third.keys(t), // the last term has only the third key and cannot decrypt older objects
 			} {
 				w.sealKeys = keys
 				w.newTerm(testPolicy())

@@ -13,9 +13,10 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// withRepair calls do. If do fails on a missing or damaged object, withRepair rebuilds the object from the
-// log and calls do again. If the object cannot be repaired, it returns the [restore.Hole], and the caller
-// must arrange for a snapshot.
+// withRepair runs the given function. If the function fails on a missing or damaged object, withRepair
+// rebuilds that object from the log and runs the function again. If the log cannot repair the object,
+// withRepair returns the function's error, which wraps a [restore.Hole]. The caller must then arrange for a
+// snapshot.
 func (a *Archiver) withRepair(ctx context.Context, s store.Store, d *Database, do func() error) error {
 	for repaired := map[layout.Segment]bool{}; ; {
 		err := do()
@@ -36,9 +37,9 @@ func (a *Archiver) withRepair(ctx context.Context, s store.Store, d *Database, d
 	}
 }
 
-// repairLevelGaps rebuilds segments that are missing from the middle of a level, if the log still has their
-// transactions. Even if a merged segment covers those transactions, the missing segments provide finer
-// restore points.
+// repairLevelGaps rebuilds segments that are missing from the middle of a compaction level, if the log
+// still has their transactions. It does so even if a merged segment covers those transactions, because the
+// smaller segments provide more restore points.
 func (a *Archiver) repairLevelGaps(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
 	for _, hole := range plan.Holes() {
 		if err := a.repair(ctx, s, d, hole); err != nil && !errors.Is(err, compose.ErrGap) {
@@ -48,9 +49,9 @@ func (a *Archiver) repairLevelGaps(ctx context.Context, s store.Store, d *Databa
 	return nil
 }
 
-// repair rewrites a missing or damaged object with the same bytes under the same key. In another term's
-// folder it only adds missing objects. The error wraps [compose.ErrGap] if the object cannot be repaired
-// from the log, as is the case for a snapshot.
+// repair rebuilds a missing or damaged segment from the log, or rewrites this epoch's manifest from memory.
+// In an earlier epoch's folder it only adds missing segments. The error wraps [compose.ErrGap] if the
+// object cannot be repaired this way, as is the case for a snapshot.
 func (a *Archiver) repair(ctx context.Context, s store.Store, d *Database, hole *restore.Hole) (err error) {
 	folder := hole.Folder.Folder
 	own := folder == a.termFolder(d, s)
@@ -91,8 +92,9 @@ func (a *Archiver) repair(ctx context.Context, s store.Store, d *Database, hole 
 	return err
 }
 
-// firstMissing returns the first segment to rebuild for a missing TXID range. It uses the segment's
-// original boundaries if the segment still awaits compaction.
+// firstMissing returns the first segment to rebuild for a missing TXID range, which may have spanned
+// several segments. The planner remembers the boundaries of segments that still await compaction, and
+// firstMissing reuses those where it can.
 func (s *planner) firstMissing(missing layout.Segment) layout.Segment {
 	if int(missing.Level) >= len(s.pending) {
 		return missing
@@ -108,8 +110,8 @@ func (s *planner) firstMissing(missing layout.Segment) layout.Segment {
 	return missing
 }
 
-// dropLost removes an unrecoverable segment from the pending list, so that its neighbors are merged without
-// it.
+// dropLost removes an unrecoverable segment from the compaction queue, so that the segments before it and
+// those after it can still be merged.
 func (s *planner) dropLost(segment layout.Segment) {
 	l := int(segment.Level)
 	s.pending[l] = slices.DeleteFunc(slices.Clone(s.pending[l]), func(o object) bool { return o.Segment == segment })

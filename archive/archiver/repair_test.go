@@ -61,13 +61,14 @@ func TestLostIsWrittenAgain(t *testing.T) {
 				w.run(3*time.Second, 300*time.Millisecond)
 				for _, damage := range []struct {
 					name  string
-					bad   []byte // nil deletes the objects
-					again bool   // delete them again after they were repaired and merged
+					bad   []byte // content that overwrites the objects; nil deletes them
+					again bool   // delete the objects a second time, after they were repaired and merged
 					dies  bool   // the term ends before the primary notices the loss
 				}{{name: "gone"}, {name: "gone again", again: true}, {name: "emptied", bad: []byte{}}, {name: "gone for the next term", dies: true}, {name: "other bytes", bad: make([]byte, 2000)}} {
 					all := w.commitUnmerged(10 * time.Second)
 					lost := []string{all[1], all[3], all[5]}
-					if !damage.dies { // only the term that wrote a manifest can rebuild it
+					// Damage the manifest only if the term continues, because a later primary cannot rebuild it.
+					if !damage.dies {
 						lost = append(lost, layout.EpochFolder(testDB, w.epoch, false).Manifest())
 					}
 					was := map[string]store.Object{}

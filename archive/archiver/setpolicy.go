@@ -39,7 +39,8 @@ func (a *Archiver) policy() Policy {
 	return a.cfg.Policy
 }
 
-// adopt switches to a policy with the same number of levels, and reschedules compactions and the sweep.
+// adopt switches to a policy with the same number of levels, and reschedules compactions and the search for
+// expired objects.
 func (s *planner) adopt(p Policy, now time.Time) {
 	s.policy = p
 	for l := range s.due {

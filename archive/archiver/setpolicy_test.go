@@ -16,7 +16,7 @@ func TestSetPolicy(t *testing.T) {
 		slow := Policy{Segment: time.Hour, Compaction: []time.Duration{2 * time.Hour, 3 * time.Hour, 4 * time.Hour}}.WithDefaults()
 		w.newTerm(slow)
 		w.run(time.Minute, time.Second)
-		before := w.eventCount(KindSegment) // baseline after the start of the term
+		before := w.eventCount(KindSegment) // segments uploaded so far; the slow policy must add none
 		w.run(time.Minute, time.Second)
 		if n := w.eventCount(KindSegment); n != before {
 			t.Errorf("%d segments in a minute by the slow policy", n-before)
@@ -33,7 +33,8 @@ func TestSetPolicy(t *testing.T) {
 		if err := w.archiver.SetPolicy(testPolicy()); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(5 * time.Second) // the pending commits are now due
+		// The default policy's interval has passed for the waiting commits, so give their upload time to finish.
+		time.Sleep(5 * time.Second)
 		if _, err := w.restored(restore.Target{}); err != nil {
 			t.Errorf("what has waited: %v", err)
 		}

@@ -14,9 +14,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// snapshot uploads a snapshot at the archived position. It builds the snapshot from the archive's own
-// objects, which also verifies them. If they are damaged, it reads the database instead, at its current
-// position.
+// snapshot uploads a snapshot of the last archived state. It builds the snapshot by merging the archive's
+// own objects, which also verifies them. If they are damaged beyond repair, it takes a snapshot of the live
+// database at its current position instead.
 func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 	defer func() {
 		if err != nil {
@@ -67,10 +67,10 @@ func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 	return nil
 }
 
-// prepareSnapshot reports whether the next snapshot may have to replace one for the same transaction. It
-// returns true if nothing has changed and nobody requested the snapshot: the previous one is then too old
-// or damaged. If a test restore found damage, prepareSnapshot also sets d.heal, so that the snapshot is
-// read from the database.
+// prepareSnapshot reports whether the next snapshot may have to replace an existing one of the same
+// transaction. That is the case if the database has not changed and the snapshot was not requested, because
+// it can then only be due to the old one's age or to damage. If a test restore found damage,
+// prepareSnapshot also sets d.heal, so that the snapshot is read from the live database.
 func (a *Archiver) prepareSnapshot(d *Database) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -70,9 +70,10 @@ func setChainLimits(folders []*epochFolder) {
 // sweepable returns the expired objects of a database and the time when more will expire. That time is zero
 // if nothing will expire until objects are added.
 //
-// The base snapshot is the newest snapshot older than the retention period. Everything before it expires.
-// Merged segments expire once they are older than the Detail duration of their level. A folder that is not
-// on the chain expires once everything in it is older than the retention period.
+// The newest snapshot that is older than the retention period is kept, and everything before it expires. A
+// segment that was merged into a higher level expires once it is older than its level's Policy.Detail
+// duration. A folder that is neither the newest nor one of its ancestors expires once everything in it is
+// older than the retention period.
 func sweepable(p Policy, folders []*epochFolder, now time.Time) (ranges []Range, next time.Time) {
 	w := &sweep{policy: p, now: now}
 	based := false
@@ -95,8 +96,8 @@ type sweep struct {
 	next   time.Time
 }
 
-// old reports whether t is at least limit in the past. If not, it lowers w.next to the time when it will
-// be.
+// old reports whether t is at least the given duration in the past. If not, it makes sure that w.next is no
+// later than the moment when t reaches that age.
 func (w *sweep) old(t time.Time, limit time.Duration) bool {
 	at := t.Add(limit)
 	if !at.After(w.now) {
@@ -127,16 +128,16 @@ func (w *sweep) base(f *epochFolder) bool {
 	return false
 }
 
-// upTo expires the objects of a level that end at or before through, if there are any.
+// upTo marks as expired the objects of level l that end at or before the given TXID, if there are any.
 func (w *sweep) upTo(f *epochFolder, l layout.Level, through walstream.TXID) {
 	if all := f.levels[l]; len(all) > 0 && all[0].Max <= through {
 		w.ranges = append(w.ranges, Range{Epoch: f.Epoch.Epoch, Level: l, Max: through, At: w.now})
 	}
 }
 
-// merged expires old segments that have been merged into a higher level. It expires the oldest segments of
-// each level, and stops where a merged segment ends, so that a restore can continue from there with the
-// remaining segments.
+// merged marks segments as expired if they were merged into a higher level and are older than their level's
+// Policy.Detail duration. The expired range always ends where a higher-level segment ends, so that a
+// restore can continue from that segment with the remaining ones.
 func (w *sweep) merged(f *epochFolder) {
 	for l, detail := range w.policy.Detail {
 		var through walstream.TXID
@@ -153,8 +154,8 @@ func (w *sweep) merged(f *epochFolder) {
 	}
 }
 
-// covering returns a merged segment that contains all transactions of o and ends within the folder's limit.
-// It searches the levels above l, lowest first, and ignores snapshots.
+// covering returns a higher-level segment that contains all transactions of o and that restores may use (it
+// ends at or before f.limit). It searches the levels above l, lowest first, and ignores snapshots.
 func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment, bool) {
 	for _, higher := range f.levels[l+1 : layout.LevelSnapshot] {
 		i, found := slices.BinarySearchFunc(higher, o.Min, func(h layout.Listed, txid walstream.TXID) int {
@@ -166,7 +167,8 @@ func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment
 			}
 			return 0
 		})
-		// An object that starts at TXID 1 is a complete database and does not preserve history.
+		// An object that starts at TXID 1 is a copy of the entire database, like a snapshot, so it does not count
+		// as a merged segment.
 		if found && higher[i].Min > 1 && higher[i].Max >= o.Max && higher[i].Max <= f.limit {
 			return higher[i].Segment, true
 		}
@@ -174,8 +176,9 @@ func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment
 	return layout.Segment{}, false
 }
 
-// folder expires the entire folder f once its newest object is older than the retention period. If based is
-// true, a snapshot in a later folder supersedes f, and f expires immediately.
+// folder marks the entire folder f as expired once its newest object is older than the retention period. If
+// based is true, a later folder has a snapshot that is itself older than the retention period. f is then no
+// longer needed and expires immediately.
 func (w *sweep) folder(f *epochFolder, based bool) {
 	newest := f.Created
 	for _, level := range f.levels {
@@ -208,9 +211,9 @@ func (a *Archiver) sweep(ctx context.Context, s store.Store, d *Database, now ti
 // deleteBatchSize is the maximum number of objects per delete request.
 const deleteBatchSize = 1000
 
-// remove deletes the expired ranges whose grace period has passed. It first checks that they are still
-// expired, because after a recovery from quorum loss a new folder may depend on them. A denied deletion is
-// not an error, since backup credentials often lack that permission.
+// remove deletes the expired objects whose grace period has passed. It first checks that they are still
+// expired, because after a recovery from quorum loss a new folder may depend on them. If the store denies a
+// deletion, remove logs a warning and returns nil, since backup credentials often lack that permission.
 func (a *Archiver) remove(ctx context.Context, s store.Store, d *Database, now time.Time) error {
 	a.mu.Lock()
 	decided, void, next := d.plan.removable(now)

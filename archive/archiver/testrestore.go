@@ -19,7 +19,7 @@ const (
 
 // testState is the planner's state for test restores.
 type testState struct {
-	last    Proof         // the last successful test, in any term
+	last    Proof         // The last successful test restore, possibly under an earlier primary.
 	after   time.Time     // earliest start of the next scheduled test
 	wait    time.Duration // current backoff after a failure
 	damaged bool          // a test found damage and no snapshot has been made since
@@ -41,7 +41,8 @@ func (s *planner) testAt() time.Time {
 		return t.after
 	default:
 		const bits = 24
-		share := uint64(t.last.At.UnixNano()) * 0x9e3779b97f4a7c15 >> (64 - bits) // Fibonacci hashing
+		// Derive a pseudo-random 24-bit number from the last test's time (Fibonacci hashing).
+		share := uint64(t.last.At.UnixNano()) * 0x9e3779b97f4a7c15 >> (64 - bits)
 		early := time.Duration(float64(every) / 4 * float64(share) / (1 << bits))
 		return later(t.last.At.Add(every-early), t.after)
 	}
@@ -56,7 +57,8 @@ func (t *testState) failed(now time.Time, damaged bool) {
 	t.after, t.damaged, t.wanted = now.Add(t.wait), damaged, false
 }
 
-// healed records a new snapshot. If the last test found damage, it schedules a test of the new snapshot.
+// healed records that a new snapshot was uploaded. If the last test restore found damage, it schedules
+// another test restore to confirm the repair.
 func (t *testState) healed(now time.Time) {
 	if t.damaged {
 		t.after, t.damaged, t.last.At = now.Add(t.wait), false, time.Time{}
@@ -122,9 +124,9 @@ func (a *Archiver) testLocally(ctx context.Context, name string) (restore.Result
 	return restore.NewSource(pace.Reads(s, a.policy().TestRate), name).Test(ctx, restore.Options{Parallelism: 1})
 }
 
-// compareWithLog returns an error if this node's log has the restored transaction with a different
-// checksum. An intact archive can still belong to another timeline. It returns nil if the log lacks that
-// transaction.
+// compareWithLog returns an error if this node's log has the transaction that a test restore reached, but
+// with a different checksum. This detects an archive that is intact but belongs to another timeline. It
+// returns nil if the log lacks that transaction.
 func (a *Archiver) compareWithLog(d *Database, pos walstream.Position) error {
 	own, ok := a.cfg.Log.At(d.name, pos.TXID)
 	if !ok || own.TXID != pos.TXID || own.Checksum == pos.Checksum {

@@ -24,7 +24,9 @@ func TestTested(t *testing.T) {
 			w.newTerm(testPolicy())
 		}
 		time.Sleep(time.Minute)
-		if n := w.eventCount(KindTest); n < 5 || n > 6 { // jitter shortens the interval by up to a quarter
+		// Expect the first test and then four or five more: the weekly interval is randomly shortened by up to a
+		// quarter.
+		if n := w.eventCount(KindTest); n < 5 || n > 6 {
 			w.t.Errorf("in four weeks it was tested %d times", n)
 		}
 		if r := w.Report(testDB); time.Since(r.Tested.At) > 7*24*time.Hour || r.Tested.TXID != w.pos.TXID {
@@ -51,8 +53,8 @@ func TestNeverTested(t *testing.T) {
 	})
 }
 
-// corruptSnapshot flips a bit in the middle of the newest snapshot, which a restorability check does not
-// read.
+// corruptSnapshot flips a bit in the middle of the newest snapshot and returns its key. A restorability
+// check does not notice this, because it validates only the header and trailer.
 func (w *world) corruptSnapshot() (key string) {
 	w.t.Helper()
 	plan, err := restore.NewSource(w.store, testDB).Plan(w.t.Context(), restore.Target{})
@@ -143,7 +145,9 @@ func TestExpired(t *testing.T) {
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	p, hour := testPolicy(), time.Hour
 	for _, c := range []struct {
-		proven, tested, since time.Duration // How long before now each event happened; 0 means never.
+		// How long ago the last restorability check, the last test restore and the node's start were. For the first
+		// two, 0 means never.
+		proven, tested, since time.Duration
 		want                  string
 	}{
 		{hour, 24 * hour, 1000 * hour, ""},

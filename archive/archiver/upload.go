@@ -112,8 +112,9 @@ func (a *Archiver) uploadSegment(ctx context.Context, s store.Store, d *Database
 	return nil
 }
 
-// checkParent verifies that a new folder with the given page size can continue its parent. The error wraps
-// [compose.ErrGap] if the parent's manifest is unusable or has another page size.
+// checkParent verifies, before this epoch's folder is created, that its segments can continue those of the
+// earlier epoch's folder. The error wraps [compose.ErrGap] if the earlier folder's manifest is unusable or
+// has another page size. The caller then uploads a snapshot instead.
 func (a *Archiver) checkParent(ctx context.Context, s store.Store, d *Database, pageSize uint32) error {
 	parent, ok := d.folder.pendingParent()
 	if !ok {
@@ -140,13 +141,15 @@ func (a *Archiver) checkParent(ctx context.Context, s store.Store, d *Database, 
 func (a *Archiver) collect(ctx context.Context, c *ltxfile.Collector, d *Database, from walstream.Position,
 	until walstream.TXID, slow time.Duration) (walstream.Position, time.Time, error) {
 	end, _ := a.cfg.Log.LastHeader(d.name)
-	policy, full := a.policy(), time.Time{} // Commits at or after the time in full go into the next segment.
+	// full is the commit time at which this segment ends. It is set when the first transaction is added.
+	policy, full := a.policy(), time.Time{}
 	return compose.Collect(ctx, c, a.cfg.Log, d.name, from, until, func(t *walstream.Txn) bool {
 		if !full.IsZero() {
 			return d.retryEnd == 0 && (c.Bytes() >= policy.SegmentBytes || !t.Time.Before(full))
 		}
 		full = t.Time.Add(policy.Span(end.Time.Sub(t.Time), slow))
-		if rest := end.Time.Sub(full); rest < full.Sub(t.Time) { // the remainder is too short for a segment of its own
+		// If the later commits span less time than this segment, include them too, to avoid a short final segment.
+		if rest := end.Time.Sub(full); rest < full.Sub(t.Time) {
 			full = end.Time.Add(1)
 		}
 		return false

@@ -20,17 +20,18 @@ const (
 // modified.
 type checked struct {
 	outline *restore.Outline
-	sizes   map[string]int64 // of the plan's objects, by key
+	sizes   map[string]int64 // sizes, by key, of the objects that passed the check
 }
 
-// FlushVerified is like [Archiver.Flush], but does not succeed without contacting the store. If there is nothing
-// to upload, it checks that the archive is restorable up to the end of the log. If it is not, FlushVerified
-// starts the repair and waits for it.
+// FlushVerified is like [Archiver.Flush], but also verifies the archive if there is nothing to upload. In
+// that case it checks that the archive is restorable up to the end of the log. If it is not, FlushVerified
+// starts the repair and waits for it. A database without transactions is not checked.
 func (a *Archiver) FlushVerified(ctx context.Context, name string) error {
 	goal := a.cfg.Log.Last(name).TXID
 	a.mu.Lock()
 	d := a.databases[name]
-	// Flush may find the end of the archive in the last report, without an upload.
+	// Determine whether Flush has anything to upload. If not, it may succeed on recorded progress alone, so the
+	// store must be checked below.
 	uploads := d != nil && d.plan.report().TXID < goal
 	a.mu.Unlock()
 	if err := a.Flush(ctx, name); err != nil || uploads || goal == 0 {
@@ -52,8 +53,9 @@ func (a *Archiver) FlushVerified(ctx context.Context, name string) error {
 	}
 }
 
-// verify checks that the archive is restorable up to goal, and otherwise schedules the job that repairs it. It
-// only reads and runs outside the lanes, because a snapshot can occupy the maintenance lane for minutes.
+// verify checks that the archive is restorable up to goal, and otherwise schedules the job that repairs it.
+// It only reads from the store. It runs in the caller's goroutine and not as a maintenance job, because
+// such a job could wait minutes behind a snapshot.
 func (a *Archiver) verify(ctx context.Context, name string, goal walstream.TXID) error {
 	d, last := a.lastChecked(name)
 	if d == nil {
@@ -71,7 +73,8 @@ func (a *Archiver) verify(ctx context.Context, name string, goal walstream.TXID)
 		switch {
 		case err == nil:
 			d.checked = checked{outline, sizes}
-		case Unusable(err) && p.healAt.IsZero(): // otherwise the repair is already scheduled, with its backoff
+		// The archive is damaged. Start a check that repairs it, unless a repair snapshot is already scheduled.
+		case Unusable(err) && p.healAt.IsZero():
 			p.proveBy(now)
 			a.scheduleLocked(d, now)
 		}
@@ -79,8 +82,8 @@ func (a *Archiver) verify(ctx context.Context, name string, goal walstream.TXID)
 	return err
 }
 
-// lastChecked returns a database, or nil if it is not registered, and the result of its last check together
-// with the objects uploaded since.
+// lastChecked returns the named database, or nil if it is not registered. It also returns the result of the
+// database's last restorability check, extended with the sizes of the objects uploaded since.
 func (a *Archiver) lastChecked(name string) (*Database, checked) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

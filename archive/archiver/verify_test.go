@@ -11,7 +11,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// loseObjects archives a commit and deletes either the objects that this wrote or all objects.
+// loseObjects starts a term, archives two commits and then deletes objects from the store. It deletes those
+// written since the second commit if newestOnly is true, and otherwise all of them.
 func (w *world) loseObjects(newestOnly bool) {
 	w.t.Helper()
 	w.newTerm(testPolicy())
@@ -61,7 +62,7 @@ func TestFlushVerifiedFailsUntilRepaired(t *testing.T) {
 	})
 }
 
-// Forget ends the calls that wait for a job which will now never start.
+// Calls of Flush and Test that wait for a job return ErrUnknown when Forget unregisters the database.
 func TestForgetWakesWaiters(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
@@ -84,7 +85,8 @@ func TestForgetWakesWaiters(t *testing.T) {
 	})
 }
 
-// A new term confirms the archive of an idle database without waiting for a commit.
+// A new primary checks the store soon after it starts and sets Status.Found, even if the database has no
+// new commits.
 func TestNewTermFindsIdleDatabase(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())

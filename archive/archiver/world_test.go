@@ -36,13 +36,13 @@ type world struct {
 	dir       string
 	store     *store.Memory
 	sealKeys  *sealed.Keys  // encryption keys for the next term; nil disables encryption
-	termStore store.Store   // the store as the current term sees it
-	skew      time.Duration // how far the store's clock is behind in the next term
+	termStore store.Store   // the store that the current archiver uses, with encryption and clock skew applied
+	skew      time.Duration // How far the store's clock lags behind the host's. It takes effect at the next newTerm call.
 	log       *txlog.Log
 	epoch     walstream.Epoch
 
-	content sync.Mutex        // held while the content changes, and while the archiver opens it
-	pages   map[uint32][]byte // current content
+	content sync.Mutex        // guards the database content against concurrent calls of commit and Open
+	pages   map[uint32][]byte // current database content, by page number
 	count   uint32
 	pos     walstream.Position
 	history map[walstream.TXID]map[uint32][]byte // content after each transaction
@@ -55,8 +55,8 @@ type world struct {
 	events      map[EventKind]int
 	committed   walstream.Position // position durable on a quorum; zero means the end of the log
 	opens       int                // how often the database was opened for reading
-	reportsFail bool               // makes Tell fail
-	decided     []Range            // all deletions ever reported
+	reportsFail bool               // if true, the Tell method rejects progress reports
+	decided     []Range            // all deletions that the archiver has ever reported to the cluster
 	clockErr    error              // returned by Config.Agree
 
 	archiver *Archiver
@@ -276,7 +276,7 @@ func (w *world) setCommitted(pos walstream.Position) {
 	w.committed = pos
 }
 
-// allowReports sets whether Tell succeeds.
+// allowReports sets whether the simulated cluster accepts the archiver's progress reports.
 func (w *world) allowReports(can bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -41,15 +41,15 @@ type Options struct {
 	PageSize uint32 // default 512
 	Pages    uint32 // initial size of the database; default 20
 	Seed     uint64
-	// Litestream writes a Litestream replica at the store's root, with no manifest and no metadata except the
-	// time. The database name is then ignored.
+	// Litestream makes the World write a Litestream replica at the store's root and not an lsnode archive. The
+	// replica has no manifest and no metadata except the time. The database name is ignored.
 	Litestream bool
 	// Compressible makes every page compress to about half its size.
 	Compressible bool
 }
 
-// term holds the transactions of one epoch. They continue the parent epoch's transactions after the TXID in
-// branch.
+// term holds the transactions of one epoch. The transactions up to and including the TXID in branch are
+// shared with the parent epoch.
 type term struct {
 	epoch   walstream.Epoch
 	parent  *term
@@ -160,7 +160,8 @@ func (w *World) number(s string) uint64 {
 	return n
 }
 
-// object writes an object to the current epoch's folder.
+// object writes a segment or snapshot to the current epoch's folder. word is its TXID range from the
+// script: "2-5", or "5" for 1-5.
 func (w *World) object(level layout.Level, word string) {
 	w.t.Helper()
 	first, last, ok := strings.Cut(word, "-")
@@ -228,7 +229,7 @@ func (w *World) Encode(epoch walstream.Epoch, s layout.Segment) []byte {
 	return b.Bytes()
 }
 
-// commit returns a transaction on r's timeline, generating it if necessary.
+// commit returns transaction txid from epoch r or its ancestors, generating it if necessary.
 func (w *World) commit(r *term, txid walstream.TXID) commit {
 	w.t.Helper()
 	if txid <= r.branch {
@@ -269,7 +270,7 @@ func (w *World) generate(r *term) commit {
 	return c
 }
 
-// tableAt returns the checksum table after txid on r's timeline.
+// tableAt returns the page checksums of the database after transaction txid of epoch r or its ancestors.
 func (w *World) tableAt(r *term, txid walstream.TXID) *pagesum.Table {
 	table := pagesum.New(w.options.PageSize)
 	for n := walstream.TXID(1); n <= txid; n++ {

@@ -16,7 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// ErrGap means that the log does not have the transactions after a position.
+// ErrGap means that the log cannot supply the transactions for the requested segment, usually because they
+// have been trimmed.
 var ErrGap = errors.New("the log no longer has what follows")
 
 // Log is the part of [txlog.Log] that this package uses.

@@ -46,13 +46,13 @@ type Epoch struct {
 	Parent         walstream.Epoch    `json:"parent"`
 	Branch         walstream.TXID     `json:"branch"`
 	BranchChecksum walstream.Checksum `json:"branchChecksum"`
-	// Start is the position at which the primary's term started: the last position of earlier epochs that is on
-	// this timeline.
+	// Start is the database's position when this epoch's primary took over. Commits of earlier epochs beyond
+	// Start are not part of this epoch's history.
 	Start walstream.Position `json:"start"`
 }
 
-// Left reports whether p is a commit of an earlier epoch that is not on this epoch's timeline, judging by
-// Start. It returns false if the manifest has no Start.
+// Left reports whether p is a commit of an earlier epoch that this epoch abandoned: p lies beyond e.Start,
+// or has the same TXID and another checksum. It returns false if the manifest has no Start.
 func (e Epoch) Left(p walstream.Position) bool {
 	s := e.Start
 	return p.Epoch < e.Epoch && !s.IsZero() &&
@@ -142,7 +142,7 @@ const (
 	metaPre   = "lsnode-pre"
 	metaPost  = "lsnode-post"
 	metaSum   = "lsnode-crc32c"
-	metaMeta  = "lsnode-meta-crc32c" // checksum of the other values
+	metaMeta  = "lsnode-meta-crc32c" // key of the checksum over the other metadata values
 )
 
 // Meta encodes c as object metadata.
@@ -156,8 +156,8 @@ func (c Contents) Meta() store.Meta {
 	return m
 }
 
-// Recorded reports whether c has checksums. The time and epoch can be recovered from the segment and its
-// folder, but the checksums exist only in the metadata.
+// Recorded reports whether c has checksums. It has none for a Litestream replica, or for a segment that was
+// copied without its object metadata.
 func (c Contents) Recorded() bool { return c.Post != 0 }
 
 // Lost reports whether m has none of the "lsnode-" keys that are stored with a segment. This happens when

@@ -85,10 +85,12 @@ func FuzzDecodeEpoch(f *testing.F) {
 
 func TestIsSegment(t *testing.T) {
 	for key, want := range map[string]bool{
-		EpochFolder("app", 3, false).Key(Segment{LevelRaw, 7, 9}):            true,
-		EpochFolder("app", 3, false).Key(Segment{LevelSnapshot, 1, 9}):       true,
-		EpochFolder("app", 3, true).Key(Segment{LevelRaw, 7, 9}):             false, // directory layout
-		"other/" + EpochFolder("app", 3, false).Key(Segment{LevelRaw, 7, 9}): false, // belongs to a nested archive
+		EpochFolder("app", 3, false).Key(Segment{LevelRaw, 7, 9}):      true,
+		EpochFolder("app", 3, false).Key(Segment{LevelSnapshot, 1, 9}): true,
+		// IsSegment accepts only S3 keys, not those of a local directory.
+		EpochFolder("app", 3, true).Key(Segment{LevelRaw, 7, 9}): false,
+		// a segment of another archive that is stored under the prefix "other/"
+		"other/" + EpochFolder("app", 3, false).Key(Segment{LevelRaw, 7, 9}): false,
 		EpochFolder("app", 3, false).Manifest():                              false,
 		"app/0000000000000003/00009/0000000000000001-0000000000000009.ltx":   false,
 		"app.db/0009/0000000000000001-0000000000000009.ltx":                  false, // a Litestream replica

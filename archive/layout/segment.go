@@ -28,8 +28,10 @@ const (
 
 // Folder is the location of one epoch of one database in a store. It is comparable.
 type Folder struct {
-	Prefix    string // DATABASE/EPOCH16, or the root of a Litestream replica; may be empty
-	Directory bool   // use the directory layout instead of the S3 layout
+	// Key prefix: DATABASE/EPOCH, with the epoch as 16 hex digits. For a Litestream replica it is the replica's
+	// root, which may be empty.
+	Prefix    string
+	Directory bool // Levels are named as in a local directory ("ltx/0/") and not as on S3 ("0000/").
 }
 
 // EpochFolder returns the folder of an epoch of a database.
@@ -98,7 +100,8 @@ func IsSegment(key string) bool {
 	return err == nil && EpochFolder(database, epoch, false).Key(segment) == key
 }
 
-// ParseEpochFolder parses "DATABASE/EPOCH16/", as returned by a delimited listing. Errors wrap [ErrName].
+// ParseEpochFolder parses the key prefix of an epoch's folder, "DATABASE/EPOCH/", where EPOCH has 16 hex
+// digits. Errors wrap [ErrName].
 func ParseEpochFolder(key string) (database string, epoch walstream.Epoch, err error) {
 	database, rest, _ := strings.Cut(strings.TrimSuffix(key, "/"), "/")
 	epoch, err = walstream.ParseEpoch(rest)
