@@ -17,7 +17,8 @@ import (
 // fetchedPrefix is the name prefix of temporary files with downloaded pages.
 const fetchedPrefix = "fetched-"
 
-// fetched is the output of a plan: a temporary file with each page at its database offset.
+// fetched holds the pages that a restore plan downloaded. They are in a temporary file, each at the offset
+// that it has in the database.
 type fetched struct {
 	restore.Result
 	file    *os.File
@@ -25,7 +26,8 @@ type fetched struct {
 	changed []uint32          // pages fetched by an incremental plan, in ascending order
 }
 
-// fetch executes a plan into a temporary file in dir. The caller must close the result.
+// fetch downloads the pages of a restore plan into a temporary file in dir. The caller must close the
+// result.
 func fetch(ctx context.Context, trail *restore.Trail, plan *restore.Plan, dir string,
 	progress func(restore.Progress)) (_ *fetched, err error) {
 	f := &fetched{}
@@ -83,7 +85,8 @@ func (f *fetched) txn(from walstream.Position, table *pagesum.Table) (*walstream
 	if t.Post.Checksum != 0 || f.PageSize != table.PageSize() {
 		return t, nil
 	}
-	// Litestream records no database checksum, so compute it from the table and the new pages.
+	// The archive recorded no database checksum, as with Litestream. Compute it from the replica's page
+	// checksums and the new pages.
 	u := table.Begin(f.Pages, nil)
 	for p, err := range t.Pages {
 		if err != nil {

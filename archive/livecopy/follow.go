@@ -20,7 +20,8 @@ import (
 // Place is an archive destination that holds the database.
 type Place struct {
 	URL string
-	// Open connects to the destination. Each poll calls it until it succeeds.
+	// Open connects to the destination. The Follower calls it on each poll until one call succeeds, and then
+	// reuses the result.
 	Open func(context.Context) (*restore.Source, error)
 }
 
@@ -50,7 +51,7 @@ type Status struct {
 	// Current is when the last successful poll started. The replica has everything that the polled destination
 	// held at that time. Current is zero until a poll succeeds.
 	Current time.Time
-	Anew    int // number of full restores into an existing replica
+	Anew    int // number of times that an existing replica needed a download of the entire database
 	Places  []PlaceStatus
 }
 
@@ -58,7 +59,7 @@ type Status struct {
 type PlaceStatus struct {
 	URL    string
 	Err    error // error of the last poll, if any
-	Polled bool  // at least one poll has ended
+	Polled bool  // at least one poll of this destination has finished, successfully or not
 }
 
 // Follower keeps a replica at an archive's newest state. Only one Run or Promote may be active at a time.
@@ -151,7 +152,7 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 		}
 		f.recordPoll(l, w, began, prevErr)
 		w.pause = nextDelay(w.pause, f.cfg.Interval, moved)
-		if err != nil { // wait at least as long as the failed attempt took
+		if err != nil { // After a failure, wait at least as long as the failed poll took.
 			w.pause = max(w.pause, time.Since(began))
 		}
 		w.next = time.Now().Add(w.pause)
@@ -241,7 +242,9 @@ func (f *Follower) poll(ctx context.Context, l *live, w *destination) (moved boo
 		w.trail = restore.NewTrail(source)
 	}
 	start := l.position()
-	for at := start; ; at = (walstream.Position{}) { // a retry uses the zero position, which forces a full restore
+	// The loop repeats if the replica's content does not match the archive. It then plans from the zero
+	// position, which forces a full restore.
+	for at := start; ; at = (walstream.Position{}) {
 		plan, why, err := w.trail.Next(ctx, at)
 		switch {
 		case err != nil:
@@ -251,7 +254,8 @@ func (f *Follower) poll(ctx context.Context, l *live, w *destination) (moved boo
 		case plan == nil:
 			f.cfg.Logger.Warn("the copy is not what the archive has at its position", "path", l.path, "position", at)
 			continue
-		case at != start && plan.TXID < start.TXID: // readers would see an earlier state
+		// Refuse a full restore that would move the replica back to an earlier transaction.
+		case at != start && plan.TXID < start.TXID:
 			return false, fmt.Errorf("%w: it ends with transaction %d, and the copy had %d", ErrBehind, plan.TXID, start.TXID)
 		}
 		err = f.applyPlan(ctx, l, w.trail, plan, why)
@@ -263,8 +267,9 @@ func (f *Follower) poll(ctx context.Context, l *live, w *destination) (moved boo
 	}
 }
 
-// applyPlan downloads the pages of a plan and applies them to the replica. If the plan is a full restore,
-// why is the reason to log, and may be nil.
+// applyPlan downloads the pages of a plan and applies them to the replica. If the plan restores the entire
+// database into an existing replica, the argument why is logged as the reason. A nil why means that the
+// full restore is the smaller download.
 func (f *Follower) applyPlan(ctx context.Context, l *live, trail *restore.Trail, plan *restore.Plan, why error) (err error) {
 	if plan.After == 0 && l.db != nil {
 		if why == nil {

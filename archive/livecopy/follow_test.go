@@ -22,7 +22,7 @@ func TestFollow(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "copy.db")
 	f := follow(t, path, w.places()...)
 	f.waitForNewest(w)
-	old := reader(t, path) // stays open throughout the test
+	old := reader(t, path) // this connection stays open throughout the test
 	defer old.Close()
 	for _, tt := range []struct {
 		what string
@@ -69,7 +69,7 @@ func TestFollowAfterAbsence(t *testing.T) {
 	for range 4 { // transactions 3 to 6
 		w.step()
 	}
-	w.archive(layout.Level30s, 2, 5) // starts before the replica's position
+	w.archive(layout.Level30s, 2, 5) // This merged segment overlaps the replica, which is already at transaction 2.
 	for i := 2; i <= 5; i++ {
 		w.remove(1, layout.LevelRaw, i, i)
 	}
@@ -178,7 +178,8 @@ func TestFollowFaults(t *testing.T) {
 	w.commit(2)
 	first := len(w.timeline) - 1
 	key := w.folder(1).Key(layout.Segment{Min: w.timeline[first-1].Post.TXID, Max: w.timeline[first].Post.TXID})
-	st.Inject(store.Fault{Kind: store.KindList, Err: away}) // hide the segment until it is damaged
+	// Make listings fail, so that the follower cannot read the new segment before the test has corrupted it.
+	st.Inject(store.Fault{Kind: store.KindList, Err: away})
 	w.archive(layout.LevelRaw, first)
 	st.Corrupt(key, []byte(strings.Repeat("x", 500)))
 	st.Inject()
@@ -209,7 +210,7 @@ func TestFollowTwoPlaces(t *testing.T) {
 	two.Inject()
 	w.commit(2)
 	other.timeline = w.timeline
-	other.archive(layout.LevelRaw, 2, 5) // the replica's position is inside this segment
+	other.archive(layout.LevelRaw, 2, 5) // The replica is at transaction 3, in the middle of this segment.
 	f.waitForNewest(w)
 	if s := f.Status(); s.Anew != 0 {
 		t.Errorf("%+v", s)
@@ -251,7 +252,8 @@ func TestPromote(t *testing.T) {
 	}
 }
 
-// Run rejects an unrelated database, a replica that another follower maintains, and a released replica.
+// Run rejects an unrelated database, a replica that another follower maintains, and a former replica that
+// was made writable.
 func TestFollowRefuses(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	dir := t.TempDir()

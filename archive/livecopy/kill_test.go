@@ -61,7 +61,7 @@ func TestFollowKilled(t *testing.T) {
 			switch at := len(w.timeline); w.rng.IntN(12) {
 			case 0:
 				w.begin(w.epoch+1, at)
-			case 1: // a gap, bridged by a snapshot
+			case 1: // Skip the segments of two commits and archive only a snapshot.
 				w.commit(2)
 				w.snapshot()
 			case 2:
@@ -81,7 +81,8 @@ func TestFollowKilled(t *testing.T) {
 	}
 	last := follow(t, path, w.places()...)
 	last.waitForNewest(w)
-	endReading() // an open read would keep the last pages in the WAL, and only the main file is compared
+	// Stop the reader first. It would keep the last pages in the WAL, and the test compares only the main file.
+	endReading()
 	must(t, last.end())
 	w.equals(path)
 }
@@ -107,7 +108,8 @@ func TestFollowKilledBeforeALoss(t *testing.T) {
 	first.waitForNewest(w)
 	must(t, first.end())
 	w.step()
-	w.commit(1, "INSERT INTO note VALUES('lost')") // on a page that nothing else changes
+	// No later commit changes this table's page, so the lost row would survive an incremental update.
+	w.commit(1, "INSERT INTO note VALUES('lost')")
 	w.archive(layout.LevelRaw, 3)
 	cmd := startFollowerProcess(t, path, archive)
 	for visibleCommit(t, path) != w.n {

@@ -27,7 +27,8 @@ var (
 	ErrFollowed = errors.New("another process follows the archive there already")
 	// ErrInTheWay means that the path holds a file that this package did not create.
 	ErrInTheWay = errors.New("a file is in the way that is no copy made by following: move it away, or name another path")
-	// ErrReleased means that the replica was turned into an ordinary database.
+	// ErrReleased means that the replica was turned into an ordinary, writable database, so it can no longer
+	// follow the archive.
 	ErrReleased = errors.New("it is an ordinary database by now, to which applications may have written: to follow again move it away, with its -wal and -shm")
 	// ErrReplaced means that the replica's files were removed or replaced while they were open.
 	ErrReplaced = errors.New("the copy's file, its -wal or its -shm was removed or replaced while it was followed: start again, and what is missing is made anew")
@@ -92,8 +93,9 @@ func openLive(ctx context.Context, path string, log *slog.Logger) (_ *live, err 
 
 func (l *live) file(name string) string { return filepath.Join(l.dir, name) }
 
-// checkPath returns an error if the path holds anything but a read-only replica made by this package.
-// exists is false if the file is missing, empty or a placeholder.
+// checkPath returns an error if l.path holds a database other than a read-only replica made by this
+// package. exists is false if the file is missing, is empty, or is only a placeholder for a replica that
+// has not been restored yet.
 func (l *live) checkPath(ctx context.Context) (exists bool, err error) {
 	st, err := os.Stat(l.path)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && (st.Size() == 0 || apply.IsPlaceholder(l.path)) {
@@ -165,7 +167,7 @@ func (l *live) open(ctx context.Context) (err error) {
 	l.stop = func() { stop(); <-done }
 	go func() {
 		defer close(done)
-		_ = l.replica.Run(upkeep) // returns only when its context is canceled
+		_ = l.replica.Run(upkeep) // Run returns only when its context is canceled, so its error is of no interest.
 	}()
 	return nil
 }
@@ -225,7 +227,8 @@ func (l *live) applyFetched(ctx context.Context, f *fetched) error {
 	if err := l.replica.Repair(ctx, txn); err != nil || f.allSums == nil {
 		return err
 	}
-	return l.replica.Sync(ctx) // Sync, so that a crash does not force another full download.
+	// Make a full restore durable now, so that a crash does not force another download of the entire database.
+	return l.replica.Sync(ctx)
 }
 
 // replace installs the fetched file as the replica. Connections to an old replica get an error and must
@@ -244,7 +247,9 @@ func (l *live) replace(ctx context.Context, f *fetched) error {
 		}
 	}
 	gone := []string{l.file("pages"), l.file("applied")}
-	if _, err := os.Stat(l.file("applied")); err == nil { // a previous replica may have left a stale WAL
+	// If the state file exists, there was a replica at this path before. Its WAL must not be applied to the new
+	// file.
+	if _, err := os.Stat(l.file("applied")); err == nil {
 		gone = append(gone, l.path+"-wal", l.path+"-shm")
 	}
 	for _, path := range gone {
@@ -269,8 +274,9 @@ func (l *live) replace(ctx context.Context, f *fetched) error {
 	return l.open(ctx)
 }
 
-// clear removes the replica and leaves a placeholder at its path. It unlinks the files before it
-// invalidates them, so that a crash does not leave an unreadable file at the path.
+// clear removes the replica and leaves a placeholder file at its path. It also invalidates the old file, so
+// that connections that still have it open get an error. It unlinks the file first, so that a crash cannot
+// leave the invalidated file at the path.
 func (l *live) clear(ctx context.Context) error {
 	old, err := os.Stat(l.path)
 	if err != nil {

@@ -33,9 +33,9 @@ type world struct {
 	path     string
 	rng      *rand.Rand
 	pageSize int
-	n        int             // number of commits on all timelines
+	n        int             // number of commits made so far, including those discarded by begin
 	timeline []commit        // transaction i+1 is timeline[i]
-	epoch    walstream.Epoch // 0 simulates a Litestream replica
+	epoch    walstream.Epoch // current epoch; 0 makes the world write a Litestream replica
 }
 
 // commit is one transaction and the database file after it.
@@ -60,8 +60,8 @@ func newApplication(t testing.TB, st store.Store) *world {
 	return &world{t: t, st: st, path: filepath.Join(t.TempDir(), "source.db"), rng: rand.New(rand.NewPCG(seed, 0)), pageSize: 4096}
 }
 
-// begin starts an epoch that continues the previous one after the TXID in branch. If branch is 0, the epoch
-// has no parent.
+// begin starts a new epoch that continues after the transaction numbered branch, and discards later
+// transactions. If branch is 0, the epoch has no parent and nothing is discarded.
 func (w *world) begin(epoch walstream.Epoch, branch int) {
 	w.t.Helper()
 	m := layout.Epoch{Version: layout.Version, Cluster: "test", Database: "app", Epoch: epoch, Node: "n", Created: time.Now(), PageSize: uint32(w.pageSize)}

@@ -23,29 +23,32 @@ const collectInMemory = 16 << 20
 // ErrPageSize means that pages of different sizes were added to one file.
 var ErrPageSize = errors.New("page size has changed")
 
-// Collector merges consecutive steps, which are transactions or LTX files, into one file with the newest
-// image of each page. Its memory is limited: pages that do not fit spill to sorted runs in an unnamed
-// temporary file. It is not safe for concurrent use, and the caller must close it.
+// Collector merges consecutive transactions or LTX files into one file that has the newest version of each
+// page. It collects pages in memory (the batch). When the batch is full, its pages are written in order to
+// an unnamed temporary file (a run). It is not safe for concurrent use, and the caller must close it.
 //
 //	Add, Add, … ─▶ batch ─▶ runs ─┬─▶ Build ─▶ File
 //	                     snapshot ┘
 type Collector struct {
-	dir       string
-	pageSize  uint32
-	commit    uint32 // Database size in pages after the last added transaction or file.
-	minCommit uint32 // Smallest database size so far, in pages. Later pages of the base snapshot are obsolete.
+	dir      string
+	pageSize uint32
+	commit   uint32 // Database size in pages after the last added transaction or file.
+	// The smallest size, in pages, that the database has had so far. Build ignores pages of its base snapshot
+	// above this number, because they were truncated.
+	minCommit uint32
 	steps     int
 
-	batch  map[uint32][]byte // newest in-memory page images, backed by blocks
+	batch  map[uint32][]byte // The pages held in memory, by page number. Their bytes are stored in blocks.
 	blocks []*block
 	free   []byte // unused part of the last block
 	held   int    // bytes of page data allocated for batch
 	spool  *Spool
-	runs   []run // oldest first
+	runs   []run // sorted sequences of pages in the spool, oldest first
 	total  int64
 }
 
-// run is a section of the spool with pages in ascending order, each preceded by its 4-byte page number.
+// run is a sequence of pages that a Collector has moved from memory to its temporary file. The pages are in
+// ascending order, each preceded by its 4-byte page number.
 type run struct {
 	start, end int64
 	last       uint32 // highest page number
@@ -55,8 +58,8 @@ type run struct {
 // block is a unit of memory for page images.
 type block [256 << 10]byte
 
-// blockPool recycles blocks between collectors. A collector is created about every second, and fresh memory
-// costs more than copying the pages into it.
+// blockPool recycles blocks between collectors. The archiver creates a collector about every second, and
+// allocating new memory each time would cost more than copying the pages.
 var blockPool = sync.Pool{New: func() any { return new(block) }}
 
 // NewCollector returns an empty collector that creates its temporary file, if it needs one, in dir.
@@ -74,7 +77,7 @@ func (c *Collector) Close() error {
 	return c.spool.Close()
 }
 
-// resetBatch empties the batch and returns its blocks to the pool.
+// resetBatch discards the pages held in memory and returns their blocks to blockPool.
 func (c *Collector) resetBatch() {
 	clear(c.batch)
 	for _, b := range c.blocks {
@@ -119,8 +122,8 @@ func (c *Collector) AddFile(r *Reader) error {
 	}
 }
 
-// begin starts adding a transaction or file that leaves the database with commit pages. If the database
-// shrinks, collected pages beyond the new size are dropped.
+// begin starts adding a transaction or file. The argument commit is the database's size in pages
+// afterwards. If the database shrinks, collected pages beyond the new size are dropped.
 func (c *Collector) begin(pageSize, commit uint32) error {
 	if c.steps > 0 && pageSize != c.pageSize {
 		return fmt.Errorf("collect pages: %w, from %d to %d", ErrPageSize, c.pageSize, pageSize)
@@ -161,8 +164,9 @@ func (c *Collector) put(no uint32, data []byte) error {
 	return nil
 }
 
-// flush spills the batch to the spool. It extends the last run if all pages are above that run's pages, as
-// happens within one large transaction, and otherwise starts a new run.
+// flush moves the pages in memory to the temporary file, in ascending order. They extend the last run if
+// their numbers are all higher than that run's, as within one large transaction, and the database has not
+// shrunk since. Otherwise they start a new run.
 func (c *Collector) flush() error {
 	if len(c.batch) == 0 {
 		c.resetBatch()
@@ -222,8 +226,8 @@ func (c *Collector) setBase(h Header) error {
 	return nil
 }
 
-// merge calls emit with the newest image of each page, in ascending page order. It is a k-way merge of the
-// base, the runs and the batch.
+// merge calls emit with the newest version of each page, in ascending page order. It is a k-way merge of
+// the base snapshot, the runs in the temporary file and the pages in memory.
 func (c *Collector) merge(ctx context.Context, base *Reader, emit func(no uint32, data []byte) error) error {
 	var all cursors
 	add := func(limit uint32, next func(dst []byte) (uint32, error)) error {
@@ -282,7 +286,8 @@ func (c *Collector) readRun(r run) func([]byte) (uint32, error) {
 	}
 }
 
-// readBatch is like readRun for the pages in memory.
+// readBatch returns a function that reads the next page held in memory, in ascending order, or returns
+// io.EOF.
 func (c *Collector) readBatch() func([]byte) (uint32, error) {
 	pages := slices.Sorted(maps.Keys(c.batch))
 	return func(dst []byte) (uint32, error) {
@@ -296,17 +301,17 @@ func (c *Collector) readBatch() func([]byte) (uint32, error) {
 	}
 }
 
-// cursor holds the current page of one merge input.
+// cursor reads one input of Collector.merge and holds that input's current page.
 type cursor struct {
-	age   int // Rank of the input; lower is newer, and the newest image of a page wins.
+	age   int // Lower for newer inputs. If several inputs have a page, the one with the lowest age supplies it.
 	limit uint32
 	no    uint32
 	data  []byte
 	next  func(dst []byte) (uint32, error)
 }
 
-// step advances to the next page within the limit, and returns false at the end of the input. It reads the
-// skipped pages too, so that an input file is verified in full.
+// step advances to the next page whose number is at most c.limit, and returns false at the end of the
+// input. It reads the skipped pages too, so that an input file is verified in full.
 func (c *cursor) step() (bool, error) {
 	for {
 		no, err := c.next(c.data)

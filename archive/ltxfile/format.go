@@ -92,12 +92,13 @@ func (h Header) allowsPage(no, prev uint32) bool {
 
 // maxFrame returns the maximum length of a valid frame.
 func (h Header) maxFrame() int64 {
-	// An LZ4 frame has a header of at most 19 bytes, plus 12 bytes around the block.
+	// The 31 bytes allow for the legacy encoding, an LZ4 frame: its header has at most 19 bytes, and lengths
+	// and checksums around the block take 12 more.
 	return frameHeaderSize + 31 + int64(lz4.CompressBlockBound(int(h.PageSize)))
 }
 
-// FindEnd returns the offset of the end mark, which follows the last frame. b holds the last [EndSize]
-// bytes of a file of the given size. Errors wrap [ErrTruncated] or [ErrCorrupt].
+// FindEnd returns the offset of the end mark, the six zero bytes between the last page frame and the index.
+// b holds the last [EndSize] bytes of a file of the given size. Errors wrap [ErrTruncated] or [ErrCorrupt].
 func FindEnd(b []byte, size int64) (int64, error) {
 	if len(b) != EndSize || size < minSize {
 		return 0, fmt.Errorf("read end: %w: %d bytes", ErrTruncated, size)

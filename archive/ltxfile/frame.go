@@ -13,15 +13,15 @@ import (
 // frame is the encoded form of one page.
 type frame struct {
 	no    uint32
-	block bool   // data is an LZ4 block, not a legacy LZ4 frame
+	block bool   // The page is encoded as an LZ4 block. If false, it uses the LZ4 frame format of older LTX files.
 	head  []byte // page number, flags and, for a block, its length
-	data  []byte // compressed
+	data  []byte // the compressed page
 }
 
 func (f frame) length() int64 { return int64(len(f.head) + len(f.data)) }
 
-// next reads a frame. At the end mark it returns a frame with page number 0. The frame's slices are valid
-// until the next call.
+// next reads the frame of the next page. After the last page it returns a frame with page number 0. The
+// frame's slices are valid until the next call.
 func (d *unpacker) next(r io.Reader) (frame, error) {
 	head := d.head[:frameHeaderSize]
 	if err := readFull(r, head); err != nil {
@@ -52,8 +52,8 @@ func (d *unpacker) next(r io.Reader) (frame, error) {
 	return f, nil
 }
 
-// legacy reads an LZ4 frame. There is no length prefix, so it parses the frame to find its end. Source: the
-// LZ4 frame format, version 1.6.3.
+// legacy reads a page in the LZ4 frame format, which LTX used before 0.5.1. There is no length prefix, so
+// it parses the LZ4 frame to find its end. Source: the LZ4 frame format, version 1.6.3.
 func (d *unpacker) legacy(r io.Reader, f frame) (frame, error) {
 	f.data = d.packed[:0]
 	more := func(n int) ([]byte, error) {

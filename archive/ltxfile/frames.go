@@ -11,17 +11,18 @@ import (
 	"github.com/lsnode/lsnode/walstream/pagesum"
 )
 
-// Frames decodes chunks, one at a time, from files that share a page size. For each chunk, call Open, then
-// Next and Page alternately, then Close. It is not safe for concurrent use.
+// Frames decodes the pages in a [Chunk] of an LTX file. It can be reused for further chunks and for other
+// files with the same page size. For each chunk, call Open, then Next and Page alternately, then Close. It
+// is not safe for concurrent use.
 type Frames struct {
 	header Header
 	unpack *unpacker
-	shift  *shifter // shifts a CRC by the length of one page
+	shift  *shifter // Advances a CRC past one page of data, so that the page's own CRC can be combined with it by XOR.
 
 	r       bytes.Reader
 	chunk   Chunk
 	frame   frame
-	at      int64 // file offset just after frame
+	at      int64 // file offset at which the next frame starts
 	index   uint32
 	pages   int
 	pending bool // Next returned a page for which Page has not been called
@@ -72,8 +73,8 @@ func (f *Frames) Next() (uint32, error) {
 }
 
 // Page decompresses the page that Next returned into dst, which must be one page long. It returns the
-// page's checksum, which equals [pagesum.Page] except for page 1. Page must be called for every page,
-// because the file checksum covers the uncompressed data.
+// page's checksum as [pagesum.Page] would, except for page 1, whose checksum the caller must compute with
+// pagesum.Page. Page must be called for every page, because the file checksum covers the uncompressed data.
 func (f *Frames) Page(dst []byte) (walstream.Checksum, error) {
 	f.pending = false
 	if err := f.unpack.unpack(f.frame, dst); err != nil {

@@ -12,11 +12,13 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Chunk is a run of complete frames that is read in one request.
+// Chunk is a byte range of an LTX file that holds whole page frames. It can be downloaded and decoded
+// independently of other chunks.
 type Chunk struct {
 	Offset, Length int64
 	Pages          int
-	index          uint32 // CRC-32C of the frames' entries in the index
+	// CRC-32C of the index entries of this chunk's frames, to check that the frames match the index.
+	index uint32
 }
 
 // Index describes a file's frames, as read from the end of the file.
@@ -48,10 +50,12 @@ func (x *Index) verify(before Sums) (Sums, error) {
 	return all, nil
 }
 
-// ReadIndex reads the index and trailer of a file of the given size. r must start at the end mark, which is
-// at the file offset from. ReadIndex groups the frames into chunks of at most max bytes; a larger frame
-// gets its own chunk. For each frame, in ascending order, it calls the function page with the chunk index
-// and page number. It retains no per-frame data. Errors wrap one of this package's errors or come from r.
+// ReadIndex reads the index and trailer of a file of the given size. r must start just after the last page
+// frame. The argument from is that file offset, as returned by [FindEnd].
+//
+// ReadIndex groups the frames into chunks of at most max bytes; a larger frame gets its own chunk. For each
+// frame, in ascending order, it calls the function page with the chunk index and page number. It retains no
+// per-frame data. Errors wrap one of this package's errors or come from r.
 func ReadIndex(r io.Reader, h Header, from, size, max int64, page func(chunk int, no uint32)) (*Index, error) {
 	x := &indexReader{r: bufio.NewReaderSize(r, bufferSize(size-from)), header: h, max: max, next: HeaderSize}
 	index, err := x.read(from, size, page)

@@ -19,9 +19,11 @@ type Reader struct {
 	at     int64
 	prev   uint32
 	pages  uint32
-	index  uint32 // CRC-32C of the index entries expected for the frames read so far
-	entry  []byte
-	err    error // first error from Next, including [io.EOF]
+	// CRC-32C of the index entries that the frames read so far should have. It is compared with the file's
+	// actual index at the end.
+	index uint32
+	entry []byte
+	err   error // first error from Next, including [io.EOF]
 }
 
 // NewReader reads the header of a file of the given size. Errors wrap one of this package's errors or come
@@ -88,13 +90,16 @@ func (f *Reader) next(dst []byte) (uint32, error) {
 
 // finish reads the index and trailer, and verifies the file.
 func (f *Reader) finish() error {
-	mark := bytes.NewReader(make([]byte, endMarkSize)) // ReadIndex expects the end mark, which next has consumed
+	// ReadIndex starts at the zero bytes that follow the last frame. They have already been read, so supply
+	// them again.
+	mark := bytes.NewReader(make([]byte, endMarkSize))
 	index, err := ReadIndex(io.MultiReader(mark, f.r), f.header, f.at, f.size, f.size, func(int, uint32) {})
 	if err != nil {
 		return err
 	}
 	var sum uint32
-	for _, c := range index.Chunks { // at most one chunk
+	// There is at most one chunk, because the chunk size limit passed above is the file size.
+	for _, c := range index.Chunks {
 		sum = c.index
 	}
 	if index.Pages != f.pages || sum != f.index {

@@ -269,7 +269,9 @@ func TestReadRefuses(t *testing.T) {
 			if !errors.Is(err, tt.want) && !(tt.name == "more at the end" && errors.Is(err, ErrTruncated)) {
 				t.Errorf("in parts: %v, want %v", err, tt.want)
 			}
-			if tt.name == "a huge index" { // a sequential reader sees only that the index length is wrong
+			// The sequential reader finds the index without using its recorded length, so it reports the wrong length
+			// as corruption and not as truncation.
+			if tt.name == "a huge index" {
 				tt.want = ErrCorrupt
 			}
 			if _, _, _, err := readInOrder(tt.file); !errors.Is(err, tt.want) {
@@ -376,7 +378,8 @@ func TestReadRefusesAnIndexThatLies(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := int(from) + endMarkSize + bytes.IndexByte(file[from+endMarkSize:], 4) // the second page's number in the index
+	// offset of the byte in the index that holds the second page's number, 4
+	at := int(from) + endMarkSize + bytes.IndexByte(file[from+endMarkSize:], 4)
 	file[at] = 5
 	var all Sums
 	all.add(file[:HeaderSize])

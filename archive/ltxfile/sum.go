@@ -18,9 +18,9 @@ var (
 // Sums holds the checksums of a section of a file. The Sums of adjacent sections can be combined with Then.
 // The zero value represents an empty section. It is comparable.
 type Sums struct {
-	content       uint64 // CRC-64/ISO of the data that the file checksum covers
+	content       uint64 // CRC-64/ISO of the section with its pages uncompressed, as in the LTX file checksum
 	contentLength int64
-	raw           uint32 // CRC-32C of the stored bytes
+	raw           uint32 // CRC-32C of the bytes as they are stored, with the pages compressed
 	rawLength     int64
 }
 
@@ -37,7 +37,8 @@ func (s Sums) Then(next Sums) Sums {
 	}
 }
 
-// add adds uncompressed bytes, which count toward both checksums.
+// add appends bytes that are stored without compression, such as the header or index. They count toward
+// both checksums.
 func (s *Sums) add(b []byte) {
 	s.addContent(b)
 	s.addRaw(b)
@@ -53,10 +54,11 @@ func (s *Sums) addRaw(b []byte) {
 	s.rawLength += int64(len(b))
 }
 
-// field implements arithmetic modulo a CRC polynomial, with reflected bits. Shifting a CRC by n bytes is a
-// multiplication by x to the power of 8n. Source: zlib's crc32_combine, by Mark Adler.
+// field implements arithmetic modulo a CRC polynomial, with the bits in reversed order. It is used to
+// combine the CRCs of adjacent sections: the first CRC is multiplied by x^(8n), where n is the second
+// section's length in bytes, and XORed with the second CRC. Source: zlib's crc32_combine, by Mark Adler.
 type field struct {
-	one  uint64 // the polynomial 1, which is the highest bit
+	one  uint64 // The constant polynomial 1. The bit order is reversed, so it is the highest bit.
 	poly uint64
 }
 
@@ -78,7 +80,8 @@ func (f field) timesX(a uint64) uint64 {
 	return a >> 1
 }
 
-// shift returns x to the power of 8n, the factor that shifts a CRC by n bytes.
+// shift returns x^(8n) modulo the polynomial. Multiplying a CRC by this factor prepares it for combining
+// with the CRC of n further bytes.
 func (f field) shift(n int64) uint64 {
 	result, square := f.one, f.one>>8
 	for ; n > 0; n >>= 1 {
@@ -90,7 +93,8 @@ func (f field) shift(n int64) uint64 {
 	return result
 }
 
-// shifter multiplies by a fixed factor, using lookup tables.
+// shifter multiplies a CRC by the fixed factor that [field.shift] returns for one length. It uses one
+// lookup table per byte of the CRC.
 type shifter [8][256]uint64
 
 func newShifter(f field, n int64) *shifter {
@@ -98,7 +102,8 @@ func newShifter(f field, n int64) *shifter {
 	for i := range s {
 		for bit := range 8 {
 			product := f.mul(1<<(8*i+bit), factor)
-			for b := range 1 << bit { // by linearity, combine this bit with each value of the lower bits
+			// Multiplication is linear, so the entry for a byte is this bit's product XOR the entry for its lower bits.
+			for b := range 1 << bit {
 				s[i][1<<bit|b] = product ^ s[i][b]
 			}
 		}

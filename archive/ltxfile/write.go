@@ -19,8 +19,9 @@ import (
 type File struct {
 	*Spool
 	Header Header
-	Sum    uint32             // CRC-32C of the file's bytes
-	Pages  walstream.Checksum // combined page checksums; for a snapshot, the database checksum
+	Sum    uint32 // CRC-32C of the file's bytes
+	// The checksums of the file's pages, combined by XOR. For a snapshot, this is the database checksum.
+	Pages walstream.Checksum
 }
 
 // writer writes one file to a spool.
@@ -90,8 +91,8 @@ func (w *writer) finish() (*File, error) {
 func (w *writer) abort() error { return errors.Join(w.enc.Cleanup(), w.file.Close()) }
 
 // Snapshot builds a snapshot by calling the function read for each page of a database, except SQLite's
-// lock-byte page. Page 1 must not carry a replica's read-only mark. A large snapshot spills to a file in
-// dir.
+// lock-byte page. Page 1 must have the header of a writable database, without the byte that makes a replica
+// read-only. A large snapshot spills to a file in dir.
 func Snapshot(ctx context.Context, dir string, h Header, read func(no uint32, dst []byte) error) (_ *File, err error) {
 	w, err := newWriter(dir, h)
 	if err != nil {

@@ -11,13 +11,15 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// ErrOutlived means that this cluster may no longer write to the archive. The cluster was bootstrapped
-// again from the archive, or it split in a recovery and the other part owns the archive.
+// ErrOutlived means that this cluster may no longer write to the archive. Either a new cluster was
+// bootstrapped from the archive, or a recovery from quorum loss split this cluster in two and the other
+// part owns the archive.
 var ErrOutlived = errors.New("this cluster was begun anew from its archive, which goes on with that one")
 
-// Expect holds a primary's expectations of an archive. The zero value expects nothing.
+// Expect holds what a primary already knows or requires when it calls [ClaimForEpoch]. The zero value
+// requires nothing.
 type Expect struct {
-	There bool // the primary has written to the archive, so it must have an owner
+	There bool // The primary has written to this archive before, so a missing cluster.json is an error.
 	// Fresh is the age at which cluster.json is rewritten, because a store's lifecycle rules may delete old
 	// objects. Zero means never.
 	Fresh time.Duration
@@ -26,17 +28,19 @@ type Expect struct {
 }
 
 // ClaimForEpoch claims the archive or verifies its ownership, like [Claim], for the primary of the given
-// epoch. began is the epoch of the oldest term that the cluster knows. It shows whether the cluster has
-// since been bootstrapped again from the archive. The current epoch cannot show that, because a recovery
-// may have raised it above [Owner.Floor].
+// epoch.
 //
-// ClaimForEpoch also records the members' addresses, so that a node can contact them before it bootstraps
-// from the archive. It records each new epoch too, which makes a concurrent [Owner.Renew] with an outdated
-// floor fail.
+// The argument began is the oldest epoch that the cluster knows. If it is below [Owner.Floor], a new
+// cluster has since been bootstrapped from the archive and supersedes this one. The current epoch cannot be
+// used for this test, because a recovery from quorum loss may have raised it above the floor.
+//
+// ClaimForEpoch records the members' addresses in cluster.json, so that a node can contact them before it
+// bootstraps from the archive. It records each new epoch too, so that a concurrent [Owner.Renew] based on
+// the old cluster.json fails.
 //
 // The error wraps [ErrOutlived] if the cluster has been superseded. It wraps [ErrNone], and nothing is
-// written, if the archive unexpectedly has no owner. A [*BeyondError] means that the cluster owns the
-// archive but may write only in a later epoch.
+// written, if expect.There is set but the archive has no owner. A [*BeyondError] means that the cluster
+// owns the archive but may write only in a later epoch.
 func ClaimForEpoch(ctx context.Context, s store.Store, cluster string, began, epoch uint64, members []Member,
 	expect Expect, keys ...[]byte) error {
 	var err error
@@ -87,8 +91,8 @@ func (o Owner) Check(s store.Store, cluster string, began uint64, keys ...[]byte
 	return o.check(s, cluster, keys...)
 }
 
-// Known returns the highest epoch that o records, and at least 1. For a cluster that has just been created,
-// this epoch may not have started yet.
+// Known returns the highest epoch that cluster.json records. It returns at least 1, even though a cluster
+// that has just been created may not have started epoch 1 yet.
 func (o Owner) Known() uint64 { return max(o.Floor, o.Epoch, 1) }
 
 // Renew hands the archive to a cluster that is being bootstrapped from it and will use epochs above floor.
@@ -105,8 +109,9 @@ func (o Owner) Renew(ctx context.Context, s store.Store, floor uint64) error {
 	return write(ctx, s, o, next)
 }
 
-// Raise raises the archive's [Owner.Floor] to at least floor and leaves the members unchanged. After a
-// cluster is bootstrapped from one destination, Raise updates the other destinations to match.
+// Raise sets the archive's [Owner.Floor] to at least floor and leaves the members unchanged. A cluster with
+// several archive destinations is bootstrapped from only one of them, and uses Raise to give the others the
+// same floor.
 func (o Owner) Raise(ctx context.Context, s store.Store, floor uint64) error {
 	next := o
 	next.Floor = max(o.Floor, floor)

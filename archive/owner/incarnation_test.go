@@ -89,8 +89,8 @@ func TestExpected(t *testing.T) {
 	}
 }
 
-// If two parts of a cluster run independently, only one may archive: the part that had a primary
-// throughout, or otherwise the recovered one.
+// A node is recovered on its own while the rest of its cluster also runs. Only one side may archive: the
+// rest of the cluster if it had a primary at the time of the recovery, and otherwise the recovered node.
 func TestOneOfTwoParts(t *testing.T) {
 	const alone = 1_000_700 // epoch of the recovered node
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
@@ -111,7 +111,7 @@ func TestOneOfTwoParts(t *testing.T) {
 			}
 			continue
 		}
-		for range 2 { // the error repeats until the epoch is high enough
+		for range 2 { // Repeating the claim in the same low epoch yields the same BeyondError.
 			if beyond := new(owner.BeyondError); !errors.As(err, &beyond) || beyond.Epoch != alone+1 {
 				t.Errorf("those who lived on: %v", err)
 			}
@@ -130,7 +130,8 @@ func TestOneOfTwoParts(t *testing.T) {
 // them.
 func TestOneOfTwoRecoveries(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	for _, lived := range []bool{true, false} { // whether the first had a primary when the second was recovered
+	// lived is whether the first recovered node was primary when the second was recovered.
+	for _, lived := range []bool{true, false} {
 		for _, epochs := range [][2]uint64{{1_000_100, 1_000_700}, {1_000_700, 1_000_100}} {
 			s := store.NewMemory(nil)
 			parts := []owner.Recovery{
@@ -140,7 +141,9 @@ func TestOneOfTwoRecoveries(t *testing.T) {
 			archiving := func() (who []int) {
 				for i, r := range parts {
 					err := owner.ClaimForEpoch(t.Context(), s, "c", 1, epochs[i]+1, nil, owner.Expect{Recovery: r}, keyA)
-					if beyond := new(owner.BeyondError); errors.As(err, &beyond) { // it may archive in the next epoch
+					// This node owns the archive but needs a higher epoch. Raise its epoch and count the claim as
+					// successful.
+					if beyond := new(owner.BeyondError); errors.As(err, &beyond) {
 						epochs[i] = beyond.Epoch + 1
 						err = nil
 					}

@@ -54,15 +54,17 @@ type Owner struct {
 	Cluster string // cluster ID
 	// Members lists the cluster's nodes as its primary last recorded them. Earlier versions do not record them.
 	Members []Member
-	// Floor is set when the cluster is bootstrapped from the archive. All epochs of the new cluster are above
-	// it. A cluster with the same ID that began below Floor is superseded.
+	// Floor is set when a cluster is bootstrapped from the archive, and is otherwise 0. The new cluster keeps
+	// the ID and uses only epochs above Floor. The old cluster, whose first epoch is below Floor, may no longer
+	// write.
 	Floor uint64
 	// Epoch is the highest epoch in which a primary has verified its ownership, which it does before it writes
 	// to the archive.
 	Epoch uint64
-	// Recovered is the epoch in which the cluster that now writes to the archive was recovered from a single
-	// node, and RecoveredAt is when. Refused is the epoch of the newest recovery that may not write because the
-	// other nodes had kept running. Zero means none.
+	// These fields record recoveries, in which an operator restarts a single node as the whole cluster after
+	// quorum loss. Recovered and RecoveredAt are the epoch and time of the last recovery of the cluster that
+	// now writes to the archive. Refused is the epoch of the newest recovery whose node may not write, because
+	// the other nodes had kept running. Zero means none.
 	Recovered   uint64
 	RecoveredAt time.Time
 	Refused     uint64
@@ -77,7 +79,7 @@ type Owner struct {
 // Member is a node of the cluster.
 type Member struct {
 	Name    string `json:"name"`
-	Address string `json:"address"` // HOST:PORT for other nodes
+	Address string `json:"address"` // HOST:PORT at which other nodes reach this node
 }
 
 // file is the JSON form of cluster.json.
@@ -190,9 +192,9 @@ func (o Owner) encode() ([]byte, error) {
 }
 
 // Claim durably claims an unowned archive for the cluster, or verifies that the cluster already owns it.
-// keys are the archive keys of the cluster's tokens, starting with the current one. Any of them may match
-// the proof. If another cluster owns the archive, Claim returns a [*ForeignError] and leaves the owner
-// unchanged.
+// keys are derived from the cluster's tokens, starting with the current one. The cluster owns the archive
+// if cluster.json has its ID and an HMAC made with one of the keys. Otherwise Claim returns a
+// [*ForeignError] and leaves the owner unchanged.
 func Claim(ctx context.Context, s store.Store, cluster string, keys ...[]byte) error {
 	o, err := Read(ctx, s)
 	if errors.Is(err, ErrNone) && len(keys) > 0 {
@@ -204,17 +206,21 @@ func Claim(ctx context.Context, s store.Store, cluster string, keys ...[]byte) e
 	return o.check(s, cluster, keys...)
 }
 
-// Share starts a token rotation: it durably stores HMACs for both keys, old and next, in cluster.json. It
-// does nothing if the archive has no owner or next already matches, so it never revives a retired token.
-// began is the cluster's first epoch, as in [ClaimForEpoch]; a superseded cluster cannot change the HMACs.
-// The callback still runs before each write, and an error from it aborts the change.
+// Share starts a token rotation: it durably stores HMACs for both the old and the next key in cluster.json.
+// It does nothing if the archive has no owner or the next key already matches, so a late call cannot make
+// the old token valid again.
+//
+// The argument began is the cluster's first epoch; a superseded cluster gets [ErrOutlived], as in
+// [ClaimForEpoch]. Share calls the function named still before each write, and aborts if it returns an
+// error.
 func Share(ctx context.Context, s store.Store, cluster string, began uint64, old, next []byte,
 	still func() error) error {
 	return replaceProofs(ctx, s, cluster, began, still, [][]byte{next, old}, func(o Owner) bool { return o.ProvedBy(next) })
 }
 
-// Retire completes a token rotation: it durably makes the key in next the only valid one. The arguments are
-// as for [Share].
+// Retire completes a token rotation: it durably stores only the next key's HMAC in cluster.json, so that
+// the old token no longer matches. It does nothing if the archive has no owner. The arguments are as for
+// [Share].
 func Retire(ctx context.Context, s store.Store, cluster string, began uint64, old, next []byte,
 	still func() error) error {
 	return replaceProofs(ctx, s, cluster, began, still, [][]byte{next}, func(o Owner) bool {
@@ -267,16 +273,17 @@ func Adopt(ctx context.Context, s store.Store, old Owner, cluster string, key []
 	return write(ctx, s, old, Owner{Cluster: cluster}.withProofs(key))
 }
 
-// write replaces old with next by compare-and-swap, after probing that the store supports conditional
-// writes. On a conflict it rereads cluster.json, because an earlier attempt may have succeeded and lost its
-// response.
+// write replaces cluster.json with next, by compare-and-swap against old. It first probes that the store
+// supports conditional writes. On a conflict it rereads cluster.json. If the owner has changed to the
+// cluster and HMAC of next, write succeeds, because an earlier attempt may have lost only its response.
 func write(ctx context.Context, s store.Store, old, next Owner) error {
 	text, err := next.encode()
 	if err != nil {
 		return err
 	}
 	err = store.Check(ctx, s)
-	// Test the store's handling of concurrent writes only when the owner changes.
+	// When the archive gets a new owner, also probe that only one of several concurrent conditional writes
+	// succeeds.
 	if err == nil && old.Cluster != next.Cluster {
 		err = store.CheckRace(ctx, s)
 	}

@@ -73,7 +73,7 @@ func TestClaimRace(t *testing.T) {
 	}
 }
 
-// Adopt locks out the old owner, and a second Adopt based on the outdated owner fails.
+// After Adopt, the old owner's claims fail. A second Adopt that is based on the old cluster.json fails too.
 func TestAdopt(t *testing.T) {
 	s := store.NewMemory(nil)
 	if err := owner.Claim(t.Context(), s, "a", keyA); err != nil {

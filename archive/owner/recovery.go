@@ -5,21 +5,22 @@ import (
 	"time"
 )
 
-// Recovery describes the last time that one node of the primary's cluster was recovered on its own after
-// quorum loss. The zero value means that this never happened.
+// Recovery describes the cluster's last recovery from quorum loss, in which an operator restarted a single
+// node as the whole cluster. The zero value means that this never happened.
 type Recovery struct {
 	Epoch uint64 // the epoch with which the recovered node started
 	At    time.Time
-	// Lived reports whether the cluster had a primary at the given time. If so, a node recovered at that time
-	// has not replaced the cluster. Lived is nil if this is unknown.
+	// Lived reports whether the caller's cluster had a primary at the given time. If so, the cluster keeps the
+	// archive even though another node was recovered on its own at that time. Lived is nil if this is unknown.
 	Lived func(time.Time) bool
 	// Joined reports whether all the named nodes are members of the cluster and joined it at or after the given
 	// time. Joined is nil if this is unknown.
 	Joined func(names []string, since time.Time) bool
 }
 
-// BeyondError means that a recovered node archived up to Epoch while this cluster kept running. The cluster
-// owns the archive, but must move to a higher epoch before it writes.
+// BeyondError means that a node was recovered on its own and archived in epochs up to Epoch, while the rest
+// of the cluster kept running. The caller's cluster owns the archive, but must move to a higher epoch
+// before it writes, because restores use the highest epoch.
 type BeyondError struct{ Epoch uint64 }
 
 // Error implements error.
@@ -28,15 +29,19 @@ func (e *BeyondError) Error() string {
 		e.Epoch)
 }
 
-// arbitrate decides which of two independently running parts of a cluster owns the archive. The part that
-// had a primary throughout wins. If neither did, the newest recovery wins. It returns the owner to store,
-// which is also valid if the error is a [*BeyondError].
+// arbitrate decides who owns the archive after a recovery from quorum loss has split a cluster into two
+// running parts. r and epoch describe the caller's part. A part that had a primary when the other was
+// recovered wins. Otherwise the recovery with the higher epoch wins.
+//
+// The error wraps [ErrOutlived] if the caller loses. With a nil error or a [*BeyondError], next is the
+// content to store in cluster.json.
 func (o Owner) arbitrate(r Recovery, epoch uint64) (next Owner, err error) {
 	next = o
 	refused := r.Epoch > 0 && r.Epoch == o.Refused
 	switch {
 	case refused && o.joined(r, time.Time{}):
-		// The nodes that were writing to the archive have joined the recovered cluster, so it may now write.
+		// The caller's recovery was denied the archive earlier. The nodes that were writing to it have since joined
+		// the caller's cluster, so the caller may write once its epoch is above theirs.
 		if o.Epoch >= epoch {
 			return o, &BeyondError{o.Epoch}
 		}
@@ -60,10 +65,14 @@ func (o Owner) arbitrate(r Recovery, epoch uint64) (next Owner, err error) {
 	return next, err
 }
 
-// Supersedes reports whether a recovered node has taken the archive from the cluster with the last recovery
-// r and the given epoch. It returns false if r is at least as new as the archive's recovery, or if the
-// cluster had a primary at the time of that recovery. It also returns false if the recovered nodes have
-// since joined the cluster and the cluster has reached o.Epoch.
+// Supersedes reports whether a node that was recovered on its own has taken the archive from the caller's
+// cluster. r is the caller's own last recovery, and epoch is its current epoch. The result is false in any
+// of these cases:
+//
+//   - The caller's recovery is at least as new as the one in cluster.json.
+//   - The caller's cluster had a primary when the other node was recovered.
+//   - The members in cluster.json have since joined the caller's cluster, and that cluster has reached
+//     o.Epoch.
 func (o Owner) Supersedes(r Recovery, epoch uint64) bool {
 	if r.Epoch >= o.Recovered || r.Lived != nil && r.Lived(o.RecoveredAt) {
 		return false

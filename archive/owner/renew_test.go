@@ -49,7 +49,7 @@ func TestRenewedProof(t *testing.T) {
 		}
 		proved("retired", false, true)
 	}
-	// A late Share must not revive the retired token.
+	// Calling Share again after Retire must not make the old token valid again.
 	if err := owner.Share(t.Context(), s, "c", 1, keyA, keyB, yes); err != nil {
 		t.Fatal(err)
 	}

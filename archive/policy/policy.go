@@ -21,11 +21,12 @@ type Policy struct {
 	Snapshot time.Duration
 	// Retention is how far back a database can be restored. Default 720h (30 days).
 	Retention time.Duration
-	// Detail is how long segments are retained once they have been merged, by level, starting at level 0.
-	// Higher levels are retained for Retention. Default 24h, 168h.
+	// Detail[i] is how long a segment of level i is retained, provided that it has been merged into a higher
+	// level. Deleting such segments leaves fewer restore points. Levels without an entry are retained for
+	// Retention. Default 24h, 168h.
 	Detail []time.Duration
-	// Grace is the delay between deciding to delete an object and deleting it. It must exceed the lease and the
-	// duration of a restore that is already running. Default 10m.
+	// Grace is the delay between deciding to delete an object and deleting it. It must be longer than the
+	// primary's lease, and long enough for a running restore to finish. Default 10m.
 	Grace time.Duration
 	// Progress is the interval between progress reports to the cluster. Default 10s.
 	Progress time.Duration
@@ -108,14 +109,16 @@ func (p Policy) SweepEvery() time.Duration {
 	return max(least/24, p.Segment)
 }
 
-// catchUp is how much faster a backlog should upload than it was committed. Each backlog segment may cover
-// commits from catchUp times the duration of the previous upload.
+// catchUp is how many times faster a backlog should be uploaded than it was committed. If the previous
+// upload took one second, the next segment may cover catchUp seconds of commits.
 const catchUp = 30
 
-// Span returns the range of commit times that one segment of a backlog may cover. age is the age of the
-// segment's commits, and slow is the duration of the previous upload. The span is normally the Segment
-// interval, as if there had been no backlog. It is longer if uploads are slow. For commits so old that only
-// merged segments would be retained, it is at least the compaction interval of those segments.
+// Span returns how long a period of commits one segment may cover while a backlog is uploaded. age is the
+// age of those commits, and slow is the duration of the previous upload.
+//
+// The result is normally the Segment interval, as if there had been no backlog. It is longer if uploads are
+// slow, so that the archive catches up. For commits older than Detail[i], it is at least Compaction[i],
+// because finer segments would not be retained anyway.
 func (p Policy) Span(age, slow time.Duration) time.Duration {
 	d := max(p.Segment, catchUp*slow)
 	for l, detail := range p.Detail {
@@ -126,5 +129,6 @@ func (p Policy) Span(age, slow time.Duration) time.Duration {
 	return d
 }
 
-// Levels returns the number of segment levels, including the raw level.
+// Levels returns the number of segment levels, including level 0, which holds the segments as first
+// uploaded.
 func (p Policy) Levels() int { return 1 + len(p.Compaction) }

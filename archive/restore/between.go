@@ -11,9 +11,10 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// checkExact returns an error wrapping [ErrBetween] if the chain has restore points before and after the
-// target but not the target itself. txid is the target transaction or, for a time, the newest boundary not
-// after it. If there is no earlier restore point, checkExact returns nil and MakePlan reports the error.
+// checkExact returns an error wrapping [ErrBetween] if the target lies between two restore points. For a
+// target time, that applies only if the time falls in a gap of the archive or the next restore point is
+// dated in the future. txid is the target transaction or, for a time, the newest restore point at or before
+// it. If there is no earlier restore point, checkExact returns nil and MakePlan reports the error.
 func (s *Source) checkExact(ctx context.Context, chain Chain, t Target, txid walstream.TXID) error {
 	before := chain.newest(txid)
 	if before == 0 || txid == math.MaxUint64 || t.TXID == before {
@@ -47,7 +48,8 @@ func (s *Source) checkExact(ctx context.Context, chain Chain, t Target, txid wal
 		strings.Join(near, ", and "))
 }
 
-// timeAt returns the commit time of a boundary.
+// timeAt returns the commit time of the given transaction. An object of the chain must end exactly at that
+// transaction.
 func (s *Source) timeAt(ctx context.Context, chain Chain, end walstream.TXID) (time.Time, error) {
 	steps := chain.stepsUntil(end)
 	return s.timeOf(ctx, steps[slices.IndexFunc(steps, func(step Step) bool { return step.Max == end })])
@@ -56,8 +58,9 @@ func (s *Source) timeAt(ctx context.Context, chain Chain, end walstream.TXID) (t
 // maxClockSkew is how far a correct clock on another host may be ahead of this host's.
 const maxClockSkew = time.Minute
 
-// nextIsFutureDated reports whether the next restore point after boundary has a timestamp in the future. It
-// was then archived while a clock was wrong, and may have been committed at any time after the boundary.
+// nextIsFutureDated reports whether the first restore point after the given transaction has a commit time
+// more than maxClockSkew in the future. The primary's clock was then wrong, so the real commit time is
+// unknown.
 func (s *Source) nextIsFutureDated(ctx context.Context, chain Chain, boundary walstream.TXID) (bool, error) {
 	next := chain.nearestRestorable(boundary+1, 1)
 	if next == 0 {
@@ -82,8 +85,9 @@ func (c Chain) contiguousAfter(boundary walstream.TXID) bool {
 	return !more
 }
 
-// nearestRestorable returns the restorable TXID nearest to the argument from, which itself qualifies. It
-// searches forward if direction is 1 and backward if it is -1. It returns 0 if there is none.
+// nearestRestorable returns the nearest TXID to which the database can be restored, starting at the given
+// TXID and including it. It searches forward if direction is 1 and backward if it is -1. It returns 0 if
+// there is none.
 func (c Chain) nearestRestorable(from walstream.TXID, direction int) walstream.TXID {
 	var ends []walstream.TXID
 	for _, s := range c.stepsUntil(math.MaxUint64) {

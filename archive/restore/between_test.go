@@ -14,8 +14,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// TestDatedAhead checks that a restore by time fails if the next segment's timestamp is in the future. A
-// clock ran ahead, so the state at the target time is unknown.
+// TestDatedAhead checks that a restore by time fails if the first segment after the target time is dated in
+// the future. The primary's clock must have run ahead, so that segment's commits may really have preceded
+// the target.
 func TestDatedAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := store.NewMemory(nil)

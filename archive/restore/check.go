@@ -39,7 +39,8 @@ type Problem struct {
 // check could not be completed.
 func (s *Source) Check(ctx context.Context, parallelism int, progress func(Progress)) (*Checked, error) {
 	all, err := s.survey(ctx)
-	if errors.Is(err, ErrMissing) || errors.Is(err, ErrDamaged) { // the newest manifest is unusable
+	// The newest epoch's manifest is missing or damaged. Report that as the only problem.
+	if errors.Is(err, ErrMissing) || errors.Is(err, ErrDamaged) {
 		return &Checked{Database: s.database, Problems: []Problem{{Err: err, Text: err.Error()}}}, nil
 	}
 	if err != nil {
@@ -91,7 +92,9 @@ type vanished struct {
 type checker struct {
 	source   *Source
 	progress func(Progress)
-	posts    map[walstream.TXID]Step // For each TXID, an object on the current timeline that ends there.
+	// For each TXID, an object that ends there and that restores use. Its database checksum is compared with
+	// those of adjacent objects.
+	posts map[walstream.TXID]Step
 
 	mu       sync.Mutex
 	checked  Checked
@@ -109,9 +112,9 @@ func (c *checker) addProblems(unread bool, errs ...error) {
 	}
 }
 
-// checkCompleteness records the folders and objects that the listing shows to be missing. If objects
-// vanished during the check, the listing must have been made afterwards. A vanished object that is no
-// longer listed is assumed to have expired.
+// checkCompleteness records as problems the folders and objects that are missing according to the given
+// listing. If objects vanished while Check was reading, the caller must pass a listing made afterwards. A
+// vanished object that is no longer listed is assumed to have been deleted by retention.
 func (c *checker) checkCompleteness(all *survey) {
 	c.addProblems(false, all.lost)
 	c.addProblems(false, all.chain.gaps()...)
@@ -201,8 +204,9 @@ func (c *checker) read(ctx context.Context, step Step) (layout.Contents, error) 
 	return contents, nil
 }
 
-// compare checks that the recorded checksums on the chain agree. All objects that end at a transaction must
-// have the same database checksum, and every object or folder that continues from there must start with it.
+// compare checks that the database checksums in the objects' metadata agree, for the objects that restores
+// use. All objects that end at the same transaction must have the same checksum. Every object or folder
+// that continues from that transaction must start with that checksum.
 func (c *checker) compare(chain Chain, steps []checkStep) {
 	post := func(s Step) walstream.Checksum { return c.contents[s].Post }
 	for _, s := range steps {

@@ -30,8 +30,8 @@ func content(t *testing.T, st store.Store, key string) []byte {
 	return b
 }
 
-// damages returns damaged versions of an object, by description: removed (nil), truncated in each section,
-// and with a bit flipped in each section.
+// damages returns damaged versions of an object, keyed by a description of the damage. The object is
+// removed (nil), or is truncated or has a bit flipped in one of its parts, such as the header or the index.
 func damages(rng *rand.Rand, good []byte) map[string][]byte {
 	all := map[string][]byte{"removed": nil}
 	n := len(good)
@@ -93,7 +93,7 @@ func TestEveryDamageIsTold(t *testing.T) {
 			if !reportsKey(checked, key) && !(bad == nil && undetectable[shortKey(key)]) {
 				t.Errorf("%s %s: check tells %v", key, how, checked.Problems)
 			}
-			if bad == nil { // Corrupt cannot recreate a deleted object
+			if bad == nil { // Put a deleted object back first, because Corrupt changes only existing objects.
 				if err := st.Put(t.Context(), key, store.Bytes(good), meta.Meta); err != nil {
 					t.Fatal(err)
 				}
@@ -117,7 +117,7 @@ var undetectable = map[string]bool{
 	"1/0/4-4":   true,                                // A snapshot ends at this transaction.
 	"1/0/11-12": true,                                // Epoch 3 abandoned these transactions.
 	"3/0/17-20": true,                                // Without the newest segment, the archive just ends earlier.
-	"1/9/1":     true, "1/9/4": true, "3/9/12": true, // other snapshots remain
+	"1/9/1":     true, "1/9/4": true, "3/9/12": true, // These are snapshots. If one is removed, the other two remain.
 }
 
 // errorNamesKey reports whether err is a missing, damaged or too-early error that names the object or its

@@ -19,14 +19,14 @@ type opened struct {
 	step     Step
 	header   ltxfile.Header
 	head     []byte // the header's bytes
-	end      int64  // Offset of the end mark, which follows the last page frame.
+	end      int64  // Offset just after the last page frame, from which the index is read.
 	data     []byte // the entire object; nil if it is too large
 	attrs    store.Object
-	contents layout.Contents // zero in a Litestream replica
+	contents layout.Contents // the object's metadata; zero in a Litestream replica
 }
 
-// open reads and validates the header and trailer of an object. If the object's size is at most the limit
-// in small, it reads the entire object into memory. Errors name the object.
+// open reads and validates the header and trailer of an object. An object of at most small bytes is read
+// into memory entirely. Errors name the object.
 func open(ctx context.Context, st store.Store, step Step, small int64) (*opened, error) {
 	o := &opened{step: step}
 	if err := o.read(ctx, st, small); err != nil {
@@ -122,7 +122,8 @@ func (o *opened) fetch(ctx context.Context, st store.Store, offset int64, b []by
 	return nil
 }
 
-// index reads the object's index, as [ltxfile.ReadIndex] does.
+// index reads the object's page index and groups the pages into chunks of the given size. It calls the
+// function page for each entry; see [ltxfile.ReadIndex].
 func (o *opened) index(ctx context.Context, st store.Store, chunk int64,
 	page func(chunk int, no uint32)) (_ *ltxfile.Index, err error) {
 	var r io.ReadCloser

@@ -71,7 +71,8 @@ func File(ctx context.Context, st store.Store, p *Plan, path string, o FileOptio
 	if result, err = Write(ctx, st, p, f, o.Options); err != nil {
 		return Result{}, err
 	}
-	// Set the size explicitly, because Write skips the lock-byte page even if it is the last page.
+	// Set the size explicitly. Write skips SQLite's unused lock-byte page, so the file would be too short if
+	// that is the last page.
 	if err := f.Truncate(int64(result.Pages) * int64(result.PageSize)); err != nil {
 		return Result{}, err
 	}
@@ -182,7 +183,7 @@ func removeLeftover(name string) (err error) {
 	defer func() { err = errors.Join(err, f.Close()) }()
 	switch locked, err := durable.Flock(f, false); {
 	case errors.Is(err, errors.ErrUnsupported):
-		return nil // without locks, it may still be in use
+		return nil // The file system has no locks, so keep the file: another restore may still be writing it.
 	case err != nil:
 		return err
 	case !locked:

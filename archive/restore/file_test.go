@@ -243,6 +243,7 @@ func TestFileSurvivesPowerLoss(t *testing.T) {
 		if b, err := os.ReadFile(path); err != nil || !bytes.Equal(b, w.At(1, 3)) {
 			t.Fatalf("round %d: %d bytes are not the database: %v", round, len(b), err)
 		}
-		write(t, path, "something else") // for the next round to replace
+		// Overwrite the file, so that the next round passes only if its own restore survives.
+		write(t, path, "something else")
 	}
 }

@@ -40,7 +40,7 @@ type Object struct {
 // Folder is the listing of one epoch of a database, or of a Litestream replica.
 type Folder struct {
 	layout.Folder
-	Manifest layout.Epoch // zero in a Litestream replica
+	Manifest layout.Epoch // the folder's epoch.json; zero in a Litestream replica
 	Written  time.Time    // modification time of the manifest
 	NodeName string       // display name of the primary; empty if not recorded
 	FileName string       // name of the database file; empty if not recorded
@@ -48,14 +48,15 @@ type Folder struct {
 	Strays   []string     // the first few keys that do not fit the archive layout
 }
 
-// maxStrays limits the number of stray keys recorded per folder.
+// maxStrays limits how many keys that do not fit the archive layout are recorded per folder.
 const maxStrays = 10
 
 // Litestream reports whether f is a Litestream replica, which has no manifest and no database checksums.
 func (f *Folder) Litestream() bool { return f.Manifest.Epoch == 0 }
 
-// add records a listed key as an object or a stray. rest is the key without the folder's prefix. Both the
-// S3 and the directory layout are recognized.
+// add records a listed key in f.Objects if it names a segment or snapshot, and otherwise in f.Strays, up to
+// maxStrays. rest is the key without the folder's prefix. Both the S3 and the directory layout are
+// recognized.
 func (f *Folder) add(key, rest string, size int64) {
 	level, name, directory := splitLevel(rest)
 	segment, err := layout.ParseName(level, name)
@@ -85,7 +86,8 @@ func splitLevel(rest string) (level layout.Level, name string, directory bool) {
 	return layout.Level(digits[0] - '0'), name, directory
 }
 
-// Chain is a list of folders of one database, newest first, each followed by its parent.
+// Chain lists the epoch folders that make up one history of a database, newest first. Each folder is
+// followed by its parent, the folder whose transactions it continues.
 type Chain []*Folder
 
 // limit returns the last TXID that a restore may read from the folder at index i: the earliest point at
@@ -101,7 +103,7 @@ func (c Chain) limit(i int) walstream.TXID {
 // last returns the oldest folder.
 func (c Chain) last() *Folder { return c[len(c)-1] }
 
-// Step is an object in its folder.
+// Step is a segment or snapshot together with the folder that holds it. A [Plan] is a sequence of steps.
 type Step struct {
 	Folder *Folder
 	Object
@@ -150,7 +152,9 @@ func (c Chain) base(target walstream.TXID) (base Step, ok bool) {
 	return base, ok
 }
 
-// suffices reports whether target can be planned without reading older folders.
+// suffices reports whether a restore to target needs no folders older than those in c. That is so if the
+// oldest folder has no parent, or if c has a usable snapshot at or after the point where that folder
+// branches off.
 func (c Chain) suffices(target walstream.TXID) bool {
 	last := c.last().Manifest
 	if last.Parent == 0 {

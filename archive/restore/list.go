@@ -16,7 +16,7 @@ type Listing struct {
 	Database string        `json:"database"`
 	Objects  int           `json:"objects"`
 	Bytes    int64         `json:"bytes"`
-	Ranges   []ListedRange `json:"ranges"` // restorable ranges
+	Ranges   []ListedRange `json:"ranges"` // the ranges of transactions within which the database can be restored
 	Epochs   []ListedEpoch `json:"epochs"` // in ascending order
 	Problems []string      `json:"problems,omitempty"`
 }
@@ -32,14 +32,16 @@ type ListedRange struct {
 
 // ListedEpoch summarizes the folder of an epoch.
 type ListedEpoch struct {
-	Epoch     walstream.Epoch  `json:"epoch"`
-	Node      string           `json:"node,omitempty"`      // ID of the primary
-	NodeName  string           `json:"node_name,omitempty"` // the primary's name at the time, if recorded
-	Created   time.Time        `json:"created,omitzero"`
-	Parent    walstream.Epoch  `json:"parent"`
-	Branch    walstream.TXID   `json:"branch"`
-	OnChain   bool             `json:"on_chain"` // restores use this folder
-	Beyond    int              `json:"beyond"`   // number of ignored objects beyond a later epoch's branch point
+	Epoch    walstream.Epoch `json:"epoch"`
+	Node     string          `json:"node,omitempty"`      // ID of the primary
+	NodeName string          `json:"node_name,omitempty"` // the primary's name at the time, if recorded
+	Created  time.Time       `json:"created,omitzero"`
+	Parent   walstream.Epoch `json:"parent"`
+	Branch   walstream.TXID  `json:"branch"`
+	// This is the newest epoch or one of its ancestors, so a default restore may use it.
+	OnChain bool `json:"on_chain"`
+	// Number of objects that restores ignore because they end after the point where a later epoch branched off.
+	Beyond    int              `json:"beyond"`
 	First     walstream.TXID   `json:"first"`    // first TXID in any segment
 	Last      walstream.TXID   `json:"last"`     // last TXID in any object
 	Segments  int              `json:"segments"` // number of raw and compacted segments

@@ -151,8 +151,9 @@ func TestManySegments(t *testing.T) {
 	t.Logf("restored in %s", time.Since(began))
 }
 
-// A restore fails if it applies a segment of another database. This segment overlaps the snapshot, so only
-// the checksum of the result can expose it.
+// A restore fails if it applies a segment of another database. The segment overlaps the snapshot, so the
+// two share no boundary at which checksums can be compared. Only the checksum of the restored database
+// reveals the mismatch.
 func TestRestoreComparesTheResult(t *testing.T) {
 	const script = "epoch 1\nsnapshot 4\nraw 3-6"
 	st, other := store.NewMemory(nil), store.NewMemory(nil)

@@ -251,7 +251,9 @@ func TestLitestreamRestoresAnEpoch(t *testing.T) {
 				got := l.restore(theirs)
 				var want []byte
 				if last == "9" {
-					want = w.At(1, 9) // Litestream ignores the branch point
+					// Litestream reads only epoch 1's folder, so it restores past transaction 5, where epoch 2 branched
+					// off.
+					want = w.At(1, 9)
 				} else {
 					want = w.At(2, 30)
 					b, _, err := inMemory(t, st, restore.NewSource(st, "app"), restore.Target{})

@@ -17,9 +17,9 @@ type Place struct {
 	Open func(context.Context) (store.Store, error) // called at most once per search
 }
 
-// Patience is how long to wait for the other destinations once one has returned a restore point. It is for
-// callers that would lose data by choosing an older state. It is long because listing hundreds of thousands
-// of objects is slow.
+// Patience is a long timeout for [Newest], for callers that would lose data by restoring an older state. It
+// gives the other destinations time to respond after the first one has, even if they must list hundreds of
+// thousands of objects.
 const Patience = 10 * time.Minute
 
 // findResult is the result of searching one destination.
@@ -29,9 +29,10 @@ type findResult struct {
 	err   error
 }
 
-// Newest calls [Find] on several destinations concurrently and returns the newest point. rest holds the
-// errors of the destinations that failed or have no such point. Once one destination has returned a point,
-// Newest waits at most timeout for the others.
+// Newest calls [Find] on several destinations concurrently and returns the newest restore point. Once one
+// destination has returned a point, Newest waits at most timeout for the others. rest holds the errors of
+// the destinations that failed or timed out. If no destination has a point, their errors are returned in
+// err instead.
 func Newest(ctx context.Context, places []Place, name string, target Target,
 	timeout time.Duration) (best *Point, rest []error, err error) {
 	if len(places) == 1 {

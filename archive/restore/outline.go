@@ -12,25 +12,27 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// outlineAbove is the number of objects at which a folder is listed selectively. A smaller folder takes
-// only one or two requests to list in full.
+// outlineAbove is the folder size, in objects, from which PlanNewest lists only the objects that it is
+// likely to need. A smaller folder takes only one or two requests to list in full.
 const outlineAbove = 2000
 
 // segmentLevels lists the levels that hold segments, from the longest interval to the shortest.
 var segmentLevels = []layout.Level{layout.Level1h, layout.Level5m, layout.Level30s, layout.LevelRaw}
 
-// Outline summarizes a plan for the newest state, so that the next plan has to list only the objects of
-// this plan and newer ones. A database that is written all day has hundreds of thousands of objects.
+// Outline records where the objects of a restore plan are, so that the next [Source.PlanNewest] call has to
+// list only those objects and newer ones. A full listing is slow, because a database that is written all
+// day has hundreds of thousands of objects.
 type Outline struct {
 	folders []folderOutline // newest first
 }
 
-// folderOutline is the part of an Outline for one folder of the chain.
+// folderOutline records which objects of one epoch's folder the next PlanNewest call must list.
 type folderOutline struct {
 	epoch walstream.Epoch
-	count int                             // number of objects at the last full listing, or more if more were seen since
+	// The largest number of objects seen in the folder by the last full listing or any listing since.
+	count int
 	from  map[layout.Level]walstream.TXID // for each level, the TXID from which to list
-	// Planned segments that the listing would skip; they are looked up individually.
+	// Segments of the last plan that a listing from those TXIDs may miss. They are looked up individually.
 	extra []layout.Segment
 }
 
@@ -51,7 +53,9 @@ func (p *Plan) outline(before *Outline) *Outline {
 			for _, s := range p.Steps[1:] {
 				switch {
 				case s.Folder != f || s.Level != level:
-				case s.Max <= covered: // The segment lies between the snapshot and the next merged segment.
+				// The plan uses this segment before a segment of a higher level. Listing its level from that early
+				// would be slow, so look it up individually.
+				case s.Max <= covered:
 					x.extra = append(x.extra, s.Segment)
 				default:
 					from, end = min(from, s.Min), max(end, s.Max)
@@ -64,9 +68,9 @@ func (p *Plan) outline(before *Outline) *Outline {
 	return o
 }
 
-// nextStart returns the TXID from which to list a level in order to find the objects that follow txid. It
-// is the TXID after the level's last object that ends at or before txid, but no less than the argument
-// from.
+// nextStart returns the TXID at which a listing of the level must start in order to find the objects that
+// end after txid. That is one past the end of the level's last object that ends at or before txid. The
+// argument from is a lower limit for the result.
 func (f *Folder) nextStart(level layout.Level, txid, from walstream.TXID) walstream.TXID {
 	for _, o := range f.Objects {
 		if o.Level == level && o.Max <= txid {
@@ -142,7 +146,8 @@ func (s *Source) readOutlined(ctx context.Context, x folderOutline) (*Folder, er
 	for _, level := range append([]layout.Level{layout.LevelSnapshot}, segmentLevels...) {
 		prefix, after := f.Level(level), ""
 		if from := x.from[level]; from > 0 {
-			after = prefix + from.String() // sorts before every key that starts at this TXID
+			// Keys start with their first TXID, so this lists the segments that start at this TXID or later.
+			after = prefix + from.String()
 		}
 		if err := s.list(ctx, f, prefix, prefix[len(f.Prefix)+1:], after); err != nil {
 			return nil, err

@@ -13,7 +13,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// listing counts the objects that a store lists.
+// listing wraps a store and counts the objects that its List calls return.
 type listing struct {
 	store.Store
 	listed int
@@ -115,7 +115,8 @@ func TestPlanFromOutline(t *testing.T) {
 			t.Fatal(err)
 		}
 		all := l.listed
-		if err == nil && i > 3000 && b.rng.IntN(8) == 0 { // delete an object of the plan; others may still cover it
+		// Occasionally delete an object that the plan uses. Other objects may still cover its transactions.
+		if err == nil && i > 3000 && b.rng.IntN(8) == 0 {
 			step := plan.Steps[b.rng.IntN(len(plan.Steps))]
 			if err := b.st.Delete(t.Context(), step.Key()); err != nil {
 				t.Fatal(err)
@@ -128,7 +129,7 @@ func TestPlanFromOutline(t *testing.T) {
 		if (err == nil) != (gotErr == nil) || err == nil && got.TXID != plan.TXID {
 			t.Fatalf("round %d: %v, %v; with everything looked at %v, %v", i, got, gotErr, plan, err)
 		}
-		if err != nil { // the archiver would continue from a snapshot
+		if err != nil { // The deletion left a gap. Add a snapshot, as the archiver would, so that the test can continue.
 			b.put(layout.Segment{Level: layout.LevelSnapshot, Min: 1, Max: b.end})
 			before = nil
 			continue

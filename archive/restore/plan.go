@@ -15,7 +15,8 @@ type Plan struct {
 	TXID     walstream.TXID // The transaction to which the plan restores.
 	Newest   bool           // TXID is the end of the archive
 	Steps    []Step         // A full copy of the database (omitted if incremental), then segments in ascending order.
-	After    walstream.TXID // The TXID from which an incremental plan starts; 0 for a full restore.
+	// For a plan that updates an existing replica, the TXID that the replica is at; 0 for a full restore.
+	After walstream.TXID
 
 	chain Chain // The folders from which the plan was made.
 }
@@ -74,9 +75,9 @@ func (c Chain) segmentPath(at, boundary walstream.TXID) (steps []Step, err error
 	return steps, nil
 }
 
-// better reports whether s is preferable to another step that can follow the same boundary. In order, it
-// prefers the step that ends later, starts later, is in a higher level (which is retained longer), or is
-// smaller.
+// better reports whether s is a better choice for the next step of a plan than the other step. In order of
+// priority, it prefers the step that ends later, starts later, is in a higher level (which is retained
+// longer), or is smaller.
 func (s Step) better(than Step) bool {
 	return cmp.Or(cmp.Compare(s.Max, than.Max), cmp.Compare(s.Min, than.Min), cmp.Compare(s.Level, than.Level),
 		cmp.Compare(than.Size, s.Size)) > 0

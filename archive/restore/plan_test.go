@@ -58,7 +58,9 @@ func naive(c Chain, target walstream.TXID) (boundary, base walstream.TXID, steps
 		return boundary, 0, 0
 	}
 	reached := map[walstream.TXID]int{base: 1}
-	for range counts { // no path has more steps than there are objects
+	// Each round extends the known sequences of objects by one. A shortest sequence uses each object at most
+	// once, so this many rounds suffice.
+	for range counts {
 		for _, o := range counts {
 			for at, n := range reached {
 				if o.Min <= at+1 && o.Max > at && (reached[o.Max] == 0 || reached[o.Max] > n+1) {

@@ -57,7 +57,9 @@ func Find(ctx context.Context, st store.Store, name string, target Target) (*Poi
 	if err != nil {
 		return nil, fmt.Errorf("look at %s: %w", last.Key(), err)
 	}
-	if layout.Lost(o.Meta) { // without metadata, the checksum must be computed by an extra restore
+	// The object was copied without its metadata, which held the database checksum. Compute the checksum by a
+	// restore whose output is discarded.
+	if layout.Lost(o.Meta) {
 		r, err := Write(ctx, st, plan, discardWriter{}, Options{})
 		if err != nil {
 			return nil, err
@@ -77,8 +79,9 @@ type discardWriter struct{}
 
 func (discardWriter) WriteAt(b []byte, _ int64) (int, error) { return len(b), nil }
 
-// Write restores the database to w, and returns a log header for the restored state and the page checksums.
-// mark is the value for byte 18 of the file, which can make it read-only; 0 keeps the archived value.
+// Write restores the database to w. It returns a header that describes the restored state, and the
+// checksums of the pages. mark is stored in byte 18 of the file, SQLite's write version, and can make the
+// file read-only; 0 keeps the archived value.
 func (p *Point) Write(ctx context.Context, w io.WriterAt, mark byte,
 	progress func(Progress)) (*walstream.Header, *PageSums, error) {
 	sums := &PageSums{}

@@ -26,7 +26,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// twoEpochs describes an archive in which a deposed primary kept writing after the branch point.
+// twoEpochs is an archivetest script in which epoch 3 continues from transaction 10 of epoch 1. Epoch 1's
+// deposed primary also archived transactions 11 and 12, which a default restore must ignore.
 const twoEpochs = `
 	epoch 1
 	snapshot 1
@@ -242,7 +243,8 @@ func TestPlanNamesWhatIsMissing(t *testing.T) {
 	}
 }
 
-// The parent folder is not needed if a snapshot is newer than the branch point, so retention may delete it.
+// A restore of the newest state works without the parent epoch's folder if the newest folder has its own
+// snapshot. A restore to a time in the deleted folder fails with ErrTooEarly.
 func TestPlanNeedsNoRetiredParent(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := archivetest.Build(t, st, "app", twoEpochs)
@@ -363,7 +365,8 @@ func TestRestoreInBoundedMemory(t *testing.T) {
 	}
 }
 
-// No object contains the lock-byte page, and a restore does not write it.
+// In a database larger than 1 GiB, a restore writes every page except SQLite's lock-byte page, which no
+// archived object contains.
 func TestRestoreAcrossTheLockBytePage(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") == "" {
 		t.Skip("goes over 1 GiB; LSNODE_LONG=1 runs it")

@@ -88,9 +88,9 @@ func (s *Source) Epochs(ctx context.Context) ([]walstream.Epoch, error) {
 	return epochs, nil
 }
 
-// Folder reads an epoch's manifest and lists its objects. The objects are unusable without the manifest,
-// which names their parent. The error wraps [ErrMissing] if the manifest is missing and [ErrDamaged] if it
-// is corrupt.
+// Folder reads an epoch's manifest and lists its objects. It fails without a valid manifest, because only
+// the manifest says which earlier epoch the objects continue. The error wraps [ErrMissing] if the manifest
+// is missing and [ErrDamaged] if it is corrupt.
 func (s *Source) Folder(ctx context.Context, epoch walstream.Epoch) (*Folder, error) {
 	f := &Folder{Folder: layout.EpochFolder(s.database, epoch, s.store.Directory())}
 	if err := s.manifest(ctx, f, epoch); err != nil {
@@ -134,8 +134,8 @@ func (s *Source) manifest(ctx context.Context, f *Folder, epoch walstream.Epoch)
 	return nil
 }
 
-// list adds to f the objects under prefix, starting after the given key. The argument within is prefix
-// relative to the folder.
+// list adds to f the objects whose keys start with prefix and sort after the given key. The argument within
+// is the part of prefix that follows the folder's own prefix, such as "0000/".
 func (s *Source) list(ctx context.Context, f *Folder, prefix, within, after string) error {
 	for o, err := range s.store.List(ctx, prefix, after, false) {
 		if err != nil {
@@ -193,7 +193,7 @@ func (s *Source) chain(ctx context.Context, epoch walstream.Epoch) (Chain, error
 	return Chain{f}, nil
 }
 
-// extend appends the parent of the chain's oldest folder.
+// extend reads the parent of the chain's oldest folder and returns the chain with that parent appended.
 func (s *Source) extend(ctx context.Context, c Chain) (Chain, error) {
 	f, err := s.Folder(ctx, c.last().Manifest.Parent)
 	if err != nil {

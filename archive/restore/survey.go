@@ -13,7 +13,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Range is a span of transactions within which a database can be restored to any boundary.
+// Range is a span of transactions without gaps in the archive. The database can be restored to any
+// transaction in it at which a segment or snapshot ends.
 type Range struct {
 	First, Last walstream.TXID
 }
@@ -22,8 +23,10 @@ type Range struct {
 type survey struct {
 	chain  Chain
 	others []*Folder // Folders that are neither the newest nor one of its readable ancestors.
-	lost   error     // Why an ancestor folder could not be read; nil if it merely expired or all were read.
-	errs   []error   // Errors from reading the folders of abandoned timelines.
+	// The error from reading an ancestor of the newest folder. It is nil if all were read, or if retention
+	// deleted the ancestor and the newest state does not need it.
+	lost error
+	errs []error // Errors from reading the folders of abandoned timelines.
 }
 
 // survey lists all folders: first the newest one and its ancestors, then the others. An ancestor that is
@@ -82,7 +85,8 @@ func (s *Source) followParents(ctx context.Context, all *survey, epochs []walstr
 	return nil
 }
 
-// has reports whether an epoch's folder is on the chain or is the parent that could not be read.
+// has reports whether the survey has already visited an epoch's folder, as the newest folder or one of its
+// ancestors. That includes an ancestor that could not be read.
 func (v *survey) has(epoch walstream.Epoch) bool {
 	last := v.chain.last().Manifest
 	return v.lost != nil && last.Parent == epoch ||
@@ -120,8 +124,8 @@ func (c Chain) ranges() []Range {
 	return ranges
 }
 
-// gaps returns an error if the newest boundary cannot be restored, because there is no snapshot or
-// transactions are missing after the last one.
+// gaps returns an error if the newest archived transaction cannot be restored, because there is no snapshot
+// or transactions are missing after the last snapshot.
 func (c Chain) gaps() []error {
 	newest := c.newest(math.MaxUint64)
 	ranges := c.ranges()
@@ -135,8 +139,9 @@ func (c Chain) gaps() []error {
 	return nil
 }
 
-// Holes returns the gaps within the levels of the plan's folders, even if other levels cover them. The
-// result is valid only if the plan was made from a full listing.
+// Holes returns the segments that are missing between two others of the same compaction level in the plan's
+// folders, even if another level covers their transactions. The result is valid only if the plan was made
+// from a listing of all objects.
 func (p *Plan) Holes() (all []*Hole) {
 	for i, f := range p.chain {
 		limit := p.chain.limit(i)

@@ -24,7 +24,7 @@ import (
 // If the archive lacks the exact target, the error wraps [ErrBetween] and names the nearest restore points.
 // This happens for a transaction inside a segment, or after an outage that outlasted the primary's log.
 type Target struct {
-	TXID walstream.TXID // the state after this transaction
+	TXID walstream.TXID // Restore to the state just after this transaction.
 	Time time.Time      // Restore to the newest restore point committed at or before this time.
 	// Before selects the nearest earlier restore point if the archive lacks the exact target.
 	Before bool
@@ -48,7 +48,8 @@ func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (wals
 		if chain.last().Manifest.Parent == 0 {
 			return 0, nil, s.timeTooEarly(ctx, chain, t)
 		}
-		// A missing parent was deleted by retention along with its snapshots, so t is too early.
+		// Continue in the parent folder. If it is missing and the newer folders have their own snapshot, assume
+		// that retention deleted it, and report t as too early.
 		longer, err := s.extend(ctx, chain)
 		if errors.Is(err, ErrMissing) && chain.suffices(chain.newest(chain.limit(0))) {
 			return 0, nil, errors.Join(s.timeTooEarly(ctx, chain, t), err)
@@ -73,7 +74,8 @@ func (s *Source) checkNotPastEnd(ctx context.Context, chain Chain, t Target) err
 	}
 	requested := fmt.Sprintf("transaction %d", t.TXID)
 	if t.TXID == 0 {
-		if !t.Time.After(at) { // the primary's clock is ahead of this one
+		// The time is in the future here but not after the last commit, so the primary's clock is ahead. Accept it.
+		if !t.Time.After(at) {
 			return nil
 		}
 		requested = t.Time.UTC().Format(time.RFC3339Nano) + ", which is still to come"
@@ -82,8 +84,9 @@ func (s *Source) checkNotPastEnd(ctx context.Context, chain Chain, t Target) err
 		at.UTC().Format(time.RFC3339Nano))
 }
 
-// searchByTime returns the last boundary in ends that was committed at or before t, or 0. It searches
-// backward from the end with doubling strides, and then does a binary search within the last stride.
+// searchByTime returns the last TXID of the newest object in ends that was committed at or before t, or 0
+// if there is none. It searches backward from the newest object with doubling strides, and then does a
+// binary search within the last stride.
 func (s *Source) searchByTime(ctx context.Context, ends []Step, t time.Time) (walstream.TXID, error) {
 	var failed error
 	later := func(i int) bool {
@@ -94,7 +97,7 @@ func (s *Source) searchByTime(ctx context.Context, ends []Step, t time.Time) (wa
 		failed = err
 		return at.After(t)
 	}
-	low, high := len(ends)-1, len(ends) // ends[high:] are after t
+	low, high := len(ends)-1, len(ends) // Invariant: the objects in ends[high:] were committed after t.
 	for back := 1; low >= 0 && later(low); back *= 2 {
 		low, high = low-back, low
 	}
@@ -106,8 +109,8 @@ func (s *Source) searchByTime(ctx context.Context, ends []Step, t time.Time) (wa
 	return ends[n-1].Max, nil
 }
 
-// ends returns, in ascending order, one object for each TXID up to limit at which an object of the folder
-// ends.
+// ends returns the folder's objects that end at or before limit, sorted by their last TXID. If several end
+// at the same TXID, it returns only one of them.
 func (f *Folder) ends(limit walstream.TXID) []Step {
 	byEnd := map[walstream.TXID]Object{}
 	for _, o := range f.Objects {

@@ -24,8 +24,8 @@ var (
 	ErrBegunAnew = errors.New("the replica was begun anew")
 )
 
-// maxRawSteps is the maximum number of new raw segments to apply without looking for compacted segments
-// that cover them.
+// maxRawSteps is the maximum number of new uncompacted segments that Next plans to download without first
+// looking for compacted segments that cover them.
 const maxRawSteps = 100
 
 // Trail repeatedly plans how to bring a live replica to the newest state. It remembers where the archive
@@ -38,8 +38,8 @@ type Trail struct {
 	avoid       avoided
 }
 
-// avoided holds the objects of an incremental plan that failed on a damaged object. Later plans exclude
-// them until one succeeds.
+// avoided holds the keys of all objects of an incremental plan that failed because one of them was damaged.
+// Later plans exclude these objects, until a plan has been executed successfully.
 type avoided struct {
 	keys map[string]bool
 	why  error
@@ -49,9 +49,11 @@ type avoided struct {
 func NewTrail(s *Source) *Trail { return &Trail{source: s} }
 
 // Next returns a plan that brings a replica from the given position to the newest state, or nil if the
-// replica is up to date. The zero position means that there is no replica. The plan is incremental if
-// possible, and otherwise restores the entire database. The result why then holds the reason, or is nil if
-// the full restore is simply smaller. Errors are those of [Source.Plan].
+// replica is up to date. The zero position means that there is no replica.
+//
+// The plan is normally incremental: it has only the segments after the position. If that is impossible, the
+// plan restores the entire database and the result why holds the reason. If a full restore is chosen only
+// because it is the smaller download, why is nil. Errors are those of [Source.Plan].
 func (t *Trail) Next(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	defer func() {
 		if err != nil {
@@ -107,7 +109,8 @@ func (c Chain) next(at walstream.Position) (steps []Step, why error) {
 	return c.segmentPath(at.TXID, end)
 }
 
-// incrementalPlan builds a plan from the steps that next returned, or returns nil if there are none.
+// incrementalPlan returns a plan that applies the given segments to a replica at the given TXID, or nil if
+// there are no segments.
 func (c Chain) incrementalPlan(database string, at walstream.TXID, steps []Step) *Plan {
 	if len(steps) == 0 {
 		return nil
@@ -138,7 +141,9 @@ func (t *Trail) pollNewest(ctx context.Context, at walstream.TXID) (Chain, error
 		return nil, nil
 	case n > 0 && f.Objects[n-1].Max > at:
 		return Chain{f}, nil
-	// The replica's position may be inside a segment, or Litestream may have reinitialized its replica.
+	// No new segment was found, but that is not conclusive. Without an earlier listing (t.from is 0), a segment
+	// that starts before the position may have been missed. And Litestream may have restarted its TXIDs.
+	// Request a full listing.
 	case t.from == 0, f.Litestream():
 		return nil, nil
 	}
@@ -170,7 +175,9 @@ func (t *Trail) loadNewestEpoch(ctx context.Context) error {
 func (t *Trail) segments(ctx context.Context, at walstream.TXID) (*Folder, error) {
 	f, from := *t.newest, at+1
 	if t.from != 0 {
-		from = min(from, t.from) // The position may be inside a segment if it came from another destination.
+		// List from the last known segment on. A replica that was updated from another destination may be in the
+		// middle of that segment.
+		from = min(from, t.from)
 	}
 	prefix := f.Level(layout.LevelRaw)
 	if err := t.source.list(ctx, &f, prefix, strings.TrimPrefix(prefix, f.Prefix+"/"), prefix+from.String()); err != nil {
@@ -204,8 +211,9 @@ func (t *Trail) hasNewSnapshotOrEpoch(ctx context.Context, at walstream.TXID) (b
 		}
 		t.snapshotEnd = max(t.snapshotEnd, s.Max)
 	}
-	// An empty listing means that the folder is gone. It should include the known snapshot or the manifest,
-	// except that in a directory the manifest sorts before all objects.
+	// An empty listing means that the folder is gone, because it should include the known snapshot or the
+	// manifest. The exception is a local directory with no known snapshot: there the manifest sorts before the
+	// start of the listing.
 	return !there && (t.snapshotEnd != 0 || !f.Directory), nil
 }
 
@@ -218,7 +226,7 @@ func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan 
 	t.cacheNewest(chain[0])
 	for !at.IsZero() && chain.last().Manifest.Branch > at.TXID {
 		longer, err := t.source.extend(ctx, chain)
-		if errors.Is(err, ErrMissing) { // the parent was deleted by retention
+		if errors.Is(err, ErrMissing) { // The parent folder is gone, probably deleted by retention. Plan without it.
 			break
 		}
 		if err != nil {
@@ -244,7 +252,9 @@ func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan 
 		}
 	}
 	plan, err = MakePlan(t.source.database, t.avoid.without(chain), math.MaxUint64)
-	if err == nil && errors.Is(why, ErrMissing) && plan.TXID <= at.TXID { // the gap is at the end of the archive
+	// Segments are missing after the replica's position, and a full restore would get no further. Report the
+	// gap.
+	if err == nil && errors.Is(why, ErrMissing) && plan.TXID <= at.TXID {
 		err = why
 	}
 	if err != nil {

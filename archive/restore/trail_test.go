@@ -19,7 +19,7 @@ func TestTrail(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		script string
-		epoch  walstream.Epoch // with txid, the replica's position
+		epoch  walstream.Epoch // epoch and txid are the replica's position
 		txid   walstream.TXID
 		want   string // levels and ranges of the plan; empty for no plan
 		why    error  // expected reason for a full restore
@@ -51,7 +51,7 @@ func TestTrail(t *testing.T) {
 				at = archivetest.Build(t, store.NewMemory(nil), "app", tt.script).Position(1, tt.txid)
 			}
 			trail := restore.NewTrail(restore.NewSource(st, "app"))
-			for range 2 { // the cached state must not change the result
+			for range 2 { // The second call uses what the Trail has cached and must return the same plan.
 				plan, why, err := trail.Next(t.Context(), at)
 				if got := steps(plan); err != nil || got != tt.want || !errors.Is(why, tt.why) {
 					t.Fatalf("%q, %v, %v; want %q, %v", got, why, err, tt.want, tt.why)
@@ -71,7 +71,7 @@ func steps(plan *restore.Plan) string {
 	return strings.Join(all, " ")
 }
 
-// A Trail notices every kind of new object, and polling an idle archive takes two list requests.
+// A Trail finds new segments, snapshots and epochs, and polling an idle archive takes two list requests.
 func TestTrailAtRest(t *testing.T) {
 	requests := map[store.Kind]int{}
 	count := func(r store.Request) { requests[r.Kind]++ }
@@ -118,7 +118,8 @@ func atRest(t *testing.T, st store.Store, requests map[store.Kind]int) {
 	}
 }
 
-// A Litestream replica that was reinitialized is treated as a different database and restored in full.
+// A Trail follows a Litestream replica incrementally. If the local position is beyond the replica's end, as
+// after Litestream was reinitialized, the Trail plans a full restore.
 func TestTrailOfReplica(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := archivetest.New(t, st, "", archivetest.Options{Litestream: true}, "raw 1-1 2-4\nsnapshot 4\nraw 5-7")

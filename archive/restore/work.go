@@ -18,14 +18,16 @@ import (
 type objectWork struct {
 	*opened
 	index *ltxfile.Index
-	owned []bitmap       // for each chunk, the indexes of the pages to write
+	// For each chunk, which of its pages to write, by position in the chunk. The others have newer versions or
+	// were truncated.
+	owned []bitmap
 	pages uint32         // Number of index entries read so far for the current chunk.
-	sums  []ltxfile.Sums // for each chunk, set by the worker that processes it
+	sums  []ltxfile.Sums // checksums of each chunk, set by the worker that processes it
 	left  atomic.Int64   // number of unprocessed chunks
-	done  func()         // releases the object's prefetch slot
+	done  func()         // lets the prefetcher open another object in place of this one
 }
 
-// task is one chunk of an object.
+// task asks a worker to download and decode one chunk, a range of an object's pages.
 type task struct {
 	work  *objectWork
 	chunk int
@@ -35,8 +37,8 @@ type task struct {
 type worker struct {
 	e      *execution
 	frames *ltxfile.Frames
-	buf    []byte // the chunk
-	page   []byte // scratch space for pages that are not written
+	buf    []byte // the downloaded bytes of the current chunk
+	page   []byte // scratch space for pages that are decoded only to verify the object
 	run    run
 }
 
@@ -172,7 +174,8 @@ func (r *run) flush() error {
 	}
 	offset := int64(r.first-1) * int64(r.pageSize)
 	var err error
-	if file, is := r.w.(*os.File); is && len(r.buf) >= runSize/8 { // overlap disk writes with downloads
+	// Start writing large runs to disk now, while downloads continue, so that less is left for the final sync.
+	if file, is := r.w.(*os.File); is && len(r.buf) >= runSize/8 {
 		err = durable.WriteThrough(file, r.buf, offset)
 	} else {
 		_, err = r.w.WriteAt(r.buf, offset)

@@ -35,7 +35,7 @@ type Options struct {
 const (
 	defaultParallelism = 6
 	maxParallelism     = 16
-	chunkSize          = 2 << 20 // maximum bytes of frames per request
+	chunkSize          = 2 << 20 // maximum number of bytes of compressed pages that one request downloads
 )
 
 func (o Options) withDefaults() Options {
@@ -54,7 +54,7 @@ type Progress struct {
 
 // Result describes a completed restore.
 type Result struct {
-	Position walstream.Position // has no epoch for a Litestream replica
+	Position walstream.Position // The position of the restored database. Its epoch is 0 for a Litestream replica.
 	Time     time.Time          // commit time at Position
 	PageSize uint32             // bytes
 	Pages    uint32
@@ -62,10 +62,11 @@ type Result struct {
 	Bytes    int64 // total size of the objects read
 }
 
-// Write executes a plan. It writes each page of the database once, at its offset, except for the lock-byte
-// page. For an incremental plan it writes only the changed pages, and the result has the recorded checksum,
-// if there is one. The contents of w must not be trusted unless Write returns nil. Errors wrap [ErrMissing]
-// or [ErrDamaged] and name the object, or come from the store or from w.
+// Write executes a plan. It writes each page of the database once, at its offset in w, except for SQLite's
+// unused lock-byte page. For an incremental plan it writes only the changed pages. It then cannot compute
+// the database checksum, so the result has the one recorded in the archive, if any. The contents of w must
+// not be trusted unless Write returns nil. Errors wrap [ErrMissing] or [ErrDamaged] and name the object, or
+// come from the store or from w.
 func Write(ctx context.Context, st store.Store, p *Plan, w io.WriterAt, o Options) (Result, error) {
 	e := &execution{store: st, plan: p, w: w, options: o.withDefaults(),
 		progress: Progress{AllObjects: len(p.Steps), AllBytes: p.Bytes()}}
@@ -91,7 +92,8 @@ type execution struct {
 	w       io.WriterAt
 	options Options
 
-	newest  *opened // set before the first task is sent to a worker
+	// The plan's last object, which determines the database size. It is set before any worker receives a task.
+	newest  *opened
 	claimed bitmap
 	content atomic.Uint64 // XOR of the checksums of the pages written
 
@@ -115,8 +117,8 @@ func (e *execution) run(ctx context.Context) (Result, error) {
 	return e.result()
 }
 
-// claim visits the objects from newest to oldest. For each, it claims the pages that no newer object
-// contains and sends its chunks to the workers.
+// claim visits the plan's objects from newest to oldest and assigns each page to the newest object that
+// contains it. It sends each object's chunks to the workers, which write the assigned pages.
 func (e *execution) claim(ctx context.Context, tasks chan<- task) error {
 	prefetched := newPrefetcher(ctx, e.store, e.plan.Steps, e.options.Parallelism)
 	defer prefetched.stop()
@@ -145,8 +147,9 @@ func (e *execution) claim(ctx context.Context, tasks chan<- task) error {
 	return e.complete()
 }
 
-// checkOrder checks that o is consistent with the next newer object. If newer is nil, it records o as the
-// newest object.
+// checkOrder checks that o fits the next newer object of the plan: they must have the same page size and,
+// if adjacent, matching database checksums. If newer is nil, it records o as the newest object and checks
+// that the database has pages.
 func (e *execution) checkOrder(o, newer *opened) error {
 	if newer == nil {
 		e.newest = o
@@ -162,8 +165,9 @@ func (e *execution) checkOrder(o, newer *opened) error {
 	return adjacent(o.step, o.contents, newer.step, newer.contents)
 }
 
-// adjacent checks that the database checksum after a equals the one before b, provided that b starts right
-// after a and both have recorded checksums.
+// adjacent checks that the database checksum at the end of object a equals the one at the start of object
+// b. The arguments before and after are the metadata of a and b. It returns nil if b does not start right
+// after a, or if either has no recorded checksums.
 func adjacent(a Step, before layout.Contents, b Step, after layout.Contents) error {
 	if b.Min != a.Max+1 || !before.Recorded() || !after.Recorded() || before.Post == after.Pre {
 		return nil
