@@ -49,8 +49,8 @@ const jars = "/usr/share/java/sqlite-jdbc.jar:/usr/share/java/HikariCP.jar:/usr/
 // snippetLine matches a SNIPPET comment in a stack's program.
 var snippetLine = regexp.MustCompile(`(?m)^\s*(?:#|//) SNIPPET (?:(\w+\.md) )?(\w+) (\d+)$`)
 
-// substitute returns program with each SNIPPET comment replaced by the code block from the documentation.
-func substitute(t *testing.T, program string) string {
+// insertSnippets returns program with each SNIPPET comment replaced by the code block from the documentation.
+func insertSnippets(t *testing.T, program string) string {
 	t.Helper()
 	return snippetLine.ReplaceAllStringFunc(program, func(line string) string {
 		m := snippetLine.FindStringSubmatch(line)
@@ -123,7 +123,7 @@ func (w *world) startStacks(n *testcluster.Node, stacks ...stack) (programs []*p
 		file := filepath.Join(dir, s.file)
 		text, err := os.ReadFile(file)
 		w.must(err)
-		w.must(os.WriteFile(file, []byte(here.Replace(substitute(w.t, string(text)))), 0o644))
+		w.must(os.WriteFile(file, []byte(here.Replace(insertSnippets(w.t, string(text)))), 0o644))
 		var argv []string
 		for _, arg := range s.run {
 			argv = append(argv, here.Replace(strings.ReplaceAll(arg, "FILE", file)))

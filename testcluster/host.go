@@ -78,9 +78,9 @@ func (h *Host) PowerOff(rng *mathrand.Rand, apps ...*app.Child) error {
 // PowerOn boots the host. It does not start the node.
 func (h *Host) PowerOn() error { return errors.Join(h.newBoot(), h.disk.PowerOn()) }
 
-// substitute returns a command line that runs argv in a mount namespace where the file boot replaces the
+// withBootID returns a command line that runs argv in a mount namespace where the file boot replaces the
 // kernel's boot ID.
-func substitute(boot string, argv []string) []string {
+func withBootID(boot string, argv []string) []string {
 	const script = `mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"`
 	return append([]string{"unshare", "--mount", "sh", "-c", script, boot}, argv...)
 }

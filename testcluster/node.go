@@ -105,7 +105,7 @@ func (n *Node) Start() error {
 	}
 	argv := append([]string{n.Binary}, n.args()...)
 	if n.Boot != "" {
-		argv = substitute(n.Boot, argv)
+		argv = withBootID(n.Boot, argv)
 	}
 	argv = n.Space.command(argv)
 	if n.Nice != 0 {

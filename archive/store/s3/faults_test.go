@@ -58,8 +58,8 @@ func read(t *testing.T, s store.Store, key string) ([]byte, store.Object, error)
 	return b, o, errors.Join(err, r.Close())
 }
 
-// credentialReloader clears the proxy's faults and returns all keys in the store.
-func credentialReloader(t *testing.T, p *s3server.Proxy, s store.Store) []string {
+// storedKeys clears the proxy's faults and returns all keys in the store.
+func storedKeys(t *testing.T, p *s3server.Proxy, s store.Store) []string {
 	t.Helper()
 	p.Set(s3server.Faults{})
 	var all []string
@@ -94,7 +94,7 @@ func TestRandomErrors(t *testing.T) {
 	if err := s.Delete(t.Context(), "a", "b/c"); err != nil {
 		t.Error(err)
 	}
-	if got := strings.Join(credentialReloader(t, p, s), " "); got != "cluster.json large" {
+	if got := strings.Join(storedKeys(t, p, s), " "); got != "cluster.json large" {
 		t.Errorf("keys %s", got)
 	}
 }
@@ -150,7 +150,7 @@ func TestErrorClasses(t *testing.T) {
 			checkErr("delete", s.Delete(t.Context(), "small"))
 			checkErr("delete two", s.Delete(t.Context(), "small", "other"))
 			checkErr("check", store.Check(t.Context(), s))
-			if got := credentialReloader(t, p, s); len(got) != 0 {
+			if got := storedKeys(t, p, s); len(got) != 0 {
 				t.Errorf("keys %v", got)
 			}
 			// The store works again once the faults are cleared.
@@ -280,7 +280,7 @@ func TestLostAnswers(t *testing.T) {
 	if _, err := s.Replace(t.Context(), "r", "", []byte("x"), nil); err != nil && !errors.Is(err, store.ErrChanged) {
 		t.Error(err)
 	}
-	if got := strings.Join(credentialReloader(t, p, s), " "); got != "a b c d r" {
+	if got := strings.Join(storedKeys(t, p, s), " "); got != "a b c d r" {
 		t.Errorf("keys %s", got)
 	}
 }
@@ -295,7 +295,7 @@ func TestUnconditional(t *testing.T) {
 	if !errors.Is(err, store.ErrUnconditional) || !strings.Contains(err.Error(), "If-None-Match: * replaced the object") {
 		t.Errorf("check: %v", err)
 	}
-	if got := credentialReloader(t, p, s); len(got) != 0 {
+	if got := storedKeys(t, p, s); len(got) != 0 {
 		t.Errorf("left behind: %v", got)
 	}
 }
@@ -380,7 +380,7 @@ func TestAbort(t *testing.T) {
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("put that was canceled: %v", err)
 	}
-	if got := strings.Join(credentialReloader(t, p, s), " "); got != "there" {
+	if got := strings.Join(storedKeys(t, p, s), " "); got != "there" {
 		t.Errorf("keys %s", got)
 	}
 	if left := parts(t); len(left) != 0 {

@@ -39,7 +39,7 @@ func TestObserver(t *testing.T) {
 	if _, err := s.Stat(t.Context(), "a"); err != nil {
 		t.Fatal(err)
 	}
-	if got := credentialReloader(t, p, s); len(got) != 1 {
+	if got := storedKeys(t, p, s); len(got) != 1 {
 		t.Fatal(got)
 	}
 	if err := s.Delete(t.Context(), "a"); err != nil {

@@ -198,14 +198,14 @@ func TestOneConnection(t *testing.T) {
 // The directory store and the SFTP store read each other's objects, with the same metadata and times.
 func TestSameDirectory(t *testing.T) {
 	server, root := serve(t, "internal-sftp"), t.TempDir()
-	exists := open(t, options(server, root))
+	there := open(t, options(server, root))
 	here, err := dir.New(root, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	meta := store.Meta{store.MetaTime: at.Format(time.RFC3339Nano), "k": "v"}
-	for key, pair := range map[string][2]store.Store{"a/1": {exists, here}, "a/2": {here, exists}} {
+	for key, pair := range map[string][2]store.Store{"a/1": {there, here}, "a/2": {here, there}} {
 		if err := pair[0].Put(t.Context(), key, store.Bytes([]byte(key)), meta); err != nil {
 			t.Fatal(err)
 		}

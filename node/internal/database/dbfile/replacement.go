@@ -52,7 +52,7 @@ func (d *Database) renewHold(ctx context.Context) error {
 		// Not an error if the directory was removed too.
 		return ignore(apply.Hold(d.Path, d.Create.FileMode), fs.ErrNotExist)
 	}
-	if err != nil || !st.Mode().IsRegular() || apply.Held(d.Path) {
+	if err != nil || !st.Mode().IsRegular() || apply.IsPlaceholder(d.Path) {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, replacedFenceTimeout)

@@ -137,7 +137,7 @@ func (s soleSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 // describe returns why a file with the given checksum may lack logged commits, or "" if there is no such evidence.
 func (s soleSink) describe(sum walstream.Checksum) string {
 	d, place := s.d, s.last.Place
-	if at, err := d.TXLog.Stood(d.Name, sum); err == nil && !at.IsZero() {
+	if at, err := d.TXLog.FindChecksum(d.Name, sum); err == nil && !at.IsZero() {
 		return fmt.Sprintf("the file went back to transaction %d", uint64(at.TXID))
 	}
 	switch {
