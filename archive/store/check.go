@@ -65,8 +65,9 @@ func sweepProbes(ctx context.Context, s Store) error {
 	return deleteIfAllowed(ctx, s, old...)
 }
 
-// probe creates an object and then attempts the overwrites that the store must reject. A write that was
-// retried after a lost response looks like a rejection, so probe also reads the content back.
+// probe creates an object and then checks that the store rejects a second create, accepts a Replace of the
+// current version, and rejects a Replace of a stale version. It also reads the content back, because a
+// write that took effect looks rejected if it was retried after a lost response.
 func probe(ctx context.Context, s Store, key string) error {
 	create, replace := "", ""
 	if !s.Directory() {

@@ -11,7 +11,7 @@ import (
 // effect.
 type Fault struct {
 	// These fields select the calls that the fault applies to.
-	Kind  Kind   // empty matches all kinds; Replace counts as KindPut
+	Kind  Kind   // Request kind to match; empty matches all kinds. Replace counts as KindPut.
 	Key   string // path.Match pattern for the key (for List, the prefix); empty matches all
 	Skip  int    // number of matching calls to let through first
 	Times int    // Number of calls to affect after the skipped ones; 0 means unlimited.
@@ -20,7 +20,8 @@ type Fault struct {
 	Err   error         // returned without performing the operation
 	Lost  error         // returned after performing the write, to simulate a lost response
 	Delay time.Duration // wait before the operation, cut short if the context is canceled
-	Cut   int64         // makes the reader from Get fail after Cut-1 bytes
+	// If positive, the reader from Get fails after Cut-1 bytes, provided that the range has at least Cut bytes.
+	Cut int64
 }
 
 // faults holds the injected faults and counts the calls that matched each.

@@ -64,7 +64,8 @@ func CheckMeta(m Meta) error {
 		size += len(k) + len(v)
 		badKeyChar := func(r rune) bool { return r != '-' && (r < '0' || r > '9') && (r < 'a' || r > 'z') }
 		badValueChar := func(r rune) bool { return r < ' ' || r > '~' }
-		// HTTP strips leading and trailing spaces from header values.
+		// A value must not start or end with a space, because metadata is sent in HTTP headers, which drop such
+		// spaces.
 		if k == "" || strings.IndexFunc(k, badKeyChar) >= 0 || strings.IndexFunc(v, badValueChar) >= 0 || strings.TrimSpace(v) != v {
 			return fmt.Errorf("%w: metadata %q=%q", ErrKey, k, v)
 		}

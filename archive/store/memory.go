@@ -18,7 +18,8 @@ import (
 
 var _ Store = (*Memory)(nil)
 
-// Memory is an in-memory store for tests. It uses the S3 layout and supports fault injection.
+// Memory is an in-memory store for tests, with fault injection. Its Directory method returns false, so the
+// archive names its objects as it does on S3.
 type Memory struct {
 	observer Observer
 	faults   faults
@@ -28,7 +29,7 @@ type Memory struct {
 }
 
 type memoryObject struct {
-	content  []byte // immutable
+	content  []byte // Never modified in place, so readers can share it.
 	meta     Meta
 	modified time.Time
 }
@@ -49,7 +50,7 @@ func (m *Memory) Keys() []string {
 }
 
 // Corrupt overwrites an object's content directly and leaves its metadata unchanged. If content is nil, it
-// removes the object.
+// removes the object. It does nothing if the object does not exist.
 func (m *Memory) Corrupt(key string, content []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -224,8 +225,9 @@ func (m *Memory) URL() string { return "memory:" }
 // Directory implements [Store].
 func (m *Memory) Directory() bool { return false }
 
-// applyFault finds the fault for a call, waits for its delay, and returns the fault with the error, if any,
-// that must abort the call.
+// applyFault returns the injected fault that matches a call, after waiting for the fault's Delay. The error
+// is the context's cause if ctx is canceled, and otherwise the fault's Err. The caller must abort on an
+// error.
 func (m *Memory) applyFault(ctx context.Context, kind Kind, keys ...string) (Fault, error) {
 	fault := m.faults.match(kind, keys...)
 	if fault.Delay > 0 {

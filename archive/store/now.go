@@ -10,8 +10,9 @@ import (
 // clockKey names an object that is written only to read back its modification time.
 const clockKey = probePrefix + "clock"
 
-// Now returns the current time according to the clock that timestamps the store's objects. It costs three
-// requests. For a directory it returns the zero time, because there the writer sets the file times.
+// Now returns the current time on the store's server, by writing an empty object and reading its
+// modification time. This takes three store calls. For a directory store it returns the zero time, because
+// there the writer sets the file times.
 func Now(ctx context.Context, s Store) (time.Time, error) {
 	if s.Directory() {
 		return time.Time{}, nil
@@ -20,7 +21,8 @@ func Now(ctx context.Context, s Store) (time.Time, error) {
 	if err == nil || errors.Is(err, ErrNotFound) {
 		_, err = s.Replace(ctx, clockKey, o.Version, nil, nil)
 	}
-	if err == nil || errors.Is(err, ErrChanged) { // ErrChanged: another node has just written it
+	// ErrChanged means that another node has just written the object, so its modification time is current too.
+	if err == nil || errors.Is(err, ErrChanged) {
 		o, err = s.Stat(ctx, clockKey)
 	}
 	if err != nil {

@@ -26,10 +26,11 @@ func Kinds() []Kind { return []Kind{KindPut, KindGet, KindHead, KindList, KindDe
 // Request describes one finished request to an [Observer].
 type Request struct {
 	Kind     Kind
-	Sent     int64 // bytes of content, without headers
+	Sent     int64 // Bytes of content sent, excluding headers.
 	Received int64
 	Duration time.Duration
-	Err      error // nil on success and for the expected outcomes: exists, changed, not found
+	// The request's error; nil on success and for the expected outcomes ErrExists, ErrChanged and ErrNotFound.
+	Err error
 }
 
 // Observer is called after every request, including retries. It is called concurrently and must not block.
@@ -51,9 +52,11 @@ func (o Observer) Observe(kind Kind, sent, received int64, start time.Time, err 
 	}
 }
 
-// Listing implements [Store].List on top of walk, which must yield objects until it is done, yield returns
-// false, or it fails. The entire walk is reported to o as one request, so a store that counts its own
-// requests passes nil.
+// Listing builds the iterator for a [Store].List method. It validates prefix and calls walk, which must
+// pass each object to yield and stop if yield returns false. An error from walk is yielded last.
+//
+// The entire walk is reported to the observer o as one request, so a store that reports its own requests
+// passes nil.
 func Listing(prefix string, o Observer, walk func(yield func(Object, error) bool) error) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		if err := CheckPrefix(prefix); err != nil {

@@ -12,7 +12,7 @@ import (
 
 // barrier makes concurrent writes wait for each other after each has sent part of its body.
 type barrier struct {
-	pending  atomic.Int32 // number of writes that have not arrived yet
+	pending  atomic.Int32 // Number of writes that have not called PartSent yet.
 	released chan struct{}
 }
 
@@ -30,15 +30,15 @@ func withBarrier(ctx context.Context, writes int) context.Context {
 // parts and call [PartSent] between them, so that the racing writes overlap.
 func InParts(ctx context.Context) bool { return ctx.Value(barrierKey{}) != nil }
 
-// PartSent blocks until the other writes that share ctx have also sent their first part, or until a timeout
-// expires.
+// PartSent blocks until the other writes that share ctx have also sent the first part of their bodies,
+// barrierTimeout expires, or ctx is canceled. It returns immediately if ctx does not come from [CheckRace].
 func PartSent(ctx context.Context) {
 	m, _ := ctx.Value(barrierKey{}).(*barrier)
 	if m == nil {
 		return
 	}
 	switch pending := m.pending.Add(-1); {
-	case pending < 0: // a retry, after the barrier has opened
+	case pending < 0: // This is a retried write, and the waiting writes have already been released.
 		return
 	case pending == 0:
 		close(m.released)
@@ -54,10 +54,11 @@ func PartSent(ctx context.Context) {
 const (
 	// barrierDelay gives the server time to evaluate the conditions of all writes in flight.
 	barrierDelay = 50 * time.Millisecond
-	// barrierTimeout is how long a write waits for the others, which may have been rejected before sending
-	// anything.
+	// barrierTimeout limits how long PartSent waits for the other racing writes. They may never call PartSent
+	// if the server rejected them before they sent their bodies.
 	barrierTimeout = time.Second
-	// races is the number of races to run, because a faulty server may pass one by chance.
+	// races is how many times CheckRace runs its test with two concurrent writers, because a faulty server may
+	// pass once by chance.
 	races = 3
 	// raceBodySize is the size of each write. A smaller body could sit in buffers and not reach the server in
 	// two parts.
@@ -111,13 +112,15 @@ func race(ctx context.Context, s Store, key string) error {
 		for _, err := range errs {
 			switch busy := new(BusyError); {
 			case err == nil || errors.Is(err, ErrChanged):
-			case errors.As(err, &busy): // limited to one write per second
+			// The store may allow only one write per second to a key, so wait before the next write.
+			case errors.As(err, &busy):
 				time.Sleep(time.Second)
 			default:
 				return err
 			}
 		}
-		if version = versions[0] + versions[1]; version == "" { // a lost response made the winner look rejected
+		// Neither write returned a version, which happens if the winner's response was lost. Ask the store for it.
+		if version = versions[0] + versions[1]; version == "" {
 			o, err := s.Stat(ctx, key)
 			if err != nil {
 				return err

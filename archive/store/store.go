@@ -78,8 +78,10 @@ type Object struct {
 	// Modified is the time of the write by the store's clock. In a directory, Put sets it to the object's
 	// MetaTime, if there is one.
 	Modified time.Time
-	Version  string // Version changes with the content and is the condition for Replace. List may leave it empty.
-	Meta     Meta   // nil in List results
+	// Version is an opaque value, such as an ETag, that changes when the content changes. Pass it to Replace to
+	// overwrite only this version. List may leave it empty.
+	Version string
+	Meta    Meta // nil in List results
 }
 
 // Query encodes the parameters as a URL query, omitting those with empty values.
@@ -110,14 +112,18 @@ func Bytes(b []byte) Body { return bytes.NewReader(b) }
 // with backoff, within the limits set by the store's options.
 type Store interface {
 	// Put creates an object. When Put returns nil, the object is durable and visible together with its
-	// metadata. After an error the object is either complete or absent. ErrExists means that the key already
-	// existed, possibly written by this same call if a response was lost.
+	// metadata. After an error the object is either complete or absent.
+	//
+	// ErrExists means that the key already exists. This call may have created it, if a response was lost and
+	// the request was retried.
 	Put(ctx context.Context, key string, body Body, meta Meta) error
 
 	// Replace writes an object of at most 1 MiB and replaces all its metadata, provided that the object still
 	// has the given version. An empty version requires that the object does not exist. On success the write is
-	// durable and Replace returns the new version. ErrChanged means that the version differed, possibly because
-	// of this same call if a response was lost.
+	// durable and Replace returns the new version.
+	//
+	// ErrChanged means that the version differed. This call may have changed it, if a response was lost and the
+	// request was retried.
 	Replace(ctx context.Context, key, version string, content []byte, meta Meta) (string, error)
 
 	// Get returns a reader for length bytes of an object starting at offset. A negative length reads to the
@@ -130,9 +136,10 @@ type Store interface {
 	Stat(ctx context.Context, key string) (Object, error)
 
 	// List iterates in ascending key order over the objects whose keys start with prefix and are greater than
-	// the argument after. It fetches one page at a time. If delimited is set, keys that contain a "/" after the
-	// prefix are grouped: each common prefix up to and including that "/" is yielded once, as an Object with
-	// only Key set. Iteration stops after an error.
+	// the argument after. It fetches results incrementally. Iteration stops after an error.
+	//
+	// If delimited is set, keys that contain a "/" after the prefix are grouped like files in a subdirectory:
+	// each common prefix up to and including that "/" is yielded once, as an Object with only Key set.
 	List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[Object, error]
 
 	// Delete removes objects. Deleting an object that does not exist is not an error.

@@ -32,9 +32,9 @@ const (
 	envSAS        = "AZURE_STORAGE_SAS_TOKEN"
 )
 
-// access reads the endpoint and credentials from the environment. It ignores settings that belong to an
-// account other than o.Account, because a second archive destination may be in an account that needs no
-// secret.
+// access reads the endpoint and credentials from the environment. It ignores a connection string, key or
+// SAS token that belongs to an account other than o.Account. A node may archive to two accounts, with a key
+// for one and Microsoft Entra ID for the other.
 func (o Options) access(env func(string) string) (access, error) {
 	connection := map[string]string{}
 	for pair := range strings.SplitSeq(env(envConnection), ";") {
@@ -70,8 +70,9 @@ func isAccountEndpoint(endpoint, account string) bool {
 		strings.HasSuffix(strings.TrimSuffix(endpoint, "/"), "/"+account)
 }
 
-// client returns a client for the named container. Missing or malformed credentials make each request fail,
-// as rejected credentials do, so that the node keeps running without its archive.
+// client returns a client for the named container. If credentials are missing or the key is malformed, it
+// returns a client whose requests all fail with [store.ErrDenied], so that the node keeps running without
+// its archive. It returns an error if a key is set without an account name.
 func (a access) client(name string, o *container.ClientOptions) (*container.Client, error) {
 	at := strings.TrimSuffix(a.endpoint, "/") + "/" + name
 	switch {

@@ -72,8 +72,8 @@ func (o Options) Validate() error {
 type Store struct {
 	client  *container.Client
 	options Options
-	// startFromWorks records that the service was seen to honor the startFrom parameter, for flat listings
-	// (index 0) and delimited ones (index 1).
+	// startFromWorks records that the service was seen to honor startFrom, the query parameter that starts a
+	// listing at a given name. Index 0 is for flat listings and index 1 for delimited ones.
 	startFromWorks [2]atomic.Bool
 }
 
@@ -104,7 +104,7 @@ func retryOptions(o Options) policy.RetryOptions {
 	r := policy.RetryOptions{MaxRetries: int32(o.Attempts - 1), RetryDelay: 300 * time.Millisecond,
 		MaxRetryDelay: o.MaxBackoff}
 	if o.Attempts == 1 {
-		r.MaxRetries = -1 // 0 means the SDK's default
+		r.MaxRetries = -1 // -1 disables retries; 0 would select the SDK's default.
 	}
 	return r
 }

@@ -88,8 +88,9 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// Check and CheckRace pass on a correct server. Both fail if the server ignores conditions, and CheckRace
-// fails if it evaluates them only before reading the body.
+// Check and CheckRace pass on a correct server. Both fail if the server ignores write conditions such as
+// If-Match. Only CheckRace fails if the server evaluates the conditions before reading the body and never
+// again.
 func TestTryOut(t *testing.T) {
 	for conditions, want := range map[azuretest.Conditions][2]bool{
 		azuretest.Enforced: {true, true}, azuretest.Early: {true, false}, azuretest.Ignored: {false, false},

@@ -39,7 +39,7 @@ func entra(env func(string) string) azcore.TokenCredential {
 	secret, file := env("AZURE_CLIENT_SECRET"), env("AZURE_FEDERATED_TOKEN_FILE")
 	if strings.EqualFold(env("AZURE_TOKEN_CREDENTIALS"), "ManagedIdentityCredential") {
 		own := transport()
-		own.Proxy = nil // the metadata service is link-local
+		own.Proxy = nil // The VM's metadata service has a link-local address, which a proxy cannot reach.
 		return newTokenSource(own, func(ctx context.Context, scope string) (*policy.Request, error) {
 			return managedIdentityRequest(ctx, client, scope)
 		})
@@ -110,14 +110,15 @@ func (t *tokenSource) GetToken(ctx context.Context, o policy.TokenRequestOptions
 	}
 	defer resp.Body.Close()
 	var response struct {
-		Token   string      `json:"access_token"`
-		Seconds json.Number `json:"expires_in"` // the metadata service sends this as a string
+		Token string `json:"access_token"`
+		// Token lifetime. It is a json.Number because the VM's metadata service sends it as a string.
+		Seconds json.Number `json:"expires_in"`
 		Code    string      `json:"error"`
 		Message string      `json:"error_description"`
 	}
 	err = json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&response)
 	if resp.StatusCode >= 400 {
-		message, _, _ := strings.Cut(response.Message, "\r\n") // drop the trace IDs that follow
+		message, _, _ := strings.Cut(response.Message, "\r\n") // Keep only the first line; the rest holds trace IDs.
 		err = fmt.Errorf("%s gives no token: status %d %s: %s", r.Raw().URL.Host, resp.StatusCode, response.Code, message)
 		if resp.StatusCode < 500 && resp.StatusCode != http.StatusTooManyRequests {
 			err = fmt.Errorf("%w: %w", store.ErrDenied, err)

@@ -27,7 +27,8 @@ func (e responseError) Error() string {
 	}
 	var errorBody struct{ Message string }
 	if body, err := runtime.Payload(e.RawResponse); err == nil && xml.Unmarshal(body, &errorBody) == nil && errorBody.Message != "" {
-		message, _, _ := strings.Cut(errorBody.Message, "\n") // drop the request ID and time that follow
+		// Keep only the first line; the rest holds the request ID and time.
+		message, _, _ := strings.Cut(errorBody.Message, "\n")
 		text += ": " + message
 	}
 	return text

@@ -65,7 +65,8 @@ type listing struct {
 	limit     int32  // maximum objects per page; 0 uses the service's default
 }
 
-// form returns the listing's index in [Store.startFromWorks].
+// form returns the index into [Store.startFromWorks] for this kind of listing: 1 if it is delimited, and 0
+// otherwise.
 func (l listing) form() int {
 	if l.delimited {
 		return 1
@@ -73,8 +74,9 @@ func (l listing) form() int {
 	return 0
 }
 
-// startKey returns a key at which a listing of the keys after the given one can start, or "". A delimited
-// listing can only start at a name one level below the prefix.
+// startKey returns the name at which to start a listing that must include every key greater than the
+// argument after. It returns "" to start at the beginning. For a delimited listing, the name is cut at the
+// first "/" that follows the prefix.
 func (l listing) startKey(after string) string {
 	rest, ok := strings.CutPrefix(after, l.prefix)
 	if !ok {
@@ -89,12 +91,13 @@ func (l listing) startKey(after string) string {
 	return l.prefix + rest
 }
 
-// probeStartFrom tests whether the service honors the startFrom parameter, by listing from key. The key
-// must exist and must not be the listing's first. If the response starts with key, later listings use the
-// parameter.
+// probeStartFrom tests whether the service honors the startFrom query parameter, by requesting a listing
+// that starts at key. The key must exist and must not be the first under the prefix. If the response starts
+// with key, later listings use the parameter.
 //
-// A service that treats the parameter as relative would start at a name with the prefix doubled. The probe
-// is skipped unless that name sorts after key, because the result would be ambiguous.
+// A service that treats startFrom as relative to the prefix would start at the prefix followed by the full
+// blob name. Unless that position sorts after key, such a service could also pass the test, so the test is
+// skipped.
 func (s *Store) probeStartFrom(ctx context.Context, l listing, key string) {
 	l.from, l.limit = l.startKey(key), 1
 	if l.from != key || strings.TrimPrefix(key, l.prefix) >= s.name(key) {
@@ -148,7 +151,7 @@ func (s *Store) entries(page *container.BlobHierarchyListSegment) []store.Object
 	for _, b := range page.BlobItems {
 		key := strings.TrimPrefix(deref(b.Name), own)
 		if b.Properties == nil || strings.HasSuffix(key, "/") || deref(b.Properties.ResourceType) == "directory" {
-			continue // a directory, or a tool's marker for an empty one
+			continue // Skip directories and the placeholder blobs that tools create for empty directories.
 		}
 		all = append(all, store.Object{Key: key, Size: deref(b.Properties.ContentLength),
 			Modified: deref(b.Properties.LastModified)})

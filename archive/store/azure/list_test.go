@@ -20,7 +20,7 @@ func TestListAfter(t *testing.T) {
 	for name, tt := range map[string]struct {
 		old    bool
 		change func(prefix, from string) string
-		most   int64 // maximum requests to list the last objects
+		most   int64 // Maximum number of list requests allowed for fetching the last 10 of 300 objects.
 	}{
 		"WholeName":   {change: func(_, from string) string { return from }, most: 1},
 		"BelowPrefix": {change: func(prefix, from string) string { return prefix + from }, most: 1000},
@@ -29,8 +29,8 @@ func TestListAfter(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			fake := azuretest.New()
 			fake.Page, fake.Old = 20, tt.old
-			// Changing the parameter invalidates the signature, so the handler switches the request to SAS
-			// authentication.
+			// The handler rewrites the startFrom parameter to imitate different services. That invalidates the
+			// request's signature, so the handler authenticates the request with a SAS token instead.
 			o := options(serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if q := r.URL.Query(); q.Has("startFrom") {
 					q.Set("startFrom", tt.change(q.Get("prefix"), q.Get("startFrom")))

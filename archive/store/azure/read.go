@@ -36,7 +36,7 @@ func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.R
 
 // getRange fetches a byte range of an object. It implements [exchange.Ask].
 func (s *Store) getRange(ctx context.Context, key string, from, to int64) (exchange.Part, error) {
-	if from == to { // HTTP cannot express an empty range
+	if from == to { // HTTP cannot request an empty range, so fetch only the object's attributes.
 		o, err := s.head(ctx, key)
 		return exchange.Part{Object: o}, err
 	}

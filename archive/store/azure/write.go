@@ -69,7 +69,8 @@ func (s *Store) Replace(ctx context.Context, key, version string, content []byte
 	return now, nil
 }
 
-// write uploads a blob in one request if it has the given version, and returns the new version.
+// write uploads a blob in one request and returns its new version. The upload succeeds only if the existing
+// blob has the given version or, if version is "", does not exist.
 func (s *Store) write(ctx context.Context, key, version string, body store.Body, meta store.Meta) (string, error) {
 	content, sum, err := section(body, 0, body.Size())
 	if err != nil {
@@ -106,7 +107,8 @@ func (s *Store) putBlocks(ctx context.Context, key string, body store.Body, meta
 	_, err = client.CommitBlockList(ctx, ids, &blockblob.CommitBlockListOptions{Metadata: encodeMeta(meta),
 		AccessConditions: ifVersion("")})
 	if code(err) == bloberror.InvalidBlockList {
-		// Another writer may have created the blob, which discards all uncommitted blocks.
+		// The service no longer has the staged blocks. It discards them if another writer creates the blob, so
+		// check for that.
 		if _, statErr := s.head(ctx, key); statErr == nil {
 			return fmt.Errorf("join blocks: %w", store.ErrExists)
 		}

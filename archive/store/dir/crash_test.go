@@ -154,7 +154,8 @@ func TestEscape(t *testing.T) {
 	if err := s.Put(t.Context(), "link/new", store.Bytes([]byte("x")), nil); err == nil {
 		t.Error("put link/new")
 	}
-	_ = s.Delete(t.Context(), "link/secret") // only the effect matters, not the error
+	// Delete may fail or succeed, but it must not remove the file outside the store.
+	_ = s.Delete(t.Context(), "link/secret")
 	if got := files(t, outside); got != "secret" {
 		t.Errorf("outside: %s", got)
 	}
@@ -225,7 +226,7 @@ func TestKilled(t *testing.T) {
 		if err := cmd.Process.Kill(); err != nil {
 			t.Fatal(err)
 		}
-		_ = cmd.Wait() // reports the kill signal
+		_ = cmd.Wait() // The error only says that the process was killed.
 		s := open(t, root)
 		for o, err := range s.List(t.Context(), "", "", false) {
 			if err != nil {
@@ -240,7 +241,7 @@ func TestKilled(t *testing.T) {
 				t.Errorf("%s: %d bytes, %v, %v", o.Key, n, o.Meta, err)
 			}
 		}
-		// The killed process's lock has been released.
+		// Delete and Put must not block on a lock that the killed process held.
 		if err := s.Delete(t.Context(), "a/1"); err != nil {
 			t.Fatal(err)
 		}

@@ -24,7 +24,7 @@ type Store struct {
 	path     string
 	observer store.Observer
 	anchor   string    // Key of an object whose presence shows that the disk is mounted; "" disables the check.
-	sweep    sync.Once // removes temporary files left by crashed writers
+	sweep    sync.Once // Ensures that only the first write removes the temporary files left by crashed writers.
 }
 
 // New returns a Store for the directory at path, without accessing it. The first write creates the
@@ -37,8 +37,9 @@ func New(path string, observer store.Observer) (*Store, error) {
 	return &Store{path: abs, observer: observer}, nil
 }
 
-// Anchored returns a store for the same directory that is available only while the object key exists.
-// Without that object, operations on any other key fail with [store.ErrNotMounted].
+// Anchored returns a store for the same directory that detects an unmounted disk. While no object exists
+// under the given key, operations on any other key fail with [store.ErrNotMounted]. An empty key disables
+// the check.
 func (s *Store) Anchored(key string) *Store {
 	return &Store{path: s.path, observer: s.observer, anchor: key}
 }
@@ -185,7 +186,7 @@ func classify(err error) error {
 // Internal subdirectories of the store.
 const (
 	tempDir = files.Private + "/tmp"  // files being written
-	lockDir = files.Private + "/lock" // one lock file per first key segment
+	lockDir = files.Private + "/lock" // holds one lock file per top-level name, such as "a" for the key "a/b/c"
 )
 
 func parent(key string) string { return path.Dir(key) }

@@ -10,11 +10,14 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Only one of several concurrent Puts succeeds even without effective locking. The test uses two nested
-// stores, which have different lock files.
+// Exactly one of several concurrent Puts of the same file succeeds, even if locks do not exclude the
+// writers. To defeat the locks, the test opens a second store on a subdirectory of the first, so the two
+// use different lock files.
 func TestCreateWithoutLock(t *testing.T) {
 	root := t.TempDir()
-	meta := store.Meta{"k": "v"} // widens the window between the existence check and the link
+	// Writing metadata delays Put between its existence check and the file's creation, which makes a race
+	// likelier.
+	meta := store.Meta{"k": "v"}
 	outer, inner := open(t, root), open(t, filepath.Join(root, "a"))
 	for round := range 30 {
 		key := fmt.Sprint("k", round)

@@ -15,7 +15,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// Put implements [store.Store]. It takes these steps, the last three under the lock:
+// Put implements [store.Store]. It takes these steps, and holds a file lock against other writers during
+// the last three:
 //  1. Write the content and metadata to temporary files and sync them.
 //  2. Rename the metadata into place and sync the directory.
 //  3. Link the content into place, which fails if the key exists.
@@ -160,8 +161,9 @@ type writeOp struct {
 	temps []string // temporary files that close removes
 }
 
-// beginWrite opens the store for a modification of key and creates the internal subdirectories. It creates
-// the store's directory too, unless s.anchor names another object that must already exist there.
+// beginWrite opens the store for a modification of key and creates the subdirectories for temporary files
+// and locks. It also creates the store's directory, but only if s.anchor is empty or equal to key:
+// otherwise a missing directory means that the disk is not mounted.
 func (s *Store) beginWrite(ctx context.Context, key string) (_ *writeOp, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
@@ -188,8 +190,8 @@ func (s *Store) beginWrite(ctx context.Context, key string) (_ *writeOp, err err
 	return w, nil
 }
 
-// close removes the temporary files and closes the root. A file that was linked into place survives under
-// its key.
+// close removes the operation's temporary files and closes its handle on the store's directory. A temporary
+// file that was hard-linked to an object's path remains at that path.
 func (w *writeOp) close() error {
 	var errs []error
 	for _, name := range w.temps {

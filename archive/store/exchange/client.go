@@ -69,11 +69,12 @@ func (c *Client) watch(ctx context.Context) *stall {
 
 func (s *stall) reset() { s.timer.Reset(s.timeout) }
 
-// pause stops the watchdog while the caller is not waiting for the server.
+// pause stops the stall timer. It is called when the caller stops waiting for the server, so that a slow
+// caller is not mistaken for a stalled request.
 func (s *stall) pause() { s.timer.Stop() }
 
-// explain returns an error wrapping errStalled if a request failed after the watchdog fired. Otherwise it
-// returns err unchanged.
+// explain returns an error wrapping errStalled if err is a failure (neither nil nor io.EOF) and the stall
+// timer has canceled the request. Otherwise it returns err unchanged.
 func (s *stall) explain(err error) error {
 	if err != nil && err != io.EOF && errors.Is(context.Cause(s.ctx), errStalled) {
 		return fmt.Errorf("%w (%v)", errStalled, s.timeout)
@@ -119,7 +120,7 @@ type exchange struct {
 
 	once sync.Once
 
-	mu       sync.Mutex // the request body may still be in flight while the response is read
+	mu       sync.Mutex // Guards sent and received: the request body may still be uploading while the response is read.
 	sent     int64
 	received int64
 }
@@ -131,7 +132,8 @@ func (e *exchange) add(sent, received int) {
 	e.received += int64(received)
 }
 
-// finish releases the watchdog and reports the request to the observer. Only the first call has an effect.
+// finish stops the stall timer, releases the request's context, and reports the request to the observer.
+// Only the first call has an effect.
 func (e *exchange) finish(err error) {
 	e.once.Do(func() {
 		e.stall.pause()
@@ -151,8 +153,8 @@ func (e *exchange) finish(err error) {
 	})
 }
 
-// statusError returns an error for an HTTP status, or nil for success and for the expected outcomes, such
-// as 404 and 412.
+// statusError returns the error to report to the observer for an HTTP status. It returns nil for a status
+// below 300 and for the expected outcomes 404, 409, 412 and 416.
 func statusError(status int) error {
 	switch status {
 	case http.StatusNotFound, http.StatusConflict, http.StatusPreconditionFailed, http.StatusRequestedRangeNotSatisfiable:
@@ -176,7 +178,8 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// splitBody is a request body that calls [store.PartSent] after its first half has been read.
+// splitBody is a request body that pauses halfway by calling [store.PartSent]. [store.CheckRace] uses the
+// pause to make two concurrent uploads overlap.
 type splitBody struct {
 	io.ReadCloser
 	ctx   context.Context

@@ -19,8 +19,8 @@ type Part struct {
 	Body   io.ReadCloser // nil if the range is empty
 }
 
-// Ask fetches the bytes of an object in the range [from, to). If the end offset is negative, it reads to
-// the end of the object. It returns the same errors as [store.Store].
+// Ask is a function that requests the byte range [from, to) of an object. If the end offset is negative, it
+// reads to the end of the object. It returns the same errors as [store.Store].
 type Ask func(ctx context.Context, key string, from, to int64) (Part, error)
 
 // Retries limits how an interrupted read is retried.
@@ -34,7 +34,7 @@ type Reader struct {
 	ctx      context.Context
 	fetch    Ask
 	retries  Retries
-	object   store.Object  // from the first response
+	object   store.Object  // The object's attributes from the first response; a resumed read must see the same version.
 	body     io.ReadCloser // nil when there is nothing to read
 	at, end  int64         // range that remains to be read
 	failures int           // consecutive requests that failed without progress
@@ -81,7 +81,9 @@ func (r *Reader) Read(p []byte) (int, error) {
 		if n > 0 {
 			r.at += int64(n)
 			r.failures = 0
-			return n, nil // Return the data first; the next Read handles a broken body.
+			// Return the data and drop any error. If the body is broken, the next Read fails again and resumes the
+			// download.
+			return n, nil
 		}
 		if err == nil {
 			continue
@@ -119,7 +121,7 @@ func (r *Reader) resume(readErr error) error {
 	}
 	old := r.body
 	r.body = part.Body
-	_ = old.Close() // The old body has already failed.
+	_ = old.Close() // Ignore the error: reading the old body has already failed.
 	return nil
 }
 
@@ -141,7 +143,8 @@ func SizeOf(contentRange string, length, from int64) (int64, error) {
 		}
 		return length, nil
 	}
-	_, total, _ := strings.Cut(contentRange, "/") // "bytes 0-9/100"
+	// The header looks like "bytes 0-9/100", with the total size after the slash.
+	_, total, _ := strings.Cut(contentRange, "/")
 	n, err := strconv.ParseInt(total, 10, 64)
 	if err != nil || n < 0 {
 		return 0, fmt.Errorf("answer with range %q: no size", contentRange)

@@ -63,9 +63,10 @@ type entry struct {
 	fs.DirEntry
 }
 
-// readWithoutGaps reads a directory twice and drops the names that sort after the last name of the first
-// read. A single read can miss a file that is created concurrently and yet include a later one. Archive
-// objects are created in name order, so that would look like a gap.
+// readWithoutGaps lists a directory in which files may be created concurrently. A single read can miss a
+// new file and yet include a later one. Archive objects are created in name order, so that would look like
+// a missing object. readWithoutGaps therefore reads twice, and returns the entries of the second read up to
+// the greatest name of the first.
 func (l *lister) readWithoutGaps(dir string) ([]fs.DirEntry, error) {
 	first, err := l.readDir(dir)
 	if err != nil || len(first) == 0 {

@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// Two objects are created during the first read of a directory, which sees only the later one. A third is
-// created before the second read. The listing must have no gap.
+// A listing has no gap if objects are created while the directory is read. The first read sees 1 and 3 but
+// misses 2, and the second sees 1 to 4. List must return 1, 2 and 3.
 func TestListWhileObjectsCome(t *testing.T) {
 	reads := [][]string{{"1", "3"}, {"1", "2", "3", "4"}}
 	read := func(string) ([]fs.DirEntry, error) {

@@ -25,7 +25,8 @@ const (
 // TempName returns a unique name for a temporary file or directory.
 func TempName() string { return time.Now().UTC().Format(tempTime) + "-" + rand.Text() }
 
-// Abandoned reports whether name came from [TempName] and is so old that its writer must have crashed.
+// Abandoned reports whether name came from [TempName] at least tempAge ago, in which case its writer is
+// assumed to have crashed.
 func Abandoned(name string) bool {
 	began, _, _ := strings.Cut(name, "-")
 	at, err := time.Parse(tempTime, began)

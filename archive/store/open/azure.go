@@ -12,7 +12,8 @@ func parseAzure(u *url.URL) (Location, error) {
 	if err != nil {
 		return Location{}, err
 	}
-	// Reject the parameters of a shared access signature.
+	// Reject the query parameters of a shared access signature (SAS), because it is a secret and URLs are
+	// logged.
 	for _, name := range []string{"sig", "sv", "se", "sp"} {
 		if u.Query().Has(name) {
 			return Location{}, urlError("parameter %s: credentials do not belong in it, where everybody sees them: %s", name,

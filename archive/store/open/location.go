@@ -27,12 +27,14 @@ type Location struct {
 	Path   string // directory; for "s3" and "az", the key prefix without leading or trailing "/"
 
 	// For "s3" and "az" only.
-	Bucket   string // for "az", the container
-	Endpoint string // URL; empty means the default endpoint of Amazon or the Azure account
+	Bucket   string // Name of the S3 bucket or Azure container.
+	Endpoint string // Server URL; empty means the endpoint in the environment, or else the provider's default.
 
 	// For "s3" only.
-	Region    string // empty means the region in the environment
-	PathStyle bool   // default true with an endpoint, else false
+	Region string // empty means the region in the environment
+	// PathStyle puts the bucket in the URL path instead of the host name. Parse defaults it to true if the URL
+	// names an endpoint.
+	PathStyle bool
 
 	// For "az" only.
 	Account string // empty means the account in the environment
@@ -44,8 +46,8 @@ type Location struct {
 	KnownHosts string // known_hosts file; empty means ssh's defaults
 }
 
-// Parse parses an archive URL. Its errors wrap [ErrURL], describe the valid forms, and never include a part
-// of the URL that may be a secret.
+// Parse parses an archive URL. Its errors wrap [ErrURL], say what is wrong, and omit the parts of the URL
+// that may hold a secret.
 func Parse(raw string) (Location, error) {
 	u, err := url.Parse(raw)
 	if err != nil {
@@ -165,8 +167,8 @@ func (l Location) String() string {
 	return u.String()
 }
 
-// Split returns the parent location of l and the last element of its path. If l has no usable parent, it
-// returns l and an empty name.
+// Split returns the parent location of l and the last element of its path. It returns l and an empty name
+// if the path is empty or is a top-level directory such as /srv.
 func (l Location) Split() (above Location, name string) {
 	above = l
 	switch dir, last := path.Split(l.Path); {

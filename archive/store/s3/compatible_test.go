@@ -10,14 +10,15 @@ import (
 	"testing"
 )
 
-// Some servers return the common prefix that a listing should start after. List must skip it.
+// A delimited listing that starts after "a/" does not include "a/", even if the server returns that prefix.
 func TestListAfterFolder(t *testing.T) {
 	const response = `<?xml version="1.0" encoding="UTF-8"?><ListBucketResult><IsTruncated>false</IsTruncated>
 <Contents><Key>PREFIX/marker/</Key><Size>0</Size></Contents><Contents><Key>PREFIX/c</Key><Size>1</Size></Contents>
 <CommonPrefixes><Prefix>PREFIX/a/</Prefix></CommonPrefixes><CommonPrefixes><Prefix>PREFIX/b/</Prefix></CommonPrefixes></ListBucketResult>`
 	prefix := ""
 	fake := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(w, strings.ReplaceAll(response, "PREFIX", prefix)) // a write error would show in the listing
+		// Ignore a write error; it would make the listing fail.
+		_, _ = io.WriteString(w, strings.ReplaceAll(response, "PREFIX", prefix))
 	}))
 	defer fake.Close()
 	o := options(fake.URL)
@@ -57,7 +58,7 @@ func listV1Handler(keys []string, refuses bool) http.HandlerFunc {
 				page = append(page, entry)
 			}
 		}
-		// a write error would show in the listing
+		// Ignore a write error; it would make the listing fail.
 		_, _ = fmt.Fprintf(w, "<ListBucketResult><Name>b</Name><IsTruncated>%t</IsTruncated>%s</ListBucketResult>",
 			len(page) > 2, strings.Join(page[:min(2, len(page))], ""))
 	}

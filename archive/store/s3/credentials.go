@@ -48,9 +48,10 @@ func (k *credentialReloader) current() (aws.CredentialsProvider, int) {
 	return k.source, k.renewal
 }
 
-// renew reports whether a rejected request should be retried with new credentials. renewal is the value of
-// k.renewal when the request was sent. Unless the credentials have changed since then, renew reloads them,
-// but not within renewEvery of the last change.
+// renew reports whether a rejected request should be retried with new credentials. The argument renewal is
+// the value that k.renewal had when the request was sent. If the credentials have changed since then, renew
+// returns true. Otherwise it reloads them and reports whether they differ. It skips the reload and returns
+// false within renewEvery of the last change.
 func (k *credentialReloader) renew(ctx context.Context, renewal int) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -64,7 +65,7 @@ func (k *credentialReloader) renew(ctx context.Context, renewal int) bool {
 	if err != nil {
 		return false
 	}
-	old, _ := k.source.Retrieve(ctx) // on error, old is empty
+	old, _ := k.source.Retrieve(ctx) // On error, old is empty, so any credentials that load count as new.
 	now, err := cfg.Credentials.Retrieve(ctx)
 	if err != nil || now.AccessKeyID == old.AccessKeyID && now.SecretAccessKey == old.SecretAccessKey &&
 		now.SessionToken == old.SessionToken {
@@ -93,8 +94,8 @@ func (k *credentialReloader) attempt(ctx context.Context, in middleware.Finalize
 	return out, metadata, err
 }
 
-// isCredentialsError reports whether err may be caused by the credentials. A HEAD response has no error
-// code, so status 400 counts as well.
+// isCredentialsError reports whether err may be caused by the credentials. Status 400 counts for HEAD
+// requests, because their responses have no body with a more specific error code.
 func isCredentialsError(method string, err error) bool {
 	s := status(err)
 	return s == http.StatusUnauthorized || s == http.StatusForbidden || deniedCodes[code(err)] || method == http.MethodHead &&

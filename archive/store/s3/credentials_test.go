@@ -27,7 +27,7 @@ func TestCredentialsRenewed(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "")
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", file)
-	// a different access key, or the same key with an old secret
+	// The outdated credentials have either a different access key ID, or the right ID with an old secret.
 	for _, old := range []string{"former", s3server.AccessKey} {
 		write(old, "formersecret")
 		s := open(t, options(serverEndpoint(t)))
@@ -45,12 +45,12 @@ func TestCredentialsRenewed(t *testing.T) {
 	}
 }
 
-// The credential process returns new credentials each time it runs. A denied operation must still be
-// retried only once.
+// A denied operation is retried only once, even if the configured credential_process returns new
+// credentials every time it runs.
 func TestRoleMayNot(t *testing.T) {
 	requests := 0
 	fake := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		requests++ // requests are sequential
+		requests++ // No lock is needed, because the requests are sequential.
 		refuse(t, w, http.StatusForbidden, "AccessDenied")
 	}))
 	defer fake.Close()

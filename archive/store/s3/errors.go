@@ -24,7 +24,7 @@ const (
 var deniedCodes = map[string]bool{
 	"ExpiredToken": true, "InvalidToken": true, "TokenRefreshRequired": true, "InvalidAccessKeyId": true,
 	"AuthorizationHeaderMalformed": true,
-	"XAdminUserNotFound":           true, // Versity gateway
+	"XAdminUserNotFound":           true, // sent by Versity's S3 gateway
 }
 
 // status returns the HTTP status of the response that caused err, or 0.

@@ -7,9 +7,11 @@ import (
 
 // etags tracks whether the server expects the ETag in If-Match with or without quotes. HTTP requires
 // quotes, but Ceph and its derivatives treat a quoted ETag as a mismatch. The first successful replacement
-// settles the question. Until then a rejection is ambiguous, so Replace retries without quotes, but only
-// after checking that the object still has the expected version: a server might ignore a condition that it
-// cannot parse.
+// shows which form works.
+//
+// Until then, a rejection may be due to the quotes, so Replace retries without them. It first checks that
+// the object still has the expected version, because a server that cannot parse an unquoted ETag might
+// ignore the condition and overwrite the object.
 type etags struct{ form atomic.Int32 }
 
 const (

@@ -31,8 +31,9 @@ type google struct {
 	detected atomic.Bool // set once the server is identified as Google's
 }
 
-// detectEndpoint recognizes Google by the endpoint's host name. Under any other name, translateResponse
-// recognizes it by its response headers. That is early enough, because every writer reads first.
+// detectEndpoint sets g.detected if the endpoint's host is in googleapis.com. Under any other host name,
+// translateResponse detects Google from the first response. That happens before the first conditional
+// write, because every writer reads from the store first.
 func (g *google) detectEndpoint(endpoint string) {
 	if u, err := url.Parse(endpoint); err == nil &&
 		(u.Hostname() == "googleapis.com" || strings.HasSuffix(u.Hostname(), ".googleapis.com")) {
@@ -70,7 +71,8 @@ func renameHeaders(h http.Header, from, to string) {
 	}
 }
 
-// sign translates and signs r if it is a conditional write to Google, and reports whether it did.
+// sign converts r to Google's headers and signs it, if r is a conditional write to Google Cloud Storage. It
+// reports whether it did so.
 func (g *google) sign(r *http.Request, keys aws.Credentials, payloadHash, region string, at time.Time) bool {
 	condition := strings.Trim(r.Header.Get("If-Match"), `"`)
 	if r.Header.Get("If-None-Match") == anyETag {

@@ -22,8 +22,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// cloudStorage emulates Google Cloud Storage as documented: writes support only generation conditions, and
-// x-amz and x-goog headers cannot be mixed.
+// cloudStorage emulates Google Cloud Storage as documented. A write can be conditional only on the object's
+// generation number (x-goog-if-generation-match), and is rejected if it has x-amz-… headers.
 type cloudStorage struct {
 	mu         sync.Mutex
 	generation int
@@ -47,7 +47,8 @@ func (c *cloudStorage) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	key, q := strings.TrimPrefix(r.URL.Path, "/"+s3server.Bucket+"/"), r.URL.Query()
 	o, there := c.objects[key]
 	switch {
-	// no batch deletes, and the store must not use multipart uploads
+	// Reject batch deletes, which Google lacks, and multipart uploads, which the store must not use with
+	// Google.
 	case r.Method == http.MethodPost || q.Has("uploads") || q.Has("uploadId"):
 		w.WriteHeader(http.StatusBadRequest)
 	case q.Has("list-type"):
@@ -74,7 +75,7 @@ func (c *cloudStorage) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (c *cloudStorage) put(w http.ResponseWriter, r *http.Request, key string, body []byte) {
 	meta, old := http.Header{}, "0"
 	for name, v := range r.Header {
-		if strings.HasPrefix(name, "X-Amz-") { // cannot be mixed with x-goog-… headers
+		if strings.HasPrefix(name, "X-Amz-") { // Google rejects a request that mixes x-amz-… and x-goog-… headers.
 			w.WriteHeader(http.StatusBadRequest)
 			return
 		}

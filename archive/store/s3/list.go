@@ -36,8 +36,8 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 				return s.explainListError(s.classify(err))
 			}
 			for _, o := range page {
-				// Some servers return the common prefix that the listing should start after, and some ignore the start
-				// position altogether.
+				// Skip entries that are not after the requested start or the previous entry. Some servers include the
+				// directory prefix given as the start position, and some ignore the start position altogether.
 				if o.Key <= last {
 					continue
 				}
@@ -53,9 +53,9 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 	})
 }
 
-// explainListError adds advice to a not-found error if the endpoint's host name already contains the
-// bucket. The server then interprets the bucket name in the path as a key. A bucket that really is missing
-// produces a different error.
+// explainListError adds advice to a not-found error if the endpoint's host name already contains the bucket
+// name. In that case the server mistakes the bucket name in the URL path for an object key. A missing
+// bucket yields [store.ErrNoBucket] instead and gets no advice.
 func (s *Store) explainListError(err error) error {
 	if !errors.Is(err, store.ErrNotFound) || !strings.Contains(s.options.Endpoint, "://"+s.options.Bucket+".") {
 		return err
@@ -72,7 +72,7 @@ type listing struct {
 	prefix, delimiter *string
 	after             *string // key to start after when there is no token; nil starts at the beginning
 	token             *string // continuation token of ListObjectsV2
-	useV1             bool    // the server supports only version 1
+	useV1             bool    // Use ListObjects, because the server does not support ListObjectsV2.
 	done              bool
 }
 
@@ -109,7 +109,8 @@ func (l *listing) nextV1(ctx context.Context) ([]store.Object, error) {
 		return nil, errEmpty
 	}
 	if l.done = !aws.ToBool(page.IsTruncated); !l.done {
-		last := aws.ToString(page.NextMarker) // only some servers set it, and only with a delimiter
+		// NextMarker may be empty, so start the next page after the greatest name in this one.
+		last := aws.ToString(page.NextMarker)
 		for _, o := range page.Contents {
 			last = max(last, aws.ToString(o.Key))
 		}
@@ -130,7 +131,7 @@ func (s *Store) entries(contents []types.Object, folders []types.CommonPrefix) [
 	for _, o := range contents {
 		key := strings.TrimPrefix(aws.ToString(o.Key), *s.name(""))
 		if strings.HasSuffix(key, "/") {
-			continue // a web console's marker for an empty directory
+			continue // Skip the placeholder objects that web consoles create for empty directories.
 		}
 		entries = append(entries, store.Object{Key: key, Size: aws.ToInt64(o.Size), Modified: aws.ToTime(o.LastModified),
 			Version: aws.ToString(o.ETag)})

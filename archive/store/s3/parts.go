@@ -17,7 +17,8 @@ import (
 )
 
 // putParts uploads a large object as a multipart upload. The object becomes visible with the last request.
-// On error, putParts aborts the upload. If the process dies, a later process aborts it; see sweepUploads.
+// On error, putParts aborts the upload. If the process dies instead, sweepUploads in a later process can
+// abort the upload once it is a day old.
 func (s *Store) putParts(ctx context.Context, key string, body store.Body, meta store.Meta) error {
 	s.sweep.Do(func() { s.sweepUploads(ctx) })
 	out, err := s.client.CreateMultipartUpload(ctx,
@@ -101,9 +102,9 @@ func (s *Store) abort(ctx context.Context, name, id *string) error {
 // uploadAge is the age at which an incomplete upload is assumed to belong to a dead process.
 const uploadAge = 24 * time.Hour
 
-// sweepUploads aborts this store's own incomplete uploads that are older than uploadAge. They cost money
-// but do not affect correctness, so errors are ignored, including from servers that cannot list uploads.
-// The next process tries again.
+// sweepUploads aborts incomplete multipart uploads that are older than uploadAge and whose keys Options.Own
+// accepts. Such uploads cost money but do not affect correctness, so it silently gives up on the first
+// error. It runs once per Store, before the first multipart upload.
 func (s *Store) sweepUploads(ctx context.Context) {
 	if s.options.Own == nil {
 		return

@@ -13,7 +13,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// The bucket may be shared, so the sweep aborts only the store's own uploads, and only old ones.
+// The cleanup of incomplete multipart uploads aborts only old uploads whose keys Options.Own accepts,
+// because other applications may share the bucket.
 func TestForeignUploadsStay(t *testing.T) {
 	var mu sync.Mutex
 	var aborted []string

@@ -14,13 +14,14 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// earlyCheckServer is a faulty S3 server that evaluates write conditions before reading the body.
-// Afterwards it rechecks at most one kind of condition.
+// earlyCheckServer is a faulty S3 server that evaluates a write's If-Match or If-None-Match condition
+// before reading the body. After reading the body, it evaluates the condition again only if the request has
+// the header named by recheck.
 type earlyCheckServer struct {
 	recheck string // name of the condition header that is rechecked
 
 	mu    sync.Mutex
-	etags map[string]string // by path
+	etags map[string]string // Current ETag of each object, by URL path.
 	last  int
 }
 
@@ -28,7 +29,8 @@ type earlyCheckServer struct {
 func (h *earlyCheckServer) conditionMet(r *http.Request) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.etags[r.URL.Path] == r.Header.Get("If-Match") // for a valid If-None-Match write, both are empty
+	// A create has no If-Match header, so it passes only if the object has no ETag yet.
+	return h.etags[r.URL.Path] == r.Header.Get("If-Match")
 }
 
 func (h *earlyCheckServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {

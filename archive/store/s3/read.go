@@ -47,7 +47,7 @@ func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.R
 func (s *Store) getRange(ctx context.Context, key string, from, to int64) (exchange.Part, error) {
 	in := &s3.GetObjectInput{Bucket: s.bucket(), Key: s.name(key)}
 	switch {
-	case from == to: // HTTP cannot express an empty range
+	case from == to: // HTTP cannot request an empty range, so fetch only the object's attributes.
 		o, err := s.head(ctx, key)
 		return exchange.Part{Object: o}, err
 	case to >= 0:

@@ -24,7 +24,7 @@ func interceptedStore(t *testing.T, front func(w http.ResponseWriter, r *http.Re
 	}
 	forward := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(target)
-		r.Out.Host = r.In.Host // the Host header is signed
+		r.Out.Host = r.In.Host // Keep the original Host header, because the signature covers it.
 	}}
 	fake := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !front(w, r) {
@@ -159,8 +159,8 @@ func TestCheckSaysWhatIsMissing(t *testing.T) {
 	}
 }
 
-// Every request carries the signed X-Tigris-Consistent header. Without it, Tigris evaluates conditions
-// against one region's view only.
+// Every request to a custom endpoint carries the signed X-Tigris-Consistent header. Without it, the Tigris
+// object store may evaluate write conditions against one region's stale copy.
 func TestStrict(t *testing.T) {
 	s := interceptedStore(t, func(_ http.ResponseWriter, r *http.Request) bool {
 		if r.Header.Get("X-Tigris-Consistent") != "true" || !strings.Contains(r.Header.Get("Authorization"), "x-tigris-consistent") {

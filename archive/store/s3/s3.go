@@ -46,8 +46,9 @@ type Options struct {
 	// object would need more than 10,000.
 	PartSize int64
 
-	// Own reports whether a key is written only by users of this store. Stale multipart uploads are aborted
-	// only for such keys, because the bucket may be shared. If Own is nil, stale uploads are never aborted.
+	// Own reports whether a key belongs to this store's caller rather than to another application that shares
+	// the bucket. Stale multipart uploads are aborted only for such keys. If Own is nil, stale uploads are
+	// never aborted.
 	Own func(key string) bool
 
 	Observer store.Observer // may be nil
@@ -88,7 +89,7 @@ func (o Options) Validate() error {
 type Store struct {
 	client  *s3.Client
 	options Options
-	sweep   sync.Once // aborts stale multipart uploads
+	sweep   sync.Once // Ensures that only the first multipart upload looks for stale uploads to abort.
 	etags   etags
 	google  *google
 }

@@ -24,7 +24,7 @@ func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
 	if os.Getenv(childURL) != "" {
-		return m.Run() // child process of TestCertificateAuthority
+		return m.Run() // This is the child process of TestCertificateAuthority, which uses its parent's server.
 	}
 	for _, pair := range s3server.Env() {
 		name, value, _ := strings.Cut(pair, "=")
@@ -34,7 +34,7 @@ func run(m *testing.M) int {
 		}
 	}
 	if flag.Parse(); testing.Short() {
-		return m.Run() // serverEndpoint skips the tests that need the server
+		return m.Run() // With -short, start no server; serverEndpoint skips the tests that need one.
 	}
 	dir, err := os.MkdirTemp("", "s3-*")
 	if err != nil {

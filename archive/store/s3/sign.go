@@ -11,16 +11,16 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 )
 
-// signer signs requests without their Accept-Encoding header. A front end such as Google's may rewrite that
-// header, which would invalidate the signature. The signer also applies the adaptations for Google and
-// Tigris.
+// signer signs requests without their Accept-Encoding header, because a proxy such as Google's front end
+// may rewrite that header and so invalidate the signature. It also translates conditional writes for Google
+// Cloud Storage and adds the consistency header that the Tigris object store needs.
 type signer struct {
 	google         *google
 	customEndpoint bool // an endpoint other than Amazon's default is configured
 
 	mu     sync.Mutex
 	secret string     // Secret access key for which the cached signer was created; guarded by mu.
-	next   *v4.Signer // guarded by mu
+	next   *v4.Signer // Cached SDK signer, which computes the signatures; guarded by mu.
 }
 
 var _ s3.HTTPSignerV4 = (*signer)(nil)

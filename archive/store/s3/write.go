@@ -62,7 +62,8 @@ func (s *Store) Replace(ctx context.Context, key, version string, content []byte
 	}
 	now, err := s.replace(ctx, key, s.etags.format(version), content, meta)
 	if errors.Is(err, store.ErrChanged) && s.etags.mayNeedUnquoting(version) {
-		// The version may be right, and the server may have rejected only the quotes.
+		// Some servers reject an ETag only because it is quoted. If the object still has this version, retry
+		// without the quotes.
 		if o, headErr := s.head(ctx, key); headErr == nil && o.Version == version {
 			if now, err = s.replace(ctx, key, unquote(version), content, meta); err == nil {
 				s.etags.setForm(etagsBare)

@@ -14,7 +14,7 @@ var _ store.Body = (*body)(nil)
 // body is the encrypted form of a store.Body. It encrypts on demand, yields the same bytes on every read,
 // and caches at most one chunk.
 type body struct {
-	prefix  []byte // header and nonce
+	prefix  []byte // The age header and the nonce, which precede the encrypted chunks.
 	payload payload
 	plain   store.Body
 	recent  atomic.Pointer[chunk] // last chunk encrypted, cached for reads with small buffers
@@ -22,7 +22,7 @@ type body struct {
 
 type chunk struct {
 	i int64
-	b []byte // immutable
+	b []byte // The encrypted chunk; never modified once cached.
 }
 
 func newBody(h *header, plain store.Body) (*body, error) {

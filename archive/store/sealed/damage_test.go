@@ -58,11 +58,12 @@ func TestDamage(t *testing.T) {
 		b := slices.Clone(raw)
 		at := rng.IntN(len(b))
 		if rng.IntN(2) == 0 {
-			at = rng.IntN(400) // within the header
+			at = rng.IntN(400) // Flip a bit in the first 400 bytes, where the age header is.
 		}
 		b[at] ^= 1 << rng.IntN(8)
 		if at == 0 {
-			continue // a damaged first byte is covered by "not encrypted" below
+			// With a damaged first byte the object looks unencrypted, which the "not encrypted" case below covers.
+			continue
 		}
 		check("flipped a bit", b)
 		check("cut off", raw[:rng.IntN(len(raw))])

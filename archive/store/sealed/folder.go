@@ -11,9 +11,10 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// folder records how an epoch's directory is encrypted, according to its manifest. It is immutable.
+// folder records whether and how the objects in an epoch's directory are encrypted. This is derived from
+// the directory's manifest (epoch.json). A folder is immutable.
 type folder struct {
-	manifest *header // nil if the directory is not encrypted
+	manifest *header // The manifest's age header; nil if the directory is not encrypted.
 }
 
 // manifestOf returns the key of the manifest of the epoch directory that contains key, or "" if key is not
@@ -30,8 +31,8 @@ func manifestOf(key string) string {
 	return layout.EpochFolder(database, epoch, false).Manifest()
 }
 
-// folderOf returns the state of the epoch directory that contains key. It returns nil if key is not in one
-// or the manifest does not exist yet.
+// folderOf returns the encryption state of the epoch directory that contains key. It returns nil if key is
+// outside any epoch directory or the directory's manifest does not exist yet.
 func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	manifest := manifestOf(key)
 	if manifest == "" {
@@ -52,8 +53,8 @@ func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	}
 	var h *header
 	if err == nil && o.raw != nil {
-		// Plaintext sizes need only the header's length, so ignore a decryption error here. Reading the manifest
-		// reports it.
+		// Ignore a decryption error: computing plaintext sizes needs only the header's length. A later Get of the
+		// manifest reports the error.
 		if h, err = s.unlock(o, manifest, nil); err != nil {
 			h = &header{raw: o.raw}
 		}
@@ -61,13 +62,16 @@ func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	return s.cacheFolder(manifest, h), nil
 }
 
-// cacheFolder caches h as the header of a directory's manifest and returns the directory's state. A nil h
-// means that the manifest is not encrypted.
+// cacheFolder caches h as the age header of a directory's manifest and returns the directory's encryption
+// state. A nil h means that the manifest is not encrypted, but it does not replace a header that is already
+// cached.
 func (s *Store) cacheFolder(manifest string, h *header) *folder {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if cached := s.folders[manifest]; h == nil && cached != nil && cached.manifest != nil {
-		return cached // The manifest was truncated or overwritten, but the other objects are still encrypted.
+		// The manifest used to be encrypted, so it was truncated or overwritten. The directory's other objects are
+		// still encrypted, so keep the cached header.
+		return cached
 	}
 	f := &folder{manifest: h}
 	s.folders[manifest] = f
@@ -131,7 +135,8 @@ func (s *Store) Encrypted(ctx context.Context, manifest string) (bool, error) {
 	return f != nil && f.manifest != nil, err
 }
 
-// Current reports whether a manifest's directory was encrypted for exactly the current recipients.
+// Current reports whether a manifest's directory was encrypted for exactly the recipients that s is
+// configured with. It returns false if the manifest is missing, is not encrypted, or cannot be decrypted.
 func (s *Store) Current(ctx context.Context, manifest string) (bool, error) {
 	f, err := s.folderOf(ctx, manifest)
 	if err != nil || f == nil || f.manifest == nil || f.manifest.fileKey == nil {

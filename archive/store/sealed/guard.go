@@ -30,7 +30,9 @@ func (g guarded) Get(ctx context.Context, key string, offset, length int64) (io.
 		return nil, store.Object{}, errors.Join(fmt.Errorf("get %s: %w", key, store.ErrSealed), r.Close())
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		err = nil // a short object; the next Read reports how it ends
+		// The object may simply be shorter than age's first line. Leave it to a later Read to report EOF or an
+		// error.
+		err = nil
 	}
 	return &replayReader{ReadCloser: r, start: bytes.NewReader(start[:n]), err: err}, o, nil
 }
@@ -39,7 +41,7 @@ func (g guarded) Get(ctx context.Context, key string, offset, length int64) (io.
 type replayReader struct {
 	io.ReadCloser
 	start *bytes.Reader
-	err   error // error from reading start
+	err   error // Error that Get hit while reading the first bytes; returned after those bytes.
 }
 
 // Read implements [io.Reader].

@@ -20,17 +20,19 @@ import (
 const (
 	// intro is the first line of an age file.
 	intro = "age-encryption.org/v1\n"
-	// ownStanza is the type of lsnode's extra stanza, which identifies the object.
+	// ownStanza is the type name of the entry (stanza) that lsnode adds to each age header. The entry holds a
+	// hash of the object's name and a fingerprint of the recipients.
 	ownStanza = "github.com/lsnode/lsnode"
 	// maxHeader is the maximum size of a header, enough for hundreds of recipients.
 	maxHeader = 64 << 10
 )
 
-// header is the age header of an object. It holds the file key, wrapped for each recipient.
+// header is the age header of an object. It holds the object's random symmetric key (the file key),
+// encrypted once for each recipient.
 type header struct {
 	raw     []byte
 	fileKey []byte // nil if no private key decrypts the header
-	tag     string // identifies the recipients; see [Keys.tag]
+	tag     string // Fingerprint of the recipients that the object was encrypted for; see [Keys.tag].
 }
 
 // chunkOffset returns the offset of the first chunk, which follows the header and nonce.
@@ -40,7 +42,7 @@ func (h *header) chunkOffset() int64 { return int64(len(h.raw)) + nonceSize }
 func derive(fileKey []byte, purpose string) []byte {
 	key, err := hkdf.Key(sha256.New, fileKey, nil, purpose, sha256.Size)
 	if err != nil {
-		panic(err) // fails only for an invalid length
+		panic(err) // hkdf.Key fails only for an invalid key length, and the length is constant.
 	}
 	return key
 }
@@ -52,8 +54,8 @@ func nameSum(name string) string {
 	return encode(sum[:])
 }
 
-// ownRecipient is a pseudo-recipient that adds ownStanza to the header. It also captures the file key that
-// age generates.
+// ownRecipient is a pseudo-recipient that makes age add lsnode's own entry (ownStanza) to a header. It also
+// captures the symmetric file key that age generates for the object.
 type ownRecipient struct {
 	keys    *Keys
 	name    string
@@ -73,8 +75,8 @@ func (r *ownRecipient) WrapWithLabels(fileKey []byte) ([]*age.Stanza, []string, 
 	return s, r.keys.labels, err
 }
 
-// newHeader generates a file key for the named object and returns a header that wraps it for all
-// recipients.
+// newHeader generates a symmetric file key for the named object and returns an age header that holds this
+// key, encrypted for each recipient.
 func newHeader(k *Keys, name string) (*header, error) {
 	if len(k.recipients) == 0 {
 		return nil, fmt.Errorf("encrypt %s: no recipients were given", name)

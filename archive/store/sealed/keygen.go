@@ -55,7 +55,8 @@ func create(path, text string) error {
 	}
 	_, err = f.WriteString(text)
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return errors.Join(err, os.Remove(path)) // a partial key file would never be replaced
+		// Remove the partial file, because EnsureKey never overwrites an existing one.
+		return errors.Join(err, os.Remove(path))
 	}
 	return durable.SyncDir(filepath.Dir(path))
 }

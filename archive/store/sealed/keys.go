@@ -35,9 +35,11 @@ const maxIdentityFileSize = 1 << 20
 // safe for concurrent use.
 type Keys struct {
 	recipients []age.Recipient // empty if the keys are for reading only
-	labels     []string        // age requires all recipients of a file to have the same labels
-	names      string          // the recipients in canonical form and order
-	files      []string        // paths of the private key files
+	// The first recipient's age labels. ownRecipient repeats them, because age requires all recipients of a
+	// file to have the same labels.
+	labels []string
+	names  string   // The recipients' public keys, sorted, deduplicated and joined by newlines.
+	files  []string // paths of the private key files
 
 	mu         sync.Mutex
 	identities []age.Identity // guarded by mu
@@ -81,7 +83,8 @@ func CheckRecipients(recipients []string) error {
 	return err
 }
 
-// parseRecipients parses the recipients and also returns them as one string in canonical form and order.
+// parseRecipients parses public keys. It also returns them as one string that identifies the set: sorted,
+// deduplicated, without SSH comments, and joined by newlines.
 func parseRecipients(all []string) (recipients []age.Recipient, names string, err error) {
 	var sorted []string
 	for _, text := range all {
@@ -108,7 +111,8 @@ func parseRecipient(text string) (age.Recipient, error) {
 	}
 	switch {
 	case strings.Contains(strings.ToUpper(text), "SECRET-KEY") || strings.Contains(text, "PRIVATE KEY"):
-		return fail("this is a private key, which belongs into the identity's file") // never echo the secret
+		// The error must not quote the text, which is a secret.
+		return fail("this is a private key, which belongs into the identity's file")
 	case strings.HasPrefix(text, "ssh-"):
 		r, err := agessh.ParseRecipient(text)
 		if err != nil {
@@ -128,7 +132,8 @@ func parseRecipient(text string) (age.Recipient, error) {
 // readIdentities reads private key files, in age format (one key per line) or SSH format.
 func readIdentities(files []string) (all []age.Identity, err error) {
 	for _, path := range files {
-		// Reject a private key passed as a path without echoing it, because the error is logged.
+		// The user may have passed a private key instead of its path. Reject it without quoting it, because the
+		// error is logged.
 		if strings.Contains(strings.ToUpper(path), "SECRET-KEY-") || strings.Contains(path, "PRIVATE KEY") {
 			return nil, fmt.Errorf("%w: a private key was given and not the name of its file: put it into one, mode 0600",
 				ErrIdentity)

@@ -11,10 +11,15 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Metadata is stored as a single Base64 value: a nonce followed by the encrypted JSON. Its key is derived
-// from the file key of the directory's manifest (metaByFolder), so that Stat needs no second request.
-// Manifests and objects outside epoch directories use their own file key (metaByOwn). The timestamp is also
-// stored in plaintext, because directory stores use it as the file's modification time.
+// These are the metadata keys under which an object's encrypted metadata is stored, as one Base64 value: a
+// nonce followed by the encrypted JSON.
+//
+// With metaByFolder, the encryption key is derived from the age file key of the epoch directory's manifest,
+// so Stat need not fetch the object's own header. With metaByOwn, it is derived from the object's own file
+// key. That applies to manifests, to objects outside epoch directories, and to objects written by Replace.
+//
+// The timestamp is also stored in plaintext, because directory stores use it as the file's modification
+// time.
 const (
 	metaByFolder = "lsnode-sealed"
 	metaByOwn    = "lsnode-sealed-own"

@@ -73,7 +73,8 @@ func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.R
 		if r != nil {
 			return r, attrs, nil
 		}
-		if attrs.Key != "" { // the object was replaced after its header was cached
+		// getCached found that the object was replaced, so discard the cached header and read the new one.
+		if attrs.Key != "" {
 			o = nil
 		}
 	}
@@ -195,8 +196,8 @@ func (s *Store) getCached(ctx context.Context, key string, f *folder, o *object,
 	if err != nil {
 		return nil, plain, errors.Join(err, r.Close())
 	}
-	// If the range starts past the end, read the last chunk anyway: only that chunk proves that the object was
-	// not truncated.
+	// If the range starts after the last chunk, read that chunk anyway. Only the last chunk is authenticated as
+	// final, so decrypting it proves that the object was not truncated.
 	if last := chunksOf(plain.Size) - 1; want.first() > last {
 		if err := r.Close(); err != nil {
 			return nil, plain, err
@@ -214,8 +215,8 @@ type span struct{ offset, length int64 }
 // first returns the index of the chunk in which the range starts.
 func (s span) first() int64 { return s.offset / chunkSize }
 
-// end returns the stored offset up to which the object must be read to cover the range, given the offset of
-// its first chunk. It returns -1 for an open-ended range.
+// end returns the offset in the encrypted object at which the last chunk of the range ends. chunkOffset is
+// the offset of the object's first chunk. end returns -1 if the range extends to the end of the object.
 func (s span) end(chunkOffset int64) int64 {
 	if s.length < 0 {
 		return -1

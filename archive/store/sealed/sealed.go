@@ -21,8 +21,9 @@ type Store struct {
 	store.Store
 	keys *Keys
 
-	mu      sync.Mutex
-	folders map[string]*folder // cached by manifest key; guarded by mu
+	mu sync.Mutex
+	// Cached encryption state of each epoch directory, by the key of its manifest; guarded by mu.
+	folders map[string]*folder
 	objects map[string]*object // cached headers for range reads; guarded by mu
 }
 
@@ -31,7 +32,8 @@ func New(st store.Store, keys *Keys) *Store {
 	return &Store{Store: st, keys: keys, folders: map[string]*folder{}, objects: map[string]*object{}}
 }
 
-// Put implements [store.Store]. Encryption enlarges the metadata, so its size limit is lower than usual.
+// Put implements [store.Store]. Encryption enlarges the metadata, so Put accepts less than the usual 2 KiB
+// of it.
 func (s *Store) Put(ctx context.Context, key string, content store.Body, meta store.Meta) error {
 	if err := cmp.Or(store.CheckKey(key), store.CheckMeta(meta)); err != nil {
 		return err
@@ -49,8 +51,8 @@ func (s *Store) Put(ctx context.Context, key string, content store.Body, meta st
 	if err != nil {
 		return fail(err)
 	}
-	// When recreating a lost or damaged manifest, reuse its header: the metadata of all objects in the
-	// directory depends on its file key.
+	// When recreating a lost or damaged manifest, reuse its cached age header. The metadata of the directory's
+	// other objects is encrypted with a key derived from that header.
 	if cached := s.cachedHeader(manifest); key == manifest && cached != nil {
 		h = cached
 	}
@@ -68,8 +70,8 @@ func (s *Store) Put(ctx context.Context, key string, content store.Body, meta st
 		return fail(err)
 	}
 	if err = s.Store.Put(ctx, key, b, meta); key == manifest {
-		// After an error the stored manifest is unknown: it may be another writer's, or this one if the response
-		// was lost.
+		// Cache the manifest's header only on success. After an error, the store may hold another writer's
+		// manifest, or this one if only the response was lost.
 		if err == nil {
 			s.cacheFolder(manifest, h)
 		} else if s.cachedHeader(manifest) != h {
@@ -79,8 +81,9 @@ func (s *Store) Put(ctx context.Context, key string, content store.Body, meta st
 	return err
 }
 
-// Replace implements [store.Store]. Encryption enlarges the content, so its size limit is lower than usual.
-// A manifest keeps its existing header, or stays unencrypted, to match the other objects in its directory.
+// Replace implements [store.Store]. Encryption enlarges the content, so Replace accepts less than
+// [store.MaxReplace] bytes. An epoch's manifest keeps its existing age header, or stays unencrypted, to
+// match the other objects in its directory.
 func (s *Store) Replace(ctx context.Context, key, version string, content []byte, meta store.Meta) (string, error) {
 	if err := cmp.Or(store.CheckKey(key), store.CheckReplace(content), store.CheckMeta(meta)); err != nil {
 		return "", err
@@ -146,8 +149,9 @@ func (s *Store) Stat(ctx context.Context, key string) (store.Object, error) {
 	return o, nil
 }
 
-// describe converts the size and metadata of o to their plaintext values. It uses the manifest header of f
-// or, if f is nil, the object's own header.
+// describe converts the size and metadata of o to their plaintext values. It uses the age header of the
+// directory's manifest (f.manifest) or, if f is nil, the object's own header. If that header is nil, o is
+// not encrypted and is returned unchanged.
 func describe(o store.Object, f *folder, own *header) (store.Object, error) {
 	h, inFolder := own, f != nil && o.Key != manifestOf(o.Key)
 	if f != nil {
@@ -156,7 +160,7 @@ func describe(o store.Object, f *folder, own *header) (store.Object, error) {
 	if h == nil {
 		return o, nil
 	}
-	o.Size, _ = plainSize(o.Size - h.chunkOffset()) // 0 if the object is truncated; Get reports the damage
+	o.Size, _ = plainSize(o.Size - h.chunkOffset()) // An impossible encrypted size yields 0 here; Get reports the damage.
 	var err error
 	o.Meta, err = openMeta(o.Meta, o.Key, h.fileKey, inFolder)
 	return o, err
@@ -170,7 +174,7 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 			if err == nil && !strings.HasSuffix(o.Key, "/") {
 				o, err = s.describeListed(ctx, o)
 			}
-			if errors.Is(err, store.ErrNotFound) { // deleted since it was listed
+			if errors.Is(err, store.ErrNotFound) { // The object was deleted after it was listed.
 				continue
 			}
 			if !yield(o, err) || err != nil {

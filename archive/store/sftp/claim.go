@@ -24,17 +24,18 @@ const (
 	maxBreaks     = 3
 )
 
-// claim is a writer's staging directory, which also serves as its lock on an object once acquired. See the
-// package documentation.
+// claim is the directory in which a writer stages its files. The writer locks an object by renaming the
+// directory's parent to the object's lock path, which fails while another writer's directory is there.
 type claim struct {
 	store   *Store
 	session *session
 	id      string
-	outer   string // parent of dir: new/ID at first, claim/KEY once acquired
+	outer   string // Parent of dir: new/ID while staging, claim/KEY once the object is locked.
 	dir     string // directory that holds the staged files
 }
 
-// newClaim creates the staging directory for a write to key. It does not acquire the claim.
+// newClaim creates the staging directory for a write to key. It does not lock the object; acquire does
+// that.
 func (s *Store) newClaim(c *session, key string) (*claim, error) {
 	if _, ok := c.HasExtension("posix-rename@openssh.com"); !ok {
 		return nil,
@@ -101,7 +102,8 @@ func (k *claim) acquire(ctx context.Context, key string) error {
 				return fmt.Errorf("the server can't rename a folder (%s to %s), by which writers exclude each other: %w", k.outer,
 					at, err)
 			}
-			// Some servers cannot rename onto an existing directory, even an empty one.
+			// Nobody holds the lock, so remove the empty lock directory: some servers cannot rename onto an existing
+			// directory.
 			if err := k.session.RemoveDirectory(at); isConnLost(err) {
 				return err
 			}
@@ -140,7 +142,8 @@ func (c *session) holder(at string) (string, error) {
 // leftovers, as they do after a crash.
 func (k *claim) release() {
 	k.session.discard(k.dir)
-	_ = k.session.RemoveDirectory(k.outer) // fails harmlessly if another writer holds it by now
+	// Fails harmlessly if another writer has taken the lock, because the directory is then not empty.
+	_ = k.session.RemoveDirectory(k.outer)
 }
 
 // discard removes a directory and the files in it, ignoring errors.
@@ -153,20 +156,23 @@ func (c *session) discard(dir string) {
 		return
 	}
 	for _, info := range infos {
-		_ = c.Remove(path.Join(dir, info.Name())) // on failure the directory remains
+		_ = c.Remove(path.Join(dir, info.Name())) // If this fails, the directory is left behind.
 	}
 	_ = c.RemoveDirectory(dir)
 }
 
-// abandon uses the session c to remove the staged files and lock of an earlier, failed attempt.
+// abandon removes the staged files and the lock that k left behind after a failed write attempt. It uses
+// the session c, because k's own connection may be lost.
 func (k *claim) abandon(c *session, key string) {
 	for _, outer := range []string{k.store.path(path.Join(newDir, k.id)), k.store.claimOf(key)} {
 		c.discard(path.Join(outer, k.id))
-		_ = c.RemoveDirectory(outer) // fails harmlessly if another writer holds it
+		// Fails harmlessly if another writer holds the lock, because the directory is then not empty.
+		_ = c.RemoveDirectory(outer)
 	}
 }
 
-// sweepOld removes old leftovers of crashed writers, ignoring errors.
+// sweepOld removes the staging directories and locks that crashed writers left at least a day ago, and any
+// empty lock directories. It ignores errors.
 func (s *Store) sweepOld(c *session) {
 	for _, top := range []string{newDir, claimDir} {
 		outers, err := c.ReadDir(s.path(top))
@@ -179,7 +185,8 @@ func (s *Store) sweepOld(c *session) {
 				c.discard(path.Join(dir, id))
 			}
 			if top == claimDir || files.Abandoned(outer.Name()) {
-				_ = c.RemoveDirectory(dir) // fails harmlessly if it is in use
+				// Fails harmlessly if a writer is using the directory, which is then not empty.
+				_ = c.RemoveDirectory(dir)
 			}
 		}
 	}

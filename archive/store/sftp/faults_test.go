@@ -145,8 +145,8 @@ func TestDown(t *testing.T) {
 	}
 }
 
-// The store reconnects when the server stops responding, and a canceled call returns without waiting for
-// that.
+// If the server stops responding, the store times out and reconnects. A canceled call returns without
+// waiting for the timeout.
 func TestSilent(t *testing.T) {
 	server, root := serve(t, "internal-sftp"), t.TempDir()
 	o := options(server, root)
@@ -168,7 +168,7 @@ func TestSilent(t *testing.T) {
 	}
 	server.Freeze()
 	ctx, cancel := context.WithCancel(t.Context())
-	time.AfterFunc(10*time.Millisecond, cancel) // Put must return whether this fires before or during the call
+	time.AfterFunc(10*time.Millisecond, cancel) // Put must return whether ctx is canceled before or during the call.
 	if err := s.Put(ctx, "b", store.Bytes([]byte("x")), nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("put: %v", err)
 	}

@@ -37,8 +37,8 @@ func (c *session) exists(name string) (bool, error) {
 	return true, nil
 }
 
-// checkAnchor returns [store.ErrNotMounted] if the object named by Options.Anchor is missing. It skips the
-// check if there is no such option or key is that object.
+// checkAnchor detects an unmounted disk: it returns [store.ErrNotMounted] if the object named by
+// Options.Anchor is missing. It skips the check if Options.Anchor is empty or equal to key.
 func (s *Store) checkAnchor(c *session, key string) error {
 	if s.options.Anchor == "" || key == s.options.Anchor {
 		return nil
@@ -123,7 +123,9 @@ func (b *bodyReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// explainDiskFull adds to err whether the server's disk is full, since SFTP has no status code for that.
+// explainDiskFull adds a likely cause to a generic SFTP write error, because SFTP has no status code for a
+// full disk. It asks the server for its free space and blames either a full disk or a possible quota. It
+// returns other errors unchanged, and does the same if the server cannot report free space.
 func (c *session) explainDiskFull(dir string, needed int64, err error) error {
 	if _, ok := c.HasExtension("statvfs@openssh.com"); !ok || !isStatusError(err) {
 		return err

@@ -12,8 +12,8 @@ import (
 // errDirKeepsVanishing reports that other writers repeatedly removed the object's directory.
 var errDirKeepsVanishing = errors.New("its folder is removed again and again")
 
-// install renames the claim's staged files into place. It retries if the target directory disappears: until
-// the first rename it may be empty, and a concurrent Delete may prune it.
+// install renames the staged files to the object's paths. It makes up to 10 attempts if the target
+// directory disappears, because a concurrent Delete removes directories that are empty.
 func (k *claim) install(key string, hasMeta, createOnly bool) error {
 	for range 10 {
 		err := k.installOnce(key, hasMeta, createOnly)
@@ -52,7 +52,7 @@ func (k *claim) installOnce(key string, hasMeta, createOnly bool) error {
 	}
 	rename := k.session.PosixRename
 	if createOnly {
-		rename = k.session.Rename // never overwrites
+		rename = k.session.Rename // Unlike PosixRename, the plain SFTP rename fails if the target exists.
 	}
 	if err := rename(k.path(newContent), name); err != nil {
 		if exists, checkErr := k.session.exists(name); createOnly && isStatusError(err) && checkErr == nil && exists {
@@ -95,7 +95,7 @@ func (s *Store) prune(c *session, dir string) error {
 	}
 	in, err := c.openDir(s.path(dir))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // another writer removed it
+		return nil // Another writer removed the directory, so there is nothing to sync.
 	}
 	if err != nil {
 		return err

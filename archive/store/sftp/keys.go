@@ -19,12 +19,12 @@ type keys struct {
 	signers  []ssh.Signer
 	from     []string // fingerprint and source of each key, for error messages
 	unusable []string // keys that were found but cannot be used, with the reason
-	agent    net.Conn // nil if there is none
+	agent    net.Conn // Connection to the SSH agent; nil if no agent is used.
 }
 
 func (k *keys) close() {
 	if k.agent != nil {
-		_ = k.agent.Close() // no writes are pending
+		_ = k.agent.Close() // The error does not matter, because no writes to the agent are pending.
 	}
 }
 

@@ -78,7 +78,7 @@ func (f *file) close() { f.session.closeAsync(f.File) }
 
 // closeAsync closes a read-only file in the background.
 func (c *session) closeAsync(f *sftp.File) {
-	go func() { _ = f.Close() }() // returns at the latest when the connection closes
+	go func() { _ = f.Close() }() // The goroutine cannot leak: Close returns at the latest when the connection closes.
 }
 
 // open opens an object and reads the matching metadata. Put writes the metadata first and Delete removes it
@@ -128,8 +128,9 @@ func (s *Store) openOnce(c *session, key string) (f *file, consistent bool, err 
 	return f, true, f.addMeta(after)
 }
 
-// confirmNoMeta rechecks that an object exists without metadata. An object that was created after the first
-// metadata read and deleted before the second would wrongly appear to have none.
+// confirmNoMeta reports whether the object exists and has no metadata file. openOnce reads the metadata
+// before and after opening an object, and needs this check if both reads find none: an object with metadata
+// may have been created and deleted between them.
 func (s *Store) confirmNoMeta(c *session, key string) (bool, error) {
 	if exists, err := c.exists(s.path(key)); err != nil || !exists {
 		return false, err
@@ -237,7 +238,7 @@ func (r *reader) Read(p []byte) (int, error) {
 
 // piece is the result of one fetch by a reader.
 type piece struct {
-	file  *file // differs from the reader's file after a reconnect
+	file  *file // File that the bytes were read from; newly opened if the connection was reestablished.
 	bytes []byte
 }
 

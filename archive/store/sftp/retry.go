@@ -15,9 +15,11 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// withRetry calls f with a session, and retries with backoff if the connection is lost or another writer
-// breaks f's lock. It returns as soon as ctx is canceled. In that case f finishes in the background, so it
-// must check ctx between requests. If f then succeeds, its result is passed to cleanup, which may be nil.
+// withRetry calls f with an SFTP session. It retries with backoff, up to Options.Attempts attempts in
+// total, if the connection is lost or another writer removes the object lock that f holds.
+//
+// withRetry returns as soon as ctx is canceled. In that case f finishes in the background, so it must check
+// ctx between requests. If f then succeeds, its result is passed to cleanup, which may be nil.
 func withRetry[T any](ctx context.Context, s *Store, f func(*session) (T, error), cleanup func(T)) (T, error) {
 	for failed := 1; ; failed++ {
 		v, err := await(ctx, func() (v T, err error) {
@@ -66,7 +68,8 @@ func await[T any](ctx context.Context, f func() (T, error), cleanup func(T)) (v 
 	}
 }
 
-// explain closes the session if err is a connection failure, and adds the reason to err.
+// explain returns err unchanged unless it is a connection failure. In that case it closes the session and
+// adds to err the reason why the SSH connection ended.
 func (c *session) explain(err error) error {
 	if !isConnLost(err) {
 		return err

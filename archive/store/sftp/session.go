@@ -23,7 +23,7 @@ type session struct {
 
 // watch waits for the session to end and records the reason.
 func (c *session) watch() {
-	_ = c.Client.Wait() // the SSH connection's error is more informative
+	_ = c.Client.Wait() // Ignore the SFTP client's error; the SSH connection's error, recorded below, says more.
 	_ = c.conn.Close()
 	c.reason = c.conn.Wait()
 	close(c.ended)

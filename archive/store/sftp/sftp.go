@@ -83,9 +83,10 @@ type Store struct {
 	address string // host:port
 	root    string // directory path as sent to the server
 
-	connecting chan struct{} // semaphore that guards session; unlike a mutex, waiting can be canceled
-	session    *session      // most recent session; guarded by connecting
-	sweep      sync.Once     // removes leftovers of crashed writers
+	// Semaphore that guards the session field. It is a channel so that waiting for it can be canceled.
+	connecting chan struct{}
+	session    *session  // most recent session; guarded by connecting
+	sweep      sync.Once // Ensures that only the first write removes the leftovers of crashed writers.
 }
 
 // New returns a Store. It does not read key files or contact the server.
@@ -101,7 +102,7 @@ func New(o Options) (*Store, error) {
 	if _, _, err := net.SplitHostPort(o.Host); err != nil {
 		s.address = net.JoinHostPort(strings.Trim(o.Host, "[]"), "22")
 	}
-	// The server resolves relative paths against the user's home directory.
+	// Turn a path under "/~" into a relative path, which the server resolves against the user's home directory.
 	if s.root == "/~" {
 		s.root = "."
 	}

@@ -24,7 +24,8 @@ func TestAnchored(t *testing.T) {
 	storetest.RunAnchored(t, o.Path, open(t, o))
 }
 
-// serve starts a server.
+// serve starts an SSH server that runs command as its SFTP subsystem. It skips the test with -short or if
+// no SSH server is installed.
 func serve(t *testing.T, command string) *sshserver.Server {
 	t.Helper()
 	if testing.Short() {

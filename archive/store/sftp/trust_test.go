@@ -131,7 +131,7 @@ func TestKeysFound(t *testing.T) {
 	}
 	defer func() {
 		_ = agent.Process.Kill()
-		_ = agent.Wait() // reports the kill signal
+		_ = agent.Wait() // The error only says that the agent was killed.
 	}()
 	if _, err := out.Read(make([]byte, 1)); err != nil { // the agent prints a line once it is listening
 		t.Fatal(err)

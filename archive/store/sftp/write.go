@@ -181,10 +181,11 @@ func (s *Store) delete(ctx context.Context, key string) error {
 	})
 }
 
-// withClaim calls f with a new staging directory and removes the directory afterwards, retrying as
-// withRetry does. After staging its files, f must lock the object by calling acquire.
+// withClaim calls f with a new staging directory and removes the directory afterwards. If the connection is
+// lost or another writer removes f's lock, it calls f again with another directory. After staging its
+// files, f must lock the object by calling acquire.
 func (s *Store) withClaim(ctx context.Context, key string, f func(*session, *claim) error) error {
-	var before *claim // claim of the previous attempt
+	var before *claim // The previous attempt's staging directory, which a retry cleans up.
 	_, err := withRetry(ctx, s, func(c *session) (struct{}, error) {
 		if before != nil {
 			before.abandon(c, key)

@@ -5,6 +5,6 @@
 //	                                  ▲                 └ miss ─▶ store ─▶ reader
 //	                                  └──────── cached once fully read ◀┘
 //
-// The cache is neither durable nor trusted. A restore verifies the objects' checksums, which detects damage
-// from a crash; it then drops the spool and downloads the bytes again.
+// Cache files are not synced, so a crash can damage them. A restore detects that by verifying the objects'
+// checksums, and then deletes the cache and downloads the bytes again.
 package spool

@@ -61,7 +61,8 @@ func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.R
 	}
 	k, err := newCachingReader(r, dir, path, object, span(object, offset, length))
 	if err != nil {
-		return r, object, nil // read without caching; the disk may be full
+		// The cache file could not be created, perhaps because the disk is full, so read without caching.
+		return r, object, nil
 	}
 	return k, object, nil
 }
@@ -123,7 +124,8 @@ func newCachingReader(r io.ReadCloser, dir, path string, object store.Object, le
 // writeIfAbsent atomically writes a small file, unless it already exists.
 func writeIfAbsent(path string, text []byte) error {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		return err // nil if an earlier read wrote it; objects never change
+		// err is nil if the file exists. It need not be rewritten, because the object it describes never changes.
+		return err
 	}
 	tmp, err := os.CreateTemp(filepath.Dir(path), "part-*")
 	if err != nil {

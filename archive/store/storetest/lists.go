@@ -107,7 +107,7 @@ func (s suite) listMany(t *testing.T) {
 	defer cancel()
 	var err error
 	for _, err = range second.List(ctx, "", "", false) {
-		cancel() // must take effect by the next page at the latest
+		cancel() // The listing must fail with context.Canceled, at the latest before its next page.
 	}
 	expect(t, "list on", err, context.Canceled)
 	if err := second.Delete(t.Context(), append(want, "db/0001/x")...); err != nil {
@@ -231,7 +231,7 @@ func (s suite) canceled(t *testing.T) {
 	expect(t, "read on", errors.Join(err, r.Close()), context.Canceled)
 }
 
-// failingBody is a body whose reads fail after the first good bytes.
+// failingBody is a body whose reads fail with errBroken at the offset given by its field good.
 type failingBody struct{ size, good int64 }
 
 var errBroken = errors.New("disk is broken")

@@ -48,7 +48,7 @@ const (
 type Server struct {
 	Conditions Conditions
 	Page       int  // maximum objects per listing page; default 5000
-	Old        bool // ignore startFrom, as older versions do
+	Old        bool // Ignore the startFrom listing parameter, as older versions of the service do.
 
 	mu    sync.Mutex
 	blobs map[string]*blob // guarded by mu
@@ -61,7 +61,7 @@ type blob struct {
 	meta      http.Header
 	etag      string
 	modified  time.Time
-	blocks    map[string][]byte // staged but not yet committed
+	blocks    map[string][]byte // Uploaded blocks by ID, not yet committed by a block list.
 }
 
 // New returns a server with an empty container.
@@ -295,7 +295,7 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request, name string) *fault
 	h.Set("Content-Length", strconv.Itoa(to-from))
 	w.WriteHeader(status)
 	if r.Method == http.MethodGet {
-		w.Write(b.content[from:to]) // fails only if the client has stopped reading
+		w.Write(b.content[from:to]) // Write fails only if the client has stopped reading, so the error is ignored.
 	}
 	return nil
 }
