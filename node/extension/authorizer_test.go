@@ -65,9 +65,9 @@ func TestPragmasForbidden(t *testing.T) {
 	}
 }
 
-// The error message of an unconfirmed commit gives the reason, and is never an authorizer's "not
-// authorized". The message matters because this driver reads the error before resetting the statement, and
-// so gets SQLITE_ERROR instead of SQLITE_WARNING.
+// If a commit is not confirmed, the error message gives the reason. If an authorizer denies SQL functions,
+// the message still does not say "not authorized". The message matters because go-sqlite3 reports only a
+// generic SQLITE_ERROR code for such a commit.
 func TestUnconfirmedText(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)

@@ -21,7 +21,8 @@ import (
 // maxExec limits the encoded size of a statement and its arguments.
 const maxExec = 16 << 20
 
-// errGarbled means that the request framing was lost, so the connection must be closed.
+// errGarbled means that an exec request was malformed or incomplete. The start of the next request is then
+// unknown, so the connection must be closed.
 var errGarbled = errors.New("the statement did not come whole")
 
 // exec handles an "exec" request: it reads a statement and its arguments from the connection and runs it on
@@ -89,7 +90,8 @@ func resultOf(body []byte) (string, error) {
 		return "", fmt.Errorf("%w: %w", ErrUnknowable, answer.Results[0].Error)
 	case answer.Results[0].Error != nil:
 		e := answer.Results[0].Error
-		return "", fmt.Errorf("%d %w", e.SQLiteNumber(), e) // the extension uses the leading number as its error code
+		// The extension reads the number at the start of the message as the SQLite error code.
+		return "", fmt.Errorf("%d %w", e.SQLiteNumber(), e)
 	case len(result.Cols) == 0:
 		return encode(result.Affected), nil
 	case len(result.Rows) == 0:

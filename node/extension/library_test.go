@@ -151,8 +151,8 @@ func mustFail(t *testing.T, db *sql.Conn, why, statement string) {
 
 const both = "BEGIN; INSERT INTO a VALUES(1); INSERT INTO second.b VALUES(1); COMMIT"
 
-// A commit made before the node lost and regained the primary role is not confirmed, even if the extension
-// asks only afterwards.
+// If the node loses and regains the primary role between a commit and the extension's request to confirm
+// it, the application gets an error.
 func TestCommitBeforeLapse(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)
@@ -237,8 +237,8 @@ for sql in sys.argv[4].split(";"):
 		print(e)
 `
 
-// TestUntracedCommit checks that a role change during a commit is detected even if the application has
-// replaced the trace callback.
+// TestUntracedCommit checks that a commit fails if the node loses and regains the primary role during it,
+// even if the application has replaced the extension's SQLite trace callback.
 func TestUntracedCommit(t *testing.T) {
 	if exec.Command("/usr/bin/python3", "-c", "import sqlite3; sqlite3.Connection.enable_load_extension").Run() != nil {
 		t.Skip("no Python here has an SQLite that takes extensions")
@@ -257,8 +257,8 @@ func TestUntracedCommit(t *testing.T) {
 	commit("warning message\n")
 }
 
-// lsnode_sync also covers attached databases. If a commit can never be confirmed, lsnode_sync keeps failing
-// until the connection commits again.
+// lsnode_sync() also waits for commits to attached databases. If a commit can never be confirmed,
+// lsnode_sync() keeps failing until the connection commits again.
 func TestSyncOfAttached(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)

@@ -28,9 +28,10 @@ type Node interface {
 	Status(ctx context.Context) api.Status
 	Archived(ctx context.Context, db string) error
 	Wait(ctx context.Context, db string, pos walstream.Position) error
-	// Confirm blocks until all local commits made since the time begun are durable on a quorum, and returns a
-	// bookmark that covers them. begun is a [dbfile.Clock] value. Confirm retries transient failures until ctx
-	// is canceled. After an error the commits may or may not survive.
+	// Confirm blocks until the recent local commits are durable on a quorum, and returns a bookmark that covers
+	// them. The parameter begun is the [dbfile.Clock] time at which the earliest of those commits started.
+	// Confirm retries transient failures until ctx is canceled. After an error the commits may or may not
+	// survive a failover.
 	Confirm(ctx context.Context, db string, begun int64) (bookmark string, err error)
 	// Committed returns a local position that includes every commit made before the call. It may fail with
 	// ErrUnknownDatabase, ErrNotServed or ctx's error.
@@ -39,7 +40,8 @@ type Node interface {
 	SQL(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error)
 }
 
-// ErrUnknowable means that the node will never be able to determine whether a commit survived.
+// ErrUnknowable means that the node will never be able to determine whether a commit is durable or was
+// lost.
 var ErrUnknowable = errors.New("whether the commit has survived is not known here")
 
 const (
@@ -113,8 +115,8 @@ func (s *Server) listen() error {
 	return nil
 }
 
-// SyncPermissions opens the socket to the users who can currently read the database file, and reports
-// whether that file exists. If the file is missing, the socket's permissions are left unchanged.
+// SyncPermissions copies the database file's owner and read permissions to the socket, so that the file's
+// readers can connect. It reports whether the database file exists; if not, it leaves the socket unchanged.
 func (s *Server) SyncPermissions() (exists bool, err error) {
 	return s.syncPermissions(SocketPath(s.path))
 }
@@ -177,7 +179,7 @@ func (s *Server) Serve(ctx context.Context) error {
 
 // serveConn handles the requests on one connection.
 func (s *Server) serveConn(ctx context.Context, conn net.Conn) {
-	defer conn.Close() // no response is pending, so the error is irrelevant
+	defer conn.Close() // Nothing more will be sent, so a Close error is irrelevant.
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	full := false
 	select {

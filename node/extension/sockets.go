@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// reconcileInterval is how often the sockets are reconciled with the set of databases.
+	// reconcileInterval is how often to check for databases that need a socket opened or removed.
 	reconcileInterval = time.Second
 	// permissionRounds is the number of Reconcile calls between two updates of a socket's permissions, once its
 	// database file exists.
@@ -86,7 +86,7 @@ func (a *Sockets) Reconcile(ctx context.Context) {
 		}
 		d, err := a.set.Get(name)
 		if err != nil {
-			continue // the database's own goroutine reports the error
+			continue // The goroutine that replicates this database reports the error.
 		}
 		if s == nil {
 			s, err = a.listen(ctx, name, d.Path)

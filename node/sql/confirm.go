@@ -16,12 +16,12 @@ func outcomeUnknown(why error) *hrana.Error {
 		Message: fmt.Sprintf("it isn't known whether this was done: look before you do it again: %v", why)}
 }
 
-// awaitDurable returns nil once the request's commit is as durable as q requires. If the primary cannot
-// confirm that, awaitDurable asks the current primary whether the commit survived, and returns
-// TRANSACTION_LOST if not.
+// awaitDurable returns nil once the request's commit is as durable as q requires. If the node that
+// committed cannot confirm that, awaitDurable asks the current primary whether the commit survived, and
+// returns TRANSACTION_LOST if it did not.
 //
-// It returns OUTCOME_UNKNOWN if asking fails or would not help: the commit's position is unknown, or q sets
-// Archived or NoWait.
+// It returns OUTCOME_UNKNOWN if that query fails. It also does so, without a query, if the confirmation
+// failed and either the commit's position is unknown or q sets Archived or NoWait.
 func (s *Service) awaitDurable(ctx context.Context, q api.SQLRequest, out *outcome) *hrana.Error {
 	waiting, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()

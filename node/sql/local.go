@@ -16,8 +16,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// writable returns this node's session as primary, or nil if a request may not write now. During a
-// handover, only a request that continues an open transaction (open is true) may write.
+// writable returns this node's session as primary, or nil if a request may not write now. The parameter
+// open says that the request continues an open transaction. Only such requests may write while the primary
+// role is being handed over.
 func (s *Service) writable(open bool) *role.Session {
 	t := s.Session()
 	if t == nil || s.Current() != cluster.RolePrimary || !s.termActive(t) || t.Leaving.Load() && !open {
@@ -31,9 +32,9 @@ func (s *Service) termActive(t *role.Session) bool {
 	return t.Ctx.Err() == nil && t.Valid() && s.Session() == t
 }
 
-// runLocal runs a request in this node's SQL worker. open is true if the request continues a transaction.
-// runLocal returns errRefused if the request needs the primary and this node cannot write, or if the worker
-// is unavailable.
+// runLocal runs a request in this node's SQL worker. The parameter open says that the request continues a
+// transaction. runLocal returns errRefused if the worker is unavailable. It also does so if this node
+// cannot write and either the request needs the primary or the node lacks the database.
 func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*outcome, error) {
 	term, d := s.writable(open), s.Databases.Known(q.Database)
 	if d == nil && term != nil {
@@ -80,8 +81,9 @@ func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*o
 	}}, nil
 }
 
-// capturedPosition flushes the database and returns a position that includes the commit just made. It
-// returns the zero position if the flush fails or this node's session as primary has ended.
+// capturedPosition makes the node capture the database's latest commits, and returns a position that
+// includes the commit just made. It returns the zero position if capturing fails or this node's session as
+// primary has ended.
 func (s *Service) capturedPosition(ctx context.Context, d *database.Database, term *role.Session) (none walstream.Position) {
 	pos, err := d.Flush(ctx)
 	if err != nil || pos.Epoch != term.Epoch || !s.termActive(term) {

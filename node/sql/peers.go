@@ -36,9 +36,11 @@ const Protocol = "lsnode-sql/1"
 
 // HTTP headers used between nodes.
 const (
-	headerAt          = "Lsnode-At"          // bookmark of the state that the response reflects
-	headerLength      = "Lsnode-Length"      // length of the body
-	headerCommitted   = "Lsnode-Committed"   // The pipeline committed; the receiver must wait for the trailer.
+	headerAt     = "Lsnode-At"     // bookmark of the database state that the response reflects
+	headerLength = "Lsnode-Length" // length of the body
+	// The pipeline committed. The forwarding node must wait for the HTTP trailer to learn if the commit is
+	// durable.
+	headerCommitted   = "Lsnode-Committed"
 	headerUnconfirmed = "Lsnode-Unconfirmed" // Trailer with the reason that durability could not be confirmed.
 	headerRows        = "Lsnode-Rows"        // The body is a cursor's rows, streamed as they are produced.
 	headerCode        = "Lsnode-Code"        // error code of a request that had no effect
@@ -50,7 +52,7 @@ const (
 	outcomeRetention = time.Minute
 	// drainTimeout is how long a handover waits for open transactions.
 	drainTimeout = 2 * time.Second
-	// interruptWait limits the attempt to interrupt a request on another node.
+	// interruptWait is the timeout for asking another node to cancel a forwarded request.
 	interruptWait = time.Second
 	// livenessInterval is how often to check that the target of a forwarded request is still alive.
 	livenessInterval = 100 * time.Millisecond
@@ -129,7 +131,8 @@ func (s *Service) cancel(number string) {
 // request and returns its outcome. If the callback is nil, an unknown number is recorded as refused, so
 // that a delayed copy of the request is not executed.
 func (s *Service) runOnce(number string, run func(context.Context) (*outcome, error)) (*outcome, error) {
-	ctx := context.Background() // Do not use the connection's context: the sender may reconnect and ask for the result.
+	// The request must outlive its connection, because the sender may reconnect and ask for the result.
+	ctx := context.Background()
 	s.mu.Lock()
 	h, known := s.peerRequests[number]
 	if !known {
@@ -140,7 +143,8 @@ func (s *Service) runOnce(number string, run func(context.Context) (*outcome, er
 	s.mu.Unlock()
 	if known {
 		<-h.done
-		if h.out != nil && h.out.rows != nil { // a row stream can be read only once, but the query is safe to retry
+		// Streamed rows cannot be sent twice. The query only reads, so let the sender run it again.
+		if h.out != nil && h.out.rows != nil {
 			return nil, errRefused
 		}
 		return h.out, h.err
@@ -181,7 +185,7 @@ func writeOutcome(w http.ResponseWriter, r *http.Request, out *outcome, err erro
 		h.Set(headerAt, out.at.Bookmark())
 	}
 	if out.rows != nil {
-		defer out.rows.Close() // read-only, so the error is irrelevant
+		defer out.rows.Close() // The rows are only read, so a Close error is irrelevant.
 		h.Set(headerRows, "true")
 		if _, err := io.Copy(w, out.rows); err != nil {
 			panic(http.ErrAbortHandler) // abort, so that the truncated body does not look complete
@@ -215,7 +219,7 @@ func query(q api.SQLRequest, open bool) url.Values {
 
 func requestOf(v url.Values, body []byte) api.SQLRequest {
 	is := func(name string) bool { return v.Get(name) == "true" }
-	took, _ := time.ParseDuration(v.Get("time")) // written by a peer, so well-formed
+	took, _ := time.ParseDuration(v.Get("time")) // another node formatted this duration, so it is valid
 	return api.SQLRequest{Database: v.Get("db"), Write: is("write"), Archived: is("archived"), NoWait: is("nowait"),
 		Form: hrana.Form(v.Get("form")), Time: took, Pipeline: body}
 }
@@ -231,16 +235,18 @@ func (s *Service) forward(ctx context.Context, node string, q api.SQLRequest, op
 		if !errors.Is(retryErr, errBroken) && !errors.Is(retryErr, errUnsent) {
 			return again, retryErr
 		}
-		if primary := s.Primary(); primary != "" && primary != node { // the node was replaced as primary, so give up
+		// Another node has become primary, so stop asking this one.
+		if primary := s.Primary(); primary != "" && primary != node {
 			break
 		}
 		time.Sleep(pollInterval)
 	}
-	// A token rotation may close the connection or revoke the client's token. The request must not keep running
-	// on the other node then.
+	// If the outcome is still unknown, the request may be running on the other node with no client waiting for
+	// it. Rotating access tokens can cause that, by closing the connection or revoking the client's token.
+	// Cancel the request there, unless ctx was canceled for another reason.
 	abandoned := errors.Is(err, errBroken) && !errors.Is(err, errUnsent)
 	if abandoned && (ctx.Err() == nil || errors.Is(context.Cause(ctx), api.ErrRevoked)) {
-		go s.interrupt(ctx, node, v) // returns within interruptWait
+		go s.interrupt(ctx, node, v) // The goroutine ends within interruptWait.
 	}
 	return out, err
 }
@@ -333,7 +339,7 @@ func readOutcome(resp *http.Response) (out *outcome, err error) {
 	out = new(outcome)
 	defer func() {
 		if err != nil || out.confirm == nil && out.rows == nil {
-			_ = resp.Body.Close() // read-only, so the error is irrelevant
+			_ = resp.Body.Close() // The body is only read, so a Close error is irrelevant.
 		}
 	}()
 	if resp.StatusCode != http.StatusOK {
@@ -367,8 +373,9 @@ func readOutcome(resp *http.Response) (out *outcome, err error) {
 	if resp.Header.Get(headerCommitted) == "" {
 		return out, nil
 	}
-	out.confirm = func(context.Context) error { // The HTTP request's context already limits the wait.
-		defer resp.Body.Close() // read-only, so the error is irrelevant
+	// The context argument is unused, because the HTTP request's context already limits the wait.
+	out.confirm = func(context.Context) error {
+		defer resp.Body.Close() // The body is only read, so a Close error is irrelevant.
 		if _, err := io.Copy(io.Discard, resp.Body); err != nil {
 			return fmt.Errorf("%w: %w", errBroken, err)
 		}
@@ -396,7 +403,7 @@ func (s *Service) askSurvived(ctx context.Context, node, name string, at walstre
 	if err != nil {
 		return false, fmt.Errorf("%w: %w", errRefused, err) // errRefused makes the caller retry
 	}
-	defer resp.Body.Close() // read-only, so the error is irrelevant
+	defer resp.Body.Close() // The body is only read, so a Close error is irrelevant.
 	text, err := io.ReadAll(io.LimitReader(resp.Body, maxText))
 	if err != nil || resp.StatusCode != http.StatusOK {
 		return false, fmt.Errorf("%w: %s %w", errRefused, text, err)

@@ -24,7 +24,8 @@ import (
 )
 
 const (
-	// catchUpTimeout is how long a read waits for the local replica before it is sent to the primary.
+	// catchUpTimeout is how long a request waits for the local replica to apply the commits that the client has
+	// seen. After that, the request is sent to the primary.
 	catchUpTimeout = 250 * time.Millisecond
 	// primaryTimeout limits each wait on the cluster: for a primary to accept a request, for a quorum, and for
 	// the next primary to report on a commit.
@@ -44,8 +45,8 @@ const (
 )
 
 // Host is the part of the node that waits for commits to become durable. Sync and Confirm wait for a
-// quorum, and Archived waits for the archive. Confirm covers the commits made since begun, a [dbfile.Clock]
-// time.
+// quorum, and Archived waits for the archive. Confirm's parameter begun is the [dbfile.Clock] time at which
+// the earliest commit to confirm started.
 type Host interface {
 	Sync(ctx context.Context, database string) (api.Synced, error)
 	Confirm(ctx context.Context, database string, begun int64) (bookmark string, err error)
@@ -71,8 +72,8 @@ var _ api.SQL = (*Service)(nil)
 // outcome is the result of running a request on some node.
 type outcome struct {
 	body []byte
-	rows io.ReadCloser      // replaces body for a streamed cursor
-	at   walstream.Position // position that the response reflects; zero if unknown
+	rows io.ReadCloser      // rows that are streamed as they are produced; if set, body is unused
+	at   walstream.Position // database position that the response reflects; zero if unknown
 	// confirm blocks until the commit is as durable as requested. It is nil if nothing was committed.
 	confirm func(ctx context.Context) error
 }
@@ -96,7 +97,7 @@ func New(r *role.Roles, host Host, command []string) *Service {
 		},
 		DisableCompression: true, MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: time.Minute,
 	}
-	for _, result := range results { // initialize each series, so that rate() sees the first request
+	for _, result := range results { // Create each counter at zero, so that Prometheus's rate() counts the first request.
 		m.SQLRequests.WithLabelValues(result)
 	}
 	return s
@@ -174,11 +175,11 @@ func (s *Service) fail(q api.SQLRequest, p *hrana.Pipeline, e *hrana.Error) (api
 	return api.SQLAnswer{Body: body}, err
 }
 
-// route picks a node and runs the request there. If the client's baton names a live node, route tries that
-// node first. Otherwise it tries the local replica, provided that it has every commit the client has seen.
-// It then falls back to the primary.
+// route picks a node and runs the request there. If the client's baton (stream handle) names a live node,
+// route tries that node first. Otherwise it tries the local replica, provided that the replica has every
+// commit that the client has seen. If there is no such node or it refuses, route uses the primary.
 //
-// After an error other than [api.SQLError], the outcome is unknown.
+// After an error other than [api.SQLError], the request may or may not have taken effect.
 func (s *Service) route(ctx context.Context, q api.SQLRequest, p *hrana.Pipeline) (*outcome, error) {
 	self, baton := s.Cluster.Self(), hrana.ParseBaton(p.Baton)
 	run := func(node string) (*outcome, error) {

@@ -37,7 +37,7 @@ type wrapped struct {
 	driver.Driver
 	wait      func(context.Context) error
 	opened    atomic.Int64 // number of connections opened so far
-	staleUpTo atomic.Int64 // Connections with a number up to this one may be stuck in read-only mode.
+	staleUpTo atomic.Int64 // Connections whose conn.number is at most this value may be stuck in read-only mode.
 }
 
 // Open implements [driver.Driver].
@@ -89,8 +89,9 @@ func (c *conn) checkReadOnly(err error) error {
 // stale reports whether the connection may be stuck read-only and should be discarded.
 func (c *conn) stale() bool { return c.readOnly || c.number <= c.d.staleUpTo.Load() }
 
-// afterCommit takes the result of a statement that may have committed. If the statement succeeded outside a
-// transaction, afterCommit waits until the commit is durable.
+// afterCommit handles the error of a statement that may have committed. If the statement succeeded outside
+// a transaction, afterCommit calls the wait function passed to [Wrap] and returns its error as an
+// [*Unconfirmed].
 func (c *conn) afterCommit(ctx context.Context, err error) error {
 	if err := c.checkReadOnly(err); err != nil || c.inTx {
 		return err

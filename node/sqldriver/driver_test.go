@@ -13,7 +13,7 @@ import (
 	"github.com/mattn/go-sqlite3"
 )
 
-// connector opens a database with an unregistered driver.
+// connector lets a test use a driver without calling sql.Register.
 type connector struct {
 	d    driver.Driver
 	name string

@@ -43,8 +43,9 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driv
 	return s.c.rows(ctx, s.query, r, err)
 }
 
-// rows post-processes the result of a query. A query that may write outside a transaction commits when its
-// rows are exhausted or closed, so r is then wrapped to wait for that commit.
+// rows returns the result of a query, wrapped if necessary. Outside a transaction, a query that writes
+// commits only when its rows are exhausted or closed. The wrapper then waits for that commit to become
+// durable.
 func (c *conn) rows(ctx context.Context, query string, r driver.Rows, err error) (driver.Rows, error) {
 	if err := c.checkReadOnly(err); err != nil {
 		return nil, err

@@ -97,4 +97,5 @@ func Compile(ctx context.Context, more ...string) (_ []byte, err error) {
 	return os.ReadFile(filepath.Join(dir, "lsnode.so"))
 }
 
-func must(f fs.FS, _ error) fs.FS { return f } // cannot fail: the directory is embedded
+// must drops the error of fs.Sub, which cannot fail for an embedded directory.
+func must(f fs.FS, _ error) fs.FS { return f }

@@ -9,7 +9,7 @@ import (
 // its node, and carries the state that another node needs if that node is lost. It is not signed: batons
 // cannot be guessed, and a client that alters its own affects only itself.
 type Baton struct {
-	Node        string // ID of the node that holds the stream, or empty
+	Node        string // ID of the node that holds the stream's state; empty if no node does
 	Stream      string // random stream ID
 	Transaction bool   // a transaction was open when the baton was issued
 	NoKeys      bool   // PRAGMA foreign_keys is off

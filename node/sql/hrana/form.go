@@ -55,8 +55,9 @@ type Cursor struct {
 
 // CursorHead is the first line of a cursor response.
 type CursorHead struct {
-	Baton   *string `json:"baton"`    // Baton for the next request; nil if there is no stream to continue.
-	BaseURL *string `json:"base_url"` // Always nil, because every node forwards requests.
+	Baton *string `json:"baton"` // Baton for the next request; nil if there is no stream to continue.
+	// Always nil: clients are never redirected, because any node can forward their requests.
+	BaseURL *string `json:"base_url"`
 }
 
 // Entry is a line of a cursor response after the first. Type determines the other fields: step_begin (Step,

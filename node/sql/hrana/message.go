@@ -65,8 +65,9 @@ type Condition struct {
 
 // Answer is the response body for a [Pipeline].
 type Answer struct {
-	Baton   *string  `json:"baton"`    // nil if the stream is closed
-	BaseURL *string  `json:"base_url"` // always nil, because every node forwards requests
+	Baton *string `json:"baton"` // nil if the stream is closed
+	// Always nil: clients are never redirected, because any node can forward their requests.
+	BaseURL *string  `json:"base_url"`
 	Results []Result `json:"results"`
 }
 
@@ -133,15 +134,17 @@ func (e *Error) Error() string { return e.Message }
 // number or string.
 type Index string
 
-// unset is the marker in a worker's encoded response that the node replaces with the TXID. User data cannot
-// match it, because quotation marks inside JSON strings are escaped.
+// unset is the JSON text of the [Unset] placeholder, which the node replaces with a transaction ID in the
+// SQL worker's encoded response. User data cannot match it, because quotation marks inside JSON strings are
+// escaped.
 const unset = `"replication_index":"@"`
 
-// Unset is the Index that the worker puts in results for the node to replace; see [IndexText].
+// Unset is a placeholder that the SQL worker puts in results, because only the node knows the transaction
+// ID. The node replaces it using [IndexText].
 const Unset Index = "@"
 
-// IndexText returns the JSON text of the [Unset] placeholder (was), and the text that replaces it to report
-// txid (is). The node substitutes one for the other in an encoded response.
+// IndexText returns two pieces of JSON: the replication_index field with the [Unset] placeholder, and the
+// same field with txid. The node replaces the first with the second in an encoded response.
 func IndexText(txid uint64) (was, is []byte) {
 	return []byte(unset), fmt.Appendf(nil, `"replication_index":"%d"`, txid)
 }
@@ -198,7 +201,7 @@ func (p *Pipeline) inTransaction() bool {
 }
 
 // Failed returns a response in which every request failed with e. If the client may be in a transaction,
-// the baton forces it to roll back before it continues.
+// the response's baton says so, and the node then rejects the client's statements until it sends ROLLBACK.
 func (p *Pipeline) Failed(e *Error) Answer {
 	text := NewBaton("", p.inTransaction(), ParseBaton(p.Baton).NoKeys).String()
 	a := Answer{Baton: &text, Results: make([]Result, len(p.Requests))}

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"unsafe"
 
-	_ "github.com/mattn/go-sqlite3" // the SQLite that is called here
+	_ "github.com/mattn/go-sqlite3" // links in the SQLite library that this package calls through cgo
 
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
@@ -295,7 +295,8 @@ func (s stmt) run(ctx context.Context, each func(row []hrana.Value, size int) er
 	for {
 		switch rc := C.sqlite3_step(s.s); rc {
 		case codeRow:
-		case codeDone: // the statement completed before any interrupt took effect, so it counts as successful
+		// The statement finished before any interrupt took effect, so it succeeded even if the callback failed.
+		case codeDone:
 			return nil
 		default:
 			return errors.Join(err, s.c.fail(rc))
@@ -322,7 +323,7 @@ func size(v any) int {
 	case string:
 		n := around + len(v)
 		for i := range len(v) {
-			if c := v[i]; c < ' ' || c == '<' || c == '>' || c == '&' { // escaped as \uXXXX
+			if c := v[i]; c < ' ' || c == '<' || c == '>' || c == '&' { // JSON escapes these bytes as \uXXXX.
 				n += 5
 			}
 		}

@@ -23,15 +23,15 @@ type cursor struct {
 
 func newCursor(w io.Writer) *cursor { return &cursor{to: json.NewEncoder(w)} }
 
-// write encodes an entry and ignores errors. If the client has gone, writing the next row fails and aborts
-// the statement.
+// write encodes an entry, or does nothing if c is nil. It ignores errors: if the client has disconnected,
+// writing the next row also fails and aborts the statement.
 func (c *cursor) write(e hrana.Entry) {
 	if c != nil {
 		_ = c.to.Encode(e)
 	}
 }
 
-// begin writes the step_begin entry, which lists the current step's columns.
+// begin writes the step_begin entry, which lists the result columns of the batch's current statement.
 func (c *cursor) begin(cols []hrana.Col) {
 	if c != nil {
 		c.write(hrana.StepBegin(c.step, cols))

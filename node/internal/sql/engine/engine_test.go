@@ -155,7 +155,7 @@ func TestFollowerReads(t *testing.T) {
 	c.want("2", "BEGIN READONLY", "SELECT count(*) FROM t")
 	c.fails("SQLITE_READONLY", "readonly database", "DELETE FROM t")
 	c.want("", "COMMIT")
-	c.task.Write = false // A client without write permission gets its error here, without forwarding.
+	c.task.Write = false // A follower rejects a write from a client without write permission, instead of forwarding it.
 	c.fails("SQLITE_READONLY", "readonly database", "DELETE FROM t")
 	c.task.Primary = true
 	c.fails("SQLITE_READONLY", "readonly database", "DELETE FROM t")
@@ -248,8 +248,8 @@ func TestEndlessStatement(t *testing.T) {
 	}
 }
 
-// A batch in the pattern of libSQL's clients skips COMMIT and runs ROLLBACK after a failed step. A
-// condition that refers to a later step is an error.
+// A batch that wraps its statements in BEGIN and conditional COMMIT and ROLLBACK steps rolls back after a
+// statement fails. A condition that refers to a later step is an error.
 func TestBatch(t *testing.T) {
 	c := newClient(t)
 	const text = `{"steps":[{"stmt":{"sql":"BEGIN"}},

@@ -42,13 +42,14 @@ func Main() error {
 	return server.Serve(node)
 }
 
-// lowerPriority makes the kernel favor the node over this process for CPU and memory, because the node must
-// renew its lease in time.
+// lowerPriority makes the kernel favor the node process over this worker process for CPU and memory. A
+// starved node could miss its lease renewal and lose the primary role.
 func lowerPriority() {
 	const nice, score = 5, "500"
 	// Best effort: makes the OOM killer prefer this process.
 	_ = os.WriteFile("/proc/self/oom_score_adj", []byte(score), 0)
-	threads, _ := filepath.Glob("/proc/self/task/*") // threads created later inherit the priority
+	// Linux sets the priority per thread. Threads created later inherit it.
+	threads, _ := filepath.Glob("/proc/self/task/*")
 	for _, path := range threads {
 		if id, err := strconv.Atoi(filepath.Base(path)); err == nil {
 			_ = unix.Setpriority(unix.PRIO_PROCESS, id, nice)

@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// Server runs pipelines. It is safe for concurrent use.
+// Server runs pipelines, the lists of SQL requests that Hrana clients send. It is safe for concurrent use.
 type Server struct {
 	running chan struct{} // semaphore for running requests
 	waiting chan struct{} // semaphore for requests waiting to run
@@ -25,8 +25,8 @@ type Server struct {
 
 	mu       sync.Mutex
 	streams  map[string]*stream // Streams that no request is using, keyed by Baton.Stream; guarded by mu.
-	active   int                // number of admitted requests; guarded by mu
-	draining bool               // Requests that would start work as the primary are refused; guarded by mu.
+	active   int                // number of requests being executed; guarded by mu
+	draining bool               // Set by drain, so that no new write transaction can start; guarded by mu.
 }
 
 // NewServer returns a Server with no streams.
@@ -54,7 +54,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		commits int
 		err     error
 	)
-	C.sqlite3_hard_heap_limit64(C.int64_t(t.Limits.Memory)) // process-wide, so shared by all requests
+	// The heap limit applies to the whole process, so all requests share it.
+	C.sqlite3_hard_heap_limit64(C.int64_t(t.Limits.Memory))
 	if t.Form == hrana.FormCursor {
 		done, err = s.streamCursor(r.Context(), w, t, p)
 	}
@@ -101,7 +102,7 @@ func (s *Server) run(ctx context.Context, t worker.Task, p *hrana.Pipeline,
 	defer s.done()
 	r := &request{stream: st, ctx: ctx, task: t, txnWasOpen: held, bytesLeft: maxResponse, commitsBefore: st.committed(), cursor: c}
 	results, err := r.do(p)
-	if err != nil || ctx.Err() != nil { // the client will not continue this stream here
+	if err != nil || ctx.Err() != nil { // The request failed or was canceled, so close its Hrana stream.
 		st.closed = true
 	}
 	next := s.checkIn(st, t)
@@ -126,8 +127,8 @@ func (s *Server) done() {
 	s.active--
 }
 
-// drain makes the server refuse new work as the primary. It blocks until no request is active and no
-// transaction is open, or until ctx is canceled.
+// drain makes the server refuse requests that would run as the primary, except those that continue an open
+// transaction. It blocks until no request is active and no transaction is open, or until ctx is canceled.
 func (s *Server) drain(ctx context.Context) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -177,9 +178,10 @@ func (s *Server) acquireSlot(ctx context.Context) error {
 	}
 }
 
-// checkOut returns the stream for the baton in text. The caller has exclusive use of the stream until
-// [Server.checkIn]. An unknown baton gets a new stream, initialized from the baton's flags. If the flags
-// indicate an open transaction, that transaction is marked as lost.
+// checkOut returns the stream that a client's baton (stream handle) refers to. The caller has exclusive use
+// of the stream until [Server.checkIn]. An empty or unknown baton gets a new stream, which takes its
+// foreign key setting from the baton. If an unknown baton says that a transaction was open, the new stream
+// reports that transaction as lost.
 func (s *Server) checkOut(text string, t worker.Task) *stream {
 	fresh := &stream{path: t.Path, write: t.Write}
 	if text == "" {
@@ -230,7 +232,7 @@ func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	}
 	noKeys := open && !st.conn.keys() || !open && st.baton.NoKeys
 	if !open && (st.lost == nil && st.rowID == 0 && len(st.texts) == 0 || len(s.streams) >= maxStreams) {
-		// The baton names no node, so any node can continue the stream.
+		// The server keeps no state for this stream, so return a baton without a node ID. Any node can continue it.
 		text := hrana.NewBaton("", st.lost != nil, noKeys).String()
 		return &text
 	}
@@ -247,7 +249,7 @@ func (s *Server) expire(st *stream, after time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.streams[st.baton.Stream] != st {
-		return // A request has checked the stream out since the timer was set.
+		return // A request has used the stream since the timer was set, so this timer is obsolete.
 	}
 	if st.conn == nil {
 		delete(s.streams, st.baton.Stream)

@@ -16,9 +16,10 @@ import (
 // stream is the session state of one client. Only the request that checked it out of the [Server] may use
 // it.
 type stream struct {
-	baton hrana.Baton // Current baton. Its flags let another node continue the stream.
-	path  string      // Path of the database file.
-	write bool        // the client has write permission
+	// The stream's current handle. It also carries the state that another node needs to continue the stream.
+	baton hrana.Baton
+	path  string // Path of the database file.
+	write bool   // the client has write permission
 	texts map[int32]string
 	rowID int64
 
@@ -43,11 +44,12 @@ var (
 // request is the execution of one pipeline on a stream.
 type request struct {
 	*stream
-	ctx           context.Context
-	task          worker.Task
-	txnWasOpen    bool // A transaction was open before this pipeline, so it cannot be forwarded to the primary.
-	bytesLeft     int  // bytes left before the response size limit
-	commitsBefore int  // the stream's commit count when the request started
+	ctx  context.Context
+	task worker.Task
+	// A transaction was open on this node before the pipeline started, so the pipeline cannot be forwarded.
+	txnWasOpen    bool
+	bytesLeft     int // bytes left before the response size limit
+	commitsBefore int // the stream's commit count when the request started
 	cursor        *cursor
 }
 
@@ -69,7 +71,8 @@ func (r *request) do(p *hrana.Pipeline) ([]hrana.Result, error) {
 	}
 	open := r.conn != nil && !r.conn.autocommit()
 	if !r.task.Primary && r.task.Write && (open && !r.readOnlyTxn || len(r.texts) > 0 && !r.closed) {
-		// Later requests may write, so the open transaction or stored SQL belongs on the primary.
+		// The pipeline leaves a transaction open or SQL stored. Later requests may use either to write, so the
+		// whole pipeline must run on the primary.
 		return nil, errNeedsPrimary
 	}
 	return results, nil
@@ -124,7 +127,8 @@ func (r *request) isAutocommit() bool { return r.lost == nil && (r.conn == nil |
 // argument is true, this node is primary, and the client has write permission.
 func (r *request) connect(write bool) (err error) {
 	write = write && r.task.Primary && r.task.Write
-	// replace the connection left by a read-only transaction
+	// If a finished read-only transaction left a read-only connection, close it so that a writable one is
+	// opened.
 	if r.conn != nil && write && r.readonly && r.conn.autocommit() {
 		r.disconnect()
 	}
@@ -224,8 +228,8 @@ func (r *request) execute(q *hrana.Stmt) (*hrana.StmtResult, error) {
 	return r.run(s, q.WantRows == nil || *q.WantRows)
 }
 
-// mustRunLocally reports whether the request cannot be forwarded: this node is the primary, or it holds the
-// request's open transaction.
+// mustRunLocally reports whether the request cannot be forwarded to the primary, because this node is the
+// primary or holds the client's open transaction.
 func (r *request) mustRunLocally() bool { return r.task.Primary || r.txnWasOpen }
 
 // prepareError returns the error for a statement that could not be prepared. If the request can be
@@ -295,12 +299,13 @@ func (r *request) handleFailure(err error, open, timedOut bool, limit timeouts) 
 	return err
 }
 
-// markLost makes the stream reject statements until the client sends ROLLBACK.
+// markLost records that the stream's transaction was aborted. The stream then rejects statements with the
+// given error until the client sends ROLLBACK.
 func (s *stream) markLost(code, why string) { s.lost = &hrana.Error{Code: code, Message: why} }
 
-// checkLost intercepts statements while the stream's transaction is lost. A ROLLBACK clears that state and
-// sets done, and any other statement gets an error. If the transaction is not lost, checkLost returns false
-// and nil.
+// checkLost intercepts statements after the stream's transaction was aborted. For a ROLLBACK it clears that
+// state and returns true, so that the caller skips the statement. For any other statement it returns the
+// reason for the abort. If no transaction was aborted, it returns false and nil.
 func (r *request) checkLost(sql string) (done bool, err error) {
 	if r.lost == nil {
 		return false, nil

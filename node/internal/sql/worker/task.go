@@ -11,9 +11,10 @@ import (
 
 // Task holds the parameters that the node sets for running a pipeline.
 type Task struct {
-	Node    string        // this node's ID, for use in batons
-	Path    string        // Path of the database file.
-	Primary bool          // This node is primary. If false, permitted writes get [StatusNeedsPrimary].
+	Node string // ID of this node; the worker puts it in the stream handles (batons) that clients get
+	Path string // Path of the database file.
+	// This node is primary. If false, a write by a client with write permission gets [StatusNeedsPrimary].
+	Primary bool
 	Write   bool          // the client has write permission
 	Form    hrana.Form    // response format
 	Time    time.Duration // overrides the idle and total timeouts in Limits if not zero

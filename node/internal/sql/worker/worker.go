@@ -58,8 +58,8 @@ type child struct {
 	idleTimer *time.Timer
 }
 
-// ErrUnavailable means that the pipeline was not run, because no process could be started or the caller no
-// longer allowed it.
+// ErrUnavailable means that the pipeline was not run, because no process could be started or the callback
+// passed to [Worker.Run] returned false.
 var ErrUnavailable = errors.New("this node can't run SQL")
 
 // Response is the worker's response to a pipeline.
@@ -70,12 +70,12 @@ type Response struct {
 	Commits bool
 }
 
-// Run sends a pipeline to the process, starting one if necessary. After any error other than
-// [ErrUnavailable], the outcome is unknown.
+// Run sends a pipeline to the worker process, starting one if necessary. After any error other than
+// [ErrUnavailable], the pipeline may or may not have taken effect.
 //
-// Run first calls the allowed callback, under the same lock as Kill, and returns ErrUnavailable if it
-// reports false. A caller that makes the callback false and then calls Kill thus knows that the pipeline
-// reaches no later process.
+// Run first calls the allowed callback, while holding the lock that Kill takes. If the callback returns
+// false, Run returns ErrUnavailable. So once the callback returns false and Kill has returned, the pipeline
+// is not running and cannot start.
 func (w *Worker) Run(ctx context.Context, t Task, pipeline []byte, allowed func() bool) (Response, error) {
 	l, err := w.ensureRunning(ctx, allowed)
 	if err != nil {
@@ -88,7 +88,7 @@ func (w *Worker) Run(ctx context.Context, t Task, pipeline []byte, allowed func(
 	if resp.Header.Get(HeaderRows) != "" {
 		return Response{Status: resp.StatusCode, Rows: resp.Body}, nil
 	}
-	defer resp.Body.Close() // read-only, so the error is irrelevant
+	defer resp.Body.Close() // The body is only read, so a Close error is irrelevant.
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
 		return Response{}, fmt.Errorf("run SQL: %w", err)
@@ -110,7 +110,7 @@ func (l *child) post(ctx context.Context, path string, body []byte) (*http.Respo
 func (w *Worker) ensureRunning(ctx context.Context, allowed func() bool) (*child, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !allowed() { // Kill has been called or is about to be
+	if !allowed() { // The caller has withdrawn permission, so do not restart a process that Kill has stopped.
 		return nil, fmt.Errorf("%w any more as primary", ErrUnavailable)
 	}
 	if l := w.child; l != nil && l.conn.Err() == nil {
@@ -153,10 +153,10 @@ func (w *Worker) start(ctx context.Context) (*child, error) {
 	w.Group(cmd.Process.Pid)
 	w.Started()
 	l := &child{process: cmd.Process, exited: make(chan struct{})}
-	go func() { // killLocked waits for this goroutine
+	go func() { // This goroutine reaps the process and closes l.exited, which killLocked waits for.
 		defer close(l.exited)
 		_ = unix.Waitid(unix.P_PID, cmd.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
-		w.Group(0) // Report the exit before Wait reaps the process and frees its ID.
+		w.Group(0) // Report the exit before cmd.Wait reaps the process, after which its ID could be reused.
 		_ = cmd.Wait()
 	}()
 	transport := &http.Transport{
