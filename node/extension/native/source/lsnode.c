@@ -39,13 +39,13 @@ enum {
 struct connection {
 	sqlite3 *db;
 	struct node *nodes;      /* one entry per database file used so far */
-	enum waits waits;        /* level for all commits; UNSET means majority if the database is replicated */
-	enum waits transaction;  /* override for the open transaction, or UNSET */
-	int timeout;             /* milliseconds */
+	enum waits waits;        /* durability level of commits; UNSET means majority if the database is replicated */
+	enum waits transaction;  /* durability level for the open transaction only, or UNSET */
+	int timeout;             /* how long to wait for the node, in milliseconds */
 	int checkpoint;          /* WAL size in frames at which a commit checkpoints; 0 disables this */
 	int busy;                /* the extension is running its own statements */
 	int inside;              /* the last statement started inside an explicit transaction */
-	long long begun;         /* start time of the last statement; 0 if unknown or a commit has taken it */
+	long long begun;         /* start time of the last statement; 0 if unknown or already used for a commit */
 	long long ended;         /* time at which the last statement finished or was reset */
 	long long left;          /* time at which an unfinished write statement was reset, or 0 */
 	long long moment;        /* start time of the last commit, shared by all its databases */
@@ -217,7 +217,7 @@ static void begins(struct connection *c, sqlite3_stmt *statement, const char *sq
 	** without a statement, by a BLOB handle or a backup. Those date from the end of the previous statement at
 	** the earliest. */
 	c->begun = c->left ? c->left : alone && reads && c->ended ? c->ended : now();
-	if (alone) c->transaction = UNSET; /* the override ended with its transaction */
+	if (alone) c->transaction = UNSET; /* a per-transaction durability level ends with its transaction */
 	if (!reads || (!alone && !c->inside)) c->error[0] = 0; /* the error was about an earlier commit */
 	c->inside = !alone;
 	c->busy = 1;
@@ -233,7 +233,7 @@ static void begins(struct connection *c, sqlite3_stmt *statement, const char *sq
 	c->busy = 0;
 }
 
-/* traced is SQLite's trace callback. */
+/* traced is the SQLite trace callback. It detects when the application's statements start and end. */
 static int traced(unsigned what, void *arg, void *statement, void *sql) {
 	struct connection *c = arg;
 	if (c->busy) return 0;
@@ -311,7 +311,7 @@ static int sync_one(sqlite3_context *ctx, struct connection *c, struct node *n, 
 	snprintf(question, sizeof question, "sync %s %lld", waits_names[c->waits == ARCHIVE ? ARCHIVE : MAJORITY], n && n->doubted ? n->doubted : now());
 	enum answer got = answer_of(ctx, n, question, c->timeout, must);
 	if (n && (got == ANSWER_YES || got == ANSWER_NOBODY)) n->doubted = 0;
-	if (got == ANSWER_NEVER) c->hopeless = 1; /* cleared by the next commit */
+	if (got == ANSWER_NEVER) c->hopeless = 1; /* the next commit clears this flag */
 	return got == ANSWER_YES || (got == ANSWER_NOBODY && !must);
 }
 

@@ -3,9 +3,13 @@
 #include "sqlite.h"
 
 /*
-** reopen makes a connection writable again if it became read-only by reading a fenced replica and the file
-** has since been unfenced. running is the statement that is just starting, or NULL. It returns 1 if it
-** attempted the reset.
+** reopen clears the read-only flag that SQLite caches when a connection reads a fenced (write-protected)
+** replica, so that the connection can write once the file is unfenced. It skips shared-cache databases. The
+** parameter running is the statement that is just starting, or NULL.
+**
+** It returns 0 without trying if no database is read-only, the connection is not idle, SQLite is too old
+** (before 3.34, or before 3.37 if running is set), or the cached schema cannot be discarded. Otherwise it
+** returns 1, which does not guarantee that the connection is writable.
 */
 int reopen(sqlite3 *db, sqlite3_stmt *running);
 
