@@ -38,7 +38,7 @@ func New(r *role.Roles, c *replication.Syncer) *Feeds {
 	return f
 }
 
-// runningFeed is a feed together with the goroutines that run it.
+// runningFeed is the writer of one database's change log, together with the goroutines that run it.
 type runningFeed struct {
 	*changelog.Feed
 	ctx  context.Context // canceled when the feed is stopped
@@ -55,7 +55,7 @@ func (k *runningFeed) FollowFilter(ctx context.Context, since string, filter cha
 	return k.Feed.FollowFilter(ctx, since, filter, send)
 }
 
-// errUnregistered is the cause with which the feed of an unregistered database is stopped.
+// errUnregistered is the context cause when a feed stops because its database was unregistered.
 var errUnregistered = fmt.Errorf("%w: it was unregistered; register it again to stream its changes", api.ErrUnknownDatabase)
 
 // followClient is like FollowFilter, but returns [errUnregistered] if the feed was stopped for that reason. A
@@ -109,7 +109,8 @@ func (f *Feeds) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-		case <-time.After(time.Second): // a database can open without a change in cluster state
+		// Also poll, because a database can be opened without a change in the cluster state.
+		case <-time.After(time.Second):
 		}
 	}
 }
@@ -220,9 +221,9 @@ func (f feedSource) Final() (walstream.Position, <-chan struct{}) {
 	return d.Progress.Committed()
 }
 
-// CanPause implements [changelog.Database]. It returns true on a primary with live followers, which lets
-// its change log lag to give priority to the application's writes. It returns false again once the
-// transaction log has grown by a quarter of its size limit since the given position.
+// CanPause implements [changelog.Database]. A primary with live followers may let its change log lag, to
+// give priority to the application's writes. CanPause returns true on such a primary until the transaction
+// log has grown by a quarter of its size limit since the given position.
 func (f feedSource) CanPause(at walstream.Position) bool {
 	n := f.feeds
 	return n.Session() != nil && len(n.LiveDataPeers()) > 0 && n.Shared.TXLog.Grown(f.name, at) < n.Config.LogBytes/4

@@ -14,14 +14,15 @@ import (
 // methodSinks is the RPC method by which a follower asks the primary which sinks it delivers to.
 const methodSinks = "changes.sinks"
 
-// primaryCheckInterval is how often a follower that has sinks calls [methodSinks]. The primary can reload
-// its configuration at any time.
+// primaryCheckInterval is how often a follower that has sinks asks the primary which sinks it delivers to.
+// The query is repeated because the primary can reload its configuration at any time.
 const primaryCheckInterval = 3 * time.Second
 
 // sinksResponse is the response to [methodSinks].
 type sinksResponse struct {
-	Changes []string            `json:"changes"` // name patterns of the databases that have a change log
-	Sinks   map[string][]string `json:"sinks"`   // name patterns of each sink's databases; empty means all
+	Changes []string `json:"changes"` // name patterns of the databases that have a change log
+	// Database name patterns by sink name. An empty list means all databases.
+	Sinks map[string][]string `json:"sinks"`
 }
 
 // missing returns the setting that the responding node would need in order to deliver db to the named sink.
@@ -122,7 +123,7 @@ func (s *senders) queryPrimary(ctx context.Context, specs []string) {
 	defer cancel()
 	var response sinksResponse
 	if s.feeds.Cluster.Call(ctx, now.Primary.Node, methodSinks, struct{}{}, &response) != nil {
-		return // The primary is unreachable, which the status already reports, or it is too old for this method.
+		return // The primary is unreachable, which the node's status already shows, or its version lacks this RPC method.
 	}
 	var pairs []sink.Pair
 	receivers, _ := sink.ParseReceivers(specs) // already validated with the configuration

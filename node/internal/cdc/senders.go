@@ -97,7 +97,8 @@ func (s *senders) Send(ctx context.Context) error {
 	return nil
 }
 
-// runTerm runs a sender until the term ends or the sinks are reconfigured.
+// runTerm delivers changes until ctx is canceled, this node stops being primary, or the sinks are
+// reconfigured.
 func (s *senders) runTerm(ctx context.Context, t *role.Session, reconfigured <-chan struct{}) {
 	ctx, end := context.WithCancel(ctx)
 	defer end()
@@ -121,7 +122,8 @@ func (s *senders) runTerm(ctx context.Context, t *role.Session, reconfigured <-c
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.sender == sender {
-		s.sender = s.newSender(0) // an idle sender reports the offsets in the cluster state
+		// This sender never runs. It only reports the delivery progress saved in the cluster state.
+		s.sender = s.newSender(0)
 	}
 }
 

@@ -34,7 +34,7 @@ type Source struct {
 	Log  *txlog.Log
 
 	mu    sync.Mutex
-	image [][]byte           // guarded by mu
+	image [][]byte           // the database's pages as of the last commit; guarded by mu
 	at    walstream.Position // position of image; guarded by mu
 	final walstream.Position // position that counts as durable on a quorum; guarded by mu
 	more  chan struct{}      // closed when final advances; guarded by mu
@@ -75,8 +75,9 @@ func (w *Source) must(q string) {
 	}
 }
 
-// Commit runs script and logs the changed pages as one transaction. Unless held is set, the transaction
-// immediately counts as durable on a quorum.
+// Commit runs script and logs the changed pages as one transaction. If the argument held is true, the
+// transaction does not count as durable on a quorum until MarkDurable is called. Otherwise it does
+// immediately.
 func (w *Source) Commit(script string, held bool) {
 	w.T.Helper()
 	w.must(script)

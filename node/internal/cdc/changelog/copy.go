@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// pageCacheBytes limits the page cache of the private copy.
+// pageCacheBytes limits the page cache for the feed's private copy of the database.
 const pageCacheBytes = 8 << 20
 
 // privateCopy is the feed's copy of the database: a file, plus pending pages that must not be written to it
@@ -99,7 +99,8 @@ func (p *privateCopy) advance(n *stagedTxn) {
 	p.count = n.count
 }
 
-// write writes the pending pages to the file, without syncing, and returns their total size.
+// write writes the pages that are buffered in the spool to the file, without syncing, and returns their
+// total size.
 func (p *privateCopy) write() (int64, error) {
 	for _, no := range slices.Sorted(maps.Keys(p.pending)) {
 		if no > p.count {

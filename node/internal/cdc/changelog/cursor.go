@@ -73,7 +73,7 @@ func (l *store) segmentSize(no uint64) (size int64, last bool, err error) {
 
 func (c *cursor) close() {
 	if c.file != nil {
-		_ = c.file.Close() // read-only, so the error is irrelevant
+		_ = c.file.Close() // The file is only read, so a Close error is irrelevant.
 		c.file = nil
 	}
 }
@@ -81,13 +81,15 @@ func (c *cursor) close() {
 // sameContent reports whether a database has the same content at p and q. It ignores the epoch.
 func sameContent(p, q walstream.Position) bool { return p.TXID == q.TXID && p.Checksum == q.Checksum }
 
-// find returns a cursor at the first entry after the event from or, if that event is inside a transaction, at
-// the start of the transaction. It returns [errBehind] if the change log starts later, and
-// [errUnknownPosition] unless from is provably part of this change log's history.
+// find returns the cursor at which a reader resumes after the given event. That is the next entry or, if
+// the event is inside a transaction, the start of that transaction. find returns [errBehind] if the change
+// log starts later, and [errUnknownPosition] if it cannot verify that the event belongs to this change
+// log's history.
 //
-// The order of positions proves nothing: a commit that was lost with the end of its epoch still sorts between
-// two entries. The proof is a recorded position with the same checksum. Transactions without events may have
-// no entry, so for those find calls logged, which reports whether the transaction log contains a position.
+// Comparing positions is not enough, because a commit that was lost in a failover still sorts between two
+// entries. So find looks for a recorded position with the same checksum. Transactions without events may
+// have no entry. For those it calls the logged callback, which reports whether the transaction log contains
+// a position.
 func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, error) {
 	pos, within := from.at, from.event > 0
 	c := cursor{store: l, no: l.segmentFor(pos, within)}
@@ -95,7 +97,7 @@ func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, err
 		return c, errBehind
 	}
 	defer c.close()
-	matched := false // the previous entry ends with the content of pos
+	matched := false // the previous entry has the same TXID and checksum as pos
 	for {
 		here := cursor{store: l, no: c.no, off: c.off}
 		kind, data, err := c.next()
@@ -116,15 +118,17 @@ func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, err
 			return c, errCorrupt
 		}
 		switch {
-		case within && kind == entryHead && h.Post == pos && !h.Merged: // a merged transaction has other events
+		// Resume inside this transaction, unless it merges several and therefore numbers its events differently.
+		case within && kind == entryHead && h.Post == pos && !h.Merged:
 			return here, nil
 		case h.Post.Compare(pos) <= 0:
 			matched = sameContent(h.Post, pos)
 		case within:
 			return c, errUnknownPosition
-		case kind == entryReset: // the reader gets a Begin event from this entry
+		case kind == entryReset: // Resume at the reset, which sends the reader a Begin event and all rows.
 			return here, nil
-		case from.mergedEvent > 0 && !h.Merged: // the reader has changes up to a position that its ID does not name
+		// The reader stopped inside another node's merged transaction, so it is unknown which changes it has.
+		case from.mergedEvent > 0 && !h.Merged:
 			return c, errUnknownPosition
 		case matched || h.follows(kind, pos, logged):
 			return here, nil
@@ -147,8 +151,9 @@ func (l *store) segmentFor(pos walstream.Position, within bool) (no uint64) {
 	return no
 }
 
-// follows reports whether a reader at pos can continue with h, the first transaction or mark that ends after
-// pos. It is false if pos is inside h, or if nothing shows that pos is on the timeline that leads to h.
+// follows reports whether a reader at pos can continue with h, the header of the first entry that ends
+// after pos. It is false if pos lies inside that entry's transaction, or if pos cannot be verified to be an
+// ancestor of the entry.
 func (h *head) follows(kind byte, pos walstream.Position, logged func(walstream.Position) bool) bool {
 	start := h.Pre
 	if kind == entryMark {

@@ -9,12 +9,12 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// kept returns a position on the timeline of the change log.
+// kept returns a position that belongs to the history of the test's change log.
 func kept(epoch walstream.Epoch, txid walstream.TXID) walstream.Position {
 	return walstream.Position{Epoch: epoch, TXID: txid, Checksum: walstream.ChecksumFlag | walstream.Checksum(txid)}
 }
 
-// lost returns a position on another timeline.
+// lost returns a position like kept but with another checksum, as for a commit that was lost in a failover.
 func lost(epoch walstream.Epoch, txid walstream.TXID) walstream.Position {
 	p := kept(epoch, txid)
 	p.Checksum |= 1 << 32
@@ -49,7 +49,7 @@ func TestResumeNeedsProof(t *testing.T) {
 	dbtest.Must(t, l.rotate(kept(1, 10), "restored from the archive"))
 	dbtest.Must(t, l.mark(kept(2, 10)))
 	commit(head{Pre: kept(2, 10), Post: kept(2, 12)})
-	commit(head{Pre: kept(3, 15), Post: kept(3, 16)}) // the transactions since 2/12 have no events
+	commit(head{Pre: kept(3, 15), Post: kept(3, 16)}) // TXIDs 13 to 15 produced no events, so they have no entries.
 	commit(head{Pre: kept(3, 16), Post: kept(4, 20), Merged: true})
 	dbtest.Must(t, l.mark(kept(4, 23)))
 	f := &Feed{store: l, cfg: Config{Log: positionLog{positions: []walstream.Position{kept(2, 13), kept(4, 21)}}}}
@@ -90,7 +90,7 @@ func TestResumeNeedsProof(t *testing.T) {
 
 	ahead := make(chan bool, 1)
 	go func() { ahead <- resets(id{at: kept(4, 24)}) }()
-	time.Sleep(dbtest.Briefly) // a reader that does not wait is reset meanwhile
+	time.Sleep(dbtest.Briefly) // Give the reader time to fail, in case it wrongly does not wait for the commit below.
 	commit(head{Pre: kept(4, 23), Post: kept(4, 24)})
 	if <-ahead {
 		t.Error("a reader ahead of a lagging change log was reset")

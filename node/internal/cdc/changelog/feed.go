@@ -39,8 +39,9 @@ type Database interface {
 	// Final returns the latest position that is durable on a quorum, which no failover can undo, and a channel
 	// that is closed when that position advances.
 	Final() (walstream.Position, <-chan struct{})
-	// CanPause reports whether the change log may stay at the given position while it has no readers. That
-	// requires that other nodes have the changes and that the transaction log retains enough to catch up.
+	// CanPause reports whether the change log, while it has no readers, may stay at the given position instead
+	// of processing new transactions. That is safe only if other nodes have those transactions and the
+	// transaction log retains them long enough to catch up.
 	CanPause(at walstream.Position) bool
 	// Snapshot opens a snapshot of the current database.
 	Snapshot(ctx context.Context) (*pull.Snapshot, error)
@@ -72,14 +73,14 @@ type Feed struct {
 
 	// mu is held while a transaction is processed and while snapshot rows are read from the copy.
 	mu      sync.Mutex
-	copy    *privateCopy       // guarded by mu
-	tracker *rows.Tracker      // guarded by mu
-	at      walstream.Position // position of copy and tracker; guarded by mu
+	copy    *privateCopy       // the feed's private copy of the database, or nil while unavailable; guarded by mu
+	tracker *rows.Tracker      // derives row changes from page changes; guarded by mu
+	at      walstream.Position // position of the last transaction applied to the private copy; guarded by mu
 	time    time.Time          // time of the commit at that position; guarded by mu
-	store   *store             // set once, before ready is closed
+	store   *store             // the change log on disk; set once, before ready is closed
 
-	// The remaining fields belong to Run's goroutine.
-	checkpointPos  walstream.Position // position of the last checkpoint
+	// Only the goroutine that calls Run uses the remaining fields.
+	checkpointPos  walstream.Position // position at which the private copy was last synced
 	checkpointTime time.Time
 	unsynced       int64         // bytes written to the copy since the last checkpoint
 	buffers        writerBuffers // reused by each transaction's writer
@@ -98,9 +99,11 @@ const (
 	flushInterval = 200 * time.Millisecond
 	// flushBytes is the amount of pending page data that triggers an early flush.
 	flushBytes = spoolMemory / 2
-	// A checkpoint is due after checkpointInterval, or once checkpointBytes have been written to the copy.
+	// The private copy is synced and its position recorded (a checkpoint) after checkpointInterval, or once
+	// checkpointBytes have been written to it.
 	checkpointInterval = time.Minute
-	// pausePollInterval is how often a paused feed checks whether it must resume.
+	// pausePollInterval is how often an idle feed wakes up, to apply the retention limits and, if it is paused,
+	// to check whether it must resume.
 	pausePollInterval = time.Second
 	checkpointBytes   = 64 << 20
 )
@@ -162,7 +165,9 @@ func (f *Feed) run(ctx context.Context) (err error) {
 			return err
 		}
 		if f.at.Compare(committed) == 0 {
-			grown = nil // Any newer transaction is not committed yet, and waking on every append would slow the writer.
+			// Wait only for the quorum position to advance. Newer transactions cannot be processed before then, and
+			// waking on every log append would slow the writer.
+			grown = nil
 		}
 		f.publishState(nil)
 		var late <-chan time.Time
@@ -219,13 +224,13 @@ func (f *Feed) open(ctx context.Context) error {
 	}
 	c := newPrivateCopy(file, f.cfg.Dir, size, pages)
 	if err := f.replay(c, was, l.at); err != nil {
-		_ = file.Close() // reset replaces the file
+		_ = file.Close() // The file is about to be replaced, so a Close error is irrelevant.
 		f.cfg.Logger.Info("the list of changes begins anew", "database", f.cfg.Name, "reason", err)
 		return f.reset(ctx, l, walstream.Position{}, "after a crash the log did not go back far enough")
 	}
 	tracker, err := rows.New(c, size)
 	if err != nil {
-		_ = file.Close() // reset replaces the file
+		_ = file.Close() // The file is about to be replaced, so a Close error is irrelevant.
 		return f.reset(ctx, l, walstream.Position{}, "the private copy was damaged")
 	}
 	f.install(l, c, tracker, l.at, time.Now())
@@ -316,9 +321,9 @@ func (f *Feed) replay(c *privateCopy, from, to walstream.Position) error {
 	return nil
 }
 
-// flush syncs the change log and then writes the pending pages to the copy. It also applies the retention
-// limits. If the position has advanced since the last checkpoint, it takes a new one when that is due or
-// force is set.
+// flush syncs the change log, writes the buffered pages to the private copy, and applies the retention
+// limits. If the position has advanced since the last checkpoint, flush also takes a checkpoint when one is
+// due or force is set.
 func (f *Feed) flush(force bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

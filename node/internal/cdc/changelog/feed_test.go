@@ -87,8 +87,9 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// crash returns a copy of the feed's directory as a crash would leave it, with a torn tail. It first waits
-// for a checkpoint, without which the change log would be reset.
+// crash returns a copy of the feed's directory as a crash would leave it, with a partly written transaction
+// at the end of the change log. It first waits for the checkpoint file, without which a restarted feed
+// would reset the change log.
 func crash(t *testing.T, r *rand.Rand, f *Feed) string {
 	t.Helper()
 	dbtest.Within(t, f.ready, "a list of changes")
@@ -167,7 +168,8 @@ func TestLogTooShort(t *testing.T) {
 	for range 30 {
 		w.Commit(cdctest.RandomSQL(r, false), false)
 	}
-	there.followUntil(other, w.At()) // this position ends up inside the merged transaction
+	// This consumer stops in the middle of the commits that the first feed will later merge into one.
+	there.followUntil(other, w.At())
 	for range 30 {
 		w.Commit(cdctest.RandomSQL(r, false), false)
 	}

@@ -66,9 +66,9 @@ func (f *Feed) HasTable(name string) (bool, error) {
 	return len(unknown) == 0, nil
 }
 
-// SplitLists replaces each name that contains commas by its parts, unless the database has a table of exactly
-// that name. Clients pass both "orders,customers" and "sales, 2025" as one name. While the private copy is
-// unavailable, the result selects both readings, so that no row is missed.
+// SplitLists splits each name at its commas, unless the database has a table of that name. A client may
+// pass a list, "orders,customers", or a table name, "sales, 2025". If the schema cannot be read at the
+// moment, the result includes both the whole name and its parts, so that no row is missed.
 func (f *Feed) SplitLists(names []string) (tables []string) {
 	for _, name := range names {
 		if !strings.Contains(name, ",") {

@@ -57,7 +57,7 @@ func (f *Feed) FollowFilter(ctx context.Context, since string, filter Filter, se
 	switch since {
 	case "":
 		r.id.at = f.store.position()
-		r.after = r.connected // the change log may lag behind the committed position
+		r.after = r.connected // The change log may lag, so also skip older transactions that it has yet to record.
 	case Start:
 		if err := r.startSnapshot("all rows were asked for"); err != nil {
 			return err
@@ -77,8 +77,8 @@ func (f *Feed) FollowFilter(ctx context.Context, since string, filter Filter, se
 	return r.run(ctx)
 }
 
-// ErrNoLog is returned by Follow when the change log does not exist yet, and by HasTable while the private
-// copy is unavailable.
+// ErrNoLog is returned by Follow if the change log does not open in time, and by HasTable and Columns while
+// the feed's private copy of the database is unavailable.
 var ErrNoLog = errors.New("there is no list of changes yet")
 
 // ErrSince is returned by Follow when its since argument cannot be parsed.
@@ -101,10 +101,11 @@ type reader struct {
 	connected walstream.Position // committed position when the reader connected
 	send      func(Event) error
 	at        cursor
-	id        id                 // ID of the last event, or the starting point
-	after     walstream.Position // skip transactions up to here, which committed before the reader connected
-	skipTxn   bool               // the current transaction is being skipped
-	head      head               // header of the current transaction
+	id        id // ID of the last event, or the starting point
+	// Transactions up to this position are skipped, because they committed before the reader connected.
+	after   walstream.Position
+	skipTxn bool // the current transaction is being skipped
+	head    head // header of the current transaction
 	// Number of leading events of the transaction that the consumer received before it resumed.
 	skip  int
 	sent  int // Number of events of the current transaction that the consumer has received.
@@ -155,7 +156,7 @@ func (r *reader) startSnapshot(reason string) error {
 	r.at = r.feed.store.end()
 	r.id = id{at: r.feed.store.position(), scan: &scanPos{}}
 	r.skip, r.sent, r.event = 0, 0, 0
-	r.after = walstream.Position{} // the snapshot needs every later transaction
+	r.after = walstream.Position{} // Stop skipping transactions: the snapshot needs all changes from here on.
 	data, err := json.Marshal(map[string]string{"reason": reason})
 	if err != nil {
 		return err
@@ -251,11 +252,14 @@ func (r *reader) sendPart(data []byte) error {
 		return nil
 	}
 	var table [2]string
-	var decoded []byte // The JSON that table was decoded from. Consecutive events mostly share it.
+	// The JSON that the table variable was last decoded from, kept to avoid decoding it for every event.
+	var decoded []byte
 	for line := range bytes.Lines(data) {
 		r.event++
 		if r.event <= r.skip {
-			r.sent++ // counted so that the Transaction event is still sent
+			// The consumer got this event before it resumed. Count it, so that the closing Transaction event is still
+			// sent.
+			r.sent++
 			continue
 		}
 		kind, rest, _ := bytes.Cut(bytes.TrimSuffix(line, []byte("\n")), []byte("\t"))
@@ -266,7 +270,8 @@ func (r *reader) sendPart(data []byte) error {
 		decoded = names
 		event, err := r.route(string(kind), table[0], table[1], event)
 		if errors.Is(err, errRestart) {
-			// The event is not sent, because a consumer that disconnected right after it would resume the old snapshot.
+			// Start a new snapshot without sending the event. A consumer that disconnected right after the event would
+			// resume the obsolete snapshot.
 			return r.startSnapshot(fmt.Sprintf("%s was altered while rows were being read", table[0]))
 		} else if err != nil {
 			return err

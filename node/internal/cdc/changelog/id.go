@@ -26,9 +26,11 @@ import (
 // A reader that disconnects inside a merged transaction resumes at the bookmark. On a node that has no merged
 // transaction there, the reader gets a [Begin] event.
 type id struct {
-	at          walstream.Position
-	event       int      // event number, or 0 for the end of the transaction
-	mergedEvent int      // Event number within a merged transaction that starts at the position above; otherwise 0.
+	at    walstream.Position
+	event int // event number, or 0 for the end of the transaction
+	// Event number within a merged transaction (several recorded as one), or 0. If set, the at field is the
+	// position before that transaction.
+	mergedEvent int
 	scan        *scanPos // nil unless a snapshot is in progress
 }
 

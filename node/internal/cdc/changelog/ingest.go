@@ -16,7 +16,9 @@ import (
 // be converted to events.
 func (f *Feed) ingest(ctx context.Context, committed walstream.Position) error {
 	if f.cfg.Log.Last(f.cfg.Name).Epoch < committed.Epoch {
-		return nil // the local log has not reached that epoch, so its tail may have diverged
+		// The local transaction log has not reached the committed epoch, so it may end with commits that a failover
+		// discarded.
+		return nil
 	}
 	err := f.ingestLogged(ctx, committed)
 	switch {
@@ -52,8 +54,9 @@ func (f *Feed) ingestLogged(ctx context.Context, committed walstream.Position) e
 	return nil
 }
 
-// ingestTxn appends the events of txn to the change log and advances the private copy. merged means that
-// other nodes may have several transactions in place of txn.
+// ingestTxn appends the events of txn to the change log and applies txn to the private copy. The parameter
+// merged says that txn was built by comparing pages across a gap, so other nodes may have several
+// transactions in its place.
 func (f *Feed) ingestTxn(txn *walstream.Txn, merged bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -97,7 +100,7 @@ func (f *Feed) ingestTxn(txn *walstream.Txn, merged bool) error {
 	return nil
 }
 
-// errDiverged means that a snapshot's position turned out not to be on the committed timeline.
+// errDiverged means that a database snapshot was taken at a position that is not in the committed history.
 var errDiverged = errors.New("the database went back while it was read")
 
 // awaitCommitted blocks until the given position is durable on a quorum. It returns errDiverged if the

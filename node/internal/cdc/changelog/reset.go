@@ -21,10 +21,11 @@ import (
 const chunkBytes = 1 << 20
 
 // reset rebuilds the private copy from a snapshot of the database and restarts the change log there.
-// Readers receive reason in a Begin event.
+// Readers receive the reason in a Begin event.
 //
-// Unless the position argument is zero, reset waits for a snapshot that is newer than it. Otherwise a
-// follower that has not yet applied the transaction that caused the reset would hit it again.
+// If the parameter after is not zero, reset waits for a snapshot that is past that position. A lagging
+// follower could otherwise take its snapshot before the transaction that caused the reset, and then fail on
+// that transaction again.
 func (f *Feed) reset(ctx context.Context, l *store, after walstream.Position, reason string) error {
 	s, err := f.snapshot(ctx, after)
 	if err != nil {
@@ -107,7 +108,7 @@ func (f *Feed) fill(ctx context.Context, c *privateCopy, s *pull.Snapshot) error
 func (f *Feed) checkFreeSpace(bytes int64) error {
 	var st unix.Statfs_t
 	if err := unix.Statfs(f.cfg.Dir, &st); err != nil {
-		return nil // if space is short, the writes will fail
+		return nil // Skip the check. If space is short, the writes will fail later.
 	}
 	if free := int64(st.Bavail) * st.Bsize; free < bytes+bytes/16 {
 		return fmt.Errorf("to tell which rows change in %s takes a private copy of it, of %d MB, and %s has %d MB free: make room, or start without --changes %s",
@@ -151,7 +152,8 @@ func compare(ctx context.Context, c *privateCopy, s *pull.Snapshot, differs func
 // catchUpByDiff compares the private copy with the current database and records the difference as one
 // merged transaction. It is used when the transaction log has a gap.
 func (f *Feed) catchUpByDiff(ctx context.Context) error {
-	if err := f.flush(false); err != nil { // compare reads the file, so flush the pending pages first
+	// The comparison below reads the private copy's file, so write the buffered pages to it first.
+	if err := f.flush(false); err != nil {
 		return err
 	}
 	s, err := f.cfg.Database.Snapshot(ctx)
@@ -191,5 +193,6 @@ func (f *Feed) catchUpByDiff(ctx context.Context) error {
 	if err := f.ingestTxn(txn, true); err != nil {
 		return f.reset(ctx, f.store, walstream.Position{}, err.Error())
 	}
-	return f.flush(true) // checkpoint now: the transaction log cannot replay this gap after a crash
+	// Force a checkpoint, because after a crash these pages could not be replayed from the transaction log.
+	return f.flush(true)
 }

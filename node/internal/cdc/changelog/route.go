@@ -27,18 +27,21 @@ func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 			return event, nil
 		}
 		return nil, nil
-	case kind == Renumbered && p.reading(table): // the consumer has only some rows, so it cannot renumber them
+	// The consumer has only some of the table's rows and cannot renumber them, so send the table again.
+	case kind == Renumbered && p.reading(table):
 		return nil, r.backfill(table)
-	case kind == Schema && p.reading(table): // the order of the rows may have changed
+	// The schema change may have reordered the rows, so read the table again from its start.
+	case kind == Schema && p.reading(table):
 		r.id.scan = p.enter(p.table)
 	}
 	return event, nil
 }
 
-// routeRename handles an event that renames a table. It passes the event on if the filter selects both
-// names and no snapshot has yet to finish the table. Otherwise it drops the old name and backfills the new
-// name, each only if the filter selects it. During a full snapshot, renaming a selected table returns
-// errRestart.
+// routeRename handles an event that renames a table. It returns the event unchanged if the filter selects
+// both names and no backfill is reading or has queued either name. Otherwise it returns a drop event for
+// the old name and schedules a backfill of the new name, each only if the filter selects that name. It
+// returns errRestart if a selected table is renamed during a full snapshot, or if the backfill queue is
+// full.
 func (r *reader) routeRename(table, was string, event []byte) ([]byte, error) {
 	p, wanted, wants := r.id.scan, r.filter.Wants(was), r.filter.Wants(table)
 	switch {
@@ -57,7 +60,8 @@ func (r *reader) routeRename(table, was string, event []byte) ([]byte, error) {
 	return debezium.DropInstead(event, was)
 }
 
-// backfill schedules table to be sent again from its start.
+// backfill schedules all rows of table to be sent again. It returns errRestart if that requires a new full
+// snapshot.
 func (r *reader) backfill(table string) error {
 	next, ok := r.id.scan.including(table)
 	if !ok {

@@ -45,14 +45,14 @@ func (p *scanPos) pending(table string) bool {
 // reading reports whether the snapshot is in the middle of table. p may be nil.
 func (p *scanPos) reading(table string) bool { return p != nil && rows.Fold(table) == p.table }
 
-// enter returns the progress at the start of the table with the given lower-case name.
+// enter returns a snapshot position at the start of the given table, whose name must be in lower case.
 func (p *scanPos) enter(table string) *scanPos {
 	queue := slices.DeleteFunc(slices.Clone(p.queue), func(name string) bool { return name == table })
 	return &scanPos{table: table, backfill: p.backfill, queue: queue}
 }
 
-// including returns a snapshot position from which table will be read from its start. It returns false if
-// that requires a new full snapshot. p may be nil.
+// including returns a snapshot position that continues p and also reads all of the given table. It returns
+// false if that requires a new full snapshot. p may be nil.
 func (p *scanPos) including(table string) (*scanPos, bool) {
 	if p.pending(table) {
 		return p, true
@@ -79,13 +79,13 @@ func (p *scanPos) including(table string) (*scanPos, bool) {
 // a snapshot that reads in rowid order would miss them.
 type move struct {
 	Table string `json:"table"`
-	From  int64  `json:"from"` // highest previous rowid
-	To    int64  `json:"to"`   // lowest new rowid
+	From  int64  `json:"from"` // highest rowid that a moved row had before the move
+	To    int64  `json:"to"`   // lowest rowid that a moved row has after the move
 }
 
-// after returns the snapshot's progress after the change log entry with header h. If that entry may have
-// moved an unread row behind the snapshot's position, the position goes back. Rows that are read twice are
-// harmless. p may be nil.
+// after returns the snapshot position to use after the change log entry with header h. If that entry may
+// have moved an unread row to a rowid that the snapshot has passed, the position is rewound to include the
+// row. Reading rows twice is harmless. p may be nil.
 func (p *scanPos) after(h head) *scanPos {
 	if p == nil || !p.begun || p.key != "" {
 		return p

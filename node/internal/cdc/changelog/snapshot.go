@@ -20,7 +20,7 @@ const (
 
 // snapshotChunk holds consecutive snapshot events, all read at the same point in the change log.
 type snapshotChunk struct {
-	end    cursor   // the rows reflect every entry before this cursor
+	end    cursor   // end of the change log at the time the rows were read
 	scan   *scanPos // snapshot progress after the chunk
 	bytes  int      // size of the events
 	done   bool     // this is the last chunk
@@ -40,7 +40,7 @@ type snapshotEvent struct {
 func (r *reader) sendChunk(ctx context.Context) error {
 	next, err := r.feed.readChunk(r.id.scan, r.filter)
 	if errors.Is(err, errNoCopy) {
-		select { // wait for the copy to be reopened or rebuilt; a rebuild restarts the snapshot
+		select { // Wait for the private copy to be reopened or rebuilt. A rebuild restarts the snapshot.
 		case <-r.feed.store.grown():
 			return nil
 		case <-time.After(time.Second):
@@ -57,7 +57,7 @@ func (r *reader) sendChunk(ctx context.Context) error {
 		return err
 	}
 	if r.id.scan != scan {
-		return nil // drain restarted, rewound or extended the snapshot, so the chunk is obsolete
+		return nil // The changes just sent altered the snapshot's position, so this chunk is obsolete.
 	}
 	for _, e := range next.events {
 		r.id.scan = e.scan
@@ -89,7 +89,7 @@ func (f *Feed) readChunk(from *scanPos, filter Filter) (*snapshotChunk, error) {
 	out := &snapshotChunk{end: f.store.end(), scan: from}
 	source := &debezium.Source{Database: f.cfg.Name, TXID: uint64(f.at.TXID), Snapshot: true, Time: f.time}
 	tables := slices.DeleteFunc(f.tracker.Tables(), func(t *rows.Table) bool { return t.Internal || !filter.Wants(t.Name) })
-	// The current table comes first, because the queue of a backfill may hold names that sort before it.
+	// Finish the partly read table first. A backfill may have queued other tables whose names sort before it.
 	if i := slices.IndexFunc(tables, func(t *rows.Table) bool { return from.reading(t.Name) }); i >= 0 {
 		if err := f.readTable(out, source, tables[i]); err != nil || out.full() {
 			return out, err

@@ -117,7 +117,8 @@ func TestSnapshotAcrossOldEntries(t *testing.T) {
 	}
 }
 
-// Every row of a WITHOUT ROWID table has its own ID, at which the snapshot resumes.
+// In a snapshot of a WITHOUT ROWID table every row has its own event ID, so an interrupted snapshot resumes
+// without repeating rows.
 func TestSnapshotWithoutRowid(t *testing.T) {
 	w := newFixture(t)
 	w.Commit("CREATE TABLE tag(k TEXT PRIMARY KEY) WITHOUT ROWID;"+series(1200)+"INSERT INTO tag SELECT 'k'||i FROM c", false)
@@ -134,8 +135,8 @@ func TestSnapshotWithoutRowid(t *testing.T) {
 	if len(c.Stream) != 1203 || len(ids) != 1203 {
 		t.Errorf("%d events with %d IDs, want 1203", len(c.Stream), len(ids))
 	}
-	// IDs from earlier versions must still resume correctly. Those versions gave every row the ID without a
-	// rowid, and added the rowid once the table was complete.
+	// Event IDs from earlier lsnode versions must still work. An ID without a rowid means that the table is
+	// incomplete, so all its rows are sent. An ID with a rowid means that the table is complete.
 	for suffix, want := range map[string]int{"-0-746167-": 1201, "-0-746167-8000000000000000": 1} {
 		c.last, c.Stream = w.At().Bookmark()+suffix, nil
 		if c.read(f, Filter{}, nth(1, Complete)); len(c.Stream) != want {
@@ -214,7 +215,8 @@ func TestWithBackfill(t *testing.T) {
 	for _, c := range []struct{ since, table, want string }{
 		{Start, "a", Start},
 		{at + "-3", "A", at + "-3---b_61"},
-		{at + "-0-62-", "c", at + "-0-62-"}, // a full snapshot will read it anyway
+		// The running snapshot is at table "b", so it will reach "c" without a backfill.
+		{at + "-0-62-", "c", at + "-0-62-"},
 		{at + "-0-62-", "a", Start},
 		{at + "-0-62-8000000000000001-b_63", "b", at + "-0---b_63_62"},
 		{at, strings.Repeat("x", maxQueueBytes), Start},

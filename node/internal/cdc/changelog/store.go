@@ -26,7 +26,7 @@ import (
 // entryHead is repeated with the moves before the entryEnd, and the entryParts may be missing. Recovery
 // truncates an incomplete transaction at the end of the last segment.
 const (
-	entryMark       = 'P' // Records a position without events. Starts every segment that does not start with a reset.
+	entryMark       = 'P' // Records a position that has no events. Every segment starts with this entry or an entryReset.
 	entryReset      = 'A' // the change log restarts at a position; readers need all rows
 	entryHead       = 'T' // start of a transaction
 	entryPart       = 'E' // events of the transaction, one per line
@@ -44,7 +44,8 @@ type head struct {
 	Pre     walstream.Position `json:"pre"`               // position before the transaction
 	Post    walstream.Position `json:"post"`              // position after the transaction, or of the mark or reset
 	Time    int64              `json:"time,omitempty"`    // Unix time in milliseconds
-	// Merged means that other nodes may have several transactions in place of this one.
+	// Merged means that this transaction was built by comparing pages across a gap in the transaction log.
+	// Other nodes may have several transactions in its place.
 	Merged bool   `json:"merged,omitempty"`
 	Reason string `json:"reason,omitempty"` // why the change log was reset
 
@@ -127,7 +128,7 @@ func (l *store) readSegmentHeader(f *segment) error {
 	if err != nil {
 		return err
 	}
-	defer file.Close() // read-only, so the error is irrelevant
+	defer file.Close() // The file is only read, so a Close error is irrelevant.
 	st, err := file.Stat()
 	if err != nil {
 		return err
@@ -284,8 +285,8 @@ func (l *store) rollback() error {
 	return l.file.Truncate(l.size)
 }
 
-// mark advances the change log to the given position by committing an entry without events, unless it is
-// already there. The change log lags when the latest transactions produced no events.
+// mark commits an entry without events that advances the change log to the given position, unless it is
+// already there. This is needed because a transaction that produces no events may write no entry.
 func (l *store) mark(at walstream.Position) error {
 	if at == l.at {
 		return nil
@@ -304,8 +305,8 @@ func (l *store) sync() error {
 	return nil
 }
 
-// rotate discards any uncommitted entries and starts a new segment at the given position. The segment
-// starts with a reset if reason is not empty, and with a mark otherwise.
+// rotate discards any uncommitted entries and starts a new segment at the given position. The segment's
+// first entry is an entryReset if reason is not empty, and an entryMark otherwise.
 func (l *store) rotate(at walstream.Position, reason string) (err error) {
 	next := &segment{no: 1, first: at, created: time.Now()}
 	if len(l.segments) > 0 {
@@ -336,7 +337,7 @@ func (l *store) rotate(at walstream.Position, reason string) (err error) {
 		return errors.Join(fmt.Errorf("begin a file of the list of changes: %w", err), file.Close(), os.Remove(file.Name()))
 	}
 	if l.file != nil {
-		_ = l.file.Close() // already synced
+		_ = l.file.Close() // The file was synced above, so a Close error is irrelevant.
 	}
 	l.file, l.size, l.at, l.oldest = file, next.size, at, time.Time{}
 	l.mu.Lock()

@@ -18,7 +18,7 @@ const (
 	Transaction = "transaction" // end of a transaction
 	Begin       = "begin"       // a snapshot of all rows follows; discard all earlier data
 	Complete    = "complete"    // end of a snapshot or backfill; only changes follow
-	Warning     = "warning"     // the request may be mistaken; see Filter.WarnUnknown
+	Warning     = "warning"     // a requested table does not exist; see Filter.WarnUnknown
 )
 
 // writer encodes the events of one transaction. Within each table it writes the deletes first, so that a
@@ -29,7 +29,7 @@ type writer struct {
 	source debezium.Source
 	begun  bool
 	table  *rows.Table
-	names  []byte // Cached JSON name field for events of the current table, or nil.
+	names  []byte // The current table's name as encoded by writeLine, cached for its later events; nil until first use.
 	counts []debezium.Count
 	total  int
 	bytes  int64
@@ -57,8 +57,8 @@ func newWriter(f *Feed, txn *walstream.Txn) *writer {
 	return w
 }
 
-// emit encodes an event from package rows. It skips shadow tables and defers inserts and updates until
-// endTable.
+// emit encodes one row or schema change. It skips internal tables, and buffers inserts and updates until
+// endTable, so that a table's deletes come first.
 func (w *writer) emit(e rows.Event) error {
 	if e.Table.Internal {
 		return nil
@@ -93,8 +93,8 @@ func (w *writer) emit(e rows.Event) error {
 	return err
 }
 
-// moved records that a row of t got a lower rowid and is otherwise unchanged. It ignores moves to higher
-// rowids, which a snapshot cannot miss, and shadow tables.
+// moved records that an otherwise unchanged row of t got a lower rowid, where a running snapshot could miss
+// it. It ignores moves to higher rowids and rows of internal tables.
 func (w *writer) moved(t *rows.Table, from, to int64) {
 	if t.Internal || to > from {
 		return

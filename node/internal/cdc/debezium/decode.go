@@ -58,11 +58,11 @@ func (o object) append(b []byte) []byte {
 // rowEvent is a row event that was decoded in order to remove values from it.
 type rowEvent struct {
 	envelope      object
-	source        object   // The "source" object without the members listed in formFields.
-	before, after []column // nil if the image is null
+	source        object   // The event's "source" object, without the members that describe how values are encoded.
+	before, after []column // the row before and after the change; nil if the event has null there
 }
 
-// column is an encoded value of a row image.
+// column is one column of a row, with its JSON-encoded value.
 type column struct {
 	columnForm
 	value json.RawMessage
@@ -82,8 +82,9 @@ func parseRow(event []byte) (e rowEvent, ok bool) {
 	return e, e.before != nil || e.after != nil
 }
 
-// parseImage decodes the "before" or "after" row of an event. It reads how each value is encoded from the
-// members of source, preferring the members whose names end in suffix.
+// parseImage decodes the "before" or "after" row of an event. The event's "source" object says how each
+// value is encoded, in members such as "base64". If a member also exists with the given suffix, such as
+// "base64_before", that one is used.
 func parseImage(data []byte, source object, suffix string) []column {
 	row := parseObject(data)
 	if row == nil {

@@ -8,9 +8,9 @@ type columnForm struct {
 	form
 }
 
-// formFields are the members of "source" that describe how a row's values are encoded. Each describes the
-// after image, or the before image of a delete. If an update's before image needs a different description,
-// a second member with the suffix "_before" holds it.
+// formFields are the members of an event's "source" object that describe how the row's values are encoded.
+// Each describes the new row or, for a delete, the old row. If the old row of an update needs a different
+// description, a second member with the suffix "_before" holds it.
 var formFields = []struct {
 	name   string
 	encode func([]columnForm) []byte

@@ -10,13 +10,13 @@ import (
 // Source describes the origin of events: a transaction, or a snapshot taken after one.
 type Source struct {
 	Database string
-	TXID     uint64 // TXID of the last commit
+	TXID     uint64 // ID of the last commit that the transaction or snapshot includes
 	Commits  uint64 // number of commits in the transaction; 0 if unknown or for a snapshot
 	Time     time.Time
 	Snapshot bool // the rows come from a snapshot, not from changes
 }
 
-// Read is the operation of a snapshot row.
+// Read is the "op" value of an event for a row that a snapshot read.
 const Read rows.Op = "r"
 
 // AppendRow appends a row event to b. The caller must close the JSON object with [AppendOrder] or [End].
@@ -39,8 +39,8 @@ func (s *Source) AppendRow(b []byte, e *rows.Event) []byte {
 	return s.appendTime(append(appendForms(b, before.forms, after.forms), '}'))
 }
 
-// appendTime appends the envelope's own "ts_ms". Debezium puts the time of processing there. This package
-// repeats the commit time, so that every node produces the same bytes.
+// appendTime appends the event's top-level "ts_ms". Debezium puts the time of processing there. This
+// package repeats the commit time, so that every node produces the same bytes.
 func (s *Source) appendTime(b []byte) []byte {
 	return strconv.AppendInt(append(b, `,"ts_ms":`...), s.Time.UnixMilli(), 10)
 }
@@ -71,7 +71,7 @@ func (s *Source) append(b []byte, table string) []byte {
 type image struct {
 	t     *rows.Table
 	row   []rows.Value
-	forms []columnForm // The columns whose JSON value alone does not identify the SQLite value.
+	forms []columnForm // The encodings of the columns whose JSON value is ambiguous, such as a blob written as a string.
 }
 
 func (m *image) append(b []byte) []byte {

@@ -38,7 +38,8 @@ func IsDrop(event []byte) bool {
 	return bytes.Contains(event, []byte(`"tableChanges":[{"type":"DROP"`))
 }
 
-// DropInstead returns a schema event that drops table, with the same origin as the given schema event.
+// DropInstead returns a schema event that drops table. It copies the database, transaction and time from
+// the given schema event.
 func DropInstead(event []byte, table string) ([]byte, error) {
 	var e struct {
 		Source struct {

@@ -40,7 +40,9 @@ func (s *Sender) Backfill(ctx context.Context, pair Pair, tables []string) error
 	d.mu.Lock()
 	held := d.err
 	d.mu.Unlock()
-	if errors.Is(held, errExclusion) { // a backfill skips the table's pending events, including a rename
+	// Delivery is stalled to protect excluded values. A backfill would skip the table's undelivered events,
+	// such as the rename of an excluded column, and could then reveal those values.
+	if errors.Is(held, errExclusion) {
 		return fmt.Errorf("%w: %w", ErrBackfill, held)
 	}
 	request := backfillRequest{tables, make(chan error, 1)}

@@ -14,7 +14,7 @@ import (
 const (
 	// batchBytes is the size at which a batch is sent. The batch includes the event that crosses the limit.
 	batchBytes = 256 << 10
-	// maxOffsetLen is the maximum length of an offset in the cluster state.
+	// maxOffsetLen limits the length in bytes of an encoded offset, which is stored in the cluster state.
 	maxOffsetLen = 1024
 	// maxBackoff limits the exponential backoff between attempts. maxRetryAfter limits the delay that a
 	// receiver can request.
@@ -31,13 +31,13 @@ type delivery struct {
 	done     <-chan struct{} // closed when the delivery is stopped
 
 	backfills chan backfillRequest
-	blocked   bool // Removing excluded columns from the next event failed. Used only by the event handler.
+	blocked   bool // The next event failed an exclusion check and cannot be sent. Only the event handler uses this field.
 
 	mu      sync.Mutex
 	offset  offset    // guarded by mu
 	err     error     // why delivery is stalled, or nil; guarded by mu
 	since   time.Time // when the stall started; guarded by mu
-	warning string    // see Status.Warning; guarded by mu
+	warning string    // a likely mistake in the sink's options that does not stop delivery; guarded by mu
 }
 
 // run delivers events until ctx is canceled. It interrupts the delivery for each backfill request.
@@ -78,8 +78,8 @@ func (d *delivery) followWithRetries(ctx context.Context) {
 	}
 }
 
-// follow delivers the events after the given offset. It saves that offset first, because the message IDs
-// depend on it.
+// follow delivers the events after the given offset. It first saves that offset in the cluster state,
+// because the message IDs depend on it and the next primary must generate the same IDs.
 func (d *delivery) follow(ctx context.Context, at offset) error {
 	if err := d.persistOffset(ctx, at); err != nil {
 		return err
@@ -115,13 +115,13 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 		return d.deliver(ctx, messages)
 	}
 	return func(e changelog.Event) (err error) {
-		first := at.id == "" // A new receiver has no position yet, so its first one is saved below.
+		first := at.id == "" // A new receiver has no position yet. Its first position is saved immediately, below.
 		switch e.Type {
 		case changelog.Begin:
 			at.id, at.tagEpoch, at.complete = changelog.Start, 0, false
 			err = d.persistOffset(ctx, at)
 			at.begins++
-			batch, size = nil, 0 // the receiver would discard these events
+			batch, size = nil, 0 // Drop the unsent events, because the receiver discards its data on a begin event.
 		case changelog.Complete:
 			if err = flush(); err == nil {
 				at.id, at.complete = e.ID, true
@@ -150,7 +150,8 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 		if err := flush(); err != nil {
 			return err
 		}
-		// Each retry starts with a heartbeat, which must not clear the error of an event that is still blocked.
+		// Clear the delivery's error, unless this is a heartbeat (empty Type) and the next event is still blocked.
+		// Each retry starts with a heartbeat.
 		if e.Type != "" || !d.blocked {
 			d.blocked = false
 			d.recordResult(nil)
@@ -174,7 +175,8 @@ func (d *delivery) persistOffset(ctx context.Context, at offset) error {
 	want := at.String()
 	saved := func() bool { return d.sender.cfg.Node.Offset(Pair{d.to.Name, d.database}) == want }
 	for failed := 0; !saved(); failed++ {
-		// A save can succeed without this offset, for example if the database was just unregistered.
+		// Back off after a failed save. Also back off if saves keep succeeding without storing this offset, as they
+		// can when the database was just unregistered.
 		if err := d.sender.saveOffsetsUnless(ctx, saved); err != nil || failed > 0 && !saved() {
 			d.waitToRetry(ctx, failed, err)
 		}

@@ -12,19 +12,20 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// ifExists is the suffix of an exclusion option that may match nothing.
+// ifExists is the suffix that allows an exclude-table or exclude-column option to name something that does
+// not exist.
 const ifExists = "-if-exists"
 
-// errExclusion means that delivery is held because it might reveal excluded values.
+// errExclusion means that delivery is suspended because it might reveal excluded values.
 var errExclusion = errors.New("delivery is held to protect excluded values")
 
-// exclusion is an exclude-table or exclude-column option that must match. If it matches nothing, the name is
-// mistyped or the values may have moved to another name, so rows are not safe to send.
+// exclusion is an exclude-table or exclude-column option whose table or column must exist. If it does not,
+// the name is mistyped or the values may have moved to another name, so rows are not safe to send.
 type exclusion struct {
-	table, column string // folded; column is empty for exclude-table
+	table, column string // in lower case; column is empty for exclude-table
 }
 
-// unmatched returns the error that holds delivery.
+// unmatched returns the error that suspends delivery when x matches no table or column.
 func (x exclusion) unmatched(why string) error {
 	option, name := "exclude-table", x.table
 	if x.column != "" {
@@ -34,8 +35,8 @@ func (x exclusion) unmatched(why string) error {
 		"if the old name may be absent, change this option to %s%s=%s", errExclusion, option, name, why, option, ifExists, name)
 }
 
-// checkSchema returns an error if a database with the given tables lacks the table of x or, if x applies to
-// every table, its column.
+// checkSchema returns an error if the table that x names is not in tables. If x excludes a column from
+// every table, it returns an error if no table has that column.
 func (x exclusion) checkSchema(tables map[string][]string) error {
 	if x.table != anyTable || x.column == "" {
 		if _, ok := tables[x.table]; !ok {
@@ -51,9 +52,10 @@ func (x exclusion) checkSchema(tables map[string][]string) error {
 	return x.unmatched("no table has that column")
 }
 
-// checkEvent returns an error if e is a row that lacks an excluded column of its table, or if e drops such a
-// table, which is how a rename combined with other changes appears. The result depends only on the event, so
-// it is the same in a snapshot, a backfill and the stream, however far the delivery lags.
+// checkEvent returns an error if e suggests that an excluded column was renamed. That is the case if e is a
+// row that lacks the column, or if e drops the column's table, as a rename combined with other changes
+// does. Only exclusions that name a specific table are checked. The result depends only on the event, so it
+// does not matter how far the delivery lags.
 func checkEvent(required []exclusion, e changelog.Event) error {
 	drop := e.Type == changelog.Schema && debezium.IsDrop(e.Data)
 	if e.Type != changelog.Change && !drop || !slices.ContainsFunc(required, func(x exclusion) bool { return x.column != "" }) {
@@ -95,11 +97,11 @@ func hasColumn(row map[string]json.RawMessage, folded string) bool {
 type exclusionCheck struct {
 	*delivery
 	current bool  // the schema was checked after the last event that could introduce a table or a column
-	hold    error // why rows must not be sent, according to that check
+	hold    error // why rows must not be sent, according to the last schema check; nil if they may be
 }
 
-// check returns an error if e must not be sent. A missing table holds only rows, so an empty database is not
-// an error.
+// check returns an error if sending e might reveal excluded values. If an excluded table does not exist,
+// only row events are rejected, so an empty database causes no error.
 func (c *exclusionCheck) check(e changelog.Event) error {
 	s := c.to.selection
 	if len(s.required) == 0 && len(s.tables) == 0 {
@@ -117,7 +119,8 @@ func (c *exclusionCheck) check(e changelog.Event) error {
 	return nil
 }
 
-// inspectSchema compares the options with the database's latest schema.
+// inspectSchema checks that the tables and columns named in the sink's options exist in the latest schema,
+// and stores the result in c.
 func (c *exclusionCheck) inspectSchema() {
 	tables, err := c.sender.cfg.Node.Columns(c.database)
 	if c.current, c.hold = err == nil, nil; err != nil {

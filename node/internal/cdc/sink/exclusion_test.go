@@ -10,7 +10,8 @@ import (
 
 const hiddenRows = "INSERT INTO orders VALUES(1,'open','hidden'); INSERT INTO loose VALUES('public')"
 
-// wantHeld waits until delivery is held with an error that contains text, and checks that nothing leaked.
+// wantHeld waits until delivery stalls with an error that contains text, and checks that the receiver got
+// no excluded value.
 func wantHeld(t *testing.T, s *Sender, shop *shop, text string) {
 	t.Helper()
 	waitFor(t, "a hold", func() bool {
@@ -32,7 +33,8 @@ func TestMistypedExclusionHoldsDelivery(t *testing.T) {
 	}
 }
 
-// After a migration moves excluded values, delivery is held, even for a backfill, until the options cover them.
+// If a migration renames an excluded table or column, delivery stalls and backfills are rejected until the
+// sink's options exclude the new name.
 func TestMigrationHoldsDelivery(t *testing.T) {
 	const rebuild = `CREATE TABLE sales(id INTEGER PRIMARY KEY, status, note, x); INSERT INTO sales SELECT *, 1 FROM orders;
 		DROP TABLE orders`
@@ -62,7 +64,8 @@ func TestMigrationHoldsDelivery(t *testing.T) {
 	}
 }
 
-// A snapshot has no rename event for a table that it has not reached.
+// Delivery stalls if an excluded column is renamed before the snapshot reaches its table, even though no
+// rename event is sent in that case.
 func TestRenameDuringSnapshotHoldsDelivery(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, hiddenRows)
 	started, renamed := make(chan struct{}, 1), make(chan struct{})

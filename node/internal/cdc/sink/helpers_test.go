@@ -125,9 +125,9 @@ type shop struct {
 	mu           sync.Mutex
 	id           string            // webhook-id of the current request; guarded by mu
 	applied      map[string][]byte // body by webhook-id; guarded by mu
-	repeated     int               // guarded by mu
+	repeated     int               // number of duplicate requests; guarded by mu
 	requestTimes []time.Time       // guarded by mu
-	events       int               // guarded by mu
+	events       int               // number of events applied; guarded by mu
 }
 
 func newShop(t *testing.T, response func(w http.ResponseWriter) int) *shop {
@@ -180,8 +180,9 @@ type webhookBody struct {
 func (s *shop) apply(id string, body []byte) {
 	if had, again := s.applied[id]; again {
 		s.repeated++
-		// Snapshot rows may be batched differently, and begin and complete have the time at which they were read.
-		// So do events without a commit time, which have a negative ts_ms.
+		// A resent request must equal the original, with two exceptions. Snapshot rows may be batched differently.
+		// The request's timestamp may differ for begin and complete events and for events without a commit time
+		// (negative ts_ms).
 		if strings.HasSuffix(id, "/begin") || strings.HasSuffix(id, "/complete") || bytes.Contains(body, []byte(`"ts_ms":-`)) {
 			had, body = had[bytes.Index(had, []byte(`"data"`)):], body[bytes.Index(body, []byte(`"data"`)):]
 		}

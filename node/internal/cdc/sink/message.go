@@ -45,12 +45,12 @@ type keyGenerator struct {
 	receiver, database string
 
 	last     string // ID of the previous event
-	repeated int    // Number of row events so far that repeated that ID.
+	repeated int    // Number of further row events that had the same ID, used to keep their keys distinct.
 }
 
 // next returns the deduplication key of e, given the receiver's current offset. The key includes the number
-// of resets and backfills, so that resent rows are not dropped as duplicates. Dots are replaced because
-// they separate the fields that a webhook signature covers.
+// of resets and backfills, so that resent rows are not dropped as duplicates. Dots in the key become "~",
+// because a webhook signature uses dots to separate the key from the other signed fields.
 func (n *keyGenerator) next(e changelog.Event, at offset) string {
 	if e.ID != n.last {
 		n.last, n.repeated = e.ID, 0

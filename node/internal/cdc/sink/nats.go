@@ -18,7 +18,7 @@ type natsStream struct {
 
 // publish implements [publisher]. messages must hold exactly one message.
 func (n *natsStream) publish(ctx context.Context, messages []message) error {
-	m := messages[0] // Shorten a copy, so that a retry can send all values if the size limit has been raised.
+	m := messages[0] // Work on a copy, because fit may omit long values and a retry should start from the full message.
 	limit, err := n.Most()
 	if err != nil {
 		return err
@@ -35,7 +35,8 @@ func (n *natsStream) publish(ctx context.Context, messages []message) error {
 		if !errors.Is(err, stream.ErrMaxMsgSize) {
 			return err
 		}
-		// Reading the stream's limit needs a permission that a publisher may lack, so shrink until the event fits.
+		// The stream rejected the event as too large. This client may not be allowed to read the stream's size
+		// limit, so shrink the event by a quarter and retry.
 		shorter := debezium.Shorten(messages[0].Data, len(data)*3/4)
 		if len(shorter) >= len(data) {
 			return fmt.Errorf("%w: the event has %d bytes without its long values: raise the stream's max_msg_size, or add exclude-table=NAME to the sink's options",

@@ -51,7 +51,7 @@ func streamOf(t *testing.T, s *server.Server) jetstream.Stream {
 func TestNATS(t *testing.T) {
 	w := cdctest.New(t)
 	w.Commit(cdctest.Tables+"; CREATE TABLE \"a.b *\"(x); INSERT INTO \"a.b *\" VALUES(1)", false)
-	w.Commit("INSERT INTO pairs VALUES(1,'a',1),(2,'a',1),(3,'a',1)", false) // rows without a rowid
+	w.Commit("INSERT INTO pairs VALUES(1,'a',1),(2,'a',1),(3,'a',1)", false) // pairs is a WITHOUT ROWID table
 	c := &cluster{offsets: map[Pair]string{}}
 	nodes := []member{c.newMember(t, w), c.newMember(t, w)}
 	dir := t.TempDir()
@@ -161,6 +161,7 @@ func TestStreamMessageSize(t *testing.T) {
 		last, err := stream.GetLastMsgForSubject(t.Context(), "s.app.orders")
 		return err == nil && strings.Contains(string(last.Data), `"kept"`)
 	})
-	w.Commit("INSERT INTO named VALUES(printf('%.*c',10000,'k'),1)", false) // keys are never shortened
+	// The long value is the primary key, which is never shortened.
+	w.Commit("INSERT INTO named VALUES(printf('%.*c',10000,'k'),1)", false)
 	waitFor(t, "an error", func() bool { return strings.Contains(fmt.Sprint(s.Status("app")[0].Err), "max_msg_size") })
 }

@@ -24,7 +24,8 @@ type offset struct {
 	// tag is a random part of the message IDs. It separates this stream from those of other receivers, and from
 	// earlier streams of the same receiver whose offset was deleted. Offsets from older versions have none.
 	tag string
-	// tagEpoch is the first epoch whose events carry the tag. An older version may have sent earlier events.
+	// tagEpoch is the first epoch whose events have the tag in their message IDs. Earlier events keep their
+	// untagged IDs, because an older lsnode version may have sent them already.
 	tagEpoch uint64
 	// selection records which tables and columns the receiver had selected, encoded by [selection.String].
 	selection string
@@ -70,8 +71,8 @@ func (p offset) withBackfill(tables []string) (_ offset, err error) {
 	if p.id, err = changelog.WithBackfill(p.id, tables...); err != nil {
 		return offset{}, err
 	}
-	// Count the backfill in begins, which changes the message IDs. Otherwise a repeated backfill of an
-	// unchanged database would look like a duplicate. A pending "complete" event is dropped, because the
+	// Increment p.begins, which is part of the message IDs. Otherwise the receiver would drop a repeated
+	// backfill of an unchanged database as a duplicate. An undelivered "complete" event is dropped, because the
 	// backfill ends with its own.
 	p.begins, p.tagEpoch, p.complete = p.begins+1, 0, false
 	if len(p.String()) > maxOffsetLen {
@@ -84,9 +85,10 @@ func (p offset) withBackfill(tables []string) (_ offset, err error) {
 type resumeFacts struct {
 	saved      offset // from the cluster state; zero if there is none
 	startAtEnd bool   // The receiver was configured after the database existed, so it may skip the existing rows.
-	shared     bool   // Another receiver of this database has message IDs without a tag, which could collide.
-	epoch      uint64 // epoch of the current term
-	tag        string // A new random tag for message IDs, used if the offset needs one.
+	// Another receiver of this database uses an older version's message IDs, which could equal this receiver's.
+	shared bool
+	epoch  uint64 // epoch in which this node is primary
+	tag    string // A new random tag for message IDs, used if the offset needs one.
 }
 
 // firstOffset returns the offset at which a delivery to r starts. Unless r is new, the result either
@@ -100,8 +102,9 @@ func (r *Receiver) firstOffset(f resumeFacts) offset {
 		}
 		return at
 	}
-	// Add a tag to an older version's offset only if its message IDs could collide with another receiver's.
-	// Otherwise keep the IDs, which older nodes in the cluster also generate.
+	// Offsets from older versions lack the random tag that makes message IDs unique per receiver. Add one only
+	// if the IDs could collide with another receiver's. Otherwise keep the IDs, which older nodes in the
+	// cluster also generate.
 	if at.untagged() && f.shared {
 		at.tag, at.tagEpoch = f.tag, f.epoch
 	}

@@ -35,21 +35,21 @@ func TestMissingOffset(t *testing.T) {
 		t.Fatalf("a new receiver got %d requests", shop.count())
 	}
 	for round := 1; round <= 2; round++ {
-		clear(m.offsets) // Unregistering the database also deletes the offsets.
+		clear(m.offsets) // Delete the saved offsets, as unregistering the database does.
 		_, end = send(t, m, receiver)
 		waitFor(t, "all rows", func() bool { return shop.received(" complete ") == round && shop.matches(w) })
 		end()
 	}
 }
 
-// Two receivers at one endpoint get distinct message IDs. The IDs of an older version stay in use for
-// events that it may already have sent, and for a sole receiver.
+// Two receivers at one endpoint get distinct message IDs. After an upgrade, the older version's ID format
+// is kept for events that it may already have sent, and if there is only one receiver.
 func TestMessageIDs(t *testing.T) {
 	for name, c := range map[string]struct {
 		receivers []string
 		epoch     uint64 // The sender's epoch. The change under test is always in epoch 1.
 		upgraded  bool
-		plain     bool // Expect the untagged IDs of the older version.
+		plain     bool // Expect the older version's message IDs, which lack a per-receiver tag.
 	}{
 		"new receivers":         {[]string{"a", "b"}, 1, false, false},
 		"pending at an upgrade": {[]string{"a", "b"}, 2, true, true},

@@ -22,7 +22,7 @@ type Receiver struct {
 	Name string // identifies the receiver's offsets in the cluster state
 
 	url       *url.URL
-	databases []string // name patterns; empty means every database with a change log
+	databases []string // database name patterns; empty means every database with a change log
 	selection selection
 	// start is set by from=start. The receiver then gets the existing rows when it is new, and when tables are
 	// added to its selection.

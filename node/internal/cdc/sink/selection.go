@@ -21,13 +21,14 @@ type selection struct {
 	excluded []string // excluded tables
 	columns  []string // excluded columns, each as returned by columnKey
 
-	required []exclusion // the exclusions that must match; not recorded in offsets
+	// Exclusions whose table or column must exist for delivery to proceed. Offsets do not record them.
+	required []exclusion
 }
 
 const (
 	// anyTable is the table name that excludes a column from every table.
 	anyTable = "*"
-	// maxSelectionLen limits the part of an offset that records the selection.
+	// maxSelectionLen limits the length in bytes of an encoded selection. A longer one is stored as a digest.
 	maxSelectionLen = 400
 )
 

@@ -38,21 +38,22 @@ type Config struct {
 	Node      Node          // required
 	Logger    *slog.Logger  // required
 	Wait      time.Duration // delay before the first retry; default 1s
-	Epoch     uint64        // epoch of the term
+	Epoch     uint64        // epoch in which this node is primary
 	// StartAtEnd holds the pairs that may skip the existing rows, because the receiver was configured after the
 	// database existed. Any other pair without a saved offset gets a begin event and all rows. The Sender
 	// modifies the map.
 	StartAtEnd map[Pair]bool
 }
 
-// Sender delivers row changes to all receivers during one term. Call [Sender.Run] at most once.
+// Sender delivers row changes to all receivers during one term of this node as primary. Call [Sender.Run]
+// at most once.
 type Sender struct {
 	cfg    Config
 	saveMu sync.Mutex // serializes saves, so that an older offset never overwrites a newer one
 
 	mu    sync.Mutex
 	all   map[Pair]*delivery // guarded by mu
-	ready bool               // a save has succeeded at least once; guarded by mu
+	ready bool               // offsets have been saved successfully at least once; guarded by mu
 	err   error              // error from the last save; guarded by mu
 	since time.Time          // when saves started failing; guarded by mu
 }
@@ -62,7 +63,7 @@ type target struct {
 	*Receiver
 	publisher
 	maxBatch int             // maximum number of messages per batch
-	ctx      context.Context // canceled when the term ends or the receiver responds 410 Gone
+	ctx      context.Context // canceled when the Sender stops or the receiver responds 410 Gone
 	cancel   context.CancelCauseFunc
 }
 
@@ -127,7 +128,8 @@ func (s *Sender) syncDeliveries(targets []*target, deliveries *sync.WaitGroup) {
 			ctx, stop := context.WithCancel(t.ctx)
 			d := &delivery{to: t, database: db, sender: s, stop: stop, done: ctx.Done(),
 				backfills: make(chan backfillRequest), offset: t.firstOffset(s.resumeFacts(pair))}
-			// If the database is later registered again, the receiver must get all its rows.
+			// Existing rows may be skipped only once. If the database is unregistered and registered again, the
+			// receiver must get all its rows.
 			delete(s.cfg.StartAtEnd, pair)
 			s.all[pair] = d
 			deliveries.Go(func() { d.run(ctx) })
@@ -150,8 +152,8 @@ func (s *Sender) saveOffsets(ctx context.Context) error {
 }
 
 // saveOffsetsUnless stores changed offsets in the cluster state. It first waits for any concurrent save,
-// and does nothing if the callback then returns true. Thousands of deliveries can be waiting for the same
-// save.
+// and does nothing if the saved callback then returns true. That lets one save serve many waiting
+// deliveries.
 func (s *Sender) saveOffsetsUnless(ctx context.Context, saved func() bool) error {
 	s.saveMu.Lock()
 	defer s.saveMu.Unlock()

@@ -109,7 +109,8 @@ func (w *webhook) post(ctx context.Context, keys [][]byte, id string, body []byt
 	if err != nil {
 		return withoutURL(err)
 	}
-	defer response.Body.Close()                                       // read-only, so the error is irrelevant
+	// The body is only read, so a Close error is irrelevant.
+	defer response.Body.Close()
 	_, _ = io.Copy(io.Discard, io.LimitReader(response.Body, 64<<10)) // drain the body so that the connection can be reused
 	return responseError(response, time.Now())
 }

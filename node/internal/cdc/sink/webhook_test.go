@@ -140,8 +140,8 @@ func TestAwayForLong(t *testing.T) {
 	}
 }
 
-// TestGone checks that a receiver that responds 410 Gone gets no more requests in this term, while others
-// continue.
+// TestGone checks that a receiver that responds 410 Gone gets no more requests until the Sender is
+// restarted, while other receivers continue.
 func TestGone(t *testing.T) {
 	w := cdctest.New(t)
 	w.Commit(cdctest.Tables, false)
