@@ -17,9 +17,10 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// stack is a language or framework whose use of SQLite is shown in the documentation. Its program in
-// testdata/stacks contains comments of the form "SNIPPET [PAGE] LANGUAGE NUMBER", which are replaced by
-// that code block of the page. Blocks are counted from 0, and the default page is docs/applications.md.
+// stack is a language or framework whose use of SQLite is shown in the documentation. Each stack has a test
+// program in testdata/stacks. Before the program runs, each of its comments of the form "SNIPPET [PAGE]
+// LANGUAGE NUMBER" is replaced by that code block from the documentation. Blocks are counted from 0, and
+// the default page is docs/applications.md.
 type stack struct {
 	name  string
 	file  string
@@ -39,14 +40,15 @@ var stacks = []stack{
 	{"Go, mattn", "main.go", []string{"go", "run", "FILE"}, []string{"go", "version"}},
 }
 
-// withoutExtension is a stack that does not load lsnode.so and instead opens a new connection for each
-// request.
+// withoutExtension describes the PHP PDO test program, which does not load lsnode.so and instead opens a
+// new connection for each request.
 var withoutExtension = stack{"PDO", "pdo.php", []string{"php", "FILE"}, []string{"php", "-r", "exit(class_exists('PDO') ? 0 : 1);"}}
 
 // jars is the class path of Debian's SQLite JDBC driver and HikariCP packages.
 const jars = "/usr/share/java/sqlite-jdbc.jar:/usr/share/java/HikariCP.jar:/usr/share/java/slf4j-api.jar:/usr/share/java/slf4j-nop.jar"
 
-// snippetLine matches a SNIPPET comment in a stack's program.
+// snippetLine matches a "SNIPPET [PAGE] LANGUAGE NUMBER" comment, which marks where a code block from the
+// documentation is inserted into a test program.
 var snippetLine = regexp.MustCompile(`(?m)^\s*(?:#|//) SNIPPET (?:(\w+\.md) )?(\w+) (\d+)$`)
 
 // insertSnippets returns program with each SNIPPET comment replaced by the code block from the documentation.
@@ -105,8 +107,8 @@ func (w *world) writeAfterPromotion(n *testcluster.Node, programs []*program) {
 	}
 }
 
-// startStacks starts the program of each installed stack on n's database. It skips stacks that are not
-// installed.
+// startStacks starts the test program of each given language or framework on n's database. It skips those
+// that are not installed.
 func (w *world) startStacks(n *testcluster.Node, stacks ...stack) (programs []*program) {
 	w.t.Helper()
 	so, err := library()
@@ -147,9 +149,9 @@ func expectReplies(programs []*program, want, line string) {
 
 const insert = "INSERT INTO item(n) VALUES(1)"
 
-// reopenPause is the minimum time between a read-only connection's checks of whether it can write again. It
-// applies to transactions that begin with a read. Tests wait longer than this after a failover, because the
-// connection may have checked just before the kill.
+// reopenPause is how often, at most, the extension checks whether a read-only connection can write again,
+// if the connection's transactions begin with a read. Tests sleep longer than this after a failover,
+// because the last check may have happened just before the primary was killed.
 const reopenPause = 100 * time.Millisecond
 
 // checkSurvivesFailover checks that programs with open connections to n can write exactly when n is
@@ -178,8 +180,9 @@ func (w *world) checkSurvivesFailover(old, n *testcluster.Node, programs []*prog
 	expectReplies(programs, "ok", insert)
 }
 
-// TestStacks checks that, with the documented setup for each stack, open connections can write after a
-// switchover and after a failover, and that the application can recognize an unconfirmed commit.
+// TestStacks runs the documented setup of each language and framework. Open connections must be able to
+// write after a switchover and after a failover. Programs that load the extension must also recognize a
+// commit that succeeded locally but was not confirmed.
 func TestStacks(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
@@ -189,7 +192,8 @@ func TestStacks(t *testing.T) {
 	w.makePrimary(old)
 	programs := w.startStacks(n, stacks...)
 	w.checkSurvivesFailover(old, n, append(w.startStacks(n, withoutExtension), programs...))
-	expectReplies(programs, "ok", "SELECT lsnode_commit_waits('archive')") // the cluster has no archive
+	// Make commits wait for the archive. The cluster has none, so they stay unconfirmed.
+	expectReplies(programs, "ok", "SELECT lsnode_commit_waits('archive')")
 	expectReplies(programs, "unconfirmed", insert)
 	expectReplies(programs, "unconfirmed", "transaction "+insert)
 }

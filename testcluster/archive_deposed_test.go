@@ -45,7 +45,8 @@ func (a *onS3) list() listing {
 	return all[0]
 }
 
-// child returns the archive folder whose parent is the given epoch, or the zero value if there is none.
+// child returns the archive folder of the epoch that continues from the given epoch, or the zero value if
+// there is none.
 func (l listing) child(of walstream.Epoch) listedFolder {
 	for _, f := range l.Epochs {
 		if f.Parent == of {
@@ -65,9 +66,9 @@ func (l listing) folder(epoch walstream.Epoch) listedFolder {
 	return listedFolder{}
 }
 
-// TestDeposedPrimaryAndArchive partitions the primary from the other nodes but not from the archive. One of
-// its uploads arrives after the new primary has started archiving, and the test then plants more objects in
-// its folder. A restore must use none of them.
+// TestDeposedPrimaryAndArchive partitions the primary from the other nodes but not from the archive. One
+// upload of the old primary arrives after the new primary has started archiving. The test then adds more
+// objects to the old epoch's folder. A restore must ignore the late upload and the added objects.
 func TestDeposedPrimaryAndArchive(t *testing.T) {
 	t.Parallel()
 	a, through := newOnHub(t, time.Duration(pick(3, 9))*time.Minute, testcluster.Options{Args: calm})
@@ -136,8 +137,9 @@ func TestArchiveWaitsForMajority(t *testing.T) {
 	t.Logf("%+v", a.verify())
 }
 
-// newOnHub creates a cluster in network namespaces. Each node reaches the S3 server through its own proxy
-// on the hub, and newOnHub returns those proxies too.
+// newOnHub creates a cluster in network namespaces that archives to S3. Each node reaches the S3 server
+// through its own fault-injecting proxy, which stays reachable when nodes are partitioned from each other.
+// newOnHub also returns those proxies.
 func newOnHub(t *testing.T, limit time.Duration, o testcluster.Options) (*onS3, map[*testcluster.Node]*s3server.Proxy) {
 	t.Helper()
 	o.Namespace = true
@@ -229,8 +231,8 @@ func (a *onS3) waitCommitsElsewhere(banks map[*testcluster.Node]*app.Child, exce
 	a.eventually("commits on other nodes", func() bool { return count() >= from+n }, from)
 }
 
-// eventually polls ok until it returns true. On timeout it fails the test, with what as the description of
-// the condition and last as the observed state.
+// eventually polls ok until it returns true. On timeout it fails the test. The failure message describes
+// the condition with the string what, and prints last as the observed state.
 func (w *world) eventually(what string, ok func() bool, last any) {
 	w.t.Helper()
 	for !ok() {
@@ -254,9 +256,9 @@ func (a *onS3) waitListing(what string, l *listing, ok func() bool) {
 	}
 }
 
-// plantObjects writes a segment and a snapshot into the folder of a finished epoch, extending past its
-// branch point. They are copies of intact objects, with TXID ranges that a restore would prefer if it did
-// not ignore them.
+// plantObjects writes a bogus segment and snapshot into the archive folder of a finished epoch. They are
+// copies of valid objects, renamed to claim TXIDs beyond the point where the next epoch took over. A
+// restore that failed to ignore such objects would choose them.
 func (a *onS3) plantObjects(epoch walstream.Epoch) {
 	a.t.Helper()
 	l := a.list()

@@ -66,9 +66,9 @@ func TestLitestreamRestoresNode(t *testing.T) {
 	}
 }
 
-// checkpointed returns the bytes of a stopped node's database, with the WAL checkpointed into it. It resets
-// header bytes 18 and 19, the file format versions, so that the result is not fenced. It works on a copy of
-// the files.
+// checkpointed returns the bytes of a stopped node's database, with the WAL checkpointed into it. It works
+// on a copy of the files. It resets header bytes 18 and 19 (the file format versions) to 2, which removes
+// lsnode's read-only marker.
 func checkpointed(w *world, n *testcluster.Node) []byte {
 	w.t.Helper()
 	path := filepath.Join(w.t.TempDir(), "own.db")

@@ -21,7 +21,7 @@ func TestArchiveOverFailovers(t *testing.T) {
 	for i := range pick(2, 10) {
 		banks := a.startBanks(100)
 		old := a.ready(banks)
-		a.pause(500 * time.Millisecond) // kill at a random point in the archive interval
+		a.pause(500 * time.Millisecond) // Kill the primary at a random time between two uploads.
 		since := app.Clock()
 		if hostDies := i%2 == 1; hostDies {
 			old.Crash()
@@ -54,11 +54,11 @@ func TestRestoreToAnyPoint(t *testing.T) {
 	primary := a.primary()
 	s := newSteps(a.world, primary)
 	length := pick(200, 2500)
-	a.waitArchived(primary) // archive a starting point
+	a.waitArchived(primary) // Make sure that the state before the first commit is archived.
 	a.runSteps(s, primary, length)
 	_, err := primary.Run(a.ctx, "snapshot", testcluster.DatabaseName)
 	a.must(err)
-	sure := []int{s.count()} // commits that stay restorable after compaction
+	sure := []int{s.count()} // Numbers of the commits that stay restorable exactly, even after compaction.
 	a.runSteps(s, primary, length/2)
 	_, err = primary.Run(a.ctx, "switchover")
 	a.must(err)
@@ -82,7 +82,8 @@ func TestRestoreToAnyPoint(t *testing.T) {
 	t.Logf("%d commits; a boundary was up to %d commits before the point", all, worst)
 }
 
-// runSteps has s make at least the given number of commits on primary.
+// runSteps runs the deterministic writer s on primary until it has made at least the given number of
+// additional commits.
 func (a *onS3) runSteps(s *steps, primary *testcluster.Node, commits int) {
 	a.t.Helper()
 	end := s.count() + commits
@@ -91,9 +92,10 @@ func (a *onS3) runSteps(s *steps, primary *testcluster.Node, commits int) {
 	})
 }
 
-// restoreToPoint restores with args, verifies the rows, and returns the number of the restored commit. The
-// restored commit must not be later than the target commit, most. sure lists commits known to be
-// restorable; the result must not be earlier than any of those that precede the target.
+// restoreToPoint runs a restore with args, verifies the rows, and returns the number of the restored
+// commit. The parameter most is the number of the target commit; the result must not be later. The
+// parameter sure lists commits known to be restorable; the result must not be earlier than any of them that
+// precede the target.
 func (a *onS3) restoreToPoint(s *steps, sure []int, most int, args ...string) int {
 	a.t.Helper()
 	r, err := a.restore(a.direct(), args...)
@@ -111,13 +113,13 @@ func (a *onS3) restoreToPoint(s *steps, sure []int, most int, args ...string) in
 }
 
 // TestRetentionWhileRestoring runs restores while retention deletes old objects. A restore of the latest
-// state that finishes within the grace period must succeed. Any other restore may fail, but only by naming
-// a missing object or reporting that the target is outside the archived range.
+// state must succeed if it takes less than --archive-grace. Any other restore may fail, but its error must
+// name a missing object or say that the target is outside the archived range.
 func TestRetentionWhileRestoring(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		grace, delay time.Duration
-		points       bool // Restore to random past commits, and randomize the proxy's delay.
+		points       bool // Restore to random past commits instead of the latest, with a random delay on S3 requests.
 	}{
 		{2 * time.Second, 50 * time.Millisecond, false},
 		{200 * time.Millisecond, 400 * time.Millisecond, true},
@@ -163,7 +165,7 @@ func TestRetentionWhileRestoring(t *testing.T) {
 				}
 			})
 			t.Logf("%d restores are right, %d named what they miss; %v objects were deleted meanwhile", right, named, deleted())
-			// Wait for deletions to stop, so that the last restore need not beat the grace period.
+			// Wait until retention stops deleting objects, so that the final restore succeeds even if it is slow.
 			for before := -1.0; before != deleted(); {
 				before = deleted()
 				time.Sleep(tt.grace + time.Second)

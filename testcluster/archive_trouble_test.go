@@ -80,7 +80,7 @@ func (a *onS3) forSubtest(t *testing.T) *onS3 {
 	sub, archived, world := *a, *a.archived, *a.world
 	world.t = t
 	archived.world, sub.archived = &world, &archived
-	// Pass the records and the worker counter on to later subtests.
+	// Copy the subtest's commit records and writer count back to a, so that later subtests see them.
 	t.Cleanup(func() { a.records, a.workers = world.records, world.workers })
 	return &sub
 }
@@ -134,9 +134,9 @@ func TestFailoverWithoutArchiveServer(t *testing.T) {
 	t.Logf("%+v", a.verify())
 }
 
-// TestArchiveServerAwayLongerThanTheLog keeps the S3 server down until the size limit forces the log to
-// drop unarchived commits. Archiving must resume from a new snapshot, and a restore to a commit in the gap
-// must return the last state before the gap.
+// TestArchiveServerAwayLongerThanTheLog keeps the S3 server down until the node's log exceeds --log-bytes
+// and drops unarchived commits. Archiving must resume when the server returns. A restore with --or-before
+// to a dropped commit must return the last state archived before the outage.
 func TestArchiveServerAwayLongerThanTheLog(t *testing.T) {
 	t.Parallel()
 	const bound = 4 << 20
@@ -162,15 +162,16 @@ func TestArchiveServerAwayLongerThanTheLog(t *testing.T) {
 	after := a.checkArchive(n)
 	first, err := strconv.ParseUint(before.TXID, 16, 64)
 	a.must(err)
-	again, err := a.restore(a.direct(), "--or-before", "--txid", fmt.Sprint(first+1)) // the first commit in the gap
+	// first+1 is the first commit made during the outage, which the log has dropped.
+	again, err := a.restore(a.direct(), "--or-before", "--txid", fmt.Sprint(first+1))
 	if err != nil || again.TXID != before.TXID || again.Checksum != before.Checksum {
 		t.Errorf("restored to %d: %+v, %v; what was archived before is %+v, then %+v", first+1, again, err, before, after)
 	}
 }
 
-// TestArchiveServerIgnoresConditions uses a server that accepts conditional writes but ignores the
-// conditions. The node must detect that at startup and archive nothing, whether the archive is new or
-// already exists.
+// TestArchiveServerIgnoresConditions uses an S3 server that accepts conditional writes but ignores the
+// conditions. With a new archive, the node must exit with an error. With an existing archive, it must keep
+// running, report the error and leave the archive unchanged.
 func TestArchiveServerIgnoresConditions(t *testing.T) {
 	t.Parallel()
 	a := newOnS3(t, 90*time.Second, testcluster.Options{Size: 1, Args: calm})
@@ -208,9 +209,9 @@ func TestArchiveServerIgnoresConditions(t *testing.T) {
 	a.checkArchive(a.primary())
 }
 
-// TestTwoClustersOneArchive points two clusters at one archive, first concurrently and then one after the
-// other. Exactly one cluster must become the archive's owner. The other must exit and list the operator's
-// options. When it starts after the owner, it must also write nothing to the archive.
+// TestTwoClustersOneArchive starts two clusters concurrently on one archive. Exactly one must become the
+// archive's owner. The other must exit and log the flags that resolve the conflict. When that cluster is
+// started again, it must exit in the same way without writing to the archive.
 func TestTwoClustersOneArchive(t *testing.T) {
 	t.Parallel()
 	a := newOnS3(t, 90*time.Second, testcluster.Options{Args: calm})
@@ -220,7 +221,7 @@ func TestTwoClustersOneArchive(t *testing.T) {
 	at := slices.Index(second.Args, a.url)
 	second.Args[at] = s3server.URL(own.Endpoint(), prefix)
 
-	// Start both concurrently, while the archive has no owner.
+	// Start both clusters concurrently, while the archive has no owner.
 	a.must(a.StartNode(first))
 	a.must(a.StartNode(second))
 	a.must(app.Prepare(second.DB(testcluster.DatabaseName), 200))
@@ -238,10 +239,10 @@ func TestTwoClustersOneArchive(t *testing.T) {
 	t.Logf("%s was first", winner)
 	a.checkNamesOwner(loser, winner)
 
-	// Start the loser again while the winner is using the archive.
+	// Restart the cluster that failed to claim the archive, while the owner is archiving.
 	bank := a.writer(winner, "bank", "--rate", "100")
 	a.waitMore(bank, 100)
-	a.destroy(loser) // start it without local state
+	a.destroy(loser) // Delete its files, so that it starts as a new cluster.
 	a.must(os.Remove(loser.LogFile))
 	through := map[*testcluster.Node]*s3server.Proxy{first: a.proxy, second: own}[loser]
 	through.Reset()

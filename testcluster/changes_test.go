@@ -44,7 +44,7 @@ func TestRowChanges(t *testing.T) {
 	heir := w.primary(old)
 	w.must(w.StartNode(old))
 	w.waitMore(banks[heir], 100)
-	for _, n := range w.Nodes { // force consumers on these nodes to reconnect
+	for _, n := range w.Nodes { // Restart the followers, so that consumers that read from them must reconnect.
 		if n != heir {
 			n.Kill()
 			w.must(w.StartNode(n))
@@ -86,8 +86,9 @@ func TestRowChangesOfRollback(t *testing.T) {
 	a.startAll()
 	primary := a.primary()
 	reader := mirror.New(testcluster.DatabaseName)
-	// caughtUp runs the reader up to the primary's current position and compares their rows. begins is the
-	// expected number of times that the reader has received a full copy of all rows.
+	// caughtUp lets the consumer read changes up to the primary's current position, and compares its rows with
+	// the primary's. begins is the expected number of times that the consumer has received a full copy of all
+	// rows.
 	caughtUp := func(begins int) {
 		t.Helper()
 		status, err := a.primary().Status(a.ctx)

@@ -22,21 +22,23 @@ const DatabaseName = "app"
 type Options struct {
 	Binary    string       // path of the lsnode binary
 	Dir       string       // existing directory for all of the cluster's files
-	Apps      app.Launcher // starts the applications
+	Apps      app.Launcher // Apps launches the test applications as separate processes.
 	Size      int          // number of nodes; default 3
 	Namespace bool         // give each node a network namespace instead of using loopback
-	Spare     int          // number of extra hosts in the network, without a node
-	Nonvoters bool         // Every node except the first joins as a nonvoter.
-	Disks     bool         // run each node on a Host that can lose power
+	// Spare is the number of extra hosts, which run no node, in the network that Namespace creates.
+	Spare     int
+	Nonvoters bool // Every node except the first joins as a nonvoter.
+	Disks     bool // run each node on a Host that can lose power
 	// Small, if not 0, gives each node two SmallDisks of this many bytes: one for its data directory and one
 	// for its databases.
-	Small     int64
-	Accounts  int64    // number of bank accounts in each database; default 200
+	Small int64
+	// Accounts is the number of accounts that the bank test application has in each database; default 200.
+	Accounts  int64
 	Databases []string // database names; default DatabaseName only
 	// Disk, if not 0, gives each node one tmpfs of this many bytes for its data directory and databases.
 	Disk int64
 	Args []string // extra flags for every node
-	Nice int      // added to every node's niceness, if permitted
+	Nice int      // Nice is added to the nice value (CPU priority) of every node process, if the system permits it.
 	Env  []string // extra environment variables for every node
 }
 
@@ -45,13 +47,13 @@ type Options struct {
 type Cluster struct {
 	Options
 	Nodes   []*Node
-	Hosts   []*Host               // one per node; nil unless Disks is set
-	Network *Network              // nil unless Namespace is set
-	small   map[string]*SmallDisk // keyed by mount point
+	Hosts   []*Host               // Simulated machine of each node; nil unless Options.Disks is set.
+	Network *Network              // Virtual network between the nodes; nil unless Options.Namespace is set.
+	small   map[string]*SmallDisk // Disks created for Options.Small, keyed by mount point.
 }
 
-// New creates a cluster without starting it. It assigns addresses, creates directories, and initializes the
-// bank databases on the first node.
+// New creates a cluster without starting it. It assigns addresses, creates directories, and creates the
+// first node's databases with the tables of the bank test application.
 func New(o Options) (*Cluster, error) {
 	if o.Size == 0 {
 		o.Size = 3
@@ -94,7 +96,7 @@ func New(o Options) (*Cluster, error) {
 	return c, nil
 }
 
-// mount creates the per-node file systems that the options Disks and Small request.
+// mount creates and mounts n's own file systems if Options.Disks or Options.Small is set.
 func (c *Cluster) mount(n *Node) error {
 	if c.Disks {
 		h, err := newHost(n, hostDir(filepath.Join(c.Dir, n.Name)))
@@ -227,9 +229,9 @@ func IsFollowing(s Status) bool {
 	return s.Role == "follower" && s.Database(DatabaseName).State == "streaming"
 }
 
-// WaitSettled waits until one running node is primary and all other running nodes stream from it. With
-// three or more members, it also waits until each of those followers is a voter, unless its Nonvoter field
-// is set.
+// WaitSettled waits until one running node is primary and all other running nodes stream from it. If the
+// cluster has three or more members, it also waits until those followers are voters, except for nodes
+// configured with NodeConfig.Nonvoter.
 func (c *Cluster) WaitSettled(ctx context.Context) error {
 	for {
 		primary, err := c.WaitPrimary(ctx)
@@ -291,9 +293,9 @@ func (c *Cluster) PrimaryNow(ctx context.Context, except ...*Node) (*Node, strin
 	return nil, strings.Join(seen, "; ")
 }
 
-// Heir waits until the writer on a node other than old commits after the given [app.Clock] reading. It
-// returns that node and the time of the writer's first commit since it started or last had a write refused.
-// old may be nil.
+// Heir finds the node that took over from old, which may be nil. It waits until a writer on another node
+// commits later than since, an [app.Clock] reading. It returns that node and the time when the writer's
+// current run of successful commits began. A refused write ends a run.
 func Heir(ctx context.Context, writers map[*Node]*app.Child, old *Node, since int64) (*Node, int64, error) {
 	for {
 		for n, c := range writers {
@@ -345,8 +347,8 @@ func (c *Cluster) Logs(size int64) string {
 	return b.String()
 }
 
-// crashHeader matches the first line of a Go crash report. The goroutine dump that follows is usually too
-// long for that line to appear in the tail of the log.
+// crashHeader matches the first line of a Go crash report. Log excerpts search for this line, because the
+// long goroutine dump after it would push it out of the log's tail.
 var crashHeader = regexp.MustCompile(`(?m)^(fatal error|panic|SIG[A-Z]+|unexpected fault address|runtime): `)
 
 // logExcerpt returns at most size bytes of log. If the log contains a crash report, the excerpt starts
@@ -381,8 +383,8 @@ func (c *Cluster) Close() error {
 	return errors.Join(errs...)
 }
 
-// cutName returns the path in a spec of the form [NAME=]PATH, and reports whether the spec is for the named
-// database.
+// cutName parses spec, a --db flag value of the form [NAME=]PATH. It returns PATH and reports whether spec
+// is for the named database.
 func cutName(spec, name string) (string, bool) {
 	got, path, ok := strings.Cut(spec, "=")
 	if !ok {

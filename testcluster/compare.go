@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// compareLimit is how long CompareDatabase retries after a mismatch. The position that a node reports can
-// briefly lag behind the last commit in its file.
+// compareLimit is how long CompareDatabase keeps retrying a failed comparison. Retries are needed because
+// the position that a node reports can briefly lag behind the last commit in its file.
 const compareLimit = 10 * time.Second
 
 // Compare waits until all running nodes report the same position for the default database. It then reads
@@ -25,8 +25,8 @@ func (c *Cluster) Compare(ctx context.Context) (app.Digest, error) {
 	return found[c.running()[0]], nil
 }
 
-// CompareDatabase is like [Cluster.Compare] for the named database. It returns the digest of each node's
-// file, even if they differ.
+// CompareDatabase is like [Cluster.Compare] for the named database. It returns the digest of each running
+// node's file. If the files differ, it returns the digests along with the error.
 func (c *Cluster) CompareDatabase(ctx context.Context, name string) (map[*Node]app.Digest, error) {
 	for limit := time.Now().Add(compareLimit); ; {
 		reported, err := c.WaitEqual(ctx, name)
@@ -80,8 +80,9 @@ type Verdict struct {
 	Quarantined int // commits missing from the cluster but found in quarantine
 }
 
-// Verify compares the default database on every running node with record, row by row. Each missing commit
-// must be in some node's quarantine. No application may be writing.
+// Verify checks the default database on every running node, row by row, against the commits that the
+// applications recorded. A recorded commit that is missing from the database must be in some node's
+// quarantine. No application may be writing.
 func (c *Cluster) Verify(ctx context.Context, record *oracle.Record) (Verdict, error) {
 	v := Verdict{Committed: record.Committed(), Doubtful: record.Doubtful()}
 	var copies []string
@@ -120,9 +121,9 @@ func (c *Cluster) Verify(ctx context.Context, record *oracle.Record) (Verdict, e
 	return v, nil
 }
 
-// Settle performs the checks that end most runs. It waits for the cluster to settle, compares the default
-// database across the running nodes, and verifies it against the commit record files. limit is the timeout
-// for all of this.
+// Settle runs the final checks of a test: [Cluster.WaitSettled], [Cluster.Compare] and [Cluster.Verify].
+// records are the paths of the files in which the applications recorded their commits. limit is the timeout
+// for all three checks together.
 func (c *Cluster) Settle(ctx context.Context, limit time.Duration, records ...string) (Verdict, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -70,8 +70,8 @@ func (w *world) runVerify(args ...string) (string, error) {
 	}
 }
 
-// accountReader continuously reads the account table on one node. The table is on page 2, which none of the
-// damages touch.
+// accountReader continuously reads the account table on one node. The table is on database page 2, which
+// the tests never corrupt.
 type accountReader struct {
 	w    *world
 	read chan struct{} // unbuffered; signals a completed read to waitReads
@@ -154,10 +154,13 @@ func TestDamageIsRepaired(t *testing.T) {
 		reader := w.startAccountReader(n)
 		for i, damage := range damages {
 			if n == w.primary() && i == 3 {
-				continue // This damage removes the fence, and the primary's file is not fenced.
+				// Skip the damage that clears the read-only marker in the header: the primary's file has no such
+				// marker.
+				continue
 			}
 			w.checkpoint(n)
-			// The node detects outside writes to its file within seconds, and may do so before verify does.
+			// seen counts the log messages about damage. The node may detect the damage on its own before "lsnode
+			// verify" does.
 			seen := func() (count int) {
 				log := n.LogTail(1 << 30)
 				for _, output := range []string{"damage is repaired", "it was written over", "changed by something that is not SQLite", "written to outside SQLite"} {

@@ -12,8 +12,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// TestDatabasesThatAppearLater adds files to a watched directory. A new database must be replicated, and
-// files that cannot be replicated must be refused with a reason. The existing database must be unaffected.
+// TestDatabasesThatAppearLater adds files to the --db-dir directory of a running node. A new database must
+// be replicated, and files that cannot be replicated must be refused with a reason. The existing database
+// must be unaffected.
 func TestDatabasesThatAppearLater(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "dbs")

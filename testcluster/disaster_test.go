@@ -20,14 +20,14 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// archived is a cluster with an archive. A copy of its token is stored outside the nodes, so that it
-// survives their loss.
+// archived is a test cluster with an archive. It keeps a copy of the cluster token outside the data
+// directories, so that tests can destroy all nodes and still bootstrap from the archive.
 type archived struct {
 	*world
 	url, dir string
 	token    string   // path of the saved token
-	base     []string // Paths of the records of commits that were archived before all nodes were last destroyed.
-	before   int      // len(records) when all nodes were last destroyed.
+	base     []string // Files that list the commits known to be archived when all nodes were last destroyed.
+	before   int      // Index in records of the first writer started since all nodes were last destroyed.
 }
 
 // newArchived creates a cluster that archives to a local directory.
@@ -123,8 +123,8 @@ func (a *archived) waitArchived(n *testcluster.Node) string {
 	return s.Archived(testcluster.DatabaseName).TXID
 }
 
-// archivedRecords copies the writers' records as they are now, waits until the archive has all of those
-// commits, and returns the paths of the copies.
+// archivedRecords copies the files in which the writers record their commits, and waits until the archive
+// has all of those commits. It returns the paths in a.base followed by the paths of the copies.
 func (a *archived) archivedRecords(n *testcluster.Node) (copies []string) {
 	a.t.Helper()
 	copies = slices.Clone(a.base)
@@ -139,8 +139,9 @@ func (a *archived) archivedRecords(n *testcluster.Node) (copies []string) {
 	return copies
 }
 
-// checkCommits checks the database at path against the commit records. It must contain every commit in the
-// record files listed in sure, and no commit that differs from or is absent from a.records.
+// checkCommits checks the database at path against the writers' commit records. The database must contain
+// every commit recorded in the files that the parameter sure lists. It must not contain a commit that no
+// writer recorded, or one that differs from its record.
 func (a *archived) checkCommits(path string, sure []string) {
 	a.t.Helper()
 	for _, check := range []struct {
@@ -383,7 +384,7 @@ func TestRestoreIsCutOff(t *testing.T) {
 			t.Fatalf("after a kill it has %v, want %v", got.Rows, want.Rows)
 		}
 		if i%2 == 1 || a.rng.IntN(2) == 0 {
-			a.destroy(n) // otherwise the next start reuses the existing files
+			a.destroy(n) // Delete the restored files, so that the next start has to restore again.
 		}
 	}
 	t.Logf("the database was there after %d kills, %d cut a restore off, and it takes %s", restored, cut, restoreTime)

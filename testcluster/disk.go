@@ -71,7 +71,8 @@ func (d *Disk) PowerOn() error {
 			return err
 		}
 	}
-	// With a commit interval of 300 seconds, only fsync commits the journal during a test.
+	// commit=300 makes ext4 commit its journal only every 300 seconds, so that changes rarely become durable
+	// without an fsync.
 	if err := runTool("mount", "-t", "ext4", "-o", "commit=300", d.device, d.dir); err != nil {
 		return errors.Join(err, runTool("losetup", "--detach", d.device))
 	}
@@ -113,11 +114,12 @@ func (d *Disk) Fail(rng *rand.Rand) error {
 	return nil
 }
 
-// writeSome writes back random ranges of random files. Half of the time it then commits the file system's
-// journal, so that the metadata for those ranges is durable too. One call in four does nothing at all.
+// writeSome flushes random ranges of random files from the page cache to the disk. Half of the time it then
+// commits the file system's journal, so that the metadata for those ranges is durable too. One call in four
+// does nothing at all.
 func (d *Disk) writeSome(rng *rand.Rand) error {
 	if rng.IntN(4) == 0 {
-		return nil // keep only what was fsynced
+		return nil // Flush nothing, so that data that was not fsynced can all be lost.
 	}
 	var files []string
 	err := filepath.WalkDir(d.dir, func(path string, e fs.DirEntry, err error) error {
@@ -163,14 +165,16 @@ func writeRange(path string, rng *rand.Rand) error {
 	return unix.SyncFileRange(int(f.Fd()), from, 1+rng.Int64N(info.Size()-from), flags)
 }
 
-// PowerOff unmounts the disk, on which no file may be open. It then replaces the image with a copy, because
-// the old file system may stay alive in memory: every mount namespace created in the meantime still has it
-// mounted.
+// PowerOff unmounts the disk if it is mounted. No file on it may be open.
+//
+// It then replaces the image file with a copy, so that the next PowerOn mounts a fresh file system. The old
+// one may stay alive in the kernel, because mount namespaces created since PowerOn still have it mounted.
 func (d *Disk) PowerOff() error {
 	if !d.mounted {
 		return nil
 	}
-	// Retry while the mount is busy: a child that this process has just forked holds its open files until exec.
+	// Retry while the mount is busy. A child that this process has just forked holds copies of our file
+	// descriptors until it calls exec.
 	err := runTool("umount", d.dir)
 	for end := time.Now().Add(time.Minute); err != nil && strings.Contains(err.Error(), "busy") && time.Now().Before(end); err = runTool("umount",
 		d.dir) {

@@ -19,12 +19,12 @@
 // Archives are stored on a real S3 server (package s3server) or in a directory. A restored database is
 // compared with the record and the replicas in the same way.
 //
-// Package chaos injects these faults at random and records the run. Its subpackage life runs a cluster
+// Package chaos injects these faults at random and records the run. Package chaos/life runs a cluster
 // through scenarios of operator actions.
 //
-// The package does not depend on package testing, because the demo, the benchmark and the chaos runs use it
-// too. The processes that it starts die with the calling process, every wait has a timeout or a context,
-// and it creates its own networks and mounts and removes them afterwards.
+// Package testcluster does not depend on package testing, because the demo, the benchmark and the chaos
+// runs use it too. The nodes and services that it starts die with the calling process. Every polling loop
+// has a timeout or a context. [Cluster.Close] removes the networks and mounts that the cluster created.
 //
 // By default the tests run in a short form; set LSNODE_LONG=1 for more rounds and the slow tests. Set
 // LSNODE_BIN to test an existing binary instead of one built from this tree.

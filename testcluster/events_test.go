@@ -23,8 +23,8 @@ type eventCollector struct {
 	all []events.Event
 }
 
-// until collects n's events, resuming after the last one collected. It returns the first new event that
-// satisfies the predicate found.
+// until collects n's events, resuming after the last one collected. It returns the first new event for
+// which the function found returns true.
 func (f *eventCollector) until(ctx context.Context, n *testcluster.Node, what string, found func(events.Event) bool) events.Event {
 	f.t.Helper()
 	client := &api.Client{Address: n.HTTP}
@@ -50,7 +50,7 @@ func (f *eventCollector) until(ctx context.Context, n *testcluster.Node, what st
 		if ctx.Err() != nil {
 			f.t.Fatalf("wait for %s: %v; there was:\n%s", what, err, f)
 		}
-		time.Sleep(20 * time.Millisecond) // the node is down; retry
+		time.Sleep(20 * time.Millisecond) // The stream ended, probably because the node is down. Retry shortly.
 	}
 }
 
@@ -134,7 +134,7 @@ func checkCommitEventRate(t *testing.T, all []events.Event) {
 	last, pairs := map[string]time.Time{}, 0
 	for _, e := range all {
 		if e.Type == events.Started {
-			clear(last) // a restart resets the rate limit
+			clear(last) // A restarted node may emit its first commit event immediately.
 		}
 		if e.Type != events.Commit {
 			continue

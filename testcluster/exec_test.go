@@ -155,7 +155,7 @@ func TestExecOnPrimary(t *testing.T) {
 	}
 	w.must(w.WaitSettled(w.ctx))
 	w.must(os.Truncate(appLog.path, 0))
-	w.must(second.Stop()) // The suspended node cannot stop its application yet.
+	w.must(second.Stop()) // While the primary is suspended, its application keeps running.
 	third := w.primary(second)
 	appLog.await("wrote " + third.Name)
 	checkReadOnly(t, second)
@@ -207,12 +207,13 @@ func TestExecRestart(t *testing.T) {
 }
 
 // TestExecMakesDatabases covers applications that create their own databases. A follower must not start its
-// application until the application on the primary has created a database. Otherwise it would create a
-// separate file instead of using a replica.
+// application until the application on the primary has created a database. Otherwise the follower's
+// application would create a separate file instead of opening the replica.
 func TestExecMakesDatabases(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{Size: 3, Databases: []string{}})
-	appLog, begin := w.notes(), filepath.Join(w.Dir, "begin") // the first node's application waits for this file
+	// The first node's application creates its database only once the file "begin" exists.
+	appLog, begin := w.notes(), filepath.Join(w.Dir, "begin")
 	for i, n := range w.Nodes {
 		dir := filepath.Join(w.Dir, "made-by-"+n.Name)
 		w.must(os.Mkdir(dir, 0o755))

@@ -111,7 +111,8 @@ func TestExtensionMemory(t *testing.T) {
 		s.run(".load " + map[bool]string{true: sanitized, false: so}[s == shells[0]]) // load the extension a second time
 		s.run("ATTACH ':memory:' AS m; CREATE TABLE m.t(x); INSERT INTO m.t VALUES(lsnode_error()); DETACH m;")
 		w.must(s.in.Close())
-		// The shell exits with 1 after failed statements. Status 9 means a memory error.
+		// The shell exits with 1 because some statements failed on purpose. A memory error would make it exit with
+		// 9.
 		if err := s.cmd.Wait(); s.cmd.ProcessState.ExitCode() != 1 {
 			t.Errorf("%s: %v: %s", s.name, err, s.errors())
 		}

@@ -18,8 +18,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// SQLite result codes for a write to a fenced replica (SQLITE_READONLY) and for a commit that succeeded
-// locally but was not confirmed (SQLITE_WARNING).
+// SQLite result codes. A write to a read-only replica returns SQLITE_READONLY. A commit returns
+// SQLITE_WARNING if it succeeded locally but the extension could not confirm that a quorum or the archive
+// has it.
 const (
 	readonly    = 8
 	unconfirmed = 28
@@ -121,8 +122,8 @@ func (c *connections) run(number int, sql string) (r result) {
 	return r
 }
 
-// want runs statements in order on the given connection. It checks that the last one yields want and that
-// the others succeed.
+// want runs statements in order on the given connection. It checks that the last statement's result equals
+// the parameter want and that the other statements succeed.
 func (c *connections) want(number int, want string, statements ...string) {
 	c.w.t.Helper()
 	for i, sql := range statements {
@@ -178,7 +179,7 @@ func TestPoolSurvivesSwitchover(t *testing.T) {
 		}
 	}
 	w.makePrimary(a)
-	for i := range firsts { // b is fenced again
+	for i := range firsts { // b is a follower again, so its connections must be read-only.
 		pools[b].want(i, "error 8: attempt to write a readonly database", "INSERT INTO pool VALUES(2)")
 	}
 }
@@ -251,7 +252,7 @@ func TestCommitSurvivesKill(t *testing.T) {
 			old.Kill()
 		}
 	}
-	old.Kill() // in case a commit failed before the kill above
+	old.Kill() // The loop may have ended on a failed commit before it killed the primary.
 	n := w.primary(old)
 	r := pools[n].run(0, fmt.Sprintf("SELECT count(*) FROM filled WHERE x <= %d", committed))
 	if r.String() != fmt.Sprint(committed) {
@@ -260,7 +261,8 @@ func TestCommitSurvivesKill(t *testing.T) {
 	last := result{}
 	w.eventually("a confirmed commit there", func() bool {
 		last = pools[n].run(0, "INSERT INTO filled VALUES(0)")
-		return last.Code != unconfirmed // with one node down, confirmation can time out on a busy machine
+		// Retry an unconfirmed commit: with one node down, confirmation can time out on a busy machine.
+		return last.Code != unconfirmed
 	}, &last)
 	if last.Code != 0 {
 		t.Errorf("the pool of the new primary: %s", last)
@@ -284,7 +286,7 @@ func TestCommitWithoutMajority(t *testing.T) {
 	r := c.run(1, "INSERT INTO lone VALUES(1)")
 	if r.Code == unconfirmed {
 		c.want(1, "1", "SELECT count(*) FROM lone")
-	} else if r.Code != readonly { // the lease may already have expired on a busy machine
+	} else if r.Code != readonly { // A read-only error is fine: on a busy machine, the primary's lease may have expired already.
 		t.Errorf("a commit that is on one of three nodes: %s", r)
 	}
 }
@@ -327,7 +329,7 @@ func TestExtensionConnections(t *testing.T) {
 	c.want(0, "", "CREATE TABLE t(x)")
 	c.want(0, "primary "+n.Name, "SELECT lsnode_role(), lsnode_primary()")
 
-	var forked []result // Results on the child's own connection and on the connection that it inherited.
+	var forked []result // Results in the forked child process: on a new connection and on the inherited one.
 	c.send(0, "fork INSERT INTO t VALUES(1)")
 	c.receive(&forked)
 	if len(forked) != 2 || forked[0].Code != 0 || forked[1].Code != 0 {
@@ -345,10 +347,12 @@ func TestExtensionConnections(t *testing.T) {
 	c.want(1, "1", "SELECT lsnode_error() IS NOT NULL") // reading the error does not clear it
 	c.want(1, "error 1: no such table: none", "INSERT INTO none VALUES(1)")
 	c.want(1, "error 1: no such savepoint: none", "BEGIN", "RELEASE none")
-	c.want(1, "<nil>", "ROLLBACK", "SELECT lsnode_error()") // the earlier error has been cleared
+	// lsnode_error no longer reports the earlier unconfirmed commit.
+	c.want(1, "<nil>", "ROLLBACK", "SELECT lsnode_error()")
 	c.want(1, "", "BEGIN", "SELECT lsnode_transaction_waits('no')", "INSERT INTO t VALUES(3)", "COMMIT")
 	c.want(1, "", "BEGIN", "SELECT lsnode_transaction_waits('no')", "INSERT INTO t VALUES(4)", "ROLLBACK")
-	c.want(1, fails, "INSERT INTO t VALUES(5)") // lsnode_transaction_waits applied to one transaction only.
+	// This commit waits for the archive again, because lsnode_transaction_waits affects only one transaction.
+	c.want(1, fails, "INSERT INTO t VALUES(5)")
 	c.want(1, fails, "PRAGMA wal_autocheckpoint = 0", "INSERT INTO t VALUES(6)")
 	c.want(1, fails, "PRAGMA wal_autocheckpoint = 1000", "INSERT INTO t VALUES(7)")
 	c.want(1, "1,1,1,1,2,3,5,6,7", "SELECT group_concat(x) FROM t")
@@ -357,18 +361,19 @@ func TestExtensionConnections(t *testing.T) {
 	c.want(1, fails, "ATTACH '"+n.DB("second")+"' AS second", "INSERT INTO second.item(n) VALUES(1)")
 	c.want(1, "", "DETACH second")
 
-	other := filepath.Join(w.Dir, "other.db") // not managed by lsnode
+	other := filepath.Join(w.Dir, "other.db") // a database that lsnode does not replicate
 	c.want(1, "", "ATTACH '"+other+"' AS other", "PRAGMA other.journal_mode = WAL", "CREATE TABLE other.t(x)")
 	c.want(1, "majority", "SELECT lsnode_commit_waits('majority', 0.2)")
 	c.want(1, "", "BEGIN", "INSERT INTO t VALUES(4)", "INSERT INTO other.t VALUES(4)", "COMMIT")
 	w.must(os.Remove(extension.SocketPath(path)))
 	c.want(1, "", "INSERT INTO other.t VALUES(5)")
-	c.want(1, "", "INSERT INTO t VALUES(5)") // uses the socket that is already connected
+	// The socket file is gone, but the extension's existing connection to the node still works.
+	c.want(1, "", "INSERT INTO t VALUES(5)")
 	n.Kill()
 	c.want(1, "error 28: warning message", "INSERT INTO t VALUES(6)")
 	w.must(n.Start())
 	c.want(1, "majority", "SELECT lsnode_commit_waits('majority', 60)")
-	c.want(1, "", "INSERT INTO t VALUES(7)") // waits until the node is back
+	c.want(1, "", "INSERT INTO t VALUES(7)") // The commit blocks until the restarted node confirms it.
 	// lsnode_sync succeeds, and so confirms the commit that was made while the node was down.
 	if r := c.run(1, "SELECT lsnode_sync()"); !strings.HasPrefix(r.String(), "lsb1-") {
 		t.Errorf("sync: %s", r)

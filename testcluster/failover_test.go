@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// takeover waits for the first commit on a node other than old. It returns that node and how long after the
-// clock reading since the commit happened.
+// takeover waits for the first commit on a node other than old. It returns that node and the time from
+// since, an [app.Clock] reading, to that commit.
 func (w *world) takeover(banks map[*testcluster.Node]*app.Child, old *testcluster.Node, since int64) (*testcluster.Node, time.Duration) {
 	w.t.Helper()
 	n, first, err := testcluster.Heir(w.ctx, banks, old, since)
@@ -39,8 +39,8 @@ func (w *world) startReader(n *testcluster.Node) *app.Child {
 	return w.app(n, "reader", "--forward=false")
 }
 
-// ready waits until the cluster has settled and the bank writer on the primary is committing. If the
-// primary has a prober, that must be committing too. ready returns the primary.
+// ready waits until the cluster has settled and the primary's writer in banks is committing, and returns
+// the primary. If probers were started (see world.probers), the primary's prober must be committing too.
 func (w *world) ready(banks map[*testcluster.Node]*app.Child) *testcluster.Node {
 	w.t.Helper()
 	for {
@@ -76,7 +76,7 @@ func (w *world) keepsWriting(c *app.Child, n int64) bool {
 var deaths = []string{"its host dies", "lsnode is killed", "lsnode is stopped, and resumed"}
 
 // TestPrimaryLost repeatedly makes the primary fail under load. Another node must take over each time.
-// Probers keep trying to write on every node, and must never see two writable nodes at once.
+// Prober applications keep trying to write on every node, and must never see two writable nodes at once.
 //
 // If the old primary's application survives, its writes must be refused. If only lsnode was killed, the
 // guard must also notify the voters. The old primary must rejoin as a follower with all its unreplicated
@@ -135,7 +135,8 @@ func TestPrimaryLost(t *testing.T) {
 	t.Logf("%+v; by the nodes' own count %d, exact: %v", v, reported, exact)
 	low, high := int64(v.Quarantined), int64(v.Quarantined+v.Doubtful)
 	if !exact {
-		low = min(low, 1) // An inexact count is only a lower bound.
+		// Nodes that cannot count their quarantined commits exactly may report too few, so require at most one.
+		low = min(low, 1)
 	}
 	if reported < low || reported > high {
 		t.Errorf("the nodes report %d commits in quarantine; there are %d, and %d more that may be there", reported, v.Quarantined, v.Doubtful)
@@ -162,8 +163,8 @@ func (w *world) quarantined() (commits int64, exact bool) {
 	return commits, exact
 }
 
-// TestPrimaryPartitioned checks that a partitioned primary is fenced before another node becomes writable,
-// as observed by probers that keep trying to write on every node.
+// TestPrimaryPartitioned checks that a partitioned primary becomes read-only before another node becomes
+// writable. Applications that keep trying to write on every node record when they succeed.
 func TestPrimaryPartitioned(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Duration(pick(3, 15))*time.Minute, testcluster.Options{Namespace: true})

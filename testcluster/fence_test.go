@@ -31,7 +31,7 @@ func TestFollowerIsReadOnly(t *testing.T) {
 	w.must(w.StartNode(stopped))
 	w.must(w.StartNode(killed))
 	w.must(w.WaitSettled(w.ctx))
-	heir := w.primary() // may be any node: the old primary lost its quorum
+	heir := w.primary() // Any node may be primary now, because the old primary lost its quorum.
 	followers := without(w.Nodes, heir)
 	for _, n := range followers {
 		checkReadOnly(t, n)
@@ -50,8 +50,8 @@ func checkReadOnly(t *testing.T, n *testcluster.Node) {
 	}
 }
 
-// checkDeposed is like checkReadOnly, but tolerates writes if n has become primary again. With fast
-// elections, that can happen at any time on a busy machine.
+// checkDeposed checks that n, a former primary, rejects writes and can be read. It ignores failures if n
+// has become primary again, which short election timeouts allow at any time on a busy machine.
 func (w *world) checkDeposed(n *testcluster.Node) {
 	w.t.Helper()
 	wrong := tryWrites(w.t, n)

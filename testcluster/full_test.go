@@ -58,12 +58,13 @@ func (w *world) metric(n *testcluster.Node, name string) string {
 	return strings.Join(lines, "\n")
 }
 
-// smallDiskCluster is a cluster on small disks, with writers on the primary and readers on a follower.
+// smallDiskCluster is a cluster on size-limited disks that tests can fill. It has writers on the primary
+// and readers on a follower.
 type smallDiskCluster struct {
 	*world
 	primary, follower *testcluster.Node
-	bank              *app.Child // records each commit and tolerates a full disk
-	large             *app.Child // writes large blobs, so that the WAL and the log grow
+	bank              *app.Child // Writer of small transactions, which keeps running when the disk is full.
+	large             *app.Child // Writer of large blobs, which make the WAL and lsnode's log grow.
 	readers           []*app.Child
 }
 
@@ -108,9 +109,10 @@ func (f *smallDiskCluster) checkRecovery(d *testcluster.SmallDisk) {
 	f.waitReads()
 }
 
-// TestDiskFull fills each disk of a follower and of the primary in turn. Readers must keep working, and the
-// node must recover automatically once there is space. The node must report the full disk, except for the
-// primary's database disk, where the test expects errors in the application.
+// TestDiskFull fills the data directory disk and the database disk of a follower and of the primary, one at
+// a time. Readers must keep working, and the node must recover automatically once there is space. The node
+// must report the full disk, except when it is the primary's database disk; then the application must get
+// errors.
 func TestDiskFull(t *testing.T) {
 	t.Parallel()
 	f := newSmallDiskCluster(t)
@@ -139,15 +141,16 @@ func (f *smallDiskCluster) followerLogFull() {
 	f.checkRecovery(disk)
 }
 
-// followerDatabaseFull fills the disk that holds a follower's replica, so that neither applying to the WAL
-// nor checkpointing can grow the files.
+// followerDatabaseFull fills the disk that holds a follower's replica, so that neither its WAL nor its
+// database file can grow.
 func (f *smallDiskCluster) followerDatabaseFull() {
 	f.t.Helper()
 	disk := f.DatabaseDisk(f.follower)
 	f.must(disk.Fill(f.rng.Int64N(64 << 10)))
 	f.waitDiskFull(f.follower)
 	f.waitMore(f.bank, 100)
-	f.mustSync(f.primary, 20*time.Second, http.StatusOK) // the follower's log is on another disk
+	// A sync still succeeds: it needs commits only in the nodes' logs, which are on other disks.
+	f.mustSync(f.primary, 20*time.Second, http.StatusOK)
 	f.waitReads()
 	f.checkRecovery(disk)
 }
@@ -159,7 +162,7 @@ func (f *smallDiskCluster) primaryLogFull() {
 	disk := f.DataDisk(f.primary)
 	f.must(disk.Fill(f.rng.Int64N(64 << 10)))
 	f.waitDiskFull(f.primary)
-	f.waitMore(f.bank, 50) // the database is on another disk
+	f.waitMore(f.bank, 50) // The application can still commit, because its database is on another disk.
 	if a, err := f.sync(f.primary, time.Second); err != nil || a.Code == http.StatusOK || a.Bookmark != "" || !strings.Contains(a.Error, noSpace) {
 		f.t.Errorf("a sync without a log: %+v, %v", a, err)
 	}

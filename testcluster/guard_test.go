@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// waitRefused waits until c has had more refused writes than the count given as before. It returns the time
+// waitRefused waits until c's count of refused writes exceeds the parameter before. It returns the time
 // elapsed since the given [app.Clock] reading.
 func (w *world) waitRefused(c *app.Child, before, since int64) time.Duration {
 	w.t.Helper()
@@ -28,8 +28,8 @@ func (w *world) waitGuard(n *testcluster.Node, not ...int) int {
 	return pid
 }
 
-// guardNoticeLine matches the line that a guard logs when at least one voter has received its notice that
-// the node's databases are fenced.
+// guardNoticeLine matches the line that a guard logs after it has notified at least one voter that the
+// guard's node no longer accepts writes.
 var guardNoticeLine = regexp.MustCompile(`"guard has told the voters".*"heard":[1-9]`)
 
 // guardNotices returns how many times n's guards have successfully notified the voters.
@@ -52,7 +52,8 @@ func TestGuardMakesTakeoverQuick(t *testing.T) {
 		before := guardNotices(old)
 		since := app.Clock()
 		if i%2 == 1 {
-			w.must(old.SignalGuards(syscall.SIGSTOP)) // a killed guard would be replaced
+			// Suspend the guard instead of killing it, because the running node would replace a dead guard.
+			w.must(old.SignalGuards(syscall.SIGSTOP))
 		}
 		old.Kill()
 		banks[old].Kill()
@@ -88,7 +89,8 @@ func TestGuardIsReplaced(t *testing.T) {
 	w := started(t, 2*time.Minute, testcluster.Options{})
 	n := w.primary()
 	first := w.waitGuard(n)
-	w.must(syscall.Kill(first, syscall.SIGTERM)) // A service manager sends SIGTERM to all of a service's processes.
+	// Send SIGTERM first, as a service manager does to all processes of a service.
+	w.must(syscall.Kill(first, syscall.SIGTERM))
 	w.must(syscall.Kill(first, syscall.SIGKILL))
 	second := w.waitGuard(n, first)
 	if s := w.status(n); s.Guard.Restarts != 1 {
@@ -122,7 +124,7 @@ func TestGuardLeavesSoleVoterOpen(t *testing.T) {
 	bank := w.writer(n, "bank", "--rate", "200")
 	w.waitMore(bank, 20)
 	w.must(n.Stop())
-	w.waitMore(bank, 300) // takes longer than a lease
+	w.waitMore(bank, 300) // 300 commits take longer than a lease lasts.
 	w.must(n.Cont())
 	n.Kill()
 	w.waitMore(bank, 300)

@@ -21,11 +21,12 @@ func (w *world) haproxy(targets map[*testcluster.Node]string) string {
 	for i, n := range w.Nodes {
 		config.replace(fmt.Sprintf("10.0.0.%d:3000 port 7480", i+1), targets[n]+" port "+httpPort(n), 2)
 	}
-	w.server(path, "-db", "-f", config.write("haproxy.cfg")) // -db keeps it in the foreground
+	w.server(path, "-db", "-f", config.write("haproxy.cfg")) // -db keeps HAProxy in the foreground.
 	return address
 }
 
-// request sends one request to address as client 1 and returns the application's page.
+// request sends one HTTP request to the test web application at address, with client ID 1 and sequence
+// number seq. It returns the decoded response.
 func (w *world) request(client *http.Client, method, address string, seq int64) (app.Page, error) {
 	request, err := http.NewRequestWithContext(w.ctx, method, fmt.Sprintf("http://%s/?client=1&seq=%d", address, seq), nil)
 	if err != nil {

@@ -69,20 +69,21 @@ func pick(short, inLong int) int {
 	return short
 }
 
-// calm holds flags that select long timeouts, so that a busy machine does not trigger elections in tests
-// that are not about them.
+// calm holds lsnode flags that select long timeouts. Tests use them so that a busy machine does not trigger
+// unwanted elections.
 var calm = []string{"--timing", "wan"}
 
 // world is the test fixture: a cluster, its applications, and their commit records.
 type world struct {
 	*testcluster.Cluster
-	t         *testing.T
-	ctx       context.Context
-	rng       *rand.Rand
-	records   []string
-	workers   int
-	probing   map[*testcluster.Node]*app.Child // the prober on each node; nil if there are none
-	primaries []*testcluster.Node              // successive primaries that accepted a prober's writes
+	t       *testing.T
+	ctx     context.Context
+	rng     *rand.Rand
+	records []string
+	workers int
+	// Each node's prober, an application that keeps trying to write; nil until probers is called.
+	probing   map[*testcluster.Node]*app.Child
+	primaries []*testcluster.Node // Nodes that the test has seen as writable primaries, in order.
 }
 
 // timeoutFactor multiplies test timeouts to allow for compilers and other tests on the same machine. The
@@ -115,8 +116,8 @@ func newWorld(t *testing.T, limit time.Duration, o testcluster.Options) *world {
 	}
 	// The applications are sequential, so extra threads would only spin looking for work.
 	o.Apps.Env = append(o.Apps.Env, "GOMAXPROCS=1")
-	// Give nodes priority over compilers and other tests. Starving their heartbeats of CPU is left to the chaos
-	// runs.
+	// Give nodes CPU priority over compilers and other tests, so that their heartbeats are not delayed. Package
+	// chaos tests CPU starvation.
 	o.Nice = -10
 	o.Dir = t.TempDir()
 	c, err := testcluster.New(o)
@@ -153,8 +154,8 @@ func (w *world) must(err error) {
 	}
 }
 
-// defaultRates holds the default rate flags of readers and probers. Unthrottled, they would starve the
-// nodes of CPU.
+// defaultRates holds the flags that throttle the "reader" and "prober" applications. Unthrottled, they
+// would starve the nodes of CPU.
 var defaultRates = map[string][]string{
 	"reader": {"--rate", "100", "--every", "25ms"},
 	"prober": {"--rate", "100", "--every", "25ms"},
@@ -169,7 +170,8 @@ func (w *world) app(n *testcluster.Node, name string, args ...string) *app.Child
 	return c
 }
 
-// writer starts a writing application on n, with its own worker ID and commit record.
+// writer starts the named writing application on n. It assigns the application a new worker ID and a file
+// in which to record its commits.
 func (w *world) writer(n *testcluster.Node, name string, args ...string) *app.Child {
 	w.t.Helper()
 	w.workers++
@@ -179,7 +181,8 @@ func (w *world) writer(n *testcluster.Node, name string, args ...string) *app.Ch
 		"--oracle", record, "--every", "25ms", "--retry", "50ms"}, args...)...)
 }
 
-// startBanks starts a bank writer on every node. Only the primary's can commit; the others keep retrying.
+// startBanks starts the "bank" application, which transfers money between accounts, on every node. Only the
+// instance on the primary can commit; the others keep retrying.
 func (w *world) startBanks(rate int) map[*testcluster.Node]*app.Child {
 	w.t.Helper()
 	banks := map[*testcluster.Node]*app.Child{}
@@ -239,8 +242,9 @@ func (w *world) pause(most time.Duration) {
 	time.Sleep(time.Duration(w.rng.Int64N(int64(most))))
 }
 
-// checkSingleWriter fails the test if two nodes were writable at the same time, if no takeover happened, or
-// if the probers saw fewer writable intervals than there were primaries.
+// checkSingleWriter fails the test if two nodes were writable at the same time. notes holds, for each node,
+// the file of writable intervals that world.probers returned. To rule out a vacuous pass, it also requires
+// at least two entries in w.primaries and at least as many intervals.
 func (w *world) checkSingleWriter(notes map[*testcluster.Node]string) {
 	w.t.Helper()
 	if len(w.primaries) < 2 {

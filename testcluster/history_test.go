@@ -45,8 +45,8 @@ func checkStepOrder(t *testing.T, f api.Failover, steps ...string) {
 	t.Logf("%s", text)
 }
 
-// checkOutage checks that f's reported outage matches its timeline within 10 ms. Both come from the new
-// primary's clocks, but the wall clock may have been adjusted slightly.
+// checkOutage checks that f.OutageMS matches the outage computed from f's timeline. It allows a difference
+// of 10 ms, because the wall clock may have been adjusted slightly.
 func checkOutage(t *testing.T, f api.Failover) {
 	t.Helper()
 	from, ok := f.Find("stopped")
@@ -98,8 +98,8 @@ func TestHistory(t *testing.T) {
 	if f.Cause != "guard" && f.Cause != "lost" || f.Was != second.Name || f.Primary != heir.Name {
 		t.Errorf("failover: %+v", f)
 	}
-	// The last contact can be slightly after the kill, because the other nodes may read buffered messages late.
-	// checkStepOrder has verified that it precedes the election.
+	// The last contact with the killed primary must be later than its first write. Do not compare it with the
+	// time of the kill, because the other nodes may read buffered messages after that.
 	if contact.Before(switched) {
 		t.Errorf("the last contact was at %v; it was primary from %v on", contact, switched)
 	}

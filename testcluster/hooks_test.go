@@ -61,7 +61,7 @@ func TestHooks(t *testing.T) {
 	wasPrimary(second)
 	w.must(w.WaitSettled(w.ctx))
 
-	second.Kill() // its demote hook runs only at its next start
+	second.Kill() // A killed primary cannot run its demote hook until it restarts.
 	third := w.primary(second)
 	wasPrimary(third)
 	demoted := fmt.Sprintf("demote %s follower", second.Name)
@@ -88,15 +88,15 @@ func TestHooksThatFail(t *testing.T) {
 	for _, n := range w.Nodes {
 		n.Args = append([]string{"--on-demote", "exec sleep 1000", "--hook-timeout", "1000s", "--on-promote", "sleep 0.1"}, calm...)
 	}
-	// The second node's promote hook fails, but only after the test has checked the first node and created a
-	// marker file.
+	// The second node's promote hook blocks until the file "looked" exists, and then fails. The test creates
+	// that file after checking that the first node is read-only.
 	bad, looked := w.Nodes[1], filepath.Join(w.Dir, "looked")
 	bad.Args = append([]string{"--hook-failure", "stepdown", "--hook-timeout", "1000s", "--on-promote",
 		fmt.Sprintf("until [ -e %s ]; do sleep 0.1; done; echo tried >> %s; echo no address left; exit 4", looked, hookLog.path)}, calm...)
 	w.must(w.Start(w.ctx))
 	first := w.primary()
 	_, err := first.Run(w.ctx, "switchover", "--to", bad.Name)
-	w.must(err) // the switchover did not wait for the hooks
+	w.must(err) // The switchover must succeed although the hooks are still running.
 	checkReadOnly(t, first)
 	w.must(os.WriteFile(looked, nil, 0o600))
 	hookLog.await("tried")

@@ -18,7 +18,7 @@ import (
 type Host struct {
 	*Node
 	disk *Disk
-	boot string // Path of the file that holds the boot ID that the node sees.
+	boot string // Path of the file that the node reads in place of the kernel's boot ID.
 }
 
 // diskBytes is the size of a host's disk. The image file is sparse.
@@ -46,9 +46,9 @@ func (h *Host) newBoot() error {
 	return nil
 }
 
-// PowerOff simulates a power failure. It suspends the node, its guards and apps, fails the disk, and then
-// kills the processes, so that work in progress stays half done. It tolerates a node that its guard has
-// already killed.
+// PowerOff simulates a power failure. It suspends the node, its guards and the given applications, so that
+// work in progress stays half done. It then cuts the disk's power, kills the processes and unmounts the
+// disk. It is not an error if the guard has already killed the node.
 func (h *Host) PowerOff(rng *mathrand.Rand, apps ...*app.Child) error {
 	// The processes cannot be suspended atomically, so suspend them in random order.
 	halt := func() error {

@@ -133,7 +133,8 @@ func TestJoinOverEmptyFile(t *testing.T) {
 }
 
 // TestFencedCopyStartsNoCluster checks that a follower that lost its data directory but kept its replica
-// does not bootstrap a second cluster. "lsnode run" must refuse the file and suggest join and release.
+// does not bootstrap a second cluster. "lsnode run" must refuse the file and suggest "lsnode join" and
+// "lsnode release".
 func TestFencedCopyStartsNoCluster(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Args: calm})
@@ -187,7 +188,7 @@ func TestFollowerKilledWhileApplying(t *testing.T) {
 			w.waitMore(r, 3)
 		}
 		w.must(w.StartNode(follower))
-		if w.rng.IntN(3) > 0 { // otherwise the next kill may hit it during startup
+		if w.rng.IntN(3) > 0 { // Sometimes skip the wait, so that the next kill can hit the follower during startup.
 			_, err := follower.WaitFor(w.ctx, "following", testcluster.IsFollowing)
 			w.must(err)
 		}

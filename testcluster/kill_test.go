@@ -17,7 +17,7 @@ type activity struct {
 	follow    bool // Every node except the first is a nonvoter.
 	unstarted bool // do not start the cluster before calling begin
 	rounds    int
-	database  int // minimum size of the database in bytes
+	database  int // Grow the database to at least this many bytes before starting the cluster.
 	// begin starts the activity and returns the node to kill.
 	begin func(w *world, banks map[*testcluster.Node]*app.Child) *testcluster.Node
 	// within is the maximum delay before each kill.
@@ -72,7 +72,8 @@ var activities = map[string]activity{
 			}
 			verify := exec.CommandContext(w.ctx, w.Binary, "verify", testcluster.DatabaseName, "--deep", "--timeout", "10s", "--data-dir", w.Nodes[0].DataDir)
 			w.must(verify.Start())
-			w.t.Cleanup(func() { _ = verify.Wait() }) // may fail, because a node is killed
+			// Ignore the error: the command may fail because the test kills a node.
+			w.t.Cleanup(func() { _ = verify.Wait() })
 			return n
 		}},
 	"checkpoints of the application": {rounds: 2, within: 500 * time.Millisecond,
@@ -85,8 +86,9 @@ var activities = map[string]activity{
 		}},
 }
 
-// waitUncaptured waits until bank has made five commits that its suspended node cannot capture, or until
-// the node's guard fences the database.
+// waitUncaptured waits until bank has made five more commits, or until a write is refused because the guard
+// has made the database read-only. The caller has suspended bank's node, so these commits are not
+// replicated.
 func (w *world) waitUncaptured(bank *app.Child) {
 	w.t.Helper()
 	from := bank.Last()
@@ -122,8 +124,9 @@ func (w *world) ensureRunning(n *testcluster.Node) error {
 	return w.StartNode(n)
 }
 
-// TestKilledAnywhere kills a node at random times during each activity. The node must be able to restart,
-// all replicas must converge, and every commit must be in the database or in quarantine.
+// TestKilledAnywhere kills a node at random times during each operation in activities, such as the first
+// start or a promotion. The node must be able to restart, all replicas must converge, and every commit must
+// be in the database or in quarantine.
 func TestKilledAnywhere(t *testing.T) {
 	t.Parallel()
 	for name, a := range activities {

@@ -11,9 +11,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// TestOnlyCopyIsAway kills all three nodes and restarts two of them with one database's files deleted. The
-// log is too short to rebuild that database. The other database must become writable without the third
-// node, and the deleted one must be recovered from the third node when it returns.
+// TestOnlyCopyIsAway kills all three nodes of a cluster with two databases. It deletes one database on two
+// nodes and restarts only those two; their logs are too short to rebuild it. The other database must become
+// writable, and the deleted one must be recovered from the third node when that node returns.
 func TestOnlyCopyIsAway(t *testing.T) {
 	if !long() {
 		t.Skip("package node/internal/database shows it without a cluster; LSNODE_LONG=1 runs it with one")

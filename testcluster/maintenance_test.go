@@ -49,8 +49,8 @@ func (w *world) pathOf(n *testcluster.Node, name string) string {
 }
 
 // TestRegisterAndUnregister registers, unregisters and re-registers a database in a running cluster. While
-// unregistered, it must stay fenced on every node across a restart and a switchover. Registering it again
-// must resume replication.
+// unregistered, the database must stay read-only on every node, even after a restart and a switchover.
+// Registering it again must resume replication.
 func TestRegisterAndUnregister(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: calm})
@@ -124,7 +124,7 @@ func TestRegisterAndUnregister(t *testing.T) {
 	heir := w.primary(primary)
 	w.must(w.WaitSettled(w.ctx))
 	gone()
-	register(heir) // on a different primary, in a later term
+	register(heir) // Register the database again, this time on the new primary.
 	w.commit(heir, paths[heir])
 	equal(3)
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// TestLeaveRemoveRelease has one node leave and removes another. Their replicas must stay fenced until they
-// are released, and the remaining nodes must keep working.
+// TestLeaveRemoveRelease has one node leave and removes another. Their replicas must stay read-only, and
+// "lsnode release" must make the removed node's replica writable. The remaining nodes must keep working.
 func TestLeaveRemoveRelease(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 4, Args: calm})

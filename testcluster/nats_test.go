@@ -14,7 +14,7 @@ import (
 )
 
 // TestExternalNATS replicates through an external NATS server. While the server is down, followers must
-// pull the commits they miss. After a token rotation, messages must be sealed with the new token.
+// pull the commits they miss. After a token rotation, messages must be encrypted with the new token.
 func TestExternalNATS(t *testing.T) {
 	t.Parallel()
 	port := 0
@@ -56,8 +56,8 @@ func TestExternalNATS(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// rotateOnNATS rotates the token. It fails the test if a node refused a live message, or if messages are
-// not sealed with the new token afterwards.
+// rotateOnNATS rotates the cluster token. It fails the test if a node rejected a NATS message, or if a
+// message published afterwards is not encrypted with the new token.
 func (w *world) rotateOnNATS(url string, bank *app.Child) {
 	w.t.Helper()
 	old := w.tokenOf(w.Nodes[0])
@@ -83,7 +83,7 @@ func (w *world) rotateOnNATS(url string, bank *app.Child) {
 	}
 }
 
-// grow commits the given number of megabytes on n in a single transaction, which is too large for one live
+// grow commits the given number of megabytes on n in a single transaction, which is too large for one NATS
 // message.
 func (w *world) grow(n *testcluster.Node, megabytes int) {
 	w.t.Helper()

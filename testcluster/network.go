@@ -84,7 +84,8 @@ func (s Namespace) inside(f func() error) error {
 		}
 		err = f()
 		if unix.Setns(int(home.Fd()), unix.CLONE_NEWNET) == nil {
-			runtime.UnlockOSThread() // otherwise the thread exits with this goroutine
+			// If switching back failed, the thread stays locked, so that Go discards it when this goroutine exits.
+			runtime.UnlockOSThread()
 		}
 		done <- err
 	}()
@@ -100,7 +101,7 @@ type Network struct {
 	prefix string
 	hosts  int
 	spaces []string // namespaces for Close to remove
-	relay  *relay   // replaces the bridge after Slow; otherwise nil
+	relay  *relay   // Forwards packets with a delay between Slow and Quicken; otherwise nil.
 }
 
 // NetworkMissing returns the reason why a Network cannot be created on this machine, or "" if it can.
@@ -176,7 +177,8 @@ func (n *Network) add(suffix string) (string, error) {
 	return name, nil
 }
 
-// HubAddress is the IP address of the hub, where services shared by all hosts can run.
+// HubAddress is the IP address of the hub, the namespace that connects all hosts. Services that all hosts
+// share can listen on it.
 const HubAddress = "10.77.0.254"
 
 // Hub returns the namespace of the hub, to which all hosts are connected.
@@ -202,8 +204,8 @@ func (n *Network) Lose(from, to, percent int) error {
 		fmt.Sprintf("add rule inet cut in ip saddr %s numgen random mod 100 <= %d drop", n.Address(from), percent-1))
 }
 
-// Cut partitions a host from all other hosts, in both directions. Packets are dropped silently, and the hub
-// stays reachable.
+// Cut partitions a host from all other hosts, in both directions, by silently dropping packets. The host
+// can still reach [HubAddress].
 func (n *Network) Cut(host int) error {
 	var errs []error
 	for other := 1; other <= n.hosts; other++ {

@@ -63,7 +63,8 @@ func TestNetwork(t *testing.T) {
 	if err := reach(n, 2, 1); err != nil {
 		t.Errorf("over a slow network: %v", err)
 	}
-	if took := time.Since(begun); took < 200*time.Millisecond { // at least one round trip
+	// Connecting takes at least one round trip, with 100 ms of delay each way.
+	if took := time.Since(begun); took < 200*time.Millisecond {
 		t.Errorf("over a slow network it took %v", took)
 	}
 	if err := n.Quicken(); err != nil {

@@ -24,16 +24,16 @@ type NodeConfig struct {
 	DataDir   string    // created if missing
 	Listen    string    // HOST:PORT for node-to-node traffic
 	HTTP      string    // HOST:PORT of the HTTP API
-	Databases []string  // each [NAME=]PATH; if empty, replicas go in the data directory
+	Databases []string  // Values of the --db flag, each [NAME=]PATH. If empty, replicas go in the data directory.
 	Peers     []string  // nodes to join; if empty, the command is "run" instead of "join"
-	TokenFile string    // cluster token file; if empty, the one in the data directory
-	Nonvoter  bool      // pass --nonvoter
+	TokenFile string    // Path of the cluster token file. If empty, the node uses the token in its data directory.
+	Nonvoter  bool      // Join the cluster without a vote (--nonvoter).
 	Args      []string  // extra flags
 	Env       []string  // extra environment variables
 	LogFile   string    // stdout and stderr are appended to this file
-	Space     Namespace // network namespace; the zero value is the caller's
-	Boot      string    // file with the boot ID that the node sees; if empty, the real ID
-	Nice      int       // added to the process's niceness, if permitted
+	Space     Namespace // Network namespace to run in. The zero value is that of the current process.
+	Boot      string    // Path of a file that the node reads in place of the kernel's boot ID; empty for the real ID.
+	Nice      int       // Added to the process's nice value (CPU priority), if the system permits it.
 }
 
 // Node is one lsnode instance: a data directory and a process that can be stopped and restarted. It is safe
@@ -44,11 +44,12 @@ type Node struct {
 	mu      sync.Mutex
 	process *process // latest process, nil before the first Start; guarded by mu
 
-	// statusClient reuses its connection, because a single wait may poll the status hundreds of times.
+	// statusClient fetches the node's status. It reuses its connection, because a single wait may poll hundreds
+	// of times.
 	statusClient *http.Client
 }
 
-// process is one run of a node or service.
+// process is a child process that was started for a Node or a Service.
 type process struct {
 	cmd    *exec.Cmd
 	exited chan struct{} // closed when the process has exited
@@ -129,7 +130,7 @@ func startProcess(argv, env []string, logFile string) (*process, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer log.Close() // the child has its own descriptor
+	defer log.Close() // The child process inherits its own descriptor for the file.
 	fmt.Fprintf(log, "=== %s start %q\n", time.Now().Format(time.RFC3339Nano), argv)
 	p := &process{cmd: exec.Command(argv[0], argv[1:]...), exited: make(chan struct{})}
 	p.cmd.Stdout, p.cmd.Stderr = log, log
@@ -261,7 +262,7 @@ func halted(pid int) bool {
 		if err != nil {
 			continue // the thread has exited
 		}
-		// The state comes after the name, which is in parentheses.
+		// In /proc/PID/stat, the state letter follows the command name, which is in parentheses.
 		_, rest, _ := strings.Cut(string(text[bytes.LastIndexByte(text, ')')+1:]), " ")
 		if rest == "" || !strings.ContainsRune("TtZX", rune(rest[0])) {
 			return false
@@ -323,8 +324,8 @@ func (n *Node) Dial(ctx context.Context, network, address string) (net.Conn, err
 	return n.Space.dial(ctx, network, address)
 }
 
-// statusPoll is the interval at which waits poll the status. Polling is needed because not every awaited
-// change produces an event.
+// statusPoll is how often the Wait methods fetch a node's status. They cannot use the event stream instead,
+// because not every status change produces an event.
 const statusPoll = 25 * time.Millisecond
 
 // WaitFor polls the node's status until cond returns true, ctx is done, or the process exits. Error

@@ -14,7 +14,7 @@ import (
 )
 
 // TestNoCommitMissedOverKills kills lsnode on the sole voter at random times while the application keeps
-// writing. No commit may be missed, even if the WAL restarts in the meantime.
+// writing. Every commit must reach the followers, even if checkpoints reset the WAL while lsnode is down.
 func TestNoCommitMissedOverKills(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Duration(pick(3, 20))*time.Minute, testcluster.Options{Nonvoters: true})

@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// migration is a script that fails if it runs twice, because its table then exists.
+// migration is a script that creates a table. It would fail on a second run, because the table then exists.
 const migration = `echo "ran on $HOST" >> "$NOTES"; sqlite3 -bail "$APP" ".timeout 5000" "CREATE TABLE release(host TEXT)" "INSERT INTO release VALUES('$HOST')"`
 
 // onceResult is the exit status and stderr of "lsnode once" on one node.

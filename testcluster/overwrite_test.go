@@ -38,7 +38,8 @@ func TestFileWrittenOverWhileAllAreStopped(t *testing.T) {
 	sql(other, strings.Repeat("CREATE TABLE stranger(a); DROP TABLE stranger; VACUUM;", 200)+"CREATE TABLE stranger(a)")
 	var wg sync.WaitGroup
 	for _, node := range w.Nodes {
-		wg.Go(func() { _ = node.Terminate(30 * time.Second) }) // may fail if the quorum is already gone
+		// Ignore the error: a node's shutdown may fail if the other nodes have already stopped.
+		wg.Go(func() { _ = node.Terminate(30 * time.Second) })
 	}
 	wg.Wait()
 	for _, suffix := range []string{"-wal", "-shm"} {

@@ -22,7 +22,8 @@ import (
 type powerCluster struct {
 	*world
 	cut map[int64]bool // worker IDs of the writers whose host lost power
-	// Commits that must survive, because they were synced or were visible on a surviving primary.
+	// Commits that must survive any power failure, because a sync covered them or they were visible on a
+	// primary that kept running.
 	sealed map[oracle.Key]bool
 }
 
@@ -39,8 +40,9 @@ func (p *powerCluster) host(n *testcluster.Node) *testcluster.Host {
 // chance returns true with probability 1/n.
 func (p *powerCluster) chance(n int) bool { return p.rng.IntN(n) == 0 }
 
-// startSyncing sends sync requests to n in a loop. The returned function stops the loop and returns the
-// commits that were in record before the last successful sync. Those commits must survive.
+// startSyncing sends sync requests to n in a loop. record is the file in which a writer records its
+// commits. The returned function stops the loop and returns the commits recorded before the last successful
+// sync. Those commits must survive a power failure.
 func (p *powerCluster) startSyncing(n *testcluster.Node, record string) (sealed func() []oracle.Key) {
 	var (
 		wg   sync.WaitGroup
@@ -51,7 +53,7 @@ func (p *powerCluster) startSyncing(n *testcluster.Node, record string) (sealed 
 		for ctx.Err() == nil {
 			before, err := oracle.Read(record)
 			if err != nil {
-				continue // the writer has not created the record yet
+				continue // Retry: the writer may not have created the file yet.
 			}
 			a, err := p.sync(n, time.Second)
 			if err == nil && a.Code == http.StatusOK {
@@ -62,14 +64,14 @@ func (p *powerCluster) startSyncing(n *testcluster.Node, record string) (sealed 
 	return func() []oracle.Key { stop(); wg.Wait(); return last }
 }
 
-// seal marks commits as ones that must survive.
+// seal adds the given commits to the set that must survive a power failure.
 func (p *powerCluster) seal(keys []oracle.Key) {
 	for _, k := range keys {
 		p.sealed[k] = true
 	}
 }
 
-// sealVisible marks all commits visible on n as ones that must survive.
+// sealVisible adds all commits in n's database to the set that must survive a power failure.
 func (p *powerCluster) sealVisible(n *testcluster.Node) {
 	p.t.Helper()
 	rows, err := oracle.Rows(p.ctx, n.DB(testcluster.DatabaseName))
@@ -84,12 +86,12 @@ func (p *powerCluster) sealVisible(n *testcluster.Node) {
 // loop, if any, and returns the synced commits.
 func (p *powerCluster) load(primary *testcluster.Node) (bank *app.Child, worker int64, sealed func() []oracle.Key) {
 	p.t.Helper()
-	// Vary the checkpoint interval: frequent checkpoints restart the WAL, and rare ones leave all of it at
-	// risk.
+	// Vary the checkpoint interval. Frequent checkpoints reset the WAL often; rare ones leave many commits in a
+	// WAL that has not been fsynced.
 	every := []string{"20", "200", "1000"}[p.rng.IntN(3)]
 	bank = p.writer(primary, "bank", "--rate", []string{"0", "300"}[p.rng.IntN(2)], "--autocheckpoint", every)
 	sealed = func() []oracle.Key { return nil }
-	if !p.chance(3) { // without syncs, the log becomes durable only after a delay
+	if !p.chance(3) { // Skip the sync loop one time in three, so that the node fsyncs its log only after a delay.
 		sealed = p.startSyncing(primary, p.records[len(p.records)-1])
 	}
 	p.waitMore(bank, 30)
@@ -116,9 +118,9 @@ func (p *powerCluster) boot(hosts ...*testcluster.Host) (early []*app.Child) {
 	return early
 }
 
-// check compares all replicas with each other and with the commit records. Every commit in p.sealed must be
-// in the database. Any other commit must be in the database or in quarantine, unless its writer's host lost
-// power and no later commit of that writer survived.
+// check compares all replicas with each other and with the writers' commit records. Every commit in
+// p.sealed must be in the database. Any other commit must be in the database or in quarantine, with one
+// exception: a writer whose host lost power may lose its last commits.
 func (p *powerCluster) check() {
 	p.t.Helper()
 	p.must(p.WaitSettled(p.ctx))
@@ -139,7 +141,8 @@ func (p *powerCluster) check() {
 	}
 	rows, err := oracle.Rows(p.ctx, path)
 	p.must(err)
-	newest := map[int64]int64{} // each writer's last commit in the cluster or in quarantine
+	// By worker ID, the sequence number of the last commit found in the database or in quarantine.
+	newest := map[int64]int64{}
 	for k := range rows {
 		newest[k.Worker] = max(newest[k.Worker], k.Seq)
 	}
@@ -189,10 +192,11 @@ func (p *powerCluster) quarantineEntries() (all []quarantineEntry) {
 }
 
 // checkQuarantineEntry checks that a quarantined file has at least as many commits as the node had logged.
-// It also updates newest, each writer's last surviving commit, from the file's rows.
+// It also updates the map newest, which holds each writer's last surviving commit, from the file's rows.
 //
-// The minimum is the last logged TXID minus the epoch. Each transaction adds a row, except the first of
-// each epoch. A transaction recovered by comparing pages may add several.
+// The file must have at least TXID minus epoch rows, where both are from the last logged commit (e.To).
+// Each transaction adds a row, except the first of each epoch. A transaction that lsnode reconstructed by
+// comparing pages may add several.
 //
 // The count is not checked in two cases:
 //   - The cluster has nonvoters (Options.Nonvoters).
@@ -279,9 +283,10 @@ func (p *powerCluster) allFail() {
 	p.finish(early...)
 }
 
-// TestPowerFails cuts the power under an application that does not fsync its commits. Commits that were
-// synced, or were visible on a surviving primary, must survive. A file that lags behind its log must not
-// roll the log back, and logged commits that the cluster lacks must be in quarantine.
+// TestPowerFails cuts the power under an application that does not fsync its commits. Commits must survive
+// if a sync covered them or they were visible on a primary that kept running. Commits that a node had
+// logged but the cluster lacks must be in quarantine, even if the power failure removed them from that
+// node's database file.
 func TestPowerFails(t *testing.T) {
 	t.Parallel()
 	p := newPowerCluster(t, time.Duration(pick(4, 40))*time.Minute, testcluster.Options{Args: calm})

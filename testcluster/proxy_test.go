@@ -61,7 +61,7 @@ func (w *webCluster) open() {
 	}
 }
 
-// web starts the application of a node.
+// web starts the test web application on n's database.
 func (w *webCluster) web(n *testcluster.Node) *app.Child {
 	w.t.Helper()
 	return w.app(n, "web", "--listen", w.targets[n], "--name", n.Name)
@@ -95,7 +95,7 @@ func (e *statusError) Error() string { return fmt.Sprintf("%d %.300s", e.code, e
 // visitor simulates a browser that sends requests to random nodes. It checks that it reads its own writes
 // and that its reads never go back in time. It is not safe for concurrent use.
 type visitor struct {
-	deaths bool // Primaries may die, so tolerate the loss of other visitors' commits.
+	deaths bool // Tolerate reads that lack commits seen earlier, because a failover may lose other visitors' commits.
 	w      *webCluster
 	id     int64
 	rng    *rand.Rand
@@ -105,12 +105,12 @@ type visitor struct {
 	seen   app.Page
 	reads  int
 	writes int
-	local  map[string]int // per node, the reads served by that node's own application
+	local  map[string]int // By node name, the number of reads that the node's proxy passed to its own application.
 	failed []string
 }
 
 func (w *webCluster) visitor(id int64) *visitor {
-	jar, err := cookiejar.New(nil) // cookies ignore ports, so all proxies share them
+	jar, err := cookiejar.New(nil) // Cookies ignore ports, so the jar sends the same cookies to every node's proxy.
 	w.must(err)
 	return &visitor{
 		w: w, id: id, rng: rand.New(rand.NewPCG(w.rng.Uint64(), uint64(id))),
@@ -118,7 +118,7 @@ func (w *webCluster) visitor(id int64) *visitor {
 	}
 }
 
-// visit sends one request to a random node that is up.
+// visit sends one request to a random node. It does nothing if that node is marked as down.
 func (v *visitor) visit() error {
 	n := v.w.Nodes[v.rng.IntN(len(v.w.Nodes))]
 	if _, down := v.w.down.Load(n); down {
@@ -142,7 +142,7 @@ func (v *visitor) visit() error {
 		v.failed = append(v.failed, fmt.Sprintf("%s on %s: %v", method, n.Name, err))
 		return nil
 	case err != nil && down:
-		return nil // the proxy died with its node
+		return nil // A connection error is expected, because the test killed this node.
 	case err != nil:
 		return fmt.Errorf("visitor %d: %s on %s: %w", v.id, method, n.Name, err)
 	}
@@ -171,12 +171,13 @@ func (v *visitor) check(n *testcluster.Node, method string, page app.Page) error
 	return nil
 }
 
-// satisfied reports whether the visitor has written, and has had reads served locally by at least two
-// nodes.
+// satisfied reports whether the visitor has done enough to stop: one write, and reads on at least two nodes
+// that the node's own application served.
 func (v *visitor) satisfied() bool { return v.writes > 0 && len(v.local) > 1 }
 
-// startVisitors starts the given number of visitors. The returned function stops each visitor once it has
-// written and has had local reads on two nodes, or has failed. It then returns the visitors.
+// startVisitors starts size simulated browsers. The returned function waits until each one has failed or
+// has made enough requests (see visitor.satisfied), and returns them. Set deaths if the test kills
+// primaries.
 func (w *webCluster) startVisitors(size int, deaths bool) (end func() []*visitor) {
 	var (
 		wg   sync.WaitGroup
@@ -191,7 +192,7 @@ func (w *webCluster) startVisitors(size int, deaths bool) (end func() []*visitor
 		wg.Go(func() {
 			for errs[i] == nil && !(over.Load() && v.satisfied()) {
 				errs[i] = v.visit()
-				time.Sleep(20 * time.Millisecond) // think time
+				time.Sleep(20 * time.Millisecond) // Pause between requests.
 			}
 		})
 	}
@@ -261,7 +262,8 @@ func TestProxy(t *testing.T) {
 }
 
 // TestProxyOfStoppingPrimary shuts down a primary whose application has already exited. Requests waiting at
-// its proxy must be served by the next primary's application, even if that takes seconds to start.
+// the old primary's proxy must be served by the next primary's application, even if that application takes
+// seconds to start.
 func TestProxyOfStoppingPrimary(t *testing.T) {
 	t.Parallel()
 	w := startWebCluster(t, 2*time.Minute)

@@ -38,7 +38,7 @@ func (c *Cluster) unmountDisks() error {
 		}
 		dir := c.disk(fmt.Sprintf("n%d", i+1))
 		err := unix.Unmount(dir, unix.MNT_DETACH)
-		// EINVAL and ENOENT mean that it was not mounted.
+		// EINVAL and ENOENT mean that nothing was mounted on dir.
 		if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT) {
 			errs = append(errs, fmt.Errorf("unmount disk on %s: %w", dir, err))
 		}

@@ -93,9 +93,9 @@ func TestRecoverLostMajority(t *testing.T) {
 	t.Logf("%+v", v)
 }
 
-// TestRecoverPrimaryWhileOthersComeBack kills all nodes, recovers the former primary, and restarts all
-// three together. The primary must keep all its commits, and the other two must become its followers even
-// though they form a quorum of the old cluster.
+// TestRecoverPrimaryWhileOthersComeBack kills all nodes, runs "lsnode recover" on the former primary, and
+// restarts all three together. The primary must keep all its commits, and the other two must become its
+// followers even though they form a quorum of the old cluster.
 func TestRecoverPrimaryWhileOthersComeBack(t *testing.T) {
 	t.Parallel()
 	w := started(t, 4*time.Minute, testcluster.Options{Args: calm})
@@ -127,9 +127,9 @@ func TestRecoverPrimaryWhileOthersComeBack(t *testing.T) {
 	}
 }
 
-// TestRecoverBesideMajority mistakenly recovers a node that is only partitioned. When the partition heals,
-// the node must rejoin the majority, which loses nothing, and quarantine the commits that it accepted
-// alone.
+// TestRecoverBesideMajority runs "lsnode recover" on a node that is merely partitioned from a healthy
+// majority. When the partition heals, the node must rejoin the majority and quarantine the commits that it
+// accepted alone.
 func TestRecoverBesideMajority(t *testing.T) {
 	if !long() {
 		t.Skip("package cluster shows it in one process; LSNODE_LONG=1 runs it with networks")
@@ -163,9 +163,9 @@ func TestRecoverBesideMajority(t *testing.T) {
 	}
 }
 
-// TestRecoverBothSides recovers two partitioned nodes separately, and both accept writes. When the
-// partition heals, they must merge into one cluster, with the losing side's commits in quarantine and an
-// archive that matches the primary.
+// TestRecoverBothSides runs "lsnode recover" on two nodes that are partitioned from each other, and both
+// accept writes. When the partition heals, they must merge into one cluster. The commits of the node that
+// steps down must be in quarantine, and the archive must match the primary.
 func TestRecoverBothSides(t *testing.T) {
 	if !long() {
 		t.Skip("package owner shows it without nodes; LSNODE_LONG=1 runs it with networks")

@@ -24,8 +24,8 @@ type relay struct {
 }
 
 const (
-	// frameLimit is large enough for any frame and its virtio header. Unlike a physical link, veth passes
-	// segments of up to 64 KiB.
+	// frameLimit is the size of the receive buffer. It fits any Ethernet frame plus the virtio header that the
+	// packet socket prepends. Frames on a virtual (veth) link can be as large as 64 KiB.
 	frameLimit = 1<<16 + 64
 	// queueLength is the number of frames that each port buffers. Further frames are dropped, as on a congested
 	// link.
@@ -62,14 +62,15 @@ func openRelay(hub Namespace, ports int, delay time.Duration) (*relay, error) {
 	return r, nil
 }
 
-// openPort opens a packet socket on the named interface (see packet(7)). Frames are read and written with a
-// virtio header, which describes the checksum that is still to be computed.
+// openPort opens a packet socket on the named interface (see packet(7)). Frames on a virtual link may not
+// have their checksum computed yet. The socket therefore reads and writes each frame with a virtio header,
+// which passes that information on.
 func openPort(name string) (*os.File, error) {
 	link, err := net.InterfaceByName(name)
 	if err != nil {
 		return nil, fmt.Errorf("open port: %w", err)
 	}
-	const all = unix.ETH_P_ALL>>8 | unix.ETH_P_ALL&0xff<<8 // in network byte order
+	const all = unix.ETH_P_ALL>>8 | unix.ETH_P_ALL&0xff<<8 // ETH_P_ALL (all protocols) in network byte order.
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, all)
 	if err != nil {
 		return nil, fmt.Errorf("open port %s: %w", name, err)

@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// released is the Git commit of the first supported release. Every later version must open its data and
-// interoperate with it.
+// released is the Git commit of the first supported release. Every later version must be able to open that
+// release's data and run in a cluster with it.
 const released = "830b9ae"
 
 // releasedCluster is a cluster created by the released version and unpacked from testdata, including its

@@ -15,7 +15,7 @@ import (
 
 // TestRotationRevokesOpenRequests checks that a token rotation ends a change stream and a transaction that
 // were opened with the old token. A client that rereads the token from the data directory must still be
-// able to commit its open transaction. These clients connect through a follower.
+// able to commit its open transaction. All clients in this test connect through a follower.
 func TestRotationRevokesOpenRequests(t *testing.T) {
 	t.Parallel()
 	const db = testcluster.DatabaseName

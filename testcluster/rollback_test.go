@@ -103,7 +103,8 @@ func (a *archived) rollBackUnderLoad(by string) {
 		a.must(err)
 		to = url.Values{"timestamp": {s.Archived(testcluster.DatabaseName).At}}
 	}
-	before := committed() // The rollback target lies between this copy of the record and the previous one.
+	// The rollback must keep every commit in earlier, and undo at least the commits recorded after this read.
+	before := committed()
 	a.waitMore(bank, 50)
 	a.waitMore(mixed, 20)
 	a.grow(primary, 1)
@@ -137,8 +138,8 @@ func (a *archived) rollBackUnderLoad(by string) {
 	a.checkPreRollbackState(back.From, undone)
 }
 
-// checkPreRollbackState restores txid, the state just before a rollback, and checks that it contains every
-// commit in undone.
+// checkPreRollbackState restores the archive to txid, the last commit before a rollback. The result must
+// contain every commit in undone, the commit record as it was read before that rollback.
 func (a *archived) checkPreRollbackState(txid string, undone *oracle.Record) {
 	a.t.Helper()
 	path := filepath.Join(a.t.TempDir(), "left.db")

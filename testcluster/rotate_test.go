@@ -79,8 +79,8 @@ func (w *world) postWithToken(t secure.Token, n *testcluster.Node) int {
 	return res.StatusCode
 }
 
-// checkToken waits for the rotation to finish. Every node must then store and accept the new token, now,
-// and reject the former token.
+// checkToken waits for a token rotation to finish. Every node must then store and accept the new token (the
+// parameter now), and reject the former token.
 func (w *world) checkToken(now, former secure.Token) {
 	w.t.Helper()
 	for _, n := range w.Nodes {
@@ -100,8 +100,8 @@ func (w *world) checkToken(now, former secure.Token) {
 	}
 }
 
-// disruptions returns n's events that indicate a disruption: changes of role, primary or fence, and deaths
-// of members.
+// disruptions returns the events in n's event log that indicate a disruption: a role change, a new primary,
+// a database opened or closed for writes, or a dead member.
 func (w *world) disruptions(n *testcluster.Node) (all []string) {
 	w.t.Helper()
 	f, err := os.Open(filepath.Join(n.DataDir, "events.jsonl"))
@@ -177,8 +177,9 @@ func TestRotateTokenWithoutOutage(t *testing.T) {
 	a.onlyNewTokenRestores(primary, first)
 }
 
-// checkLateJoiners checks that a new node is refused with the cluster's original token, and can join with
-// the current token.
+// checkLateJoiners runs after a token rotation. It checks that a new node is refused with the cluster's
+// original token, and can join with the current token. An existing member must still start when given the
+// original token.
 func (w *webCluster) checkLateJoiners(a *archived, first secure.Token) {
 	w.t.Helper()
 	late := w.stranger("late", w.tokenFile("first", first))
@@ -194,7 +195,8 @@ func (w *webCluster) checkLateJoiners(a *archived, first secure.Token) {
 	_, err = late.Run(w.ctx, "leave")
 	w.must(err)
 	late.Kill()
-	// An existing member that is started with the original token uses the one in its data directory instead.
+	// An existing member that is started with the original token must use the current token from its data
+	// directory instead.
 	member := w.Nodes[2]
 	if member == w.primary() {
 		member = w.Nodes[1]
@@ -256,9 +258,9 @@ func TestRotateTokenThroughKills(t *testing.T) {
 	t.Logf("%+v", a.verify())
 }
 
-// rotateThroughKills rotates the token once. Each phase waits for all nodes, and each but the first also
-// waits for the archive. The test holds the rotation in a phase by making a node or the archive
-// unavailable, and then kills the primary.
+// rotateThroughKills rotates the token once and kills the primary in each phase: accept, use and retire. A
+// phase cannot finish while a node is down, and the last two also need the archive. The test stalls each
+// phase by stopping a node or hiding the archive.
 func (a *archived) rotateThroughKills(banks map[*testcluster.Node]*app.Child) {
 	a.t.Helper()
 	primary := a.ready(banks)
@@ -268,7 +270,8 @@ func (a *archived) rotateThroughKills(banks map[*testcluster.Node]*app.Child) {
 	away.Kill()
 	hidden := a.dir + ".hidden"
 	a.must(os.Rename(a.dir, hidden))
-	a.must(os.WriteFile(a.dir, nil, 0o600)) // a file in its place prevents recreating the archive
+	// Put a file at the archive's path, so that the nodes cannot recreate the directory.
+	a.must(os.WriteFile(a.dir, nil, 0o600))
 	asking, gone := context.WithCancel(a.ctx)
 	defer gone()
 	go primary.Exec(asking, "token", "rotate", "--data-dir", primary.DataDir) //nolint:errcheck // the node dies before it can answer
@@ -301,9 +304,9 @@ func (w *world) another(not *testcluster.Node) *testcluster.Node {
 	return w.another(not)
 }
 
-// killInPhase waits until the given rotation phase is blocked only on the stopped node, away. If away is
-// nil, it waits until the phase is blocked only on the archive. It then kills and restarts the primary, and
-// starts the stopped node, if any.
+// killInPhase waits until the given phase of a token rotation is stalled, and then kills and restarts the
+// primary. The parameter away is the stopped node that stalls the phase, which killInPhase then restarts
+// too. If away is nil, the archive must be what stalls the phase.
 func (a *archived) killInPhase(phase string, primary, away *testcluster.Node) {
 	a.t.Helper()
 	_, err := primary.WaitFor(a.ctx, "phase "+phase, func(s testcluster.Status) bool {

@@ -130,7 +130,7 @@ func (a *onS3) checkArchive(primary *testcluster.Node) restored {
 	if fmt.Sprint(found) != fmt.Sprint(there) {
 		a.t.Errorf("against the record the restored database is %+v, that of %s %+v", found, primary.Name, there)
 	}
-	found.Missing = nil // verify looks in quarantine for commits lost in a failover
+	found.Missing = nil // Ignore commits lost in a failover; world.verify checks that they are in quarantine.
 	a.must(found.Err())
 	return r
 }

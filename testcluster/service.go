@@ -13,7 +13,7 @@ type Service struct {
 	Name    string
 	Argv    []string  // program and arguments
 	Env     []string  // extra environment variables
-	Space   Namespace // network namespace; the zero value is the caller's
+	Space   Namespace // Network namespace to run in. The zero value is that of the current process.
 	LogFile string    // stdout and stderr are appended to this file
 
 	process *process // nil before Start and after Kill

@@ -20,7 +20,8 @@ type snippet struct {
 	text string
 }
 
-// snippet returns the code block with the given language and number, counted from 0.
+// snippet returns a code block from docs/load-balancers.md. number counts the blocks of the given language
+// from 0.
 func (w *world) snippet(language string, number int) *snippet {
 	w.t.Helper()
 	page, err := os.ReadFile(filepath.Join("..", "docs", "load-balancers.md"))
@@ -46,8 +47,8 @@ func (s *snippet) replace(old, by string, times int) {
 	s.text = strings.ReplaceAll(s.text, old, by)
 }
 
-// write saves the snippet in the test's directory and returns the file's path. It fails the test if an
-// example address remains.
+// write saves the snippet in the test's directory and returns the file's path. It fails the test if the
+// snippet still contains an example address (10.0.0.x) from the documentation.
 func (s *snippet) write(name string) string {
 	s.w.t.Helper()
 	if left := regexp.MustCompile(`10\.0\.0\.\d+`).FindString(s.text); left != "" {

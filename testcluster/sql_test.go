@@ -70,8 +70,9 @@ func (w *world) post(n *testcluster.Node, path, body string) io.ReadCloser {
 	return resp.Body
 }
 
-// cursor runs a statement through n's Hrana cursor endpoint. It returns the numbers of rows and bytes
-// received, and the baton, which identifies the stream in the next request.
+// cursor runs a statement through n's cursor endpoint of Hrana, the libSQL HTTP protocol. It returns the
+// numbers of rows and bytes received, and the baton, a token that continues the same session in the next
+// request.
 func (w *world) cursor(n *testcluster.Node, baton, sql string) (rows, bytes int, next string) {
 	w.t.Helper()
 	text, err := json.Marshal(hrana.Cursor{Baton: baton, Batch: &hrana.Batch{Steps: []hrana.Step{{Stmt: hrana.Stmt{SQL: &sql}}}}})
@@ -103,8 +104,8 @@ func (w *world) cursor(n *testcluster.Node, baton, sql string) (rows, bytes int,
 	return rows, bytes, next
 }
 
-// TestCursors checks that every node can return a large cursor result, even if the client's stream is on
-// another node. It also checks the endpoint that DBeaver uses.
+// TestCursors checks that every node can return a large cursor result, even if the client's SQL session is
+// on another node. It also checks POST /db/NAME, the endpoint that the DBeaver client uses.
 func TestCursors(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: calm})
@@ -134,8 +135,9 @@ func TestCursors(t *testing.T) {
 	}
 }
 
-// TestOpenTransactionHoldsNothingUp checks that a client's open transaction blocks neither a switchover nor
-// the guard.
+// TestOpenTransactionHoldsNothingUp checks that a client's open write transaction does not block a
+// switchover. If the primary is suspended instead, the transaction must not delay the guard in making the
+// database read-only.
 func TestOpenTransactionHoldsNothingUp(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: calm})
@@ -180,7 +182,7 @@ func TestOpenTransactionHoldsNothingUp(t *testing.T) {
 	}
 }
 
-// caches lists the cache and session recipes in docs/sql.md.
+// caches lists the test programs for the cache and session examples in docs/sql.md.
 var caches = []stack{
 	{"Django's cache", "cache.py", []string{"/usr/bin/python3", "FILE"}, []string{"/usr/bin/python3", "-c", "import django"}},
 	{"Rails' cache", "cache.rb", []string{"ruby", "FILE"}, []string{"ruby", "-e", "require 'active_record'; require 'sqlite3'"}},
@@ -261,7 +263,8 @@ func TestWritesOverFailovers(t *testing.T) {
 			t.Errorf("%s: %d rows were not to be seen there once they were done", n.Name, r.Unseen)
 		}
 	}
-	reader := w.app(w.primary(), "reader") // a partial transaction would make the sum of balances wrong
+	// Run a reader, which fails if a partly applied transaction has changed the sum of the account balances.
+	reader := w.app(w.primary(), "reader")
 	w.waitMore(reader, 1)
 	w.finish(reader)
 	if v := w.verify(); v.Quarantined != 0 {

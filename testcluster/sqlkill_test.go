@@ -25,7 +25,7 @@ import (
 // done is the result that a [sqlStream] returns for a successful statement.
 const done = "done"
 
-// sqlStream is a client's Hrana stream. It is not safe for concurrent use.
+// sqlStream is a client session in Hrana, the libSQL HTTP protocol. It is not safe for concurrent use.
 type sqlStream struct {
 	w     *world
 	baton string
@@ -96,8 +96,8 @@ func (m *sqlCluster) open(n *testcluster.Node, key string) *sqlStream {
 	return s
 }
 
-// checkOutcome restarts dead nodes and checks that got is one of want. The row with key must exist exactly
-// once if got is "done", and must not exist otherwise.
+// checkOutcome restarts dead nodes and checks that got, the result of a statement, is one of want. The row
+// with key must exist exactly once if got is "done", and must not exist otherwise.
 func (m *sqlCluster) checkOutcome(key, got string, want ...string) {
 	m.t.Helper()
 	for _, n := range m.Nodes {
@@ -165,9 +165,9 @@ func TestSQLWhenPrimaryIsKilled(t *testing.T) {
 	m.checkOutcome("nobody", (&sqlStream{w: m.world}).run(m.replica, addKey("nobody", 1)), hrana.NoPrimary)
 }
 
-// TestSQLWhenKilledBeforeMajority kills the primary after a commit but before a quorum has it. The next
-// primary must report whether the commit survived. Voters that were dead cannot have it, but suspended
-// voters may find it in their socket buffers.
+// TestSQLWhenKilledBeforeMajority kills the primary after a commit but before a quorum has it. The client
+// must learn whether the commit survived. If the other voters were dead, the commit must be lost. If they
+// were suspended, it may survive, because they can find it in their socket buffers.
 func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 	t.Parallel()
 	m := newSQLCluster(t)
@@ -179,8 +179,9 @@ func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 		{"dead", func(n *testcluster.Node) error { n.Crash(); return nil }, m.StartNode, []string{hrana.TransactionLost}},
 		{"stopped", (*testcluster.Node).Stop, (*testcluster.Node).Cont, []string{done, hrana.TransactionLost}},
 	} {
-		// Retry if the outcome is unknown. The kill may come before the primary has reported the commit's position,
-		// or the election may outlast the client's timeout.
+		// Repeat the scenario, up to four times in total, if the client gets OutcomeUnknown. That happens if the
+		// primary is killed before it reports the commit's position, or if the election outlasts the client's
+		// timeout.
 		for try := 1; ; try++ {
 			key, old := fmt.Sprint(voters.are, try), m.primary()
 			s := m.open(m.replica, key)
@@ -194,7 +195,7 @@ func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 				})
 			})
 			old.Kill()
-			m.must(m.replica.Stop()) // otherwise the voters could pull the commit from the replica
+			m.must(m.replica.Stop()) // Suspend the nonvoting replica, so that the voters cannot fetch the commit from it.
 			for _, n := range m.otherVoters(old) {
 				m.must(voters.back(n))
 			}
@@ -211,9 +212,10 @@ func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 	}
 }
 
-// TestSQLWhenTheWayBreaks checks that writes succeed exactly once despite failures between the client and a
-// healthy primary. First the forwarding connection breaks during a statement, outside and inside a
-// transaction. Then the forwarding node dies and the client continues through another node.
+// TestSQLWhenTheWayBreaks checks that writes succeed exactly once when a follower forwards them to a
+// healthy primary and the path breaks. First the follower's connection to the primary breaks during a
+// statement, outside and inside a transaction. Then the follower dies and the client continues through
+// another node.
 func TestSQLWhenTheWayBreaks(t *testing.T) {
 	t.Parallel()
 	m := newSQLCluster(t)

@@ -34,7 +34,7 @@ func TestCopyFollowsArchive(t *testing.T) {
 	a.must(cmd.Start())
 	follows := func(what, txid string) {
 		t.Helper()
-		for { // until the test times out
+		for {
 			st, err := client.Status(a.ctx)
 			if err == nil && st.Databases[0].TXID >= txid && client.Ready(a.ctx) == nil {
 				return
@@ -56,7 +56,7 @@ func TestCopyFollowsArchive(t *testing.T) {
 	point := a.waitArchived(primary)
 	follows("a failover", point)
 	a.waitMore(reader, 20)
-	a.finish(reader) // the reader would fail on the rollback below
+	a.finish(reader) // Stop the reader now, because it treats the older state after a rollback as an error.
 	a.waitMore(banks[primary], 20)
 	for _, n := range a.Nodes {
 		if n != primary {

@@ -60,7 +60,7 @@ type ArchivedStatus struct {
 	At    string `json:"at"`
 	Error string `json:"error"`
 
-	Backlog        uint64  `json:"backlog"` // in commits
+	Backlog        uint64  `json:"backlog"` // number of commits not yet archived
 	BacklogBytes   int64   `json:"backlog_bytes"`
 	BacklogSeconds float64 `json:"backlog_seconds"`
 }

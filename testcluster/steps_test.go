@@ -25,13 +25,14 @@ type steps struct {
 	done  []time.Time // end time of each commit, indexed from 1; guarded by mu
 }
 
-// item is a row's content.
+// item is the content of one row of the item table.
 type item struct {
 	n    int64
 	body string
 }
 
-// change sets the row with the given id, or deletes it if the set field is nil.
+// change is one modification of the item table. It replaces the row with the given id, or deletes that row
+// if the set field is nil.
 type change struct {
 	id  int64
 	set *item
@@ -59,7 +60,7 @@ func (s *steps) changes(commit int) []change {
 	return all
 }
 
-// commit makes the next commit.
+// commit applies the writer's next transaction on c and records its start and end times.
 func (s *steps) commit(c *app.Conn) error {
 	begun := time.Now()
 	if err := c.Exec("BEGIN IMMEDIATE"); err != nil {
@@ -146,8 +147,8 @@ func (s *steps) before(t time.Time) int {
 // txid returns a commit's TXID in decimal, for use on the command line.
 func (s *steps) txid(commit int) string { return strconv.FormatUint(s.base+uint64(commit), 10) }
 
-// check returns the commit number that corresponds to r's TXID, and fails the test unless r has exactly the
-// rows expected after that commit.
+// check fails the test unless the restored database r has exactly the rows expected at its TXID. It returns
+// the number of the writer's commit that has that TXID.
 func (s *steps) check(t *testing.T, r restored) int {
 	t.Helper()
 	txid, err := strconv.ParseUint(r.TXID, 16, 64)

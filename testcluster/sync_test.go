@@ -65,13 +65,14 @@ func add(c *app.Conn, row int64) error { return c.Exec("INSERT INTO item(n) VALU
 type syncClients struct {
 	wg    sync.WaitGroup
 	mu    sync.Mutex
-	acked []int64       // rows whose sync succeeded; guarded by mu
+	acked []int64       // Numbers of the rows whose sync succeeded; guarded by mu.
 	grown chan struct{} // closed and replaced whenever acked grows; guarded by mu
 	ends  []error       // final result of each finished client; guarded by mu
 }
 
-// startSyncClients starts count clients on n. Each stops at its first error. If most is not 0, it limits
-// the number of rows per client. next supplies the row numbers.
+// startSyncClients starts count clients on n, which insert rows and sync after each insert. A client stops
+// at its first error, or after the number of rows given by the parameter most, unless that is 0. The
+// counter next supplies the row numbers.
 func (w *world) startSyncClients(n *testcluster.Node, count, most int, next *atomic.Int64) *syncClients {
 	w.t.Helper()
 	c := &syncClients{grown: make(chan struct{})}
@@ -273,8 +274,8 @@ func TestSyncedSurvivesPrimary(t *testing.T) {
 	}
 }
 
-// TestVotersUnderSyncs checks that joining nodes become voters under a continuous stream of syncs, even
-// though the old quorum keeps acknowledging commits that they do not have yet.
+// TestVotersUnderSyncs checks that joining nodes become voters under a continuous stream of syncs. The
+// existing voters keep acknowledging new commits, so a joining node is nearly always slightly behind.
 func TestVotersUnderSyncs(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{Args: calm})
@@ -292,13 +293,13 @@ func TestVotersUnderSyncs(t *testing.T) {
 	w.must(w.WaitSettled(w.ctx))
 	t.Logf("three voters after %v", time.Since(began).Round(time.Millisecond))
 	w.mustSync(first, 10*time.Second, 200)
-	first.Kill() // also stops the clients
+	first.Kill() // The clients stop, because their syncs now fail.
 	rows, _ := c.wait()
 	w.checkRows(w.primary(first), rows)
 }
 
 // TestSwitchoverUnderSyncs checks that a switchover to any voter succeeds under a continuous stream of
-// syncs, even though a voter outside the sync quorum nearly always lags.
+// syncs. A sync does not wait for every voter, so the target may be lagging.
 func TestSwitchoverUnderSyncs(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Args: calm})
@@ -307,7 +308,8 @@ func TestSwitchoverUnderSyncs(t *testing.T) {
 	for i := range w.Nodes {
 		old, heir := w.Nodes[i], w.Nodes[(i+1)%len(w.Nodes)]
 		if i == 0 {
-			_, _ = heir.Run(w.ctx, "switchover", "--to", old.Name) // fails if old is already primary
+			// Make old the primary. Ignore the error, which is expected if it already is.
+			_, _ = heir.Run(w.ctx, "switchover", "--to", old.Name)
 		}
 		_, err := old.WaitFor(w.ctx, "it is primary", testcluster.IsPrimary)
 		w.must(err)
@@ -316,7 +318,7 @@ func TestSwitchoverUnderSyncs(t *testing.T) {
 		began := time.Now()
 		_, err = heir.Run(w.ctx, "switchover", "--to", heir.Name)
 		w.must(err)
-		rows, _ := c.wait() // the clients stop when the term ends
+		rows, _ := c.wait() // The clients stop with an error once old is no longer primary.
 		synced = append(synced, rows...)
 		t.Logf("from %s to %s in %v after %d syncs", old.Name, heir.Name, time.Since(began).Round(time.Millisecond), len(rows))
 		w.checkRows(heir, synced)

@@ -30,8 +30,8 @@ func twoHostOptions() testcluster.Options {
 	return testcluster.Options{Size: 2, Args: append([]string{"--archive-votes"}, calm...)}
 }
 
-// waitVoting waits until the cluster has settled and the archive's vote is ready but not needed. It returns
-// the primary and the other node.
+// waitVoting waits until the cluster has settled and the archive is ready to vote, so that either host may
+// fail. It returns the primary and the other node.
 func (a *twoHosts) waitVoting() (primary, other *testcluster.Node) {
 	a.t.Helper()
 	a.must(a.WaitSettled(a.ctx))
@@ -92,7 +92,7 @@ func (a *twoHosts) dieInTurn() {
 	other.Crash()
 	before := a.next.Load()
 	a.eventually("syncs with one host and the archive", func() bool { return a.next.Load() > before+20 }, nil)
-	// It takes a moment to detect that the other host is down.
+	// Poll, because the primary takes a moment to detect that the other host is down.
 	_, err := primary.WaitFor(a.ctx, "an archive without which none may fail", func(s testcluster.Status) bool {
 		return s.Archive.Vote.State == "needed" && s.Archive.Vote.MayFail == 0
 	})
@@ -112,7 +112,7 @@ func (a *twoHosts) dieInTurn() {
 	a.t.Logf("%d rows are synced", len(a.rows))
 }
 
-// second discards the node and returns the error.
+// second returns its second argument, so that a (node, error) result can be passed to must.
 func second(_ *testcluster.Node, err error) error { return err }
 
 // TestTwoHostsApart checks that two partitioned hosts are never writable at the same time. The primary
@@ -148,29 +148,32 @@ func TestTwoHostsApart(t *testing.T) {
 	t.Logf("%d rows are synced", len(a.rows))
 }
 
-// TestTwoHostsLost syncs commits while one host is down, so that the archive holds them only in its role as
-// a voter and not yet in any segment. It then destroys both hosts. A restore, a promoted standby and a node
-// bootstrapped from the archive must all have those commits.
+// TestTwoHostsLost syncs commits while one host is down. The archive then stores them as the third voter,
+// but regular archiving has not uploaded them yet. After both hosts are destroyed, a restore, a promoted
+// standby and a node bootstrapped from the archive must all have those commits.
 func TestTwoHostsLost(t *testing.T) {
 	t.Parallel()
 	o := twoHostOptions()
 	o.Args = append(slices.Clone(o.Args), "--archive-interval", "10m", "--archive-compaction", "1h,2h")
 	a := &twoHosts{onS3: newOnS3(t, 4*time.Minute, o)}
 	a.startAll()
-	// Archive now. Otherwise the archive cannot vote until the ten-minute archive interval has passed.
+	// Force an upload now. The archive can vote only after the first upload, which is otherwise ten minutes
+	// away.
 	_, err := a.primary().Run(a.ctx, "sync", testcluster.DatabaseName, "--archived")
 	a.must(err)
 	first, last := a.waitVoting()
 	promoted := filepath.Join(t.TempDir(), "promoted.db")
 	following, stop := context.WithCancel(a.ctx)
 	time.AfterFunc(2*time.Second, stop)
-	// Runs until the timer above cancels it.
+	// Create a standby. The command runs until the two-second timer cancels it, so ignore its error.
 	_, _ = last.Exec(following, "restore", a.direct(), "-o", promoted, "--follow")
 	end := a.syncRows(first, 5)
 	first.Crash()
 	end()
 	a.must(second(a.WaitPrimary(a.ctx, first)))
-	end = a.syncRows(last, 20) // the archive has no segment of this term
+	// These rows reach the archive only through its vote, because the new primary has not uploaded a segment
+	// yet.
+	end = a.syncRows(last, 20)
 	last.Crash()
 	end()
 	a.destroy(a.Nodes...)
@@ -190,9 +193,9 @@ func TestTwoHostsLost(t *testing.T) {
 	t.Logf("%d rows are synced", len(a.rows))
 }
 
-// TestNewDatabaseWithOneHost creates a database while one host is down and before any of it is archived. A
-// sync succeeds once the archive voter has the whole database, and the other host and a restore must both
-// be able to get it from there.
+// TestNewDatabaseWithOneHost creates a database while one host is down, and syncs it before regular
+// archiving has uploaded any of it. The archive, as the third voter, must then hold the whole database. The
+// other host, a restore and a newly bootstrapped cluster must each be able to get it from there.
 func TestNewDatabaseWithOneHost(t *testing.T) {
 	t.Parallel()
 	o := twoHostOptions()
@@ -204,7 +207,8 @@ func TestNewDatabaseWithOneHost(t *testing.T) {
 		n.Args = append(slices.Clone(n.Args), "--db-dir", dirs[n])
 	}
 	a.startAll()
-	// Archive now. Otherwise the archive cannot vote until the ten-minute archive interval has passed.
+	// Force an upload now. The archive can vote only after the first upload, which is otherwise ten minutes
+	// away.
 	_, err := a.primary().Run(a.ctx, "sync", testcluster.DatabaseName, "--archived")
 	a.must(err)
 	first, last := a.waitVoting()

@@ -18,7 +18,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// The two versions have the same length, so that one binary can be patched into the other.
+// The two version strings have the same length, so that the newer binary can be created by replacing the
+// string in the older one.
 const (
 	oldVersion = "v9.1.0-rc.2"
 	newVersion = "v9.2.0-rc.1"
@@ -32,8 +33,9 @@ type upgradeCluster struct {
 	readers  []*app.Child
 }
 
-// versions returns a binary for each version, built once for all tests. It creates the newer one by
-// patching the version string in the older, because linking takes longer than a test.
+// versions returns the paths of the oldVersion and newVersion binaries, built once for all tests. It
+// creates the newer binary by patching the version string in the older one, because linking takes longer
+// than a test.
 var versions = sync.OnceValues(func() (map[string]string, error) {
 	older, err := testcluster.BuildVersion(context.Background(), "..", oldVersion)
 	if err != nil {
@@ -113,8 +115,8 @@ func (u *upgradeCluster) others(not *testcluster.Node) []*testcluster.Node {
 }
 
 // checkVersionWarnings checks the output of "lsnode status" on n. The output must mention differing
-// versions if and only if differ is true. It must ask for an upgrade if and only if newer lists nodes, and
-// must then name them.
+// versions if and only if differ is true. The parameter newer lists the nodes with a newer version than n.
+// The output must ask for an upgrade if and only if there are any, and must then name them.
 func (u *upgradeCluster) checkVersionWarnings(n *testcluster.Node, differ bool, newer ...string) {
 	u.t.Helper()
 	out, err := n.Run(u.ctx, "status")
@@ -202,7 +204,7 @@ func TestProgramReplacedWhileItRuns(t *testing.T) {
 		u.waitMore(u.banks[n], 10)
 	}
 	refused := u.banks[n].Last().Refused
-	n.Kill() // the guard must still fence the database
+	n.Kill() // The restarted guard must make the database read-only when the node dies.
 	u.waitRefused(u.banks[n], refused, app.Clock())
 	u.primary(n)
 	u.install(n, newVersion)

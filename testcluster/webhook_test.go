@@ -15,12 +15,13 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// webhookSink mirrors a database from webhook deliveries alone, skipping duplicates.
+// webhookSink is an HTTP handler that rebuilds a database's rows from the changes that a webhook delivers.
+// It skips duplicate deliveries.
 type webhookSink struct {
 	t *testing.T
 
 	mu       sync.Mutex
-	mirror   *mirror.Mirror  // guarded by mu
+	mirror   *mirror.Mirror  // rows rebuilt so far; guarded by mu
 	received map[string]bool // webhook IDs already received; guarded by mu
 	repeated int             // number of duplicate deliveries; guarded by mu
 }
@@ -58,8 +59,8 @@ func (s *webhookSink) at() (walstream.Position, int) {
 	return s.mirror.At(), len(s.mirror.Events)
 }
 
-// TestWebhookOverFailover checks that a webhook that deduplicates by ID receives every change exactly once
-// and in order, even if the sending node dies.
+// TestWebhookOverFailover checks that a webhook receiver that deduplicates by ID gets every change exactly
+// once and in order, even if the sending node dies.
 func TestWebhookOverFailover(t *testing.T) {
 	t.Parallel()
 	s := &webhookSink{t: t, mirror: mirror.New(testcluster.DatabaseName), received: map[string]bool{}}

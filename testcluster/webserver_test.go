@@ -31,7 +31,8 @@ http {
 %s}
 `
 
-// caddyFrame disables Caddy's admin endpoint and binds it to loopback.
+// caddyFrame wraps the documented configuration so that Caddy has no admin endpoint and listens only on
+// loopback.
 const caddyFrame = `{
     admin off
     default_bind 127.0.0.1
@@ -52,12 +53,12 @@ func (w *webCluster) nginx(path string) string {
 	return address
 }
 
-// caddyfile adapts the documented Caddy configuration with the given number and returns the file's path.
-// Caddy listens on address. The example upstreams that use port are replaced by the addresses in the map
-// behind.
+// caddyfile adapts the documented Caddy configuration with the given number, writes it to a file and
+// returns the path. Caddy will listen on address. Each example upstream, 10.0.0.N:port, is replaced by that
+// node's address in the map named behind.
 //
-// All nodes share one IP address here, and Caddy uses a single health check port. All health checks
-// therefore go to one node, the last argument.
+// In the test all nodes share one IP address, and Caddy uses a single health check port. All health checks
+// therefore go to one node, the parameter health.
 func (w *webCluster) caddyfile(number int, address, port string, behind map[*testcluster.Node]string, health *testcluster.Node) string {
 	w.t.Helper()
 	config := w.snippet("caddy", number)
@@ -70,7 +71,8 @@ func (w *webCluster) caddyfile(number int, address, port string, behind map[*tes
 	return config.write(fmt.Sprintf("Caddyfile-%d", number))
 }
 
-// behind returns a view of the cluster in which visitors send every request to the server at address.
+// behind returns a webCluster with the same nodes whose simulated browsers send every request to the web
+// server at address.
 func (w *webCluster) behind(address string) *webCluster {
 	b := &webCluster{world: w.world, fronts: map[*testcluster.Node]string{}}
 	for _, n := range w.Nodes {
@@ -99,9 +101,9 @@ func (w *webCluster) checkBookmarkCookie(server, address string, primary *testcl
 	}
 }
 
-// documented reports whether the documentation allows server to fail a request in this way after the
-// primary dies. A write with an unknown outcome gets 502, and Caddy before 2.7.5 rejects writes with 503
-// while it knows of no healthy node.
+// documented reports whether failed, the description of a failed request, is a failure that the
+// documentation allows for the named web server after the primary dies. A write with an unknown outcome
+// gets 502, and Caddy before 2.7.5 rejects writes with 503 while it knows of no healthy node.
 func documented(server, failed string) bool {
 	return strings.HasPrefix(failed, http.MethodPost) &&
 		(strings.Contains(failed, ": 502 ") || server == "Caddy" && strings.HasSuffix(failed, ": 503 "))
