@@ -14,8 +14,9 @@ import (
 
 const module = "github.com/lsnode/lsnode/"
 
-// clusterBase lists the imports allowed in every subpackage of cluster: protocols, pure logic and file
-// handling. A path includes its subpackages unless it ends in " itself".
+// clusterBase lists the packages of this module that the higher-level subpackages of cluster, such as
+// member and joining, may all import. An entry covers a package and its subpackages; the suffix " itself"
+// excludes the subpackages.
 var clusterBase = []string{
 	"cluster/aligned", "cluster/archivevoter", "cluster/consensus", "cluster/discover", "cluster/gossip", "cluster/identity", "cluster/internal",
 	"cluster/lease", "cluster/mux", "cluster/promote", "cluster/rpc", "cluster/secure", "cluster/state", "walstream itself", "walstream/durable", "walstream/notify",
@@ -34,9 +35,11 @@ var allowed = []struct {
 }{
 	{"cmd/lsnode", []string{"node/cli", "testcluster/demo"}},
 	{"node/cli", []string{"node", "archive", "walstream"}},
-	// dbfile makes no RPCs, so it may import little of cluster.
+	// Package dbfile manages local database files and makes no RPCs, so it may import only two subpackages of
+	// cluster.
 	{"node/internal/database/dbfile", []string{"node", "cluster/aligned", "cluster/state", "walstream"}},
-	// Package generate imports native to build the extension, so native may import nothing from this module.
+	// Package generate imports native to build the SQLite extension. To keep that build step independent of the
+	// rest of the module, native may import none of its packages.
 	{"node/extension/native", nil},
 	{"node/extension/generate", []string{"node/extension/native"}},
 	{"node", []string{"node", "cluster", "archive", "walstream"}},
@@ -58,15 +61,15 @@ var allowed = []struct {
 	{"testcluster", []string{"testcluster", "node", "cluster", "archive", "walstream"}},
 }
 
-// nodeLayers assigns the directories below node to layers, lowest first. Each entry, or part, includes its
-// subdirectories unless they are listed themselves. A package may import its own part and the parts in
-// lower layers, so the parts of one layer never import each other.
+// nodeLayers assigns the directories below node to layers, lowest first. Each listed directory is called a
+// part and includes its subdirectories, except those listed separately. A package may import packages of
+// its own part and of lower layers. Different parts of the same layer must not import each other.
 var nodeLayers = [][]string{
 	{"internal/host", "events", "quarantine", "sql/hrana", "sqldriver", "web", "extension/native",
 		"internal/cdc/debezium"},
 	{"api", "child", "proxy", "internal/database/dbtest"},
-	// fanout and changelog need no running node, and higher layers import them: config to validate settings,
-	// and database to notify fanout of each commit.
+	// Packages fanout and changelog are in a lower layer than their parent directories, because config imports
+	// them to validate settings, and database notifies fanout of each commit.
 	{"internal/metrics", "internal/archiving/fanout", "internal/cdc/changelog"},
 	{"internal/cdc/sink"},
 	{"config"},
@@ -74,11 +77,12 @@ var nodeLayers = [][]string{
 	{"internal/replication"},
 	{"internal/app", "internal/sql", "internal/cdc", "internal/archiving", "extension"},
 	{"sql", "internal/status"},
-	{""}, // package node
+	{""}, // "" stands for package node itself.
 	{"cli"},
 }
 
-// nodePart returns the part of node that contains dir and the index of its layer, or -1 if none does.
+// nodePart returns the entry of nodeLayers that contains dir, and the index of its layer. The index is -1
+// if no entry contains dir.
 func nodePart(dir string) (part string, layer int) {
 	layer = -1
 	for i, parts := range nodeLayers {

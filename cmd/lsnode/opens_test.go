@@ -27,7 +27,8 @@ var allowedCallers = map[string][]string{
 	"apply.CreateWith":            {"node/internal/database", "archive/livecopy"},
 	"apply.CreatePlaceholder":     {"node/internal/database/dbfile"},
 	"apply.CreatePlaceholderLike": {"node/internal/database/dbfile", "archive/livecopy"},
-	// Package catalog removes its placeholder files if the node has not become a cluster member.
+	// Package catalog may remove the placeholder files that it had created at database paths, if the node never
+	// became a cluster member.
 	"apply.RemovePlaceholder": {"node/internal/database/dbfile", "node/internal/database/catalog"},
 	"apply.Release":           {"node/cli", "archive/livecopy"},
 }

@@ -40,8 +40,8 @@ func nonEmptyURLs(urls []archiveURL) (all []string) {
 	return all
 }
 
-// archiveDestinations returns the status of each destination of a. If a lists none, its top-level fields
-// describe the only destination.
+// archiveDestinations returns the status of each archive destination. If a.Places is empty, the archive has
+// a single destination, whose status is built from the other fields of a.
 func archiveDestinations(a api.Archive) []api.ArchivePlace {
 	if len(a.Places) > 0 {
 		return a.Places
@@ -56,12 +56,13 @@ type archiveFlags struct {
 	spool string // directory for restore data that does not fit in memory
 }
 
-// find locates the databases that the argument named selects: a URL, the name of a database in --archive,
-// or "" for all databases in --archive. With --archive, each database is read from the destination that has
-// the newest restore point at or before target.
+// find locates databases in an archive. The string parameter is a URL, the name of a database in --archive,
+// or "" for all databases in --archive. If --archive lists several destinations, each database is read from
+// the one that has the newest restore point for target.
 //
-// If inspect is true, find also returns databases that cannot be restored. If it is false, the returned
-// stores also include the transactions that only the archive voter holds.
+// Commands that only examine the archive set inspect, and then also get databases that cannot be restored.
+// Without inspect, the returned stores also include commits that are not archived yet but were stored by
+// the archive voter (the archive acting as third voter of a two-host cluster).
 func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect bool) ([]*archiveLocation, error) {
 	urls := nonEmptyURLs(f.Archive)
 	keys, err := f.keys()
@@ -137,8 +138,8 @@ func (a *app) newestLocation(places []restore.Place, name string, target restore
 	return &archiveLocation{url: point.Store.URL(), store: point.Store, name: name, point: point}, nil
 }
 
-// firstWithData is the fallback for a database that cannot be restored. It returns the first destination
-// that has any epoch of the database, or restoreErr if none does.
+// firstWithData returns the first readable destination that holds any epoch of the database, so that a
+// database that cannot be restored can still be inspected. If there is none, it returns restoreErr.
 func (a *app) firstWithData(places []restore.Place, name string, restoreErr error) (*archiveLocation, error) {
 	for _, p := range places {
 		st, err := p.Open(a.ctx)

@@ -25,8 +25,8 @@ func newBar(w io.Writer) *bar {
 	return &bar{}
 }
 
-// show draws the progress of a restore or check. It skips an update within 100 ms of the previous one,
-// unless all objects have been read. It is not safe for concurrent use.
+// show draws the progress of a restore or check, if the total size is known. It redraws at most every 100
+// ms, except for the final update. It is not safe for concurrent use.
 func (b *bar) show(p restore.Progress) {
 	if b.w == nil || p.AllBytes == 0 || time.Since(b.lastDrawn) < 100*time.Millisecond && p.Objects < p.AllObjects {
 		return

@@ -49,7 +49,8 @@ func (c *changesCmd) Run(a *app) error {
 			return c.print(a.out, change)
 		})
 		if answer := new(api.Error); errors.As(err, &answer) && answer.Code == http.StatusServiceUnavailable {
-			// The change log is not ready yet. Wrapping io.EOF makes followStream retry.
+			// HTTP 503 is temporary: for example, the node's change log is not ready yet. Wrapping io.EOF makes
+			// followStream reconnect instead of failing.
 			err = fmt.Errorf("%w: %s", io.EOF, err)
 		}
 		return err

@@ -41,7 +41,7 @@ func (c *changesCmd) diffArchive(a *app) (err error) {
 	if err != nil {
 		return err
 	}
-	defer before.Close() // opened read-only, so the error is irrelevant
+	defer before.Close() // The file is read-only, so a Close error does not matter.
 	after, is, err := c.restoreAndOpen(a, target, filepath.Join(dir, "to"))
 	if err != nil {
 		return err
@@ -82,7 +82,8 @@ func (c *changesCmd) printDiff(a *app, before, after filePages, txid uint64) (co
 		return 0, err
 	}
 	tables := tracker.Tables()
-	// The time of each change is unknown. A zero Unix time omits it from the text output.
+	// Comparing two restored files does not reveal when a row changed. Use Unix time 0, which the text output
+	// does not print.
 	source := debezium.Source{Database: c.Database, TXID: txid, Time: time.UnixMilli(0)}
 	keyed := rows.Keyed{Emit: func(e rows.Event) error {
 		if e.Table.Internal || !c.includesTable(e.Table.Name) && (e.Was == nil || !c.includesTable(e.Was.Name)) {

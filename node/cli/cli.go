@@ -11,8 +11,8 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// cli is the kong grammar of the command line. Its field names and tags define the commands and global
-// flags.
+// cli defines the command line for the parser library kong. Its field names and tags declare the commands
+// and global flags.
 type cli struct {
 	Help        helpFlag    `short:"h" help:"Show what a command does and takes, and end."`
 	ShowVersion versionFlag `name:"version" hidden:"" help:"Show the version, and end."`
@@ -66,9 +66,10 @@ type cli struct {
 type app struct {
 	// Canceled by the first SIGINT or SIGTERM, and for most commands by SIGHUP.
 	ctx      context.Context
-	in       io.Reader                               // standard input; nil if there is none
-	out, err io.Writer                               // out receives results, err receives messages and the log
-	settings *settings                               // supplies the flags that are not on the command line
+	in       io.Reader // standard input; nil if there is none
+	out, err io.Writer // out receives results, err receives messages and the log
+	// Supplies flag values from the environment and the configuration file.
+	settings *settings
 	runNode  func(context.Context, nodeConfig) error // runs a node until the context is canceled
 	program  Program                                 // The version and the demo implementation, from package main.
 	args     []string                                // the command line, without the program name
@@ -183,7 +184,8 @@ func formatHelp(v *kong.Value) string {
 		return v.Help
 	}
 	help := v.Help
-	if v.HasDefault && v.Flag.PlaceHolder != "" { // kong prints the placeholder instead of the default
+	// If a flag has a placeholder, kong's help does not show its default, so add it.
+	if v.HasDefault && v.Flag.PlaceHolder != "" {
 		help += " Default: " + v.Default + "."
 	}
 	return help + " ($" + envName(v.Flag.Name) + ")"

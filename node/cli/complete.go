@@ -11,7 +11,7 @@ import (
 // candidate is a possible completion of the word at the cursor, with its description.
 type candidate struct{ word, help string }
 
-// These pseudo-candidates make the completion script complete file or directory names itself.
+// These special candidates tell the shell's completion script to offer file or directory names.
 const (
 	anyFile      = ":file"
 	anyDirectory = ":directory"
@@ -134,8 +134,9 @@ func (c *completion) candidates(word string) (all []candidate) {
 }
 
 // completeValue returns the completions of a partially typed value of the flag or argument v. For an enum,
-// these are the matching values, each preceded by prefix. Otherwise it returns anyFile or anyDirectory if
-// kind, the placeholder of v, denotes a file or directory.
+// it returns the matching values with prefix prepended. Otherwise the result depends on kind, the name that
+// the help shows for the value: anyDirectory for "DIR", anyFile for "FILE" or a name ending in "PATH", and
+// nil for any other.
 func completeValue(v *kong.Value, kind, prefix, partial string) (all []candidate) {
 	if v.Enum != "" {
 		before := ""

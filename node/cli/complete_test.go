@@ -23,7 +23,7 @@ func TestComplete(t *testing.T) {
 		{"run --timing ", "auto lan wan"},
 		{"run --timing w", "wan"},
 		{"run --timing=", "--timing=auto --timing=lan --timing=wan"},
-		{"run --timing = w", "--timing=wan"}, // as bash splits it
+		{"run --timing = w", "--timing=wan"}, // Bash splits "--timing=w" into these three words.
 		{"run --timing =", "--timing=auto --timing=lan --timing=wan"},
 		{"run --data-", "--data-dir"},
 		{"run --data-dir ", ":directory"},

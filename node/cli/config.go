@@ -83,6 +83,6 @@ func (a *app) checkFile(path string, environ []string) (c checkedFile, err error
 	return c, nil
 }
 
-// asFileError drops the error chain of err, so that an invalid file results in exit status 1 instead of
-// being treated as a usage error.
+// asFileError returns an error with the same text as err that wraps nothing. An invalid file then results
+// in exit status 1, and not in status 2 for a usage error.
 func asFileError(err error) error { return errors.New(err.Error()) }

@@ -64,8 +64,8 @@ func TestConfigCheck(t *testing.T) {
 		{"address", "listen: somewhere\n", `listen address "somewhere": want HOST:PORT`},
 		{"peer", "peers: [7400]\n", `peer "7400": want HOST:PORT`},
 		{"token twice", "token: x\ntoken-file: y\n", "--token and --token-file are both given"},
-		// "config check" also finds errors that a node would otherwise report only at startup. Most depend on the
-		// host.
+		// The remaining cases cover checks that a node performs at startup, most of which depend on the host.
+		// "config check" must perform them too.
 		{"token", "token: x\n", "token"},
 		{"address of another host", "listen: 203.0.113.9:7400\n", "--listen 203.0.113.9:7400"},
 		{"data dir", "data-dir: /proc/version/x\n", "/proc/version is no directory"},
@@ -132,14 +132,15 @@ func TestReloadBySignal(t *testing.T) {
 			return err
 		})
 	}
-	awaitAppSignals() // Waits for the signal log, which the application creates after installing its trap.
+	awaitAppSignals() // Wait until the application has installed its SIGHUP handler and created the file signalLog.
 	hup := func() {
 		t.Helper()
 		if err := cmd.Process.Signal(syscall.SIGHUP); err != nil {
 			t.Fatal(err)
 		}
 		hups++
-		awaitAppSignals() // wait for delivery, because pending signals coalesce
+		// Wait until the application has logged this SIGHUP, because two pending signals would merge into one.
+		awaitAppSignals()
 	}
 	awaitLog := func(want string) {
 		t.Helper()

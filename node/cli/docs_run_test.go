@@ -75,7 +75,7 @@ func TestPagesRun(t *testing.T) {
 			}
 			ran++
 			out, err := h.run(t, b)
-			// this block is a nightly job, so it must work twice
+			// The manual presents the block that writes copy.db as a nightly job, so a second run must succeed too.
 			if strings.Contains(strings.Join(b.lines, ""), "copy.db") && err == nil {
 				out, err = h.run(t, b)
 			}
@@ -94,7 +94,7 @@ func TestPagesRun(t *testing.T) {
 			t.Errorf("%s.db holds %q, %v", file, got, err)
 		}
 	}
-	// The manual's commands released more.db, so it must be writable.
+	// The manual's commands ran "lsnode release" on more.db, so it must be writable.
 	if got, err := sqlite(t, h.mapPaths("/srv/app/more.db"), "INSERT INTO t VALUES(1)"); err != nil {
 		t.Errorf("write to more.db: %s, %v", got, err)
 	}

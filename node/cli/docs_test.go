@@ -161,7 +161,7 @@ func parserOf(t *testing.T) *kong.Kong {
 }
 
 // checkCall returns an error if a command line has an unknown command or flag. If complete is true, the
-// whole line must also parse, unless it contains "…" or --help.
+// line must also have all required arguments and valid values, unless it contains "…" or --help.
 func checkCall(t *testing.T, call string, complete bool) error {
 	args := shellWords(call)[1:]
 	if slices.Contains(args, "…") || slices.Contains(args, "--help") {
@@ -295,7 +295,7 @@ func TestPagesLinks(t *testing.T) {
 			case strings.Contains(target, "://"):
 				continue
 			case target == "" && dir == "":
-				continue // no preceding link specifies the file's directory
+				continue // This is a Go file name with no link before it, so its directory is unknown.
 			case target == "":
 				target = filepath.Join(dir, m[2])
 			default:
@@ -334,7 +334,8 @@ func hasHeading(page, anchor string) bool {
 	return false
 }
 
-// Anchors omit the punctuation of their headings.
+// hasHeading matches an anchor against the whole heading in lower case, with hyphens for spaces and without
+// other punctuation.
 func TestPagesHeadings(t *testing.T) {
 	const page = "# A page\n\n## HTTP: what it's for, lsnode.so\n"
 	for anchor, want := range map[string]bool{"a-page": true, "http-what-its-for-lsnodeso": true, "http:-what-it's-for,-lsnode.so": false, "page": false} {
@@ -359,7 +360,8 @@ func TestPagesMetricsAndAlerts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	functions := map[string]bool{} // SQL functions of lsnode.so; true once a page mentions it
+	// The keys are the SQL functions of lsnode.so. A value becomes true when a page mentions the function.
+	functions := map[string]bool{}
 	for _, m := range functionIn.FindAllStringSubmatch(string(source), -1) {
 		functions[m[1]] = false
 	}

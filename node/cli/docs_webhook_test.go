@@ -77,7 +77,7 @@ func TestPageOfWebhooks(t *testing.T) {
 	if out, err := sqlite(t, db, "CREATE TABLE orders(id INTEGER PRIMARY KEY, status); INSERT INTO orders VALUES(7,'open')"); err != nil {
 		t.Fatal(out, err)
 	}
-	// A second secret that the receiver does not know, as during a secret rotation.
+	// Also sign with a second secret that the receiver does not know, as during a secret rotation.
 	other := "whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"
 	if err := os.WriteFile(file, []byte(other+"\n"+secret+"\n"), 0o600); err != nil {
 		t.Fatal(err)

@@ -26,7 +26,7 @@ func (drillCmd) Help() string {
 }
 
 const (
-	// drillPollInterval is how often to poll for the outcome of a drill.
+	// drillPollInterval is how often "lsnode drill" checks whether the failover that it triggered has finished.
 	drillPollInterval = 50 * time.Millisecond
 	// firstCommitTimeout is how long to wait for the new primary's first commit. An idle application may never
 	// commit.
@@ -99,14 +99,14 @@ func (c *drillCmd) trigger(ctx context.Context, a *app, client *api.Client, befo
 	}
 	_, err := client.Drill(ctx, c.Timeout)
 	if _, answered := errors.AsType[*api.Error](err); !answered && before.Node == before.Primary {
-		return nil // The request went to the primary itself, so no response is expected: it was killed.
+		return nil // The request went to the primary itself, which may have been killed before it could respond.
 	}
 	return err
 }
 
-// watchers returns clients for the nodes that can report the outcome of the drill. These are the node that
-// the client local connects to, unless it is to be killed, and the other live, reachable nodes except the
-// primary.
+// watchers returns clients for the nodes to poll for the outcome of the drill. The given client comes
+// first, unless its node is about to be killed. It is followed by a client for each other live, reachable
+// node except the primary.
 func (c *drillCmd) watchers(ctx context.Context, local *api.Client, st api.Status) (all []*api.Client) {
 	if !c.Kill || st.Node != st.Primary {
 		all = append(all, local)
@@ -124,9 +124,9 @@ func (c *drillCmd) watchers(ctx context.Context, local *api.Client, st api.Statu
 	return all
 }
 
-// awaitFailover waits until a primary of a later epoch than the given one accepts writes, and returns the
-// record of that failover. It waits up to firstCommitTimeout more for the record to include the first
-// commit.
+// awaitFailover polls the given nodes until a primary of a later epoch than the given one accepts writes,
+// and returns the history entry of that failover. Before returning, it waits up to firstCommitTimeout for
+// the entry to record the new primary's first commit.
 func awaitFailover(ctx context.Context, watchers []*api.Client, epoch uint64) (api.Failover, error) {
 	var (
 		found  api.Failover

@@ -60,11 +60,11 @@ func (c *eventsCmd) Run(a *app) error {
 	})
 }
 
-// followStream runs the stream function until the command is interrupted, and restarts it whenever the
-// connection ends. The stream function must call received for every event.
+// followStream calls stream, and calls it again whenever the connection ends, until the command is
+// interrupted. stream must call its argument, received(), for every event.
 //
-// followStream returns an error if the node rejects a request or the output cannot be written. It also does
-// so if the first connection fails, other than with io.EOF, before any event has arrived.
+// followStream returns an error if the node rejects a request or the output cannot be written. It also
+// returns an error if the first connection fails before any event has arrived, unless that error is io.EOF.
 func (a *app) followStream(f *localFlags, what string, stream func(received func()) error) error {
 	lost, receivedAny := false, false
 	for first := true; ; first = false {

@@ -24,13 +24,15 @@ func (c *extensionCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	// The default file name identifies the content, so without -o an existing file is reused.
+	// The default file name differs for each version of the extension, so an existing file of that name is
+	// reused. A file given with -o is always rewritten.
 	if _, err := os.Stat(path); err != nil || c.Output != "" {
 		built, err := native.Load(a.ctx)
 		if err != nil {
 			return err
 		}
-		if err := durable.Replace(path, built); err != nil { // applications that have loaded the old file are unaffected
+		// Replace the file atomically, so that applications that have loaded the old file are unaffected.
+		if err := durable.Replace(path, built); err != nil {
 			return fmt.Errorf("write extension: %w", err)
 		}
 		if err := os.Chmod(path, 0o644); err != nil {

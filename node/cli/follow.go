@@ -18,7 +18,8 @@ import (
 )
 
 // follow implements "lsnode restore --follow". It keeps a read-only replica up to date with the archive
-// until it is interrupted or, with --promote, promotes that replica.
+// until it is interrupted. With --promote, it instead updates the replica once more, makes it writable, and
+// returns.
 func (c *restoreCmd) follow(a *app) error {
 	if c.FollowInterval < 10*time.Millisecond || c.FollowInterval > time.Hour {
 		return usagef("--follow-interval %s: want 10ms to 1h", c.FollowInterval)
@@ -60,8 +61,9 @@ func (c *restoreCmd) promote(a *app, f *livecopy.Follower) error {
 	return err
 }
 
-// followSources returns the name of the database to follow and the destinations to read it from. With
-// --promote they include the transactions that only the archive voter holds.
+// followSources returns the name of the database to follow and the archive destinations to read it from.
+// With --promote, reads also include commits that are not archived yet but were stored by the archive in
+// its role as a voter.
 func (c *restoreCmd) followSources(a *app, options open.Options) (name string, all []livecopy.Place, err error) {
 	urls := nonEmptyURLs(c.Archive)
 	held := voted{Dir: filepath.Dir(c.Out), Warn: func(why error) { a.messagef("%v\n", why) }}

@@ -12,16 +12,16 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/guard"
 )
 
-// guardCmd runs the guard, a companion process that each node starts. Its --data-dir flag shows in a
-// process listing which node it belongs to.
+// guardCmd runs the guard: a process that each node starts, and that blocks writes to the databases if the
+// node dies or hangs. Its --data-dir flag shows in a process listing which node it belongs to.
 type guardCmd struct {
 	DataDir string `help:"The node's data dir." placeholder:"DIR"`
 }
 
 // Run implements "lsnode guard".
 func (c *guardCmd) Run(a *app) error {
-	// The guard must outlive its node to fence the databases, and exits on its own afterwards. It therefore
-	// ignores signals sent to all processes of a service or terminal.
+	// The guard must outlive its node in order to block writes to the databases, and then exits on its own. It
+	// therefore ignores the signals that are sent to all processes of a service or terminal.
 	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
 	a.unblockStderr()
 	log := a.logger().With(slog.Int("guard_pid", os.Getpid()))

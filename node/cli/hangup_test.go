@@ -43,7 +43,7 @@ func TestRestoreHangsUp(t *testing.T) {
 // and waits for it to exit.
 func hangUpDuringRestore(t *testing.T, out string, args []string) *exec.Cmd {
 	t.Helper()
-	for range 100 { // retry, because a restore may finish before it is caught
+	for range 100 { // Retry, because a restore may finish before the signal can be sent.
 		cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
 		cmd.Env = append(os.Environ(), asProgram+"=1")
 		if err := cmd.Start(); err != nil {

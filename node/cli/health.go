@@ -37,8 +37,9 @@ func (c *healthCmd) Run(a *app) error {
 	return c.showLine(a, answer, summary)
 }
 
-// checkReady asks a node whether it serves its databases. A node that is only waiting for applications to
-// create databases counts as ready, and unmade lists those databases.
+// checkReady returns an error unless the node is ready to serve its databases. A node that is only waiting
+// for applications to create databases counts as ready; the names of those databases are returned in
+// unmade.
 func checkReady(ctx context.Context, client *api.Client) (summary string, unmade []string, err error) {
 	err = client.Ready(ctx)
 	if e := new(api.Error); errors.As(err, &e) && len(e.Unmade) > 0 {

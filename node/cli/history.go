@@ -63,7 +63,7 @@ func writeHistory(b *strings.Builder, p palette, h api.History) {
 			f.Cause,
 			formatOutage(f), formatQuarantined(f))
 	}
-	_ = table.print(b) // a strings.Builder never fails
+	_ = table.print(b) // Writing to a strings.Builder never fails.
 	b.WriteByte('\n')
 }
 
@@ -98,8 +98,8 @@ var causes = map[string]string{
 	"lost":       "nothing was heard of the former primary any more",
 }
 
-// writeFailover writes the details of one change of primary. Each step is shown with the time elapsed since
-// the first step.
+// writeFailover writes the details of one change of primary, including a timeline of its steps. Each step
+// is shown with the time elapsed since the first step.
 func writeFailover(b *strings.Builder, f api.Failover) {
 	fmt.Fprintf(b, "epoch %d: %s", f.Epoch, printable(f.Primary))
 	if f.Was != "" && f.Was != f.Primary {
@@ -115,7 +115,7 @@ func writeFailover(b *strings.Builder, f api.Failover) {
 		}
 		table.row(s.At.Local().Format("15:04:05.000"), "+"+formatMillis(s.At.Sub(first)), s.Text)
 	}
-	_ = table.print(b) // a strings.Builder never fails
+	_ = table.print(b) // Writing to a strings.Builder never fails.
 	for _, c := range f.Candidates {
 		var at []string
 		for _, db := range slices.Sorted(maps.Keys(c.Positions)) {

@@ -94,7 +94,8 @@ func TestDrill(t *testing.T) {
 			t.Errorf("%s: %d\n%s\n%s\ndone %v; want %d, %q", tt.name, o.code, o.out, o.err, n.recorded(), tt.code, tt.err)
 		}
 	}
-	// The primary cannot report the outcome of its own death, so the drill needs another node.
+	// "drill --kill" fails if the only reachable node is the primary, which could not report the failover after
+	// being killed.
 	n.status.Node = "n1"
 	o := call(t, nil, nil, "drill", "--kill", "--yes", "--data-dir", n.dataDir)
 	if o.code != 1 || !strings.Contains(o.err, "run this on a follower") {

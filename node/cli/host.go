@@ -20,8 +20,8 @@ import (
 
 type nodeConfig = node.Config
 
-// runNode runs a node until ctx is canceled. Meanwhile it adapts GOMAXPROCS to the load and reaps orphaned
-// processes.
+// runNode runs a node until it stops or ctx is canceled. Meanwhile it adapts GOMAXPROCS to the load and
+// reaps orphaned processes.
 func runNode(ctx context.Context, cfg node.Config) error {
 	adapting, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup

@@ -34,8 +34,8 @@ type identityFlag struct {
 	Identity []string `help:"Read an encrypted archive with the private keys in this file, of age or SSH; repeat for more." placeholder:"FILE" sep:"none"`
 }
 
-// warnIfUnencrypted prints a warning if a decryption key was given but the restore plan reads an
-// unencrypted epoch. Anyone with write access to the store could have put such objects there without a key.
+// warnIfUnencrypted prints a warning if a decryption key was given but the restore plan reads unencrypted
+// objects. Such objects may be forged: anyone with write access to the store can create them without a key.
 func (a *app) warnIfUnencrypted(st store.Store, plan *restore.Plan) error {
 	s, ok := withoutVote(st).(*sealed.Store)
 	if !ok {

@@ -18,7 +18,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// responseGrace is how long the client waits for a response beyond the timeout that it passes to the node.
+// responseGrace is added to a request's timeout on the client side, so that the node's own timeout error
+// has time to arrive.
 const responseGrace = 5 * time.Second
 
 // localFlags select the node that a command connects to, by data directory on this host or by address, and
@@ -50,11 +51,12 @@ func (f *localFlags) readClient() (*api.Client, error) {
 	return c, err
 }
 
-// setToken gives c the token from --token or --token-file. If the token file is a regular file, c also gets
-// its path, to read it again later.
+// setToken sets c.Token from --token or --token-file. If the token file is a regular file, it also sets
+// c.TokenFile, so that the client can reread the file after a token rotation.
 func (f *localFlags) setToken(c *api.Client) (err error) {
 	c.Token, err = resolveToken(f.Token, f.TokenFile)
-	if st, statErr := os.Stat(f.TokenFile); statErr == nil && st.Mode().IsRegular() { // a pipe can be read only once
+	// A pipe cannot be reread, so only remember regular files.
+	if st, statErr := os.Stat(f.TokenFile); statErr == nil && st.Mode().IsRegular() {
 		c.TokenFile = f.TokenFile
 	}
 	return err
@@ -123,8 +125,11 @@ func (f *localFlags) clientAt(address string) (*api.Client, error) {
 }
 
 // connectPeer connects to cluster member n at the HTTP address that another node reported, and returns a
-// client and n's status. It fails if a different node responds. It never sends the cluster token, because
-// the address may be a loopback address that belongs to an unrelated process on this host.
+// client and the status of n. It fails if a different node responds.
+//
+// It sends only the token of --http-token-file, if any. It does not use --token, --token-file or the data
+// directory's token, because the address may be a loopback address that belongs to an unrelated process on
+// this host.
 func (f *localFlags) connectPeer(ctx context.Context, cluster string, n api.Node) (*api.Client, api.Status, error) {
 	c, err := f.clientAt(n.HTTP)
 	if err == nil && f.HTTPTokenFile != "" {
@@ -202,7 +207,7 @@ func withTLSAdvice(err error) error {
 	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
 		return fmt.Errorf("%w: it speaks no TLS: name it without https://", err)
 	}
-	// crypto/tls does not export the type of a received alert, so match on Op.
+	// crypto/tls does not export the error type for an alert from the server, so recognize it by the Op field.
 	if remote, ok := errors.AsType[*net.OpError](err); ok && remote.Op == "remote error" {
 		return fmt.Errorf("%w: if the node wants a certificate of its clients, give --http-client-cert and --http-client-key",
 			err)
@@ -210,7 +215,8 @@ func withTLSAdvice(err error) error {
 	return err
 }
 
-// resolveToken returns token or the token in file, or "" if neither is set. Setting both is a usage error.
+// resolveToken returns the first argument if it is set, otherwise the token read from file, or "" if both
+// are empty. Setting both is a usage error.
 func resolveToken(token, file string) (string, error) {
 	if token != "" && file != "" {
 		return "", usagef("--token and --token-file are both given: give one of them")

@@ -23,8 +23,8 @@ type archiveLocation struct {
 	point *restore.Point // restore point already chosen among the --archive destinations, or nil
 }
 
-// plan returns the restore point for target, or the point already chosen. The location must refer to a
-// single database.
+// plan returns the restore point to use: p.point if it is set, and otherwise a newly planned one for
+// target. The location must refer to a single database.
 func (p *archiveLocation) plan(ctx context.Context, target restore.Target) (*restore.Point, error) {
 	if p.point != nil {
 		return p.point, nil
@@ -54,7 +54,9 @@ func resolveLocation(ctx context.Context, raw string, options open.Options) (*ar
 			return nil, err
 		}
 		held := false
-		if len(epochs) == 0 { // a new database may exist only in the archive voter's log
+		// A new database may not be archived yet, but have commits in the log that the archive keeps in its role as
+		// a voter.
+		if len(epochs) == 0 {
 			if held, err = (voted{}).Holds(ctx, p.store, name); err != nil {
 				return nil, err
 			}

@@ -12,12 +12,12 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/logwriter"
 )
 
-// setLevel sets the minimum level of all loggers created by a.
+// setLevel sets the minimum level of all loggers that [app.logger] returns.
 func (a *app) setLevel(name string) {
 	a.level = name
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(name)); err != nil {
-		level = slog.LevelInfo // not expected: kong has validated the name
+		level = slog.LevelInfo // Should not happen: the flag parser has validated the name.
 	}
 	a.logLevel.Set(level)
 }

@@ -11,10 +11,12 @@ import (
 const (
 	// throttleAfter is how many times a record is logged before its repetitions are suppressed.
 	throttleAfter = 3
-	// minSuppression is the first suppression period. It doubles each time, up to maxSuppression.
+	// minSuppression is how long a repeated log record is suppressed the first time. Each later period is twice
+	// as long, up to maxSuppression.
 	minSuppression = time.Minute
 	maxSuppression = time.Hour
-	// maxTrackedRecords limits the number of distinct records tracked. At the limit, all are forgotten.
+	// maxTrackedRecords limits how many distinct log records are tracked for repetition. At the limit, all
+	// counts are discarded.
 	maxTrackedRecords = 1000
 )
 
@@ -23,7 +25,8 @@ const (
 // the number of suppressed repetitions. Debug records are never suppressed.
 type throttleHandler struct {
 	slog.Handler
-	keyPrefix string // the handler's attributes and groups, part of each record's key
+	// This handler's attributes and groups as text. It starts the key by which repeated records are recognized.
+	keyPrefix string
 	state     *throttleState
 }
 
@@ -35,7 +38,7 @@ type throttleState struct {
 
 // repeatState tracks the repetitions of one record.
 type repeatState struct {
-	count int           // Occurrences since suppression last began; until then, all occurrences.
+	count int           // Occurrences since the latest suppression period began, or all occurrences if none has begun.
 	until time.Time     // End of the suppression period; zero if the record was never suppressed.
 	next  time.Duration // length of the next suppression period
 	last  time.Time
@@ -84,8 +87,9 @@ func (c *throttleHandler) Handle(ctx context.Context, r slog.Record) error {
 	return c.Handler.Handle(ctx, r)
 }
 
-// attrKey returns the part of a record's key for attribute a. Durations are left out, so records that
-// differ only in an elapsed time or a retry delay count as identical.
+// attrKey returns the text that attribute a adds to the key by which repeated records are recognized. It
+// returns "" for a duration, so records that differ only in an elapsed time or a retry delay count as
+// identical.
 func attrKey(a slog.Attr) string {
 	if a.Value.Resolve().Kind() == slog.KindDuration {
 		return ""
@@ -111,7 +115,7 @@ func (s *throttleState) allow(line string, now time.Time) (suppressed int, ok bo
 	switch {
 	case l.until.IsZero() && l.count < throttleAfter:
 		return 0, true
-	case l.until.IsZero(): // the last occurrence before suppression starts
+	case l.until.IsZero(): // This is occurrence number throttleAfter: log it, and start suppressing.
 	case now.Before(l.until):
 		return 0, false
 	default:

@@ -13,7 +13,8 @@ import (
 type Program struct {
 	// Release is the version set by the linker. If it is empty, the version comes from the build information.
 	Release string
-	// Demo implements "lsnode demo". It is passed in so that node does not import testcluster.
+	// Demo implements "lsnode demo". Package main passes it in, because packages under node must not import
+	// testcluster, where the demo lives.
 	Demo Demo
 }
 
@@ -29,7 +30,7 @@ type Demo struct {
 type DemoOptions struct {
 	Binary   string    // path of the lsnode binary that runs the nodes
 	Out      io.Writer // receives the demo's output
-	Terminal bool      // Out is a terminal
+	Terminal bool      // True if Out is a terminal.
 	Two      bool      // run two nodes and an archive voter instead of three nodes
 	Keep     bool      // keep the nodes' files afterwards
 	Dir      string    // new directory for the nodes' files; empty for a temporary one
@@ -38,7 +39,8 @@ type DemoOptions struct {
 // Main runs the command that os.Args specifies and returns its exit status.
 func Main(p Program) int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // restores the default action, so that a second signal ends the process
+	// After the first signal, restore the default handling, so that a second signal ends the process.
+	context.AfterFunc(ctx, stop)
 	a := &app{ctx: ctx, in: os.Stdin, out: os.Stdout, err: os.Stderr, settings: &settings{environ: os.Environ()},
 		runNode: runNode, program: p}
 	return a.main(os.Args[1:])

@@ -86,8 +86,8 @@ func flagSyntax(f *kong.Flag) string {
 	return form + "=" + cmp.Or(f.FormatPlaceHolder(), strings.ToUpper(f.Name))
 }
 
-// escapeTroff escapes text so that troff prints it literally: no line is interpreted as a request, and
-// dashes remain ASCII so that flags can be copied.
+// escapeTroff escapes text so that troff prints it literally: no line is interpreted as a formatting
+// command, and dashes remain ASCII so that flags can be copied.
 func escapeTroff(text string) string {
 	text = strings.NewReplacer(`\`, `\e`, "-", `\-`).Replace(text)
 	lines := strings.Split(text, "\n")

@@ -10,7 +10,7 @@ import (
 )
 
 // Each visible command has a man page that lists all its flags. A help line that starts with a period is
-// escaped, so that troff does not read it as a request.
+// escaped, so that troff does not read it as a formatting command.
 func TestManPages(t *testing.T) {
 	dir := t.TempDir()
 	if got := call(t, nil, nil, "man", dir); got.code != 0 {

@@ -120,7 +120,8 @@ func (f *nodeFlags) config(a *app) (node.Config, error) {
 		Logger: a.logger(), Version: a.version(),
 	}
 	if cfg.AuditInterval = f.AuditInterval; cfg.AuditInterval <= 0 {
-		cfg.AuditInterval = -1 // -1 disables audits; zero would select the default.
+		// -1 disables the periodic check of page checksums; zero would select the default interval.
+		cfg.AuditInterval = -1
 	}
 	if f.ArchiveTestInterval <= 0 {
 		cfg.ArchivePolicy.Test = -1 // -1 disables test restores; zero would select the default.
@@ -155,7 +156,7 @@ func (f *nodeFlags) configureProxies(cfg *node.Config) error {
 		Hold: f.ProxyHold, Sync: f.ProxySync}
 	for _, d := range []*time.Duration{&cfg.ProxyRules.Wait, &cfg.ProxyRules.Hold} {
 		if *d <= 0 {
-			*d = -1 // -1 disables waiting; zero would select the default.
+			*d = -1 // In the configuration, -1 means "do not wait"; zero would select the default duration.
 		}
 	}
 	return nil
@@ -191,8 +192,8 @@ func (a *app) run(configure func(*app) (node.Config, error), model *kong.Applica
 	return nil
 }
 
-// secretWarnings returns a warning for each cluster token, sink secret or NATS password on the command
-// line, where every user of the host can read it.
+// secretWarnings returns a warning for each secret on the command line, where every user of the host can
+// read it. It detects the cluster token, credentials for --changes-to, and the NATS password.
 func (a *app) secretWarnings() (warnings []string) {
 	for i, arg := range a.args {
 		next := ""

@@ -34,7 +34,8 @@ type onceCmd struct {
 const (
 	// onceRetryDelay is the pause before retrying an unreachable node.
 	onceRetryDelay = 200 * time.Millisecond
-	// onceEndTimeout is how long to wait for the command's commits to become durable on a quorum.
+	// onceEndTimeout is how long to wait, after the user's command exits, for the node to record the result.
+	// That includes making the command's commits durable on a quorum.
 	onceEndTimeout = 5 * time.Minute
 	maxCommandText = 200 // length in bytes at which the command text sent to the node is truncated
 )
@@ -71,15 +72,18 @@ func (c *onceCmd) Run(a *app) error {
 	}
 }
 
-// buildRequest returns the request to send to the node. Without --id it derives the release ID from the
-// command and its files.
+// buildRequest returns the request to send to the node. The request's ID names the application release for
+// which the command runs once. Without --id, it is a checksum of the command, the files that it names,
+// --files and the migration directories.
 func (c *onceCmd) buildRequest(a *app) (api.Once, error) {
 	req := api.Once{ID: c.ID, Digest: once.Digest(c.Command), Retry: c.Retry}
 	req.Command = strings.ToValidUTF8(strings.Join(c.Command, " "), "?")
 	if len(req.Command) > maxCommandText {
 		req.Command = strings.ToValidUTF8(req.Command[:maxCommandText], "") + "…"
 	}
-	for _, s := range c.DB { // values from a node's configuration file may be NAME=PATH
+	// If --db comes from a node's configuration file, its values may have the form NAME=PATH, so extract the
+	// name.
+	for _, s := range c.DB {
 		db, err := node.ParseDatabase(s)
 		if err != nil {
 			return req, usageError{err}
@@ -109,7 +113,7 @@ type onceRun struct {
 	req       api.Once
 	waitTimer *time.Timer // enforces --timeout until the command starts
 	waiting   string      // the last reported reason for waiting
-	ran       bool        // the node told this host to run the command
+	ran       bool        // True once the node has told this process to run the user's command.
 }
 
 // reportWaiting prints the reason for waiting, if it has changed.
@@ -120,8 +124,9 @@ func (o *onceRun) reportWaiting(why string) {
 	}
 }
 
-// attempt sends the request and follows the node's instructions until the stream ends. The error wraps
-// errNoNode if the node is unreachable, or goes away before the command has started here.
+// attempt sends the request to the node and acts on each step that the node streams back: wait, run the
+// user's command, or report the outcome. The error wraps errNoNode if the node is unreachable, or if the
+// connection breaks before the command has started on this host.
 func (o *onceRun) attempt(ctx context.Context) error {
 	client, err := o.cmd.adminClient()
 	if errors.Is(err, api.ErrNoAddress) || errors.Is(err, fs.ErrNotExist) {
@@ -130,8 +135,8 @@ func (o *onceRun) attempt(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Once the command runs, signals are forwarded to it. They also cancel ctx, which must then not close the
-	// connection to the node.
+	// Detach the request from ctx once the user's command runs. A signal such as SIGTERM cancels ctx, but is
+	// also forwarded to the command, and the connection to the node must stay open until the command exits.
 	requestCtx, hangUp := context.WithCancel(context.WithoutCancel(ctx))
 	defer hangUp()
 	stop := context.AfterFunc(ctx, hangUp)
@@ -192,8 +197,8 @@ func (o *onceRun) reportStart(step api.OnceStep) {
 	}
 }
 
-// rollbackHint returns a message suffix with the commands that restore the databases to their earlier
-// state, or "" if step has no restore point.
+// rollbackHint returns text to append to a message: the "lsnode rollback" commands that would undo the
+// changes of the user's command. It returns "" if step contains no point to roll back to.
 func (o *onceRun) rollbackHint(step api.OnceStep) string {
 	node := ""
 	if o.cmd.DataDir != "" {
@@ -219,8 +224,8 @@ func (o *onceRun) rollbackHint(step api.OnceStep) string {
 func (o *onceRun) start(client *api.Client, attempt uint64, hangUp func()) (*command, error) {
 	r, err := startCommand(o.cmd.Command, o.app)
 	if err != nil {
-		// Report status 127, as a shell does for a command that it cannot find. Another host is unlikely to do
-		// better, because all hosts run the same release.
+		// The command could not be started. Record it as failed with status 127, which a shell uses for "command
+		// not found". Other hosts run the same application release, so they would probably fail too.
 		_, ended := client.EndOnce(context.WithoutCancel(o.app.ctx), api.OnceEnd{ID: o.req.ID, Attempt: attempt, Status: 127},
 			onceEndTimeout)
 		return nil, errors.Join(err, ended)

@@ -23,7 +23,7 @@ var forwardedSignals = []os.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGH
 // command is a child process that shares lsnode's standard streams and receives its signals.
 type command struct {
 	cmd      *exec.Cmd
-	ownGroup bool // the child leads its own process group
+	ownGroup bool // True if the child runs in its own process group.
 	onExit   func(status int) error
 	signals  chan os.Signal
 	exited   chan struct{} // closed when the process has exited
@@ -37,17 +37,19 @@ func startCommand(argv []string, a *app) (*command, error) {
 		done: make(chan struct{})}
 	c.cmd.Stdin, c.cmd.Stdout, c.cmd.Stderr = a.in, a.out, a.err
 	in, ok := a.in.(*os.File)
-	c.ownGroup = !ok || !isTerminal(in) // a background process group cannot read from the terminal
+	// If standard input is a terminal, keep the child in our process group, because a background group cannot
+	// read from it.
+	c.ownGroup = !ok || !isTerminal(in)
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: c.ownGroup, Pdeathsig: syscall.SIGKILL}
 	signal.Notify(c.signals, forwardedSignals...)
 	started := make(chan error)
-	go func() { // ends when the child exits
+	go func() { // This goroutine ends when the child exits or fails to start.
 		runtime.LockOSThread() // Pdeathsig fires when the thread that started the child exits, so keep this thread alive.
 		defer runtime.UnlockOSThread()
 		err := c.cmd.Start()
 		started <- err
 		if err == nil {
-			_ = c.cmd.Wait() // the exit status is in ProcessState
+			_ = c.cmd.Wait() // Ignore the error: the exit status is read from c.cmd.ProcessState.
 			close(c.exited)
 		}
 	}()
@@ -90,18 +92,19 @@ func (c *command) signal(s syscall.Signal) {
 	if c.ownGroup {
 		pid = -pid
 	}
-	_ = syscall.Kill(pid, s) // the process may have just exited
+	_ = syscall.Kill(pid, s) // Ignore the error: the process may have just exited.
 }
 
 // errCutOff indicates that the command was terminated because the local node is gone or is no longer
 // primary.
 var errCutOff = errors.New("it was ended: this host's node is not primary any more, or is gone; lsnode once says on the next primary how to go on")
 
-// outcome returns the command's result. It is called after the connection to the node has closed. If the
-// command is still running, nothing prevents another host from running it too, so outcome terminates it.
+// outcome returns the command's result. Call it after the connection to the node has closed. Without that
+// connection another host may start the same command, so if the command is still running, outcome
+// terminates it and returns errCutOff.
 func (c *command) outcome() error {
 	select {
-	case <-c.exited: // wait until the exit status has been reported to the node
+	case <-c.exited: // The command has already exited. Wait until onExit has reported its status to the node.
 		<-c.done
 		return c.err
 	default:

@@ -104,7 +104,7 @@ func sqlite(t *testing.T, path, sql string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// "release" makes a fenced replica writable, even if an earlier argument is not a database.
+// "lsnode release" makes a read-only replica writable, even if an earlier argument is not a database.
 func TestRelease(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -206,8 +206,8 @@ func TestOneNode(t *testing.T) {
 	}
 }
 
-// A node keeps serving after the pipe for its log is closed, and after a SIGHUP when it has no
-// configuration file. It still exits cleanly on SIGTERM.
+// A node becomes ready although nothing reads its log pipe, and stays ready after a SIGHUP although it has
+// no configuration file. It still exits cleanly on SIGTERM.
 func TestNodeSurvivesClosedLog(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// quarantineCmd groups the commands for quarantined commits: those that a node had but the cluster does
-// not.
+// quarantineCmd groups the commands for quarantined commits: commits that a node saved aside because the
+// cluster continued without them, typically after a failover.
 type quarantineCmd struct {
 	List   quarantineListCmd   `cmd:"" help:"Show what is kept."`
 	Show   quarantineShowCmd   `cmd:"" help:"Show what an entry's commits did and the database has not, as SQL that brings it back."`
@@ -25,7 +25,8 @@ type quarantineCmd struct {
 	Drop   quarantineDropCmd   `cmd:"" help:"Remove an entry for good."`
 }
 
-// quarantineFlags select a node's quarantine. The node does not need to be running.
+// quarantineFlags select the node whose quarantined commits a command works on. The node does not need to
+// be running.
 type quarantineFlags struct {
 	DataDir string `help:"Data dir of the node on this host that keeps it." placeholder:"DIR"`
 }
@@ -188,13 +189,14 @@ func (c *quarantineShowCmd) Run(a *app) (err error) {
 
 // quarantineDiff is the output of "quarantine show --json".
 type quarantineDiff struct {
-	ID       string      `json:"id"`
-	Database string      `json:"database"`
-	With     string      `json:"with"`   // the file that the entry was compared with
-	Branch   bool        `json:"branch"` // whether the database's state before the entry's commits is known
-	Schema   int         `json:"schema"` // number of schema definitions that differ
-	Tables   []tableDiff `json:"tables"` // the tables that differ
-	SQL      string      `json:"sql"`    // statements that reapply the entry's changes
+	ID       string `json:"id"`
+	Database string `json:"database"`
+	With     string `json:"with"` // the file that the entry was compared with
+	// True if the database's content before the quarantined commits is known. If not, the SQL only adds rows.
+	Branch bool        `json:"branch"`
+	Schema int         `json:"schema"` // number of schema definitions that differ
+	Tables []tableDiff `json:"tables"` // the tables that differ
+	SQL    string      `json:"sql"`    // statements that reapply the entry's changes
 }
 
 // tableDiff counts the rows of a table that differ.
@@ -203,7 +205,7 @@ type tableDiff struct {
 	Kept    int64  `json:"kept"` // Rows that only the quarantine entry has.
 	Now     int64  `json:"now"`  // Rows that only the current database has.
 	Changed int64  `json:"changed"`
-	LeftOut int64  `json:"left_out"` // differing rows that are omitted from the SQL
+	LeftOut int64  `json:"left_out"` // Differing rows that are omitted from the SQL, for example because of --limit.
 	// Conflicts counts the rows for which either the quarantined or the current version may be right. The SQL
 	// mentions these rows only in comments.
 	Conflicts int64 `json:"conflicts"`

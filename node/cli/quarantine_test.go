@@ -107,8 +107,8 @@ func TestQuarantineShowsWhatWasLost(t *testing.T) {
 	if out, err := sqlite(t, entry.Path, "\n"+differ.SQL+"SELECT group_concat(id||v,' ') FROM t"); err != nil || out != "1both 2kept 3now" {
 		t.Errorf("%s, %v after\n%s", out, err, differ.SQL)
 	}
-	// If the file "branch", which records that earlier state, is damaged, "show" still succeeds, but its SQL
-	// only adds rows.
+	// The entry's file "branch" records the database's state before the quarantined commits. If it is damaged,
+	// "show" still succeeds, but its SQL only adds rows.
 	writeFile(t, filepath.Join(data, "quarantine", entry.ID, "branch"), "{}\n")
 	if got := call(t, nil, nil, "quarantine", "show", entry.ID, "--data-dir", data); got.code != 0 || !strings.Contains(got.out, "rows are only added") {
 		t.Errorf("%+v", got)

@@ -31,7 +31,7 @@ func (c *recoverCmd) Run(a *app) error {
 		all = newRecoverResult(s)
 		out := a.out
 		if c.JSON {
-			out = a.err // show the survey to the user, but keep standard output valid JSON
+			out = a.err // Print the members' positions to standard error, so that standard output holds only JSON.
 		}
 		if err := showSurvey(a, out, s); err != nil || c.Yes {
 			return err

@@ -21,7 +21,8 @@ func (c *releaseCmd) Run(a *app) error {
 	for _, path := range c.Path {
 		err := apply.Release(a.ctx, path)
 		if err == nil {
-			err = extension.Remove(path) // the extension must no longer contact a node for this file
+			// Applications that load lsnode.so must no longer try to contact a node about this file.
+			err = extension.Remove(path)
 		}
 		if err != nil {
 			errs = append(errs, err) // the error already names the operation and the path

@@ -84,9 +84,8 @@ func (c *restoreCmd) Run(a *app) error {
 		pluralize(done.Objects, "object"), formatSize(done.Bytes), done.Seconds))
 }
 
-// restoreTo restores a database to path, falling back to another archive destination if one fails. The
-// argument named is a URL or a database name. restoreTo returns the database's name and the restore point
-// that was used.
+// restoreTo restores the database given by a URL or a name to path. If reading from one archive destination
+// fails, it falls back to another. It returns the database's name and the restore point that was used.
 func (f *archiveFlags) restoreTo(a *app, path, named string, target restore.Target,
 	o restore.FileOptions) (name string, point *restore.Point, r restore.Result, err error) {
 	f.spool = filepath.Dir(path)

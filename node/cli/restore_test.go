@@ -163,8 +163,8 @@ func TestListedTimesAreExact(t *testing.T) {
 	}
 }
 
-// "archive list" points out a timeline that a restore skips, and how to restore it. An ordinary failover is
-// not reported as a fork.
+// "archive list" points out an epoch with commits that a restore would leave out, and names the --epoch
+// flag that restores them. Epochs without such commits get no warning.
 func TestListedForks(t *testing.T) {
 	l := &restore.Listing{Database: "app", Epochs: []restore.ListedEpoch{
 		{Epoch: 1, OnChain: true, Last: 10}, {Epoch: 2, Parent: 1, Branch: 10, OnChain: true, Last: 20, Beyond: 1}, {Epoch: 3, Parent: 2, Branch: 15, OnChain: true, Last: 30},
@@ -205,7 +205,8 @@ func TestRestoreShowsProgressOnTerminal(t *testing.T) {
 	if err := errors.Join(cmd.Run(), end.Close()); err != nil {
 		t.Fatal(err)
 	}
-	shown, _ := io.ReadAll(screen) // the read ends with an error once the other side is closed
+	// Ignore the error: reading a pseudoterminal ends with one after its other side is closed.
+	shown, _ := io.ReadAll(screen)
 	if !strings.Contains(string(shown), "\r[##############################] 100%") || !strings.Contains(string(shown), "4 of 4 objects") {
 		t.Errorf("the terminal shows %q", shown)
 	}

@@ -58,8 +58,9 @@ func (c *rollbackCmd) Run(a *app) error {
 	})
 }
 
-// confirm prints the preview and asks for confirmation. It returns the previewed point as a TXID, because
-// the requested time might resolve to a different commit by now.
+// confirm prints what the rollback would do and asks for confirmation. It returns the previewed target as a
+// TXID, so that the rollback goes to exactly that commit: a requested time might select a different commit
+// by now.
 func (c *rollbackCmd) confirm(a *app, preview api.RolledBack) (api.Point, error) {
 	from, err := parseTXID(preview.From)
 	if err != nil {

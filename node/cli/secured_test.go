@@ -140,7 +140,7 @@ func TestTokensAndTLS(t *testing.T) {
 	check(0, "", remotely(adminToken, "pause")...)
 	check(0, "", remotely(adminToken, "resume")...)
 
-	// Rotate the read token in two steps, so that no client is locked out in between.
+	// Rotate the read token without locking clients out: first accept both tokens, then only the new one.
 	writeFile(t, at("readers"), readToken+"\n"+nextReadToken+"\n")
 	hup(taken)
 	check(0, "this node n1", remotely(readToken, "status")...)

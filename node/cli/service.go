@@ -37,8 +37,8 @@ type service struct {
 	values      map[string]fileValue // the settings parsed from text
 	environment []string             // the service's environment, as NAME=VALUE
 	user        string               // the user that the service runs as; empty if not configured
-	fresh       bool                 // setup has never run on this host
-	member      bool                 // the node already belongs to a cluster
+	fresh       bool                 // True if "lsnode setup" has never run on this host.
+	member      bool                 // True if the node already belongs to a cluster.
 	token       string               // token of the cluster that the node is in or will join; empty if none
 	givenToken  string               // Cluster token passed to this run of "lsnode setup"; empty if none.
 }
@@ -59,7 +59,8 @@ func (a *app) openService() (*service, error) {
 	errs = append(errs, err)
 	from := serviceToken
 	if s.member = cluster != ""; s.member {
-		from = filepath.Join(serviceData, api.TokenFile) // The node updates this file when the token is rotated.
+		// Prefer the token in the data directory, because the node updates that file when the token is rotated.
+		from = filepath.Join(serviceData, api.TokenFile)
 	}
 	s.token = strings.TrimSpace(read(from))
 	parser, err := a.parser(new(cli))
@@ -126,9 +127,9 @@ func (s *service) apply(given []systemd.Setting, user string) (changed []string,
 	return changed, err
 }
 
-// changedSettings returns the given settings that differ from the configuration. If the node is already a
-// cluster member, peers and bootstrap-expect are ignored, because they only matter for joining. Given
-// databases then extend the existing list instead of replacing it.
+// changedSettings returns those of the given settings that differ from the configuration file. If the node
+// is already a cluster member, two exceptions apply: "peers" and "bootstrap-expect" are ignored, because
+// they only matter for joining, and "db" extends the existing list instead of replacing it.
 func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Setting, err error) {
 	for _, one := range given {
 		have := s.values[one.Key].values
@@ -148,7 +149,8 @@ func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Settin
 }
 
 // replicatedDatabases returns the "db" values of the configuration file. If setup has never run, the file
-// may be the packaged default, so databases without state in the data directory are omitted.
+// may still list databases from the default file that the package installed. In that case, only databases
+// that have state in the data directory are returned.
 func (s *service) replicatedDatabases() []string {
 	return slices.DeleteFunc(slices.Clone(s.values["db"].values), func(text string) bool {
 		db, err := node.ParseDatabase(text)
@@ -207,7 +209,7 @@ func (s *service) check(next, token systemd.File) (c checkedFile, err error) {
 	for _, route := range c.config.Proxies {
 		if running && slices.ContainsFunc(s.values["proxy"].values,
 			func(one string) bool { return strings.HasPrefix(one, route.Listen+"=") }) {
-			continue // the running node holds this port
+			continue // The port is in use by the running node itself, which is no conflict.
 		}
 		listener, err := net.Listen("tcp", route.Listen)
 		if errors.Is(err, syscall.EADDRINUSE) {

@@ -23,8 +23,8 @@ const (
 	archiveTimeout      = 20 * time.Second // Limit for archiving one database.
 )
 
-// await waits until the node serves its databases, the archive has them, and the application that the node
-// runs accepts connections.
+// await waits up to serviceTimeout until checkService succeeds, and prints its summary. It fails early if
+// the systemd service is no longer active.
 func (s *service) await() error {
 	cfg, err := s.app.checkFile(serviceConfig, s.environment)
 	if err != nil {
@@ -53,8 +53,9 @@ func (s *service) await() error {
 	}
 }
 
-// checkService checks once that the node is ready, its databases are archived, and the application that it
-// runs accepts connections. It returns a summary, or an error for the first check that fails.
+// checkService checks once that the node is ready and, on a primary with an archive, that its databases are
+// archived. If the node should be running the application (--exec), each proxy's target must also accept
+// connections. checkService returns a summary, or an error for the first check that fails.
 func checkService(ctx context.Context, cfg node.Config) (summary string, err error) {
 	client, err := api.LocalClient(cfg.DataDir)
 	if err != nil {
@@ -87,11 +88,11 @@ func checkService(ctx context.Context, cfg node.Config) (summary string, err err
 }
 
 // checkArchived waits until each replicated database is archived, except those in unmade, which do not
-// exist yet. It does nothing without an archive or on a follower, because only the primary knows the
-// archive's state.
+// exist yet. It does nothing if there is no archive or the node is not primary, because only the primary
+// writes to the archive.
 //
-// It requests a sync instead of trusting the status, which may come from the previous primary and describe
-// a different archive.
+// It asks the node to archive each database instead of relying on st.Archive, which may come from the
+// previous primary and describe a different archive.
 func checkArchived(ctx context.Context, client *api.Client, st api.Status, unmade []string) error {
 	if st.Archive.State == api.ArchiveOff || st.Role != api.RolePrimary {
 		return nil

@@ -76,8 +76,8 @@ func (s *settings) load(args []string, model *kong.Application) error {
 	return err
 }
 
-// configPath scans args for the value of --config. It cannot use the parser, which needs the file's
-// settings.
+// configPath scans args for the value of --config. The flag parser cannot do this, because the
+// configuration file must be loaded before the parser runs.
 func configPath(args []string) string {
 	path := ""
 	for i, arg := range args {
@@ -126,7 +126,8 @@ func parseFile(path string, body []byte, known, environ []string) (map[string]fi
 	values := map[string]fileValue{}
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		key, value := root.Content[i], root.Content[i+1]
-		if !slices.Contains(known, key.Value) && !onlyClient { // a client-only build does not know the node's flags
+		// A client-only build lacks the flags of "run" and "join", so it must accept unknown keys.
+		if !slices.Contains(known, key.Value) && !onlyClient {
 			return nil, fmt.Errorf("%s:%d: unknown key %q%s", path, key.Line, key.Value, didYouMean(key.Value, known))
 		}
 		if first, ok := values[key.Value]; ok {

@@ -101,8 +101,8 @@ func commandNamed(t *testing.T, model *kong.Application, name string) *kong.Node
 	return nil
 }
 
-// settingsRow returns the table row for a flag. The argument only is the name of the one command that has
-// the flag, or "" if both run and join have it.
+// settingsRow returns the table row for a flag. The second argument is "run" or "join" if just that command
+// has the flag, and "" otherwise.
 func settingsRow(f *kong.Flag, only string) string {
 	form := "--" + f.Name
 	standard, help := "", f.Help
@@ -135,7 +135,9 @@ var codeWord = regexp.MustCompile("(^|[ (])'?([^ `'(]*(?:--[a-z]|[*=/_<{]|\\.[a-
 // asCode wraps each code word of a help text in backticks and escapes "|", so that Markdown does not
 // interpret them.
 func asCode(text string) string {
-	for range 2 { // two passes, because adjacent matches share a space
+	// Replace twice: a match consumes the space after it, so one pass misses a code word that directly follows
+	// another.
+	for range 2 {
 		text = codeWord.ReplaceAllString(text, "$1`$2`$3$4")
 	}
 	return strings.ReplaceAll(text, "|", "\\|")

@@ -151,7 +151,8 @@ func TestConfigFileErrors(t *testing.T) {
 			}
 		})
 	}
-	// LSNODE_CONFIG and --config=FILE also load the file, so both report its unknown key.
+	// A file named by LSNODE_CONFIG or by --config=FILE is loaded too, as the error about its unknown key
+	// shows.
 	path := writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), "nmae: n1\n")
 	for _, got := range []outcome{call(t, []string{"LSNODE_CONFIG=" + path}, nil, "run"), call(t, nil, nil, "run", "--config="+path)} {
 		if !strings.Contains(got.err, path+`:1: unknown key "nmae"; did you mean "name"?`) {

@@ -83,7 +83,8 @@ func (c *setupCmd) explicitSettings(k *kong.Context) (all []systemd.Setting, err
 		}
 		all = append(all, systemd.Setting{Key: "proxy", Values: expandPorts(c.Port), List: true})
 	}
-	// connections opened on a follower stay read-only, so restart the application on promotion
+	// SQLite connections opened on a follower stay read-only, so by default restart the application when its
+	// node becomes primary.
 	if has("exec") && !has("exec-restart") {
 		all = append(all, systemd.Setting{Key: "exec-restart", Values: []string{node.RestartPromote}})
 	}
@@ -122,8 +123,8 @@ func settingOf(flag *kong.Flag) systemd.Setting {
 	return s
 }
 
-// loadSecrets copies the token flags and the variables of the --env file into s. A nonempty LSNODE_TOKEN in
-// that file overrides the token flags. LSNODE_TOKEN is never added to the service's environment.
+// loadSecrets sets s.givenToken from --token or --token-file, and adds the variables of the --env file to
+// s.environment. LSNODE_TOKEN in that file is not added; if it is nonempty, it overrides the token flags.
 func (c *setupCmd) loadSecrets(s *service) (err error) {
 	if s.givenToken, err = resolveToken(c.Token, c.TokenFile); err != nil || c.Env == "" {
 		return err
@@ -134,7 +135,7 @@ func (c *setupCmd) loadSecrets(s *service) (err error) {
 		if err != nil {
 			return fmt.Errorf("read the service's environment: %w", err)
 		}
-		defer f.Close() // opened read-only, so the error is irrelevant
+		defer f.Close() // The file is read-only, so a Close error does not matter.
 		in = f
 	}
 	text, err := io.ReadAll(io.LimitReader(in, maxConfigFile))

@@ -48,7 +48,7 @@ func TestPrivilegedPort(t *testing.T) {
 		t.Skipf("it takes root, and ports that are root's: they begin at %s, %v", first, err)
 	}
 	file := writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), "data-dir: /tmp/lsnode-none\ndb: [/tmp/lsnode-none.db]\nproxy: [\":80=127.0.0.1:3000\"]\n")
-	// Run the check as root, and then in a new user namespace, which may not bind port 80.
+	// Run "config check" twice: as root, and in a new user namespace, where binding port 80 is not allowed.
 	for _, as := range [][]string{{"env"}, {"unshare", "--user"}} {
 		cmd := exec.Command(as[0], append(as[1:], os.Args[0], "config", "check", file)...)
 		cmd.Env = append(os.Environ(), asProgram+"=1")

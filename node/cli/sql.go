@@ -49,8 +49,8 @@ func (c *sqlCmd) Run(a *app) error {
 	return errors.Join(err, s.close(err == nil))
 }
 
-// sqlSession is a Hrana stream of statements to one database. Each response returns a baton, which
-// identifies the stream in the next request.
+// sqlSession is a SQL session with one database, over the HTTP protocol Hrana. Each response contains a
+// baton: a string that identifies the session in the next request.
 type sqlSession struct {
 	*sqlCmd
 	app    *app
@@ -79,7 +79,7 @@ func (s *sqlSession) run(text string) error {
 	return nil
 }
 
-// close closes the stream, which rolls back any open transaction. If report is true, close returns an error
+// close ends the session, which rolls back any open transaction. If report is true, close returns an error
 // when the request fails or a transaction was still open. If report is false, it always returns nil.
 func (s *sqlSession) close(report bool) error {
 	open := hrana.ParseBaton(s.baton).Transaction
@@ -127,6 +127,6 @@ func (s *sqlSession) send(q hrana.Request) (none hrana.BatchResult, err error) {
 	return result.Response.Result, nil
 }
 
-// sqlTimeout is the minimum timeout of a SQL request. It covers the time limit of a read plus the search
-// for a primary.
+// sqlTimeout is the minimum client-side timeout of a SQL request. It leaves the node enough time to find a
+// primary and run a slow query.
 const sqlTimeout = time.Minute

@@ -144,7 +144,7 @@ func jsonOf(v hrana.Value) any {
 	case []byte:
 		return map[string][]byte{"base64": native}
 	case int64:
-		return json.Number(strconv.FormatInt(native, 10)) // preserves all 64 bits
+		return json.Number(strconv.FormatInt(native, 10)) // Encode all digits of the 64-bit integer.
 	}
 	return native
 }

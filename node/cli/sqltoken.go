@@ -19,8 +19,9 @@ func (s *sqlSession) fileToken() string {
 	return token
 }
 
-// awaitLine waits for the next line of input. If the token file changes meanwhile and a transaction is
-// open, awaitLine sends a request with the new token. Otherwise the node would roll the transaction back.
+// awaitLine waits for the next line of input. While a transaction is open, it also watches the token file.
+// If the token is rotated, awaitLine sends a harmless request with the new token, because the node would
+// roll back a transaction that still uses the old one.
 func (s *sqlSession) awaitLine(line func() (string, error)) (string, error) {
 	if !hrana.ParseBaton(s.baton).Transaction {
 		return line()
@@ -32,7 +33,8 @@ func (s *sqlSession) awaitLine(line func() (string, error)) (string, error) {
 	polling.Go(func() {
 		for backoff.Sleep(ctx, tokenPollInterval) {
 			if s.fileToken() != s.token {
-				// If this fails, the next statement reports the lost transaction.
+				// This request only presents the new token. If it fails, the user's next statement reports that the
+				// transaction was lost.
 				_, _ = s.send(hrana.Request{Type: "get_autocommit"})
 			}
 		}

@@ -14,7 +14,9 @@ type sqlWorkerCmd struct{}
 
 // Run implements "lsnode sql-worker".
 func (*sqlWorkerCmd) Run(*app) error {
-	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT) // the node stops the worker itself
+	// Ignore signals sent to all processes of a service or terminal: the parent node decides when this worker
+	// stops.
+	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
 	if err := engine.Main(); err != nil {
 		return usageError{err}
 	}

@@ -37,7 +37,7 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 		nodes.row(n.Name, cmp.Or(string(n.Role), "-"), yesNo(n.Voter), yesNo(n.Alive), cmp.Or(n.Version, "-"), n.Address,
 			cmp.Or(n.HTTP, "-"))
 	}
-	_ = nodes.print(&b) // a strings.Builder never fails
+	_ = nodes.print(&b) // Writing to a strings.Builder never fails.
 	if st.Voters.Note != "" {
 		fmt.Fprintf(&b, "\n%s\n", p.paint(red, printable(st.Voters.Note)))
 	}
@@ -128,7 +128,7 @@ func writeDatabases(b *strings.Builder, p palette, databases []api.Database) {
 		table.row(db.Name, describeState(db), strconv.FormatUint(db.Epoch, 10), decimal(db.TXID), decimal(db.SyncedTXID),
 			formatLag(db), strconv.FormatUint(db.LagTXIDs, 10), formatSize(db.WALBytes), db.Path)
 	}
-	_ = table.print(b) // a strings.Builder never fails
+	_ = table.print(b) // Writing to a strings.Builder never fails.
 	for _, db := range databases {
 		if db.Error != "" {
 			fmt.Fprintf(b, "\n%s: %s\n", printable(db.Name), printable(db.Error))
@@ -173,7 +173,7 @@ func writeSinks(b *strings.Builder, p palette, databases []api.Database) {
 	}
 	if some {
 		b.WriteByte('\n')
-		_ = table.print(b) // a strings.Builder never fails
+		_ = table.print(b) // Writing to a strings.Builder never fails.
 		b.WriteString(waits)
 	}
 }
@@ -204,7 +204,7 @@ func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted b
 		table.row(db.Name, decimal(db.TXID), of, backlog, waiting, describeRestoreCheck(db.ProvenTXID, db.ProvenAt),
 			describeRestoreCheck(db.TestedTXID, db.TestedAt))
 	}
-	_ = table.print(b) // a strings.Builder never fails
+	_ = table.print(b) // Writing to a strings.Builder never fails.
 	for _, db := range a.Databases {
 		if db.Error != "" {
 			fmt.Fprintf(b, "\narchive of %s: %s\n", printable(db.Name), printable(db.Error))
@@ -212,8 +212,9 @@ func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted b
 	}
 }
 
-// writeVote writes the state of the archive voter, with a warning if the cluster cannot currently survive
-// the loss of a host.
+// writeVote writes whether the archive acts as the third voter of a two-host cluster. It adds a warning if
+// the cluster cannot currently survive the loss of a host, unless the archive's vote is merely possible and
+// not enabled.
 func writeVote(b *strings.Builder, p palette, v *api.ArchiveVote) {
 	if v == nil {
 		return

@@ -9,7 +9,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// describeTiming returns the timing level and the reason for it, for "lsnode status".
+// describeTiming returns the line of "lsnode status" about the timing level, which determines how long
+// leases and elections last. The line includes the reason for the level, if there is one.
 func describeTiming(t api.Timing) string {
 	mode := "auto"
 	if t.Fixed {
@@ -26,7 +27,8 @@ func describeTiming(t api.Timing) string {
 	return text
 }
 
-// writeTimingChanges writes one line for each change of the timing level, for "lsnode history".
+// writeTimingChanges writes a table for "lsnode history", with one row for each change of the timing level
+// (the length of leases and elections).
 func writeTimingChanges(b *strings.Builder, p palette, changes []api.TimingChange) {
 	if len(changes) == 0 {
 		return
@@ -35,6 +37,6 @@ func writeTimingChanges(b *strings.Builder, p palette, changes []api.TimingChang
 	for _, c := range changes {
 		table.row(strconv.FormatUint(c.Epoch, 10), c.At.Local().Format(time.DateTime), c.Level, c.Was, c.Cause, c.Reason)
 	}
-	_ = table.print(b) // a strings.Builder never fails
+	_ = table.print(b) // Writing to a strings.Builder never fails.
 	b.WriteByte('\n')
 }

@@ -15,8 +15,8 @@ type tokenNewCmd struct {
 	Output  string   `short:"o" help:"Write it to this file, which only its owner can read; a token that is there already stays. Default: show it." placeholder:"FILE"`
 }
 
-// addSQL adds a new token for SQL or row changes to the -o file. It also prints the token, because the user has
-// to pass it to a client.
+// addSQL creates a token that grants access to SQL (--for-sql) or row changes (--for-changes), and adds it
+// to the file given with -o. It also prints the token, because the user has to pass it to a client.
 func (c *tokenNewCmd) addSQL(a *app) error {
 	if c.Output == "" || c.HTTP {
 		return usagef("--for-sql and --for-changes need the file to which the token is added, as -o, and no --for-http")

@@ -7,11 +7,12 @@ import (
 	"github.com/lsnode/lsnode/node/internal/archiving/voterlog"
 )
 
-// voted opens archives so that they include the transactions that only the archive voter holds.
+// voted opens an archive for restoring, and adds the commits that are not archived yet but are in the
+// archive voter's log. The archive voter is the archive acting as third voter of a two-host cluster.
 type voted = voterlog.Restorer
 
-// withoutVote returns the plain archive store, without the overlay that adds the archive voter's
-// transactions. A store without that overlay is returned unchanged.
+// withoutVote returns the archive store that st wraps, if st is a [voterlog.Overlay]. Any other store is
+// returned unchanged.
 func withoutVote(st store.Store) store.Store {
 	if e, ok := st.(*voterlog.Overlay); ok {
 		return e.Store

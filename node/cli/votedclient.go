@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// voted is a stub that ignores the transactions that only the archive voter holds. Reading them needs the
-// node's transaction log code, which requires Linux.
+// voted is the client-only stub of voterlog.Restorer. Restores in this build omit commits that are only in
+// the archive voter's log, because the code that reads this log requires Linux.
 type voted struct {
 	Dir  string
 	Warn func(why error)

@@ -94,7 +94,7 @@ type appendView struct {
 	w, err         io.Writer
 	json           bool
 	last           []byte // JSON of the last status printed, with its time-dependent fields zeroed.
-	outageReported bool   // the current outage has already been reported
+	outageReported bool   // True if the node is unreachable and that has already been printed.
 }
 
 func (v *appendView) show(st api.Status) error {

@@ -22,8 +22,8 @@ func (n *fakeNode) updateStatus(change func(st *api.Status)) {
 	change(&n.status)
 }
 
-// startWatch starts "lsnode status --watch" as a separate process. Its output goes to out or, if out is
-// nil, to shown.
+// startWatch starts "lsnode status --watch" as a separate process. Its standard output goes to the given
+// file or, if that is nil, to the returned buffer.
 func startWatch(t *testing.T, out *os.File, args ...string) (cmd *exec.Cmd, shown *output) {
 	t.Helper()
 	shown = new(output)
@@ -111,7 +111,7 @@ func TestWatchRedrawsTerminal(t *testing.T) {
 	pty, end := openPTY(t)
 	cmd, _ := startWatch(t, end, "--data-dir", n.dataDir)
 	shown, read := new(output), make(chan struct{})
-	go func() { // ends when the last writer closes the terminal
+	go func() { // This goroutine ends when the last writer closes the terminal.
 		defer close(read)
 		buf := make([]byte, 4096)
 		for {

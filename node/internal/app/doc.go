@@ -1,10 +1,11 @@
 // Package app connects a node to the application that uses its databases.
 //
-// [Supervisor] runs the application as a child process (package child), either all the time or only
-// while the node is primary. [Proxies] runs the HTTP proxies in front of the application (package
-// proxy) and supplies them with the location of the primary and the commits that are visible locally.
+// [Supervisor] runs the application as a child process (package child), either all the time or only while
+// the node is primary. [Proxies] runs the HTTP proxies in front of the application (package proxy) and
+// tells them which node is primary and which commits are visible locally.
 //
-// If the application is restarted for each term, the proxies send it write requests only after it has
-// been started for the current term. This package does not restart an application that exits on its
-// own; the node stops instead.
+// A term is one period during which this node is primary; its epoch identifies it. If the application is
+// configured to start or restart with each term, the proxies send it write requests only after it has been
+// started for the current term. This package does not restart an application that exits on its own; the
+// node stops instead.
 package app

@@ -20,14 +20,15 @@ import (
 // Protocol is the name of the protocol with which proxies forward requests over the node-to-node port.
 const Protocol = "lsnode-http/1"
 
-// Proxies manages the proxies of one node.
+// Proxies manages the HTTP proxies that a node runs in front of its applications.
 type Proxies struct {
 	*role.Roles
-	Sync     func(ctx context.Context, database string) (api.Synced, error)
-	CanWrite func(epoch uint64) bool // reports whether the local application can write in the epoch
+	Sync func(ctx context.Context, database string) (api.Synced, error)
+	// Reports whether the local application can write while this node is primary in the given epoch.
+	CanWrite func(epoch uint64) bool
 
 	all      []*proxy.Proxy
-	stopping atomic.Bool // the local application is about to stop and gets no more writes
+	stopping atomic.Bool // Set when the local application is about to stop and must get no more write requests.
 }
 
 // drainTimeout limits how long a switchover or shutdown waits for write requests that the proxies have
@@ -42,8 +43,8 @@ func NewProxies(r *role.Roles, sync func(context.Context, string) (api.Synced, e
 }
 
 // Open opens a listener for each configured proxy and registers the handler for requests forwarded by other
-// nodes. It returns one function per listener and one for the forwarded requests. Each function serves
-// until its context is done.
+// nodes. The caller must run the returned functions, which serve those listeners and the forwarded requests
+// until their context is done.
 func (p *Proxies) Open(ctx context.Context) (serve []func(context.Context) error, err error) {
 	var listeners []net.Listener
 	defer func() {
@@ -67,7 +68,8 @@ func (p *Proxies) Open(ctx context.Context) (serve []func(context.Context) error
 		serve = append(serve, func(ctx context.Context) error { return one.Run(ctx, listener) })
 		p.Shared.Logger.Info("proxy", "listen", listener.Addr().String(), "target", route.Target)
 	}
-	for _, o := range proxy.Outcomes() { // export zero values so that rate() counts the first request
+	// Export each counter at zero, so that Prometheus's rate() sees its first increment.
+	for _, o := range proxy.Outcomes() {
 		p.Databases.Metrics.ProxyRequests.WithLabelValues(string(o))
 	}
 	// Register the handler even without local proxies, so that other nodes' proxies get an explicit error.
@@ -77,7 +79,7 @@ func (p *Proxies) Open(ctx context.Context) (serve []func(context.Context) error
 }
 
 // Halt stops passing write requests to the local application and waits up to drainTimeout for those in
-// progress, so that a handover does not interrupt them. The returned function lets writes through again.
+// progress, so that a switchover does not interrupt them. The returned function lets writes through again.
 // Halt does nothing unless this node is primary.
 func (p *Proxies) Halt(ctx context.Context) (resume func()) {
 	r := p.Roles.Session()
@@ -170,8 +172,8 @@ func (r *router) Reach(ctx context.Context, marks proxy.Marks) error {
 		}
 		err := r.Databases.Wait(ctx, name, pos)
 		if errors.Is(err, api.ErrLineLost) || errors.Is(err, api.ErrUnknownDatabase) {
-			// A database that is unknown here may be new or removed. ErrLost sends the request to the primary, which
-			// knows.
+			// This node cannot wait for the position: the commit was lost in a failover, or the database is unknown
+			// here (new or removed). ErrLost makes the proxy send the request to the primary.
 			err = fmt.Errorf("%w: %w", proxy.ErrLost, err)
 		}
 		if err != nil {
@@ -183,7 +185,8 @@ func (r *router) Reach(ctx context.Context, marks proxy.Marks) error {
 
 // Seen implements [proxy.Cluster].
 func (r *router) Seen() proxy.Marks {
-	// On the primary, readers can see a commit before it is captured and assigned a position.
+	// Set Unknown on the primary: its readers can see a commit before lsnode has read it from the WAL, so the
+	// positions below may be too old.
 	marks := proxy.Marks{At: map[string]walstream.Position{}, Unknown: r.Roles.Session() != nil}
 	for _, name := range r.names() {
 		if d := r.Databases.Known(name); d != nil {

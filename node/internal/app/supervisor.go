@@ -19,7 +19,7 @@ type Supervisor struct {
 	*role.Roles
 
 	child   *child.Child  // nil if no application is configured
-	started chan struct{} // in ExecAlways mode, closed once the first start has been requested
+	started chan struct{} // In ExecAlways mode, closed once the application has been told to start for the first time.
 }
 
 const (
@@ -41,14 +41,14 @@ func NewSupervisor(r *role.Roles) *Supervisor {
 	return a
 }
 
-// perTerm reports whether the application is started or restarted at the beginning of each of this node's
-// terms as primary.
+// perTerm reports whether the application is started or restarted each time this node becomes primary.
 func (a *Supervisor) perTerm() bool {
 	return a.child != nil && (a.Config.ExecOn == config.ExecPrimary || a.Config.ExecRestart == config.RestartPromote)
 }
 
-// initialLife describes the application's first run. The run is tied to the current epoch if the
-// application restarts for each term as primary and the databases are already writable.
+// initialLife returns the desired state of the application process at its first start. If perTerm is true
+// and the databases are already writable, the state includes the current epoch, so that the application is
+// not restarted for that epoch.
 func (a *Supervisor) initialLife() child.Life {
 	if a.perTerm() && a.Roles.Opened() {
 		return lifeForTerm(a.Roles.Session())
@@ -56,8 +56,9 @@ func (a *Supervisor) initialLife() child.Life {
 	return child.Life{Runs: true}
 }
 
-// lifeForTerm describes a run of the application that is tied to the epoch of t. If t is nil or has ended,
-// it returns the zero Life, which stops the application.
+// lifeForTerm returns the desired state of the application process during t, this node's term as primary:
+// running, and started for the epoch of t. If t is nil or has ended, it returns the zero Life, which stops
+// the application.
 func lifeForTerm(t *role.Session) child.Life {
 	if t == nil || t.Ctx.Err() != nil {
 		return child.Life{}
@@ -65,15 +66,16 @@ func lifeForTerm(t *role.Session) child.Life {
 	return child.Life{Runs: true, Epoch: uint64(t.Epoch)}
 }
 
-// CanWrite reports whether, as far as lsnode knows, the local application can write in the given epoch. An
-// application that restarts per term must have been started for that epoch and must not be stopping.
+// CanWrite reports whether, as far as lsnode knows, the local application can write in the given epoch. If
+// the application is started or restarted at each promotion, it must have been started for that epoch and
+// must not be stopping. Otherwise CanWrite always returns true.
 func (a *Supervisor) CanWrite(epoch uint64) bool {
 	return !a.perTerm() || a.child.Lives() == child.Life{Runs: true, Epoch: epoch}
 }
 
-// Run supervises the application in the background. The returned function stops the application, waits for
-// it, and returns an error if it failed. onExit is called when supervision ends, in particular when the
-// application exits on its own; the node must then stop too.
+// Run supervises the application in the background, if one is configured. The returned function stops the
+// application, waits for it, and returns an error if it failed. onExit is called when supervision ends, in
+// particular when the application exits on its own; the node must then stop too.
 func (a *Supervisor) Run(onExit func()) (end func() error) {
 	if a.child == nil {
 		return func() error { return nil }
@@ -83,7 +85,7 @@ func (a *Supervisor) Run(onExit func()) (end func() error) {
 		go a.startWhenReady(ctx)
 	}
 	done := make(chan error, 1)
-	go func() { // the returned function waits for this goroutine
+	go func() { // The function that Run returns waits for this goroutine.
 		err := a.child.Run(ctx)
 		onExit()
 		done <- err
@@ -98,12 +100,13 @@ func (a *Supervisor) Run(onExit func()) (end func() error) {
 	})
 }
 
-// startWhenReady starts the application in ExecAlways mode. With RestartPromote, it first waits for the
-// node's role to settle.
+// startWhenReady performs the first start of an application that runs on every node (ExecAlways). With
+// RestartPromote, it first waits up to roleTimeout for this node to become a follower or a writable
+// primary.
 //
 // A primary starts the application as soon as mayCreate allows, because the application may have to create
-// the databases. Other nodes wait until their replicas exist, or the application would create its own
-// files. With Config.DBDir, they also wait until the cluster has at least one database.
+// the databases. Other nodes wait until their replicas exist, because the application would otherwise
+// create its own files. With Config.DBDir, they also wait until the cluster has at least one database.
 func (a *Supervisor) startWhenReady(ctx context.Context) {
 	if a.Config.ExecRestart == config.RestartPromote && !a.awaitRole(ctx) {
 		return
@@ -125,14 +128,15 @@ func (a *Supervisor) startWhenReady(ctx context.Context) {
 }
 
 // mayCreate reports whether this node is the primary and the application may create databases. If several
-// hosts bootstrap together, that requires the databases to be writable, which happens only after the hosts'
-// files have been compared.
+// hosts bootstrap the cluster together (Config.Expect), their existing database files must be compared
+// first, so mayCreate also requires that the primary has opened its databases for writes.
 func (a *Supervisor) mayCreate() bool {
 	return a.Cluster.Role() == cluster.RolePrimary && (a.Config.Expect < 2 || a.Roles.Opened())
 }
 
-// awaitsComparison reports whether several hosts bootstrap together and a local database is not in the log
-// yet. The application must not start then: a write would make the hosts' files differ, or fail because the
+// awaitsComparison reports whether the database files of several hosts that bootstrap the cluster together
+// may still have to be compared. That is the case while any local database has no entry in the transaction
+// log. The application must not start then: a write would make the hosts' files differ, or fail because the
 // file is locked.
 func (a *Supervisor) awaitsComparison() bool {
 	return a.Config.Expect > 1 && slices.ContainsFunc(a.Databases.Names(), func(name string) bool {
@@ -154,11 +158,13 @@ func (a *Supervisor) awaitRole(ctx context.Context) bool {
 	return true
 }
 
-// Primary starts or restarts the application once the databases are writable, and blocks until ctx is done.
-// It returns immediately unless the application restarts for each term as primary.
+// Primary runs while this node is primary, until ctx is done. It starts or restarts the application once
+// the databases are writable. It returns immediately if the application is not configured to start or
+// restart at each promotion.
 //
-// In ExecPrimary mode, Primary finally asks the application to stop. It does not wait for the exit, because
-// that would delay fencing, which waits for open transactions anyway.
+// In ExecPrimary mode, Primary asks the application to stop when ctx is done. It does not wait for the
+// exit, because that would delay fencing (blocking writes to the databases), and fencing itself waits for
+// open transactions.
 func (a *Supervisor) Primary(ctx context.Context) {
 	if !a.perTerm() {
 		return
@@ -178,8 +184,9 @@ func (a *Supervisor) Primary(ctx context.Context) {
 	<-ctx.Done()
 }
 
-// Halt stops an application in ExecPrimary mode and waits for it to exit, so that a handover finds no
-// writers. If the handover fails, call Resume.
+// Halt stops an application that runs only on the primary (ExecPrimary) and waits for it to exit, so that
+// it does not write during a switchover. In other modes it does nothing. If the switchover fails, call
+// Resume.
 func (a *Supervisor) Halt(ctx context.Context) {
 	if a.child == nil || a.Config.ExecOn != config.ExecPrimary {
 		return
@@ -189,15 +196,15 @@ func (a *Supervisor) Halt(ctx context.Context) {
 	}
 }
 
-// Resume restarts the application after Halt if the term is still active.
+// Resume restarts the application after Halt, if this node is still primary.
 func (a *Supervisor) Resume() {
 	if a.child == nil || a.Config.ExecOn != config.ExecPrimary {
 		return
 	}
 	t := a.Roles.Session()
 	life := lifeForTerm(t)
-	// If the term has just ended, the Want call may have overwritten the stop request from Primary. Repeat that
-	// request.
+	// If this node has just stopped being primary, this call to Want may override the stop that
+	// [Supervisor.Primary] requested. So check again afterwards, and request the stop again if needed.
 	if a.child.Want(life); lifeForTerm(t) != life {
 		a.child.Want(child.Life{})
 	}

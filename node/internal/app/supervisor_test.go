@@ -17,8 +17,8 @@ func term(ctx context.Context, epoch walstream.Epoch) *role.Session {
 	return &role.Session{Ctx: ctx, Session: &database.Session{Epoch: epoch}}
 }
 
-// An application that restarts per term receives write requests only after it has been started for the
-// term, and only for that term.
+// If the application is started or restarted at each promotion, CanWrite is true only for the epoch for
+// which it has been started. Otherwise CanWrite is always true.
 func TestWrites(t *testing.T) {
 	for _, c := range []struct {
 		on, restart string

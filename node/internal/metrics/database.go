@@ -11,28 +11,28 @@ import (
 // Database holds the metrics of one database on this node. It takes only a few hundred bytes, because a
 // node may have thousands of idle databases.
 type Database struct {
-	began time.Time // when counting began
+	began time.Time // When this value was created; exported as the creation time of its counters and histograms.
 
 	CapturedCommits     Counter // application commits read from the WAL
-	CapturedTxns        Counter // transactions shipped: coalesced commits count once
-	CapturedPages       Counter // page images shipped
-	CapturedBytes       Counter // bytes of the shipped page images
+	CapturedTxns        Counter // Transactions sent to followers. Several commits merged into one transaction count once.
+	CapturedPages       Counter // Pages in the transactions sent to followers.
+	CapturedBytes       Counter // Uncompressed bytes of the pages sent to followers.
 	AppliedCommits      Counter // commits made visible on this replica
 	AppliedTxns         Counter
-	ApplyDelay          Histogram // seconds from receiving a live transaction to readers seeing it
+	ApplyDelay          Histogram // Seconds from receiving a transaction over NATS until readers can see it.
 	SyncTime            Histogram // seconds from a sync request until the commits are durable on a quorum
-	SyncErrors          Counter   // syncs that failed or timed out
-	Fences              Counter   // times the database was fenced
-	Gaps                Counter   // gaps in the live stream, each filled by fetching the missing transactions
-	Scans               Counter   // comparisons of the whole file with the page checksum table
+	SyncErrors          Counter   // Requests to make commits durable on a quorum that failed or timed out.
+	Fences              Counter   // Times the database was fenced (closed to writers).
+	Gaps                Counter   // Times this replica missed transactions on NATS and had to fetch them.
+	Scans               Counter   // Times the whole file was read and compared with the stored page checksums.
 	Repairs             Counter   // times the replica was repaired by fetching differing pages
 	RepairedPages       Counter
-	Mismatches          Counter // times the content did not match its checksum
-	Quarantined         Counter // commits put in quarantine
+	Mismatches          Counter // Times the database's content did not match the expected checksum.
+	Quarantined         Counter // Commits saved in quarantine because the cluster continued without them.
 	AuditedPages        Counter // pages read from disk to verify their checksums
-	DamagedPages        Counter // audited pages found damaged, counted at each detection
-	ServedPages         Counter // pages read from the file for other nodes' seeds and repairs
-	ArchiveSegments     Counter // segments written to the archive
+	DamagedPages        Counter // Pages on disk that did not match their checksum, counted at each detection.
+	ServedPages         Counter // Pages read from the file to create or repair other nodes' replicas.
+	ArchiveSegments     Counter // Segments (files of consecutive transactions) written to the archive.
 	ArchiveCompactions  Counter // times archive segments were merged
 	ArchiveSnapshots    Counter // snapshots written to the archive
 	ArchiveDeletes      Counter // objects deleted from the archive
@@ -40,18 +40,18 @@ type Database struct {
 	ArchivePages        Counter // pages read from the database for the archive
 	ArchivedAt          Gauge   // Unix time of the last successful write to the archive
 	Checkpoints         Counter // checkpoints run by this node
-	CheckpointTime      Counter // seconds spent in those checkpoints
+	CheckpointTime      Counter // Seconds spent in WAL checkpoints run by this node.
 	HoldTime            Counter // seconds that writers were blocked so that the WAL could restart
 	PauseTime           Counter // seconds that a replica paused replication so that the WAL could restart
-	Restarts            Counter // WAL restarts
+	Restarts            Counter // Times the WAL restarted, that is, was reused from its beginning.
 	ForcedRestarts      Counter // WAL restarts that required blocking writers
-	PostponedRestarts   Counter // WAL restarts postponed by readers
-	LongestHold         Gauge   // longest time that writers were blocked, in seconds
+	PostponedRestarts   Counter // WAL restarts postponed because readers were still using the WAL.
+	LongestHold         Gauge   // Longest time, in seconds, that writers were blocked so that the WAL could restart.
 	RestartPostponedFor Gauge   // seconds for which readers have been preventing a WAL restart, or 0
 }
 
-// databaseMetrics maps each field of [Database] to its metric family. The type of the field, *Counter, *Gauge or
-// *Histogram, determines the type of the metric.
+// databaseMetrics maps each exported field of [Database] to its metric family. The type of the field,
+// *Counter, *Gauge or *Histogram, determines the type of the metric.
 var databaseMetrics = []struct {
 	desc  *prometheus.Desc
 	field func(*Database) any

@@ -13,14 +13,16 @@ import (
 
 // Metrics holds one node's metrics. Each exported field is updated by the component that it measures.
 type Metrics struct {
-	RoleChanges     *prometheus.CounterVec // labeled by the new "role"
+	RoleChanges     *prometheus.CounterVec // Role changes of this node; the label "role" is the new role.
 	ArchiveRequests *Requests
-	EarlyDrops      prometheus.Counter  // commits dropped from the log early because of its size limit
-	LogSync         prometheus.Observer // duration of each fsync of the log, in seconds
-	GuardFences     prometheus.Counter  // times the guard fenced the databases on the node's behalf
+	// Commits dropped early from the node's transaction log because it reached its size limit.
+	EarlyDrops prometheus.Counter
+	LogSync    prometheus.Observer // Duration of each fsync of the node's transaction log, in seconds.
+	// Times the guard process closed the databases to writers because the node could not.
+	GuardFences prometheus.Counter
 
-	ProxyRequests *prometheus.CounterVec // by "result": the proxy.Outcome
-	SQLRequests   *prometheus.CounterVec // by "result"
+	ProxyRequests *prometheus.CounterVec // Requests to this node's proxies; the label "result" is the proxy.Outcome.
+	SQLRequests   *prometheus.CounterVec // Requests from SQL clients; the label "result" is their outcome.
 	SQLWorkers    prometheus.Counter     // SQL worker processes started
 
 	registry  *prometheus.Registry
@@ -31,13 +33,13 @@ type Metrics struct {
 // must not block.
 type Sources struct {
 	Version string            // version of the binary
-	Status  func() api.Status // required
+	Status  func() api.Status // Status returns the node's current status. Required.
 	// Lease returns the number of seconds for which this node may still write: 0 if it is not primary, infinity
 	// if it is the sole voter. Required.
 	Lease func() float64
-	// Followers returns the followers' positions on the primary, and nil on other nodes. Required.
+	// Followers returns the position of each follower if this node is primary, and nil otherwise. Required.
 	Followers func() []Follower
-	// LogBytes returns the size of the node's log on disk. Required.
+	// LogBytes returns the size of the node's transaction log on disk. Required.
 	LogBytes func() int64
 }
 
@@ -71,7 +73,8 @@ func New(sources Sources) *Metrics {
 		registry:   prometheus.NewRegistry(),
 		databases:  newDatabaseCollector(),
 	}
-	for _, role := range countedRoles { // export zero values so that rate() counts the first change
+	// Export each counter at zero, so that Prometheus's rate() sees its first increment.
+	for _, role := range countedRoles {
 		m.RoleChanges.WithLabelValues(string(role))
 	}
 	m.registry.MustRegister(m.RoleChanges, m.EarlyDrops, m.ArchiveRequests, m.ProxyRequests, m.SQLRequests, m.SQLWorkers,
@@ -93,8 +96,8 @@ func (m *Metrics) Handler() http.Handler {
 // until Forget is called.
 func (m *Metrics) Database(name string) *Database { return m.databases.get(name) }
 
-// Forget drops the metrics of a database that is no longer replicated. Later updates to the old value are
-// not exported.
+// Forget drops the metrics of a database that is no longer replicated. Later updates to its old [Database]
+// value are not exported.
 func (m *Metrics) Forget(name string) { m.databases.forget(name) }
 
 func counter(name, help string) prometheus.Counter {

@@ -25,7 +25,8 @@ func status() api.Status {
 		Databases: []api.Database{
 			{Name: "app", Epoch: 3, TXID: "0000000000000123", State: api.StateStreaming, LagMS: 1500, LagTXIDs: 4, SyncedTXID: "0000000000000120", WALBytes: 4152, Quarantined: 2},
 			{Name: "new", State: api.StateSeeding, LagUnknown: true},
-			{Name: "new", State: api.StateRefused}, // a second file of that name, refused
+			// A second database with the same name, which must not break the scrape.
+			{Name: "new", State: api.StateRefused},
 		},
 		Guard: api.Guard{State: api.GuardAlive, Restarts: 26, Late: 3, LateMS: 250},
 		Disks: []api.Disk{{Path: "/data", SizeBytes: 4096, FreeBytes: 1024}, {Path: "/srv", SizeBytes: 4096, Error: "read-only file system"}}, Voters: api.Voters{MayFail: 2},
@@ -44,7 +45,7 @@ func sources() Sources {
 		Version: "v1.2.3", Status: status,
 		Lease: func() float64 { return 0.5 }, LogBytes: func() int64 { return 4096 },
 		Followers: func() []Follower {
-			// the last entry duplicates a node name
+			// Node n3 appears twice, which must not break the scrape.
 			return []Follower{{"n1", "app", 10, 2}, {"n3", "app", 12, 0}, {"n3", "app", 1, 1}}
 		},
 	}
@@ -67,8 +68,8 @@ func scrape(t *testing.T, m *Metrics) string {
 	return ours.String()
 }
 
-// Metric names are a stable interface, because dashboards and alerts depend on them. Set LSNODE_GOLDEN=1 to
-// regenerate the golden file.
+// A scrape matches the golden file. Metric names must stay stable, because dashboards and alerts depend on
+// them. Set LSNODE_GOLDEN=1 to regenerate the file.
 func TestScrape(t *testing.T) {
 	m := New(sources())
 	m.RoleChanges.WithLabelValues(string(api.RoleFollower)).Inc()
@@ -222,7 +223,7 @@ func TestConcurrentCounting(t *testing.T) {
 
 // The metrics of an idle database must be small, because a node may have thousands of them.
 func TestIdleDatabaseIsSmall(t *testing.T) {
-	const most, many = 1024, 1000 // byte limit per database, number of databases
+	const most, many = 1024, 1000 // Allow at most 1024 bytes for each of 1000 databases.
 	m := New(sources())
 	heap := func() uint64 {
 		var s runtime.MemStats

@@ -8,7 +8,7 @@ import (
 
 // Requests counts requests to an archive's store. It implements [prometheus.Collector].
 type Requests struct {
-	done     *prometheus.CounterVec // by "kind" and "result" (ok or error)
+	done     *prometheus.CounterVec // Completed requests, labeled by request "kind" and by "result" (ok or error).
 	sent     *prometheus.CounterVec // payload bytes sent, by "kind"
 	received *prometheus.CounterVec // payload bytes received, by "kind"
 }

@@ -13,7 +13,8 @@ import (
 
 var (
 	roles = [...]api.Role{api.RolePrimary, api.RoleFollower, api.RoleCandidate, api.RoleFenced, api.RoleWitness}
-	// countedRoles are the roles whose transitions are counted. Candidate is omitted because it is transient.
+	// countedRoles are the roles for which the role-change counter is exported from the start, at zero.
+	// Candidate is omitted because it is transient.
 	countedRoles = [...]api.Role{api.RolePrimary, api.RoleFollower, api.RoleFenced}
 	states       = [...]api.State{
 		api.StatePrimary, api.StateStreaming, api.StateCatchingUp, api.StateSeeding,
@@ -30,7 +31,7 @@ type statusCollector struct {
 	version   string
 	status    func() api.Status
 	followers func() []Follower
-	all       []*prometheus.Desc // all descriptors below, for Describe
+	all       []*prometheus.Desc // Every metric descriptor of this collector; Describe sends them.
 
 	paused, rotating, timing, timingLease                *prometheus.Desc
 	info, role, epoch, hasPrimary, nodes                 *prometheus.Desc
@@ -200,7 +201,7 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	set(c.mayFail, float64(st.Voters.MayFail))
 	c.collectFollowers(set)
-	var count [2][2]int // indexed by [voter][alive]
+	var count [2][2]int // Number of nodes, indexed by [is voter][is alive], with 1 for true.
 	for _, n := range st.Nodes {
 		count[int(boolToFloat(n.Voter))][int(boolToFloat(n.Alive))]++
 	}
@@ -209,7 +210,7 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 			set(c.nodes, float64(count[voter][alive]), strconv.FormatBool(voter == 1), strconv.FormatBool(alive == 1))
 		}
 	}
-	seen := map[string]bool{} // duplicate labels would fail the whole scrape
+	seen := map[string]bool{} // Emit each database name only once, because duplicate labels would fail the whole scrape.
 	for _, db := range st.Databases {
 		if !seen[db.Name] {
 			seen[db.Name] = true
@@ -281,7 +282,8 @@ func (c *statusCollector) collectDestination(p api.ArchivePlace, set gauges) {
 }
 
 func (c *statusCollector) collectFollowers(set gauges) {
-	seen := map[[2]string]bool{} // duplicate labels would fail the whole scrape
+	// Emit each database and follower pair only once, because duplicate labels would fail the whole scrape.
+	seen := map[[2]string]bool{}
 	for _, f := range c.followers() {
 		if key := [2]string{f.Database, f.Node}; !seen[key] {
 			seen[key] = true

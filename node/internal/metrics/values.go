@@ -59,7 +59,7 @@ var bounds = buckets()
 
 // Observe records a value.
 func (h *Histogram) Observe(v float64) {
-	i, _ := slices.BinarySearch(bounds, v) // upper bounds are inclusive
+	i, _ := slices.BinarySearch(bounds, v) // Find the first bucket whose upper bound is at least v.
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.seen == nil {

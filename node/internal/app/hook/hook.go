@@ -34,7 +34,9 @@ type Event struct {
 type Config struct {
 	Commands map[Kind]string // passed to /bin/sh -c; kinds without a command run nothing
 	Timeout  time.Duration   // a command is killed after this time; default 30 s
-	Marker   string          // path of the file that exists between Promote and Demote; optional
+	// Optional path of a file that exists from the start of the promote hook to the end of the demote hook. If
+	// it exists at startup, the demote hook is run.
+	Marker string
 	// Failed, if set, is called with the error of each failed command. It must not block.
 	Failed func(Kind, error)
 	// TimeLeft is called when Run's context is done and returns how long the remaining commands may run in
@@ -43,8 +45,7 @@ type Config struct {
 	Logger   *slog.Logger // optional
 }
 
-// queueSize limits the events waiting behind a slow command. It is reached only if the role changes
-// constantly; the oldest events are then dropped.
+// queueSize limits how many events can wait behind a slow command. If more arrive, the oldest are dropped.
 const queueSize = 64
 
 // Runner runs hooks. A nil *Runner does nothing. It is safe for concurrent use, but Run must be called only
@@ -54,7 +55,7 @@ type Runner struct {
 
 	mu    sync.Mutex
 	queue []Event       // guarded by mu
-	wake  chan struct{} // signaled when the queue grows; buffered
+	wake  chan struct{} // Wakes Run when an event is queued; buffered.
 	last  Kind          // Promote or Demote, whichever was queued last; guarded by mu
 }
 
@@ -122,8 +123,8 @@ func (r *Runner) next() (Event, bool) {
 }
 
 // Run runs hooks until ctx is done and the queue is empty, so a graceful shutdown still runs the demote
-// hook. When [Config.TimeLeft] expires, the running command is killed and the rest are skipped. An
-// unfinished demote hook then runs at the next start.
+// hook. When the time returned by [Config.TimeLeft] has passed, the running command is killed and the rest
+// are skipped. If [Config.Marker] is set, an unfinished demote hook then runs at the next start.
 func (r *Runner) Run(ctx context.Context) {
 	if r == nil {
 		return
@@ -156,7 +157,9 @@ var errStopping = errors.New("the node stops, and there is no more time")
 // runHook runs the command for one event until it exits or ctx is done, and updates the marker file.
 func (r *Runner) runHook(ctx context.Context, e Event) {
 	if e.Kind == Promote {
-		r.setMarker(true) // set first: the node may be killed halfway through the command
+		// Create the marker file before the command runs, so that the demote hook runs at the next start even if
+		// the node is killed midway.
+		r.setMarker(true)
 	}
 	if command := r.config.Commands[e.Kind]; command != "" {
 		began := time.Now()
@@ -172,7 +175,8 @@ func (r *Runner) runHook(ctx context.Context, e Event) {
 		}
 	}
 	if e.Kind == Demote && ctx.Err() == nil {
-		r.setMarker(false) // clear last, so that an interrupted demote hook runs again
+		// Remove the marker file only now, so that an interrupted demote hook runs again at the next start.
+		r.setMarker(false)
 	}
 }
 

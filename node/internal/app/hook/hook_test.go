@@ -122,7 +122,7 @@ func TestTimeout(t *testing.T) {
 	if len(got) != 2 || got[1] != "next" {
 		t.Fatalf("ran %q", got)
 	}
-	// The command's child process was killed too.
+	// The timeout must also have killed the command's child process.
 	end := time.Now().Add(5 * time.Second)
 	for alive(got[0]) && time.Now().Before(end) {
 		time.Sleep(time.Millisecond)
@@ -135,8 +135,8 @@ func TestTimeout(t *testing.T) {
 	}
 }
 
-// During shutdown, the runner gives up on commands when its time is up. The skipped demote hook is queued
-// at the next start.
+// During shutdown, Run returns when Config.TimeLeft has passed, although a command is still running. The
+// skipped demote hook is queued at the next start.
 func TestStopInTime(t *testing.T) {
 	t.Parallel()
 	marker := filepath.Join(t.TempDir(), "marker")
@@ -169,7 +169,8 @@ func TestFailure(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t, t.TempDir(), time.Minute, map[Kind]string{Promote: "echo no way >&2; exit 3", Demote: "sleep 60 & exit 0"})
 	b.r.Enqueue(Event{Kind: Promote})
-	b.r.Enqueue(Event{Kind: Demote}) // succeeds but leaves a background process
+	// The demote command succeeds but leaves a background process, which must not count as a failure.
+	b.r.Enqueue(Event{Kind: Demote})
 	b.output()
 	if want := []string{"run the command for promote: exit status 3"}; !slices.Equal(b.failed, want) {
 		t.Errorf("failed %q, want %q", b.failed, want)

@@ -21,8 +21,8 @@ const (
 )
 
 // run runs a shell command and calls onLine for each line of its output. It kills the command's process
-// group when the timeout expires or ctx is done. If this process dies, the kernel kills only the command's
-// first process.
+// group when the timeout expires or ctx is done. If lsnode itself dies, the kernel kills the shell process,
+// but not the shell's children.
 func run(ctx context.Context, command string, env []string, timeout time.Duration, onLine func(line string)) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("it was not run: %w", context.Cause(ctx))

@@ -8,12 +8,12 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// view holds all inputs of decide.
+// view holds the inputs from which decide chooses the next action for a "lsnode once" request.
 type view struct {
 	state    *state.State
 	req      api.Once
-	seen     uint64 // number of attempts that had ended when the request arrived
-	writable bool   // this node is primary and its databases are writable
+	seen     uint64 // Number of attempts to run the command that had already ended when the request arrived.
+	writable bool   // True if this node is primary and its databases are writable.
 	primary  string // name of the primary; "" if unknown
 	self     string // name of this node
 }
@@ -22,9 +22,10 @@ type view struct {
 type action int
 
 const (
-	wait             action = iota // wait for a change
-	begin                          // start an attempt on this node
-	beginIfUnchanged               // start an attempt only if the last one left the databases unchanged
+	wait  action = iota // Wait until the cluster state changes, then decide again.
+	begin               // Start an attempt to run the command on this node's host.
+	// Retry a failed or interrupted command, but only if the databases are unchanged since it began.
+	beginIfUnchanged
 	done
 	fail
 )

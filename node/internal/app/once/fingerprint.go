@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// fingerprint identifies the content of a set of databases. It holds one bookmark per database or, if there
-// are more databases than the cluster state can store, a single checksum over all of them.
+// fingerprint identifies the content of a set of databases. It holds one bookmark per database or, for more
+// than state.MaxTaskDatabases databases, a single checksum over all of them.
 type fingerprint struct {
 	bookmarks map[string]string
 	checksum  string
@@ -39,7 +39,8 @@ func fingerprintBefore(t state.Task) fingerprint {
 // contentOf returns the database checksum in a bookmark. Unlike the bookmark, the checksum does not change
 // when a new primary is elected.
 func contentOf(bookmark string) walstream.Checksum {
-	pos, _ := walstream.ParseBookmark(bookmark) // zero if the database does not exist
+	// The bookmark of a database that does not exist is empty, which yields a zero position.
+	pos, _ := walstream.ParseBookmark(bookmark)
 	return pos.Checksum
 }
 
@@ -49,7 +50,8 @@ func (m fingerprint) equal(now fingerprint) bool {
 		func(was, is string) bool { return contentOf(was) == contentOf(is) })
 }
 
-// bookmarks syncs the given databases, or all if none are given, and returns their bookmarks.
+// bookmarks waits until the commits of the given databases are durable on a quorum, and returns each
+// database's bookmark. An empty list means all databases.
 func (r *attempt) bookmarks(ctx context.Context, databases []string) (map[string]string, error) {
 	if len(databases) == 0 {
 		databases = r.h.Databases()

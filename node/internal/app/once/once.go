@@ -18,13 +18,13 @@ const (
 	// pollInterval is how often to recheck conditions that Host.Changed does not signal, such as databases
 	// becoming writable.
 	pollInterval = 200 * time.Millisecond
-	// archiveTimeout limits the wait for the state before a task to be archived.
+	// archiveTimeout limits how long to wait for the databases to be archived before the command starts.
 	archiveTimeout = 15 * time.Second
-	// endTimeout limits the attempt to record that a task was interrupted.
+	// endTimeout limits how long recording an interrupted command in the cluster state may take.
 	endTimeout = 5 * time.Second
 )
 
-// Host is the node that received the request. It must be safe for concurrent use.
+// Host is the node that received a "lsnode once" request. It must be safe for concurrent use.
 type Host interface {
 	State() *state.State
 	// Changed returns a channel that is closed at the next change in the cluster. Call it before reading the
@@ -32,8 +32,8 @@ type Host interface {
 	Changed() <-chan struct{}
 	// Names returns the names of this node and of the primary. primary is "" if unknown.
 	Names() (self, primary string)
-	// Term returns the current epoch and a channel that is closed when the term ends. ok is false unless this
-	// node is primary and its databases are writable.
+	// Term returns the current epoch and a channel that is closed when this node stops being primary. ok is
+	// false unless this node is primary and its databases are writable.
 	Term() (epoch uint64, over <-chan struct{}, ok bool)
 	// Databases returns the names of the databases that are or will be replicated.
 	Databases() []string
@@ -52,18 +52,19 @@ type Host interface {
 	EndTask(ctx context.Context, e state.EndTask) error
 }
 
-// Run handles one host's request until it has an outcome or ctx is done, and passes each step to the report
-// callback. After the step that tells the caller to run the command, Run blocks until the attempt ends. If
-// ctx is done before then, the attempt counts as interrupted.
+// Run handles one "lsnode once" request until it has an outcome or ctx is done. It calls report for each
+// step that the client must know about: wait, run the command, stop it, done or failed. After telling the
+// client to run the command, Run blocks until that attempt ends. If ctx is done before then, the attempt
+// counts as interrupted.
 //
-// A failed command is reported as a step, not as an error. Run returns an error if the task cannot be
-// attempted (api.ErrRefused), ctx is done while it waits, the callback fails, or the task's record cannot
-// be read or written.
+// A failed command is reported as a step, not as an error. Run returns an error if the cluster refuses the
+// request (api.ErrRefused), ctx is done while it waits, report fails, or the task's record in the cluster
+// state cannot be read or written.
 func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error) error {
 	first, _ := h.State().Task(req.ID)
 	seen, last := first.Attempt, ""
 	if h.State().TaskRuns(first) {
-		seen-- // the outcome of the running attempt applies to this request too
+		seen-- // Do not count the running attempt as already ended, so that its failure also fails this request.
 	}
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -83,7 +84,9 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 			if begun || err != nil {
 				return err
 			}
-			why = last // Report nothing now. The next iteration reports what blocked the attempt.
+			// The attempt could not start. Keep the previous reason for waiting, so that nothing is reported, and
+			// decide again.
+			why = last
 		}
 		if why != last {
 			if err := report(api.OnceStep{Step: api.OnceWaiting, Text: why}); err != nil {
@@ -100,10 +103,13 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 	}
 }
 
-// awaitReplicas waits until the local replicas have a finished task's changes, and reports the outcome.
+// awaitReplicas waits until the local replicas have the changes of a command that succeeded, and reports
+// OnceDone. It reports OnceFailed instead if those changes have been lost from the cluster's history.
 func awaitReplicas(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error, why string) error {
 	t, _ := h.State().Task(req.ID)
-	for len(t.After) == 0 { // no bookmarks were stored, as happens with too many databases
+	// The task has no bookmarks to wait for, for example because there were too many databases to store them.
+	// Catch up with the primary instead.
+	for len(t.After) == 0 {
 		err := h.CatchUp(ctx)
 		if err == nil {
 			break
@@ -126,7 +132,8 @@ func awaitReplicas(ctx context.Context, h Host, req api.Once, report func(api.On
 			if err == nil {
 				break
 			}
-			if !backoff.Sleep(ctx, pollInterval) { // this node may not know the database yet
+			// Retry after a pause, because this node may not know the database yet.
+			if !backoff.Sleep(ctx, pollInterval) {
 				return err
 			}
 		}
@@ -134,14 +141,16 @@ func awaitReplicas(ctx context.Context, h Host, req api.Once, report func(api.On
 	return report(api.OnceStep{Step: api.OnceDone, Text: why, Bookmarks: t.After})
 }
 
-// failedStep returns the step that reports a task's failure and its rollback point.
+// failedStep returns the message that tells the client that the command failed, and to which point the
+// databases can be rolled back.
 func failedStep(h Host, req api.Once, why string) api.OnceStep {
 	t, _ := h.State().Task(req.ID)
 	return withRollbackPoint(api.OnceStep{Step: api.OnceFailed, Text: why}, t)
 }
 
-// withRollbackPoint returns step with the point to which task t can be rolled back: a TXID per database, or
-// the task's start time if it stores no individual bookmarks.
+// withRollbackPoint returns step with the point to which the databases can be rolled back to undo task t.
+// That is a TXID per database, or the task's start time if there were too many databases to store their
+// bookmarks.
 func withRollbackPoint(step api.OnceStep, t state.Task) api.OnceStep {
 	if t.Contents != "" {
 		step.Since = t.Began
@@ -162,7 +171,7 @@ type attempt struct {
 	req      api.Once
 	report   func(api.OnceStep) error
 	epoch    uint64
-	termDone <-chan struct{} // closed when the term ends
+	termDone <-chan struct{} // Closed when this node stops being primary.
 }
 
 // try starts the attempt and blocks until it ends. It returns false and no error if a possibly transient
@@ -178,7 +187,7 @@ func (r *attempt) try(ctx context.Context, onlyIfUnchanged bool, why string) (be
 	before := fingerprintOf(bookmarks)
 	old, _ := r.h.State().Task(r.req.ID)
 	if onlyIfUnchanged && !fingerprintBefore(old).equal(before) {
-		// Recording the interruption also makes the other hosts report the failure.
+		// Record the previous attempt as interrupted, so that requests waiting on other hosts fail too.
 		if err := r.h.EndTask(ctx, state.EndTask{ID: old.ID, Attempt: old.Attempt, End: state.TaskCutOff}); err != nil {
 			return false, permanentError(ctx, err)
 		}
@@ -204,15 +213,17 @@ func (r *attempt) try(ctx context.Context, onlyIfUnchanged bool, why string) (be
 	return true, r.awaitEnd(ctx, task)
 }
 
-// awaitEnd blocks until the attempt has ended, the caller has disconnected, or the term is over.
+// awaitEnd blocks until the attempt has ended, the client has disconnected, or this node is no longer
+// primary.
 func (r *attempt) awaitEnd(ctx context.Context, task state.Task) error {
 	for {
 		changed := r.h.Changed()
 		switch t, _ := r.h.State().Task(task.ID); {
-		case t.Attempt != task.Attempt, t.End == state.TaskCutOff: // the next primary has ended or replaced the attempt
+		// The attempt has been marked as interrupted, or a newer attempt has replaced it.
+		case t.Attempt != task.Attempt, t.End == state.TaskCutOff:
 			return r.reportStop()
 		case t.End != "":
-			return nil // the caller reported this result itself, through End
+			return nil // The client has reported the command's exit status through End, so it already knows the result.
 		}
 		select {
 		case <-changed:
@@ -224,23 +235,24 @@ func (r *attempt) awaitEnd(ctx context.Context, task state.Task) error {
 	}
 }
 
-// reportStop instructs the caller to stop the command.
+// reportStop tells the client to stop the command.
 func (r *attempt) reportStop() error {
 	return r.report(api.OnceStep{Step: api.OnceStop,
 		Text: "this node is primary no more, and its databases are closed to writers"})
 }
 
-// recordInterrupted records that the attempt has lost its caller. If that fails, the attempt counts as
-// interrupted once the term ends.
+// recordInterrupted records in the cluster state that the attempt was interrupted because its client is
+// gone. If recording fails, the attempt still counts as interrupted once this node stops being primary.
 func (r *attempt) recordInterrupted(ctx context.Context, task state.Task) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 	defer cancel()
 	return r.h.EndTask(ctx, state.EndTask{ID: task.ID, Attempt: task.Attempt, End: state.TaskCutOff})
 }
 
-// archiveBefore archives the databases' state before the task runs, so that a rollback can restore it. note
-// is a warning for the user if archiving failed or there is no archive. archived is false if there is no
-// archive or no database exists yet; it is true even if archiving failed.
+// archiveBefore waits until the databases' current content is archived, so that a rollback can undo the
+// command. note is a warning for the user if archiving failed or there is no archive. The boolean reports
+// whether to offer a rollback: it is false if there is no archive or no database exists yet, but true if
+// archiving merely failed.
 func (r *attempt) archiveBefore(ctx context.Context, before map[string]string) (note string, archived bool) {
 	ctx, cancel := context.WithTimeout(ctx, archiveTimeout)
 	defer cancel()
@@ -270,8 +282,8 @@ func permanentError(ctx context.Context, err error) error {
 }
 
 // End records the exit status of an attempt's command. It must be called on the node that started the
-// attempt. If the command succeeded, End first waits until its changes are durable on a quorum, and returns
-// their bookmarks.
+// attempt. If the command succeeded, End first waits until its changes are durable on a quorum. It returns
+// their bookmarks, unless there are more than state.MaxTaskDatabases databases.
 func End(ctx context.Context, h Host, e api.OnceEnd) (map[string]string, error) {
 	t, ok := h.State().Task(e.ID)
 	if !ok || t.Attempt != e.Attempt || !h.State().TaskRuns(t) {
@@ -283,7 +295,7 @@ func End(ctx context.Context, h Host, e api.OnceEnd) (map[string]string, error) 
 	if e.Status == 0 {
 		r, databases := attempt{h: h}, e.Databases
 		if len(databases) == 0 {
-			// include databases that the command created
+			// No databases were named, so use all of them, including those that the command created.
 			databases = append(slices.Collect(maps.Keys(t.Before)), h.Databases()...)
 			slices.Sort(databases)
 			databases = slices.Compact(databases)

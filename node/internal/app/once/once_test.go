@@ -21,9 +21,9 @@ type fakeCluster struct {
 	mu      sync.Mutex
 	state   *state.State
 	changed chan struct{}
-	over    chan struct{} // closed when the current term ends
+	over    chan struct{} // Closed when the primary changes.
 	content map[string]walstream.TXID
-	old     bool // simulates a member too old to support tasks
+	old     bool // If true, BeginTask fails as if a cluster member were too old to support "lsnode once".
 
 	caughtUp int // number of CatchUp calls; guarded by mu
 }
@@ -314,7 +314,7 @@ func TestOnce(t *testing.T) {
 		if began.IsZero() || len(n1.last().Points) > 0 {
 			t.Errorf("the way back is %+v", n1.last())
 		}
-		n1.finish(3) // fails without changing any database
+		n1.finish(3) // The command fails without changing any database, so the next request may retry it.
 		n2.want(api.OnceFailed, "status 3")
 		again := w.call(t, "n1", api.Once{})
 		again.want(api.OnceRun, "")

@@ -25,15 +25,16 @@ const (
 // "migrations" in Django, Laravel, Prisma, Knex and others; and "alembic".
 var migrationDirs = []string{"migrate", "migrations", "alembic"}
 
-// skippedDirs hold third-party code or files that differ between hosts.
+// skippedDirs are left out when computing a release ID, because they hold third-party code or files that
+// differ between hosts.
 var skippedDirs = []string{"node_modules", "vendor", "tmp", "log", "__pycache__", "site-packages", "target"}
 
-// sqliteMagic is the header of every SQLite database. Databases are not hashed, because the command
-// modifies them.
+// sqliteMagic is the header of every SQLite database. Files that start with it are left out of the release
+// ID, because running the command changes them.
 var sqliteMagic = []byte("SQLite format 3\x00")
 
-// Release identifies a release of the application when the user gives no ID. It distinguishes a new release
-// from a restart.
+// Release identifies a version of the application by a checksum of its command and files, if the user gives
+// no --id. The ID stays the same across restarts and changes when those files change.
 type Release struct {
 	ID    string
 	Files int // number of files hashed into ID
@@ -84,7 +85,8 @@ func resolvePath(dir, path string) string {
 	return filepath.Join(dir, path)
 }
 
-// findMigrations returns the migration directories under dir.
+// findMigrations returns the directories under dir whose names are in migrationDirs. It does not search
+// hidden directories or skippedDirs.
 func findMigrations(dir string) (found []string, err error) {
 	seen := 0
 	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -92,7 +94,7 @@ func findMigrations(dir string) (found []string, err error) {
 			return errors.New("there are too many files")
 		}
 		if err != nil || !d.IsDir() || path == dir {
-			return nil // skip unreadable entries: the command cannot read them either
+			return nil // Skip files, dir itself and unreadable entries, which the user's command could not read either.
 		}
 		switch name := d.Name(); {
 		case strings.HasPrefix(name, "."), slices.Contains(skippedDirs, name):
@@ -113,8 +115,9 @@ type hasher struct {
 	bytes int64
 }
 
-// add hashes a file, or all files under a directory in lexical order. It ignores a path that does not
-// exist, since most command arguments are not paths.
+// add hashes a file, or the files under a directory in lexical order, skipping hidden subdirectories and
+// skippedDirs. It ignores a path that does not exist or is inaccessible, since most command arguments are
+// not paths.
 func (r *hasher) add(path string) error {
 	return filepath.WalkDir(path, func(file string, d fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) || err != nil && file == path {
@@ -138,7 +141,7 @@ func (r *hasher) add(path string) error {
 }
 
 func (r *hasher) addFile(path, name string) (err error) {
-	st, err := os.Stat(path) // follows symbolic links
+	st, err := os.Stat(path) // Use Stat, not Lstat, so that a symbolic link's target is hashed.
 	if err != nil || !st.Mode().IsRegular() || strings.HasSuffix(path, "-wal") || strings.HasSuffix(path, "-shm") ||
 		strings.HasSuffix(path, "-journal") {
 		return nil
