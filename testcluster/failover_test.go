@@ -135,7 +135,7 @@ func TestPrimaryLost(t *testing.T) {
 	t.Logf("%+v; by the nodes' own count %d, exact: %v", v, reported, exact)
 	low, high := int64(v.Quarantined), int64(v.Quarantined+v.Doubtful)
 	if !exact {
-		// Nodes that cannot count their quarantined commits exactly may report too few, so require at most one.
+		// An inexact count may be too low, so check only that it is not 0 if commits are in quarantine.
 		low = min(low, 1)
 	}
 	if reported < low || reported > high {
