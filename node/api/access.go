@@ -24,8 +24,9 @@ const (
 	// were not issued for access to database contents.
 	needCluster authLevel = iota
 	needAdmin             // the cluster token or an admin token
-	needRead              // the cluster, an admin or a read token; none if no read tokens are set
-	needNothing           // for load balancers and supervisors, which have no token
+	// the cluster token, an admin token or a read token; no token is needed if the node has no read tokens
+	needRead
+	needNothing // for load balancers and supervisors, which have no token
 )
 
 // Tokens are the tokens that a node accepts in addition to the cluster token. Several of each kind can be
@@ -39,7 +40,7 @@ type Tokens struct {
 // Access holds the currently valid tokens. The zero value holds none. It is safe for concurrent use.
 type Access struct {
 	grants atomic.Pointer[grants]
-	active sync.Map // set of *authorization
+	active sync.Map // requests and SQL transactions to recheck when tokens change; keys are *authorization
 }
 
 type digest [sha256.Size]byte
@@ -51,13 +52,14 @@ type grants struct {
 	sql         SQLTokens
 }
 
-// Set replaces the valid tokens and ends the requests that they do not authorize.
+// Set replaces the admin, read and SQL tokens. It then calls [Access.Recheck] to cancel requests whose
+// token is no longer valid.
 func (a *Access) Set(t Tokens) {
 	a.grants.Store(&grants{admin: digests(t.Admin), read: digests(t.Read), sql: t.SQL})
 	a.Recheck()
 }
 
-// current returns the currently valid tokens. It accepts a nil receiver.
+// current returns the admin, read and SQL tokens that are valid now. If a is nil, it returns none.
 func (a *Access) current() grants {
 	if a == nil {
 		return grants{}
@@ -84,8 +86,8 @@ func (d digest) in(all []digest) bool {
 	return same == 1
 }
 
-// authorized reports whether the token with digest sum currently meets the needed level. given is false if
-// the request has no token.
+// authorized reports whether a request's token is currently sufficient for the needed level. The sum
+// argument is the token's SHA-256 digest, and the given argument is false if the request has no token.
 func (s *Server) authorized(needed authLevel, sum digest, given bool) bool {
 	g := s.cfg.Access.current()
 	cluster := sum.in(digests(s.cfg.Tokens())) && given
@@ -94,8 +96,9 @@ func (s *Server) authorized(needed authLevel, sum digest, given bool) bool {
 	return cluster || needed != needCluster && admin || needed == needRead && (read || len(g.read) == 0)
 }
 
-// requireAuth passes authorized requests to h, and cancels their context if they cease to be authorized. It
-// responds to other requests with 401, or with 403 if a read token was sent to an admin endpoint.
+// requireAuth returns a handler that calls h only if the request's token is sufficient for the needed
+// level. If the token is revoked later, the request's context is cancelled. A rejected request gets status
+// 401, or 403 if it sent a read token to an admin endpoint.
 func (s *Server) requireAuth(needed authLevel, h http.Handler) http.Handler {
 	if needed == needNothing {
 		return h
@@ -197,7 +200,7 @@ func eachToken(path, createFlag string, add func(line string) error) (err error)
 		return fmt.Errorf("%s is larger than %d bytes: is it another file?", path, maxTokenFile)
 	}
 	for number, line := range tokenLines(body) {
-		if err := add(line); err != nil { // the error must not reveal the token
+		if err := add(line); err != nil { // report the line number, never the line, which holds a secret
 			return fmt.Errorf("%s:%d: %w: lsnode token new %s makes one", path, number, err, createFlag)
 		}
 	}

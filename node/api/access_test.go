@@ -73,7 +73,7 @@ func TestEveryEndpointIsGuarded(t *testing.T) {
 		isOpen, isReader := slices.Contains(publicPaths, e.path), slices.Contains(readPaths, e.path)
 		method := e.methods[0]
 		if method == http.MethodGet && e.path == "/v1/events" {
-			method = http.MethodHead // a GET would stream forever
+			method = http.MethodHead // use HEAD, because a GET of the event stream would never end
 		}
 		if isOpen {
 			if w := serveWithAuth(closed, method, e.target(), ""); w.Code == 401 || w.Code == 403 {

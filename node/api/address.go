@@ -33,7 +33,7 @@ type Endpoint struct {
 	// this host.
 	Address string `json:"address"`
 	Pin     string `json:"pin,omitempty"`    // digest of the certificate's public key; empty for plain HTTP
-	Closed  bool   `json:"closed,omitempty"` // reading status also requires a token
+	Closed  bool   `json:"closed,omitempty"` // true if a token is required even to read status
 }
 
 // WriteAddress calls [WriteEndpoint] for an endpoint without TLS.

@@ -15,22 +15,24 @@ import (
 var (
 	// ErrNoPrimary means that the cluster currently has no primary. The request can be retried. Status 503.
 	ErrNoPrimary = errors.New("no node is primary at present")
-	// ErrLineLost means that the awaited commit is on a timeline that the cluster has abandoned, so it will
-	// never become visible. Status 410.
+	// ErrLineLost means that the commit a client is waiting for is not part of the cluster's history, for
+	// example because it was lost in a failover. It will never become visible. Status 410.
 	ErrLineLost = errors.New("the cluster's history has left the line of that commit")
 	// ErrUnknownDatabase means that this node replicates no database of that name. Status 404.
 	ErrUnknownDatabase = errors.New("no such database")
 	// ErrNotPrimary means that the operation requires the primary and this node is not the primary. Status 421.
 	ErrNotPrimary = errors.New("this node is not the primary")
-	// ErrNotServed means that the database's commits are not currently being captured. Status 503.
+	// ErrNotServed means that this node is not currently capturing the database's commits for replication.
+	// Status 503.
 	ErrNotServed = errors.New("the database is not captured at the moment")
-	// ErrUnconfirmed means that this node stopped being primary before it could confirm the outcome. Status
-	// 504.
+	// ErrUnconfirmed means that this node stopped being primary before it could confirm that the commits are
+	// durable on a quorum. Status 504.
 	ErrUnconfirmed = errors.New("this node is not primary any more")
 	// ErrUnknownNode means that the cluster has no member of that name. Status 404.
 	ErrUnknownNode = errors.New("no such node")
-	// ErrFewCopies means that too few nodes with replicas respond to make a commit durable on a quorum,
-	// although a witness lets the cluster still elect a primary. Status 503.
+	// ErrFewCopies means that a commit cannot become durable on a quorum, because too few nodes with replicas
+	// respond. The cluster can still have a primary, because a witness votes in elections without storing data.
+	// Status 503.
 	ErrFewCopies = errors.New("too few nodes that keep databases answer")
 	// ErrRefused means that the cluster's current state does not allow the operation, for example because the
 	// target is behind or the node to remove is alive. The wrapping error says what to do. Status 409.
@@ -54,9 +56,12 @@ type Backend interface {
 	Wait(ctx context.Context, db string, pos walstream.Position) error
 
 	// Sync blocks until everything committed to the database before the call is durable on a quorum of the
-	// voters. Errors: ErrNotPrimary, ErrUnknownDatabase, ErrNotServed, or a [*NotSynced]. The latter wraps
-	// ctx.Err() if the deadline passes first, ErrUnconfirmed if the term ends first, or, without waiting,
-	// ErrFewCopies if too few replicas are reachable.
+	// voters. Errors: ErrNotPrimary, ErrUnknownDatabase, ErrNotServed, or a [*NotSynced] that wraps one of
+	// these causes:
+	//
+	//   - ctx.Err(), if the deadline passes first.
+	//   - ErrUnconfirmed, if this node stops being primary first.
+	//   - ErrFewCopies, returned without waiting, if too few replicas are reachable.
 	Sync(ctx context.Context, db string) (Synced, error)
 
 	// Verify compares a database across all nodes at one position. If deep is set, each node reads every page
@@ -116,8 +121,8 @@ type Synced struct {
 	Nodes    []string `json:"nodes"`
 	// Archived is true if the request asked to wait for the archive, and the archive has the position too.
 	Archived bool `json:"archived,omitempty"`
-	// OpenMS is how many milliseconds ago this node last became writable. Commits made before then may have
-	// been lost in a failover. 0 means writable since the node started.
+	// OpenMS is how many milliseconds ago this node last started accepting writes as primary. Commits made
+	// before then may have been lost in a failover. It is 0 if the node has been writable since it started.
 	OpenMS int64 `json:"open_ms,omitempty"`
 }
 
@@ -160,11 +165,12 @@ type NotSynced struct {
 	Database string
 	Position walstream.Position // the position that the sync waited for
 	Nodes    []string           // the nodes that have Position
-	Reached  walstream.TXID     // highest TXID durable on a quorum; 0 if none is known in this term
+	Reached  walstream.TXID     // highest TXID durable on a quorum; 0 if none is known since this node became primary
 	Err      error
 }
 
-// Error describes which nodes have the position and how far the quorum has got.
+// Error names the nodes that have the awaited position and, if known, the highest TXID that is durable on a
+// quorum.
 func (e *NotSynced) Error() string {
 	have := "no node"
 	if len(e.Nodes) > 0 {

@@ -165,8 +165,8 @@ func checkError(t *testing.T, what string, err error, text string) {
 	}
 }
 
-// Remote clients verify the server by CA and host name. Local clients accept only the pinned key,
-// regardless of the name.
+// Remote clients verify the server by CA and host name. Local clients ignore the name and accept only the
+// public key that is recorded in the data directory.
 func TestTLS(t *testing.T) {
 	ca, other := newAuthority(t, "ca"), newAuthority(t, "other")
 	s := startTLSServer(t, ca.server("here", "127.0.0.1"), nil, t.TempDir())
@@ -212,7 +212,7 @@ func TestCertificateIsRenewed(t *testing.T) {
 	s := startTLSServer(t, files, nil, t.TempDir())
 	checkError(t, "at first", s.remote(t, first.file, "", ""), "")
 	next := second.server("here", "127.0.0.1")
-	expire := s.cert.Expire // as if a second had passed
+	expire := s.cert.Expire // makes the next connection check the files without waiting for the check interval
 	old := s.cert.Pin()
 	mustWriteFile(t, files.Cert, mustReadFile(t, next.Cert))
 	for range 3 {
@@ -236,7 +236,7 @@ func TestCertificateIsRenewed(t *testing.T) {
 	}
 	expire()
 	checkError(t, "without files", s.remote(t, second.file, "", ""), "")
-	next = first.server("here", "127.0.0.1") // Reload applies new files at the same paths immediately
+	next = first.server("here", "127.0.0.1") // overwrites the files in use; Reload must apply them immediately
 	checkError(t, "reload", s.cert.Reload(), "")
 	checkError(t, "reloaded", s.remote(t, first.file, "", ""), "")
 }

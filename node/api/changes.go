@@ -17,17 +17,19 @@ import (
 
 // Change is one event in a stream of row changes.
 type Change struct {
-	ID   string // pass to any node to resume after this event
+	ID   string // resume point: a request to any node with this ID continues after this event
 	Type string // "change", "schema", "transaction", …; empty if the event only advances the ID
 	Data []byte // JSON in Debezium's format; valid only until the next event
 }
 
 // Changes is a source of row changes.
 type Changes interface {
-	// Changes calls send for each change after the event since, until ctx is done or send fails. It reports the
-	// given tables of db, or all tables if none are given. It calls send as soon as the request is accepted,
-	// and then at least every ten seconds. Errors before the first call: [ErrUnknownDatabase], [ErrRefused],
-	// [ErrNotServed], [ErrInvalid]. A later error, other than a cancellation, reaches the client as an "error" event.
+	// Changes calls send for each row change that follows the event ID in the since argument, until ctx is done
+	// or send fails. It covers the given tables of db, or all tables if none are given. It calls send as soon
+	// as the request is accepted, and then at least every ten seconds.
+	//
+	// Errors before the first call to send: [ErrUnknownDatabase], [ErrRefused], [ErrNotServed], [ErrInvalid]. A
+	// later error, other than a cancellation, reaches the client as an "error" event.
 	Changes(ctx context.Context, db, since string, tables []string, send func(Change) error) error
 }
 
@@ -36,7 +38,7 @@ var ErrInvalid = errors.New("invalid request")
 
 // ChangesList is the status of a database's change log on one node.
 type ChangesList struct {
-	Bookmark string    `json:"bookmark"` // end of the change log; empty if there is none yet
+	Bookmark string    `json:"bookmark"` // database position at which the change log ends; empty if there is none yet
 	TXID     string    `json:"txid"`     // TXID of Bookmark, 16 hex digits
 	Bytes    int64     `json:"bytes"`
 	Since    time.Time `json:"since"` // approximate time of the oldest retained change
@@ -48,20 +50,20 @@ type ChangesList struct {
 // ChangesReceiver is the status of a sink to which the primary sends a database's changes.
 type ChangesReceiver struct {
 	Name string `json:"name"`
-	URL  string `json:"url"` // with possible secrets removed
+	URL  string `json:"url"` // the sink's URL, without parts that may be secret
 	// ID identifies the last change that the sink acknowledged. It is empty if there is none yet, and "start"
 	// if the sink is about to receive all existing rows.
 	ID   string `json:"id"`
-	TXID string `json:"txid"` // TXID of that change, 16 hex digits
+	TXID string `json:"txid"` // TXID of the last acknowledged change, 16 hex digits
 	// Error is the primary's reason why delivery is failing, and Since is when the failure began.
 	Error string `json:"error,omitempty"`
-	Since string `json:"since,omitempty"` // RFC 3339
+	Since string `json:"since,omitempty"` // when delivery started failing, RFC 3339
 	// Warning describes a likely mistake in the sink's options that does not stop delivery.
 	Warning string `json:"warning,omitempty"`
 }
 
-// changes streams a database's row changes. They reveal table contents, so the caller must have checked for
-// the cluster token.
+// changes streams a database's row changes as server-sent events. It does not check the request's token;
+// routeChanges has already done so.
 func (s *Server) changes(w http.ResponseWriter, r *http.Request) {
 	if s.cfg.Changes == nil {
 		notFound(w, r)
@@ -73,12 +75,14 @@ func (s *Server) changes(w http.ResponseWriter, r *http.Request) {
 	}
 	defer release()
 	query := r.URL.Query()
-	since := cmp.Or(r.Header.Get("Last-Event-ID"), query.Get("since")) // a reconnecting browser sends both
+	// The header takes precedence, because a reconnecting browser also repeats its original ?since=.
+	since := cmp.Or(r.Header.Get("Last-Event-ID"), query.Get("since"))
 
 	var out *eventStream // nil until the first change arrives, so that errors can still set the status code
 	var sendErr error
 	err := s.cfg.Changes.Changes(r.Context(), query.Get("changes"), since, tablesParam(r), func(c Change) error {
-		if revoked(r.Context()) { // Check on every change: a stream that is catching up may never block on the context.
+		// Check the token for every change, because a source that is sending a backlog may never check ctx.
+		if revoked(r.Context()) {
 			sendErr = ErrRevoked
 			return sendErr
 		}
@@ -95,7 +99,8 @@ func (s *Server) changes(w http.ResponseWriter, r *http.Request) {
 			writeError(w, statusCodeOf(err), err.Error())
 		}
 	case sendErr == nil && r.Context().Err() == nil && !errors.Is(err, context.Canceled):
-		// The client is still there and the node is not stopping, so reconnecting would hit the same error.
+		// The source of the changes failed, rather than the connection or the request. Send the error, because
+		// otherwise the client would reconnect and hit it again.
 		s.cfg.Logger.Error("change stream failed", "database", query.Get("changes"), "client", r.RemoteAddr, "error", err)
 		out.fail(err)
 	}
@@ -106,7 +111,8 @@ type streamFailure struct {
 	Message string `json:"message"`
 }
 
-// fail sends an "error" event. It has no ID, so the client's position stays at the last change.
+// fail sends an "error" event. The event has no ID, so a client that reconnects resumes after the last
+// change.
 func (o *eventStream) fail(err error) {
 	data, _ := json.Marshal(streamFailure{err.Error()}) // a string always marshals
 	o.buf = fmt.Appendf(o.buf, "event: error\ndata: %s\n\n", data)
@@ -120,7 +126,8 @@ func (o *eventStream) change(c Change) error {
 		o.buf = append(append(append(o.buf, "data: "...), c.Data...), '\n')
 	}
 	o.buf = append(o.buf, '\n')
-	if c.Type == "change" && len(o.buf) < eventBuffer { // more rows or the end of the transaction will follow
+	// Do not flush yet: another row or the event that ends the transaction will follow.
+	if c.Type == "change" && len(o.buf) < eventBuffer {
 		return nil
 	}
 	return o.flush()
@@ -130,8 +137,8 @@ func (o *eventStream) change(c Change) error {
 const maxChange = 128 << 20
 
 // Changes streams the row changes of the given tables of db to the callback, or those of all tables if none
-// are given. It requires the cluster token. A table that the database does not have causes an event of type
-// "warning".
+// are given. It requires the cluster token or a token with the rule DATABASE:changes. A table that the
+// database does not have causes an event of type "warning".
 //
 // The since argument is the event ID or bookmark after which the stream starts. If it is "start", all
 // existing rows come first. If it is empty, the stream starts with the next change.
@@ -156,7 +163,7 @@ func (c *Client) streamChanges(ctx context.Context, db, since string, tables []s
 		query.Set("since", since)
 	}
 	if len(tables) > 0 {
-		query.Set("tables", strings.Join(tables, ",")) // earlier versions know only this parameter
+		query.Set("tables", strings.Join(tables, ",")) // older nodes understand only ?tables=, not ?table=
 		query["table"] = tables
 	}
 	stream, err := c.openEvents(ctx, query)
@@ -188,7 +195,7 @@ func readChanges(r io.Reader, each func(Change) error) error {
 		case "":
 			if change.Type == "error" {
 				failure := streamFailure{Message: string(change.Data)}
-				_ = json.Unmarshal(change.Data, &failure) // if this fails, the raw data is the message
+				_ = json.Unmarshal(change.Data, &failure) // if the data is not JSON, it is used as the message unchanged
 				return &Error{Code: http.StatusInternalServerError, Message: failure.Message}
 			}
 			if change.ID != "" {

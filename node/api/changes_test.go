@@ -51,8 +51,8 @@ func (f failingChanges) Changes(_ context.Context, _, _ string, _ []string, send
 	return errors.Join(send(Change{ID: "a-1", Type: "change", Data: []byte("{}")}), f.err)
 }
 
-// An error after the first event is sent and logged. A cancellation only ends the stream, so that the client
-// reconnects.
+// If the source of row changes fails after the first event, the server logs the error and sends it to the
+// client. If the error is a cancellation, the server only ends the stream, so that the client reconnects.
 func TestChangesFailure(t *testing.T) {
 	for failure, reported := range map[error]bool{errors.New("table \"t\"\nis unreadable"): true, context.Canceled: false} {
 		var log strings.Builder

@@ -18,8 +18,8 @@ func tokenFile(t *testing.T, text string) string {
 	return path
 }
 
-// A token with DATABASE:changes opens that database's change stream and no other endpoint. SQL tokens do not open
-// the stream.
+// A token with the rule DATABASE:changes grants access to that database's change stream and to no other
+// protected endpoint. A token with only SQL access is rejected by the change stream.
 func TestChangesToken(t *testing.T) {
 	const indexer, writer, other = "token-of-the-indexer", "token-of-an-sql-client", "token-for-other-databases"
 	data, err := ReadSQLTokens(tokenFile(t, indexer+" app:changes\n"+writer+" *:write\n"+other+" shop--*:changes\n"))

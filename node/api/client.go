@@ -14,15 +14,16 @@ import (
 	"time"
 )
 
-// maxResponse is the maximum number of bytes that a client reads from one response.
+// maxResponse is the maximum number of bytes that a client reads from one response. It does not apply to
+// streams of events or row changes.
 const maxResponse = 64 << 20
 
 // Client sends requests to one node. It is safe for concurrent use.
 type Client struct {
 	Address string       // the node's HTTP address, HOST:PORT
 	Token   string       // the cluster token or one of the node's tokens; required to change the cluster
-	TLS     *tls.Config  // default: plain HTTP
-	HTTP    *http.Client // default: no proxy, uses the TLS field, and has no timeout other than ctx
+	TLS     *tls.Config  // TLS configuration; if nil, the client uses plain HTTP
+	HTTP    *http.Client // if nil, requests use the TLS field, no proxy, and no timeout other than ctx
 	// Reserve, if set, returns a fallback token, or "" if there is none. If a request without a token is
 	// rejected, the client retries it with this token.
 	Reserve func() string
@@ -105,9 +106,9 @@ func (c *Client) Verify(ctx context.Context, db string, deep bool, timeout time.
 	return postAs[Verified](ctx, c, databasePath(db, "verify"), query)
 }
 
-// SQL runs a JSON-encoded pipeline of libSQL's Hrana protocol and returns the response. The waits argument
-// selects what a commit waits for: "majority", "archive" or "no". The transaction argument is a
-// transaction's time limit; 0 selects the node's default.
+// SQL sends a pipeline (a JSON-encoded batch of requests in libSQL's Hrana protocol) and returns the
+// response. The waits argument selects what a commit waits for: "majority", "archive" or "no". The
+// transaction argument is a transaction's time limit; 0 selects the node's default.
 func (c *Client) SQL(ctx context.Context, db string, pipeline []byte, waits string,
 	transaction time.Duration) ([]byte, error) {
 	h := http.Header{headerCommit: {waits}}
@@ -192,7 +193,7 @@ func (c *Client) sendWith(ctx context.Context, token string, q request) (*http.R
 	}
 	resp, err := client.Do(r)
 	if err != nil {
-		if u, ok := errors.AsType[*url.Error](err); ok { // unwrap it, because its message repeats the full URL
+		if u, ok := errors.AsType[*url.Error](err); ok { // drop the url.Error wrapper, whose message repeats the full URL
 			err = u.Err
 		}
 		return nil, fmt.Errorf("ask node at %s: %w", c.Address, err)
@@ -200,7 +201,8 @@ func (c *Client) sendWith(ctx context.Context, token string, q request) (*http.R
 	return resp, nil
 }
 
-// open is like sendRequest but turns any status other than 200 into an error.
+// open sends a request and returns the response, whose body the caller must close. It returns an error for
+// any status other than 200.
 func (c *Client) open(ctx context.Context, q request) (*http.Response, error) {
 	resp, err := c.sendRequest(ctx, q)
 	if err == nil && resp.StatusCode != http.StatusOK {

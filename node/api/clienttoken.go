@@ -47,8 +47,9 @@ func (c *Client) sendRequest(ctx context.Context, q request) (*http.Response, er
 	}
 }
 
-// acrossRotations calls attempt, and repeats the call whenever attempt reports a lost connection and the
-// client's token has changed. A node closes long-lived connections whose token it no longer accepts.
+// acrossRotations lets a long-lived connection survive a token rotation, during which the node closes
+// connections that use the old token. It calls attempt, and calls it again whenever attempt reports a lost
+// connection and the client's token has changed in the meantime.
 func (c *Client) acrossRotations(attempt func() (lost bool, err error)) error {
 	for {
 		token := c.newestToken()

@@ -90,10 +90,11 @@ func tablesParam(r *http.Request) []string {
 // eventWriter filters a node's events and writes them to a stream.
 type eventWriter struct {
 	*eventStream
-	types, tables []string // filters; nil selects everything
+	types, tables []string // event types and table names to include; nil includes all
 }
 
-// wants reports whether events of type t pass the filter. Gap events always do.
+// wants reports whether the client has asked for events of type t. Gap events, which report missed events,
+// are always wanted.
 func (o *eventWriter) wants(t events.Type) bool {
 	return o.types == nil || t == events.Gap || slices.Contains(o.types, string(t))
 }
@@ -114,14 +115,16 @@ func (o *eventWriter) follow(ctx context.Context, log *events.Log, since uint64)
 		for _, e := range all {
 			since = max(since, e.ID)
 			if gap && e.ID != 0 {
-				since, gap = e.ID, false // the requested ID may be higher than any in this log
+				// After a gap, continue from this event's ID even if it is lower: the client may have asked for an ID
+				// that this log never assigned.
+				since, gap = e.ID, false
 			}
 			if o.write(e) != nil {
 				return
 			}
 		}
 		if gap {
-			since = log.Newest() // the log is empty
+			since = log.Newest() // no event followed the gap, so continue from the end of the log
 		}
 		if o.flush() != nil {
 			return
@@ -152,8 +155,8 @@ type eventStream struct {
 	buf []byte
 }
 
-// newEventStream sets the response headers and returns a stream whose first field is the browser's
-// reconnect delay.
+// newEventStream sets the response headers and returns a stream. The stream starts with a "retry" line,
+// which sets how long a browser waits before it reconnects.
 func newEventStream(w http.ResponseWriter) *eventStream {
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // stop nginx from buffering the stream
@@ -182,7 +185,8 @@ func newFlushWriter(w http.ResponseWriter) flushWriter {
 }
 
 func (o flushWriter) send(part []byte) error {
-	_ = o.control.SetWriteDeadline(time.Now().Add(writeTimeout)) // fails for httptest's recorder, which has no deadlines
+	// Ignore the error: some writers, such as httptest's recorder, do not support deadlines.
+	_ = o.control.SetWriteDeadline(time.Now().Add(writeTimeout))
 	_, err := o.w.Write(part)
 	return errors.Join(err, o.control.Flush())
 }

@@ -57,7 +57,7 @@ func TestEvents(t *testing.T) {
 		{0, 2, "3 roler3, 4 roler4"},
 		{8, 2, "9 roler9, 10 roler10"},
 		{1, 2, "0 gap, 3 roler3"},
-		{99, 2, "0 gap, 3 roler3"}, // an ID from a previous data directory
+		{99, 2, "0 gap, 3 roler3"}, // an ID that this log never assigned causes a gap event
 	} {
 		if got := collectEvents(t, c, tt.since, tt.n); got != tt.want {
 			t.Errorf("since %d: %s, want %s", tt.since, got, tt.want)
@@ -68,7 +68,8 @@ func TestEvents(t *testing.T) {
 	go func() {
 		ended <- c.Events(t.Context(), -1, func(e events.Event) error { first <- e; return nil })
 	}()
-	tick := time.NewTicker(5 * time.Millisecond) // keep adding events, because the stream's start time is unknown
+	// Keep adding events, because the test cannot tell when the client has connected.
+	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for done := false; !done; {
 		select {
@@ -106,7 +107,7 @@ func TestEventsAsked(t *testing.T) {
 		code                 int
 	}{
 		{"/v1/events?since=1", "", "id: 2", 200},
-		{"/v1/events?since=1", "2", "id: 3", 200}, // a reconnecting browser
+		{"/v1/events?since=1", "2", "id: 3", 200}, // the Last-Event-ID header takes precedence over ?since=
 		{"/v1/events?since=0&types=archive,guard", "", "id: 4", 200},
 		{"/v1/events?since=4&tables=notes", "", "id: 7", 200}, // AnyTable matches every filter
 		{"/v1/events?since=4&tables=notes,ORDERS", "", "id: 5", 200},

@@ -16,7 +16,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// A program that embeds a node calls node.Guard first. In a test binary, TestMain does.
+// TestMain calls node.Guard first, as every program that embeds a node must, so that the binary can also
+// run as the node's guard process.
 func TestMain(m *testing.M) {
 	node.Guard()
 	os.Exit(m.Run())

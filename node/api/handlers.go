@@ -192,9 +192,8 @@ func (s *Server) remove(w http.ResponseWriter, r *http.Request) {
 }
 
 // runChange runs an operation that changes the cluster, limited by the request's timeout, and writes the
-// response. The operation continues if the client disconnects, because an interrupted switchover is worse
-// than an unobserved one. For the same reason, revoking the token does not cancel an operation that has
-// started.
+// response. Once started, the operation continues even if the client disconnects or its token is revoked,
+// because stopping halfway through, say, a switchover would do more harm than finishing it.
 func (s *Server) runChange(w http.ResponseWriter, r *http.Request, do func(context.Context) (resp any, err error)) {
 	timeout, err := durationParam(r, "timeout", changeTimeout)
 	if err != nil {

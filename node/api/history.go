@@ -10,8 +10,8 @@ import (
 // History lists the cluster's recorded changes of primary, oldest first.
 type History struct {
 	Failovers []Failover `json:"failovers"`
-	// Timing lists the most recent changes of the cluster's timing level, oldest first. It is omitted if there
-	// were none.
+	// Timing lists the most recent changes of the cluster's timing level, which sets the lease duration and
+	// election timeouts, oldest first. It is omitted if there were none.
 	Timing []TimingChange `json:"timing,omitempty"`
 }
 
@@ -35,8 +35,9 @@ type Failover struct {
 	Quarantined        []Quarantined `json:"quarantined"`
 }
 
-// Step is one stage of a failover: contact, stopped, fenced, elected, candidacy, answered, advanced,
-// promoted, opened or wrote.
+// Step is one entry in a failover's timeline. Its Step field is "contact", "stopped", "fenced", "elected",
+// "candidacy", "answered", "advanced", "promoted", "opened" or "wrote", and its Text field describes what
+// happened.
 type Step struct {
 	At   time.Time `json:"at"`
 	Step string    `json:"step"`
@@ -53,10 +54,10 @@ func (f Failover) Find(step string) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// Candidate holds the positions that one voter reported during a promotion.
+// Candidate holds the database positions that one voter reported while a new primary was being chosen.
 type Candidate struct {
 	Node      string            `json:"node"`
-	Positions map[string]string `json:"positions"` // by database, EPOCH/TXID
+	Positions map[string]string `json:"positions"` // maps a database name to the voter's position, as EPOCH/TXID
 	More      int               `json:"more"`      // number of databases omitted from Positions
 }
 

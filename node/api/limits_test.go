@@ -89,7 +89,7 @@ func TestBodiesAreBounded(t *testing.T) {
 // A client that sends its request slowly, or sends nothing, is disconnected after the read timeout and does
 // not block other clients meanwhile.
 func TestSlowRequestsAreCutOff(t *testing.T) {
-	t.Parallel() // the test has to wait for the timeout
+	t.Parallel() // runs in parallel because it spends seconds waiting for the read timeout
 	s := New(Config{Backend: &fakeBackend{}, Tokens: clusterTokens(testToken), Logger: slog.New(slog.DiscardHandler)})
 	s.readTimeout = 3 * time.Second
 	c, stop := startServer(t, s)

@@ -38,9 +38,9 @@ func LocalClient(dataDir string) (*Client, error) {
 	return c, nil
 }
 
-// tokenForReads returns the cluster token if the data directory says that reading requires a token.
-// Otherwise, or on an error, it returns "". The token is withheld when not needed because another process
-// may have taken over a dead node's port.
+// tokenForReads returns the cluster token if the endpoint recorded in the data directory requires a token
+// for reading status. Otherwise, or on an error, it returns "". Clients avoid sending the token needlessly,
+// because the node may have died and another process may now listen on its port.
 func tokenForReads(dataDir string) string {
 	e, err := ReadEndpoint(dataDir)
 	if err != nil || !e.Closed {
@@ -48,7 +48,7 @@ func tokenForReads(dataDir string) string {
 	}
 	token, err := ReadToken(filepath.Join(dataDir, TokenFile))
 	if err != nil {
-		return "" // the node's 401 response explains what is missing
+		return "" // without a token, the caller gets the node's 401 response, which says what is needed
 	}
 	return token
 }
@@ -61,8 +61,8 @@ var errPin = errors.New("its certificate has another key than the node of the da
 func pinnedTLS(dataDir string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,
-		// Host name and CA checks add nothing for a pinned key. VerifyConnection, which runs despite
-		// InsecureSkipVerify, compares the key.
+		// Skip the host name and CA checks. VerifyConnection still runs, and accepts only the public key that is
+		// recorded in the data directory.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			e, err := ReadEndpoint(dataDir)
@@ -78,7 +78,7 @@ func pinnedTLS(dataDir string) *tls.Config {
 			path := filepath.Join(dataDir, clientFile)
 			pair, err := tls.LoadX509KeyPair(path, path)
 			if errors.Is(err, fs.ErrNotExist) {
-				return &tls.Certificate{}, nil // the node may not require a certificate
+				return &tls.Certificate{}, nil // send no certificate; the node may not require one
 			}
 			if err != nil {
 				return nil, fmt.Errorf("read this host's client certificate: %w", err)
@@ -88,9 +88,9 @@ func pinnedTLS(dataDir string) *tls.Config {
 	}
 }
 
-// MakeLocalCertificate creates a key and a self-signed certificate and stores them in the data directory. A
-// local client presents them to prove that it can read that directory. Until it stops, the node accepts
-// this certificate in addition to those signed by its client CAs.
+// MakeLocalCertificate creates a key and a self-signed client certificate and stores them in the data
+// directory. A client on this host presents the certificate to prove that it can read that directory. For
+// as long as the node runs, it accepts this certificate in addition to those signed by its client CAs.
 func MakeLocalCertificate(dataDir string) (*x509.Certificate, error) {
 	cert, body, err := selfSigned("lsnode on this host", time.Now())
 	if err == nil {

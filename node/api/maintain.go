@@ -35,20 +35,21 @@ type Maintenance interface {
 	// not a follower), ctx.Err().
 	Reseed(ctx context.Context, node string) error
 
-	// RotateToken replaces the cluster token and returns once every node accepts only the new one. It may be
-	// called on any node. Errors: ErrRefused, ErrNoPrimary, ctx.Err(). The rotation continues in the background
-	// if ctx ends first.
+	// RotateToken replaces the cluster token and returns once every node accepts only the new one, except for
+	// nodes that [Rotate].Force skipped. If r.Cancel is set, it cancels the rotation in progress instead. It
+	// may be called on any node. Errors: ErrRefused, ErrNoPrimary, ctx.Err(). The rotation continues in the
+	// background if ctx ends first.
 	RotateToken(ctx context.Context, r Rotate) (Rotated, error)
 }
 
 // Pause records when and where automatic failover was paused.
 type Pause struct {
-	Since string `json:"since"` // RFC 3339
+	Since string `json:"since"` // when failover was paused, RFC 3339
 	By    string `json:"by"`    // name of the node that received the request
 }
 
-// addMaintenanceRoutes calls add for each endpoint that changes the cluster and responds with an empty
-// object.
+// addMaintenanceRoutes calls add with the path and handler of each of these endpoints: pause, resume,
+// reseed, leave, register, unregister and backfill. On success, each responds with an empty JSON object.
 func (s *Server) addMaintenanceRoutes(add func(path string, h http.HandlerFunc)) {
 	act := func(path string, do func(ctx context.Context, r *http.Request) error) {
 		add(path, func(w http.ResponseWriter, r *http.Request) {

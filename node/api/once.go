@@ -16,9 +16,9 @@ import (
 
 // Once describes a command, such as a migration, that must run only once in the cluster.
 type Once struct {
-	ID        string   // identifies this run across hosts, for example by release
+	ID        string   // the same on all hosts that share one execution, for example a release name
 	Command   string   // the command, for display
-	Digest    string   // digest of the full command; an ID is tied to one command
+	Digest    string   // digest of the full command, to detect an ID that is reused for a different command
 	Databases []string // databases that the command changes; empty means all
 	Retry     bool     // run even if an earlier attempt left changes behind
 }
@@ -27,19 +27,20 @@ type Once struct {
 const (
 	OnceWaiting = "waiting" // keep waiting; Text gives the reason
 	OnceRun     = "run"     // run the command now and report the result with [Client.EndOnce]
-	OnceStop    = "stop"    // stop the command, because it can no longer write
+	OnceStop    = "stop"    // stop the running command, because it can no longer write to the databases
 	OnceDone    = "done"    // the command has run, and this node has its commits
 	OnceFailed  = "failed"  // the command failed or was interrupted, on this or another host
 )
 
-// OnceStep is one message in the response stream of a once request. Any step other than OnceWaiting and
-// OnceRun ends the stream.
+// OnceStep is one message that the node streams to a client that has asked to run a command once. Any step
+// other than OnceWaiting and OnceRun ends the stream.
 type OnceStep struct {
-	Step      string            `json:"step"`
-	Text      string            `json:"text,omitempty"`      // human-readable description
-	Attempt   uint64            `json:"attempt,omitempty"`   // attempt number, set for OnceRun
-	Points    map[string]string `json:"points,omitempty"`    // by database: the TXID before the command, for a rollback
-	Bookmarks map[string]string `json:"bookmarks,omitempty"` // by database: the position after the command
+	Step    string `json:"step"`
+	Text    string `json:"text,omitempty"`    // human-readable description
+	Attempt uint64 `json:"attempt,omitempty"` // attempt number, set for OnceRun
+	// maps a database name to its TXID before the command ran, as a rollback target
+	Points    map[string]string `json:"points,omitempty"`
+	Bookmarks map[string]string `json:"bookmarks,omitempty"` // maps a database name to its position after the command ran
 	// Since is the command's start time. It is the rollback target if there are too many databases to list in
 	// Points.
 	Since time.Time `json:"since,omitzero"`
@@ -68,7 +69,7 @@ type OnceRunner interface {
 }
 
 const (
-	// onceHeartbeat is the interval between keepalive lines on a once stream.
+	// onceHeartbeat is the interval between empty keepalive lines in the response to POST /v1/once.
 	onceHeartbeat = 5 * time.Second
 	// onceIdleTimeout is how long the client waits for a line before it considers the node dead.
 	onceIdleTimeout = 30 * time.Second
@@ -94,9 +95,9 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	steps, ended := make(chan OnceStep), make(chan error, 1)
 	go func() { // the loop below waits for this goroutine
 		ended <- runner.Once(ctx, req, func(step OnceStep) error {
-			// After OnceRun, exempt the stream from token revocation, because ending it would abort a migration
-			// halfway. The stream only signals that the command is still running, and reporting the result requires a
-			// valid token again.
+			// Once the client is told to run the command, revoking its token must not end this stream, because that
+			// would abort a migration halfway. This grants no access: the open stream only signals that the command is
+			// still running, and reporting the result requires a valid token again.
 			if step.Step == OnceRun && !exempt(ctx) {
 				return ErrRevoked
 			}
@@ -145,7 +146,7 @@ func (o flushWriter) writeLine(v any) error {
 
 // OnceEnded is the response to an [OnceEnd] request.
 type OnceEnded struct {
-	Bookmarks map[string]string `json:"bookmarks"` // by database
+	Bookmarks map[string]string `json:"bookmarks"` // maps a database name to its position after the command ran
 }
 
 func (s *Server) endOnce(w http.ResponseWriter, r *http.Request) {

@@ -27,13 +27,13 @@ type NodeOverview struct {
 // over the node's databases.
 type Lag struct {
 	StepMS int       `json:"step_ms"` // interval between samples
-	MS     []float64 `json:"ms"`      // samples in milliseconds, newest last; -1 if there is none, as on the primary
+	MS     []float64 `json:"ms"`      // lag in milliseconds, newest last; -1 marks a missing sample, as on the primary
 }
 
 // Restorable is the time range to which the archive can restore a database. It may be slightly out of date.
 type Restorable struct {
 	Database string    `json:"database"`
-	From     time.Time `json:"from,omitzero"` // start of the newest range without a gap
+	From     time.Time `json:"from,omitzero"` // start of the newest period that the archive covers without a gap
 	To       time.Time `json:"to,omitzero"`
 	Error    string    `json:"error,omitempty"` // why the archive could not be inspected
 }

@@ -15,7 +15,8 @@ type Certificate = certificate.Certificate
 // Files names the PEM files of a [Certificate].
 type Files = certificate.Files
 
-// OpenCertificate reads a certificate's files: see [certificate.Open].
+// OpenCertificate loads the TLS certificate and key for a node's HTTP API. The certificate is reloaded when
+// its files change. [certificate.Open] describes the arguments.
 func OpenCertificate(files Files, local *x509.Certificate, changed func(pin string) error,
 	log *slog.Logger) (*Certificate, error) {
 	return certificate.Open(files, local, changed, log)

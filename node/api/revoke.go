@@ -13,12 +13,12 @@ var ErrRevoked = errors.New("the token of this request was rotated or removed: r
 // authorization is a request or an open SQL transaction that may continue only while its token is valid.
 type authorization struct {
 	valid  func() bool // repeats the check that admitted the request
-	revoke func()      // must not block
+	revoke func()      // ends the request or transaction; must not block
 }
 
-// watch registers a request for rechecks when the tokens change. If the valid function returns false, the
-// revoke function is called once, possibly before watch returns. The returned function unregisters the
-// request. If it returns true, revoke has not been called and never will be.
+// watch arranges for valid to be called now and whenever the tokens change. The first time that valid
+// returns false, revoke is called; this can happen before watch returns. Calling release stops the checks.
+// If release returns true, revoke has not been called and never will be.
 func (a *Access) watch(valid func() bool, revoke func()) (release func() bool) {
 	auth := &authorization{valid: valid, revoke: revoke}
 	a.active.Store(auth, struct{}{})
@@ -26,8 +26,11 @@ func (a *Access) watch(valid func() bool, revoke func()) (release func() bool) {
 	return func() bool { return a.remove(auth) }
 }
 
-// Recheck ends every request whose token is no longer valid. Call it after the result of [Config.Tokens] has
-// changed. [Access.Set] calls it itself.
+// Recheck checks the token of every request and SQL transaction in progress, and ends those whose token is
+// no longer valid. SQL gets a grace period. Operations that change the cluster, and run-once commands, are
+// not interrupted once they have started.
+//
+// Call Recheck after the result of [Config.Tokens] has changed. [Access.Set] calls it automatically.
 func (a *Access) Recheck() {
 	for auth := range a.active.Range {
 		a.recheck(auth.(*authorization))

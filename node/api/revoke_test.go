@@ -19,8 +19,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// rotatingNode is a server whose cluster token a test can rotate. Its long-lived requests report their start on
-// started and then block until they are cancelled.
+// rotatingNode is a server whose cluster token a test can rotate. Its long-lived requests send to the
+// started channel and then block until they are cancelled.
 type rotatingNode struct {
 	*fakeBackend
 	t       *testing.T
@@ -30,7 +30,7 @@ type rotatingNode struct {
 	file    string // holds the cluster token, as in a data dir
 	token   atomic.Value
 	started chan string
-	closed  chan string // batons of the SQL streams that were closed
+	closed  chan string // receives a description of each request that closes an SQL stream
 }
 
 func newRotatingNode(t *testing.T, statementGrace time.Duration) *rotatingNode {
@@ -95,14 +95,15 @@ func (n *rotatingNode) Changes(_ context.Context, _, since string, _ []string, s
 	return err
 }
 
-// zeros is an endless cursor.
+// zeros is an endless reader that stands in for streamed result rows.
 type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
-// Do is a fake SQL backend. A cursor request gets endless rows. The baton "slow" blocks, and the baton
-// "rotate" rotates the token. Otherwise a non-empty pipeline is recorded in n.closed, and an empty one
-// leaves a transaction open with "+" appended to its baton.
+// Do is a fake SQL backend. A cursor request gets endless rows. Other requests depend on their baton
+// (Hrana's transaction handle): "slow" blocks, and "rotate" rotates the token. With any other baton, a
+// non-empty pipeline is recorded in n.closed, and an empty one leaves a transaction open under the same
+// baton plus "+".
 func (n *rotatingNode) Do(ctx context.Context, q SQLRequest) (SQLAnswer, error) {
 	p, err := q.Form.Read(q.Pipeline)
 	switch {
@@ -212,8 +213,8 @@ func TestRevocationSparesOtherTokens(t *testing.T) {
 	}
 }
 
-// After two requests in one transaction, the server tracks only the newest baton. Rotating the token closes
-// that baton's stream, which rolls back the transaction.
+// Rotating the token rolls back an open SQL transaction by closing its Hrana stream. Each response gives
+// the transaction a new handle (baton), and the server must track only the newest.
 func TestRevokedTokenRollsBackTransaction(t *testing.T) {
 	n := newRotatingNode(t, 0)
 	c := &Client{Address: n.address, Token: testToken}
@@ -248,7 +249,8 @@ func TestTokenFileFollowsRotation(t *testing.T) {
 		t.Errorf("a statement during a rotation: %v", err)
 	}
 
-	// The token is rotated between reading the file and checking the request.
+	// The request must succeed even if the token is rotated after the client has read its token file but before
+	// the server checks the token.
 	var once sync.Once
 	racing := &Client{Address: n.address, TokenFile: n.file, HTTP: &http.Client{Transport: roundTripFunc(
 		func(r *http.Request) (*http.Response, error) {
@@ -305,7 +307,7 @@ func TestChangesResumeAfterRotation(t *testing.T) {
 	}
 }
 
-// A rotation must not abort a migration that is running.
+// Rotating the token must not abort a run-once command, such as a migration, that is already running.
 func TestRunningOnceOutlivesItsToken(t *testing.T) {
 	n := newRotatingNode(t, 0)
 	c := &Client{Address: n.address, Token: testToken, TokenFile: n.file}

@@ -12,8 +12,8 @@ import (
 
 // Rotate holds the options for rotating the cluster token.
 type Rotate struct {
-	// Token is the new token. If it is empty, a rotation in progress continues, or else a random token is
-	// generated.
+	// Token is the new token. If it is empty and a rotation is in progress, that rotation continues. If it is
+	// empty otherwise, a random token is generated.
 	Token  string
 	Force  bool // proceed without unresponsive members, which must be given the new token manually
 	Cancel bool // cancel the rotation in progress instead; possible until a node uses the new token
@@ -37,16 +37,20 @@ type Token struct {
 
 // Rotation describes a token rotation in progress.
 type Rotation struct {
-	Phase string `json:"phase"` // accept, use or retire
+	// "accept" (nodes accept both tokens), "use" (they switch to the new one) or "retire" (they drop the old
+	// one)
+	Phase string `json:"phase"`
 	From  string `json:"from"`  // key ID of the old token
 	To    string `json:"to"`    // key ID of the new token
-	Since string `json:"since"` // RFC 3339
+	Since string `json:"since"` // when the rotation started, RFC 3339
 	By    string `json:"by"`    // name of the node that received the request
-	// Waiting names the members that have not completed the phase. Archive is true while the rotation waits for
-	// the archive's owner record to be updated for the new token.
-	Waiting      []string `json:"waiting"`
-	Archive      bool     `json:"archive,omitempty"`
-	ArchiveError string   `json:"archive_error,omitempty"` // why that update fails; set on the primary only
+	// Waiting names the members that have not completed the current phase. Archive is true while the rotation
+	// waits for the archive's owner record, which identifies the cluster that owns the archive, to be updated
+	// for the new token.
+	Waiting []string `json:"waiting"`
+	Archive bool     `json:"archive,omitempty"`
+	// why the archive's owner record cannot be updated; set on the primary only
+	ArchiveError string `json:"archive_error,omitempty"`
 }
 
 // rotateBody is the optional body of a rotation request. It keeps the new token out of the URL.
@@ -66,7 +70,8 @@ func (s *Server) rotate(w http.ResponseWriter, r *http.Request) {
 	s.runChange(w, r, func(ctx context.Context) (any, error) { return s.cfg.Backend.RotateToken(ctx, want) })
 }
 
-// RotateToken replaces the cluster token and returns once every node accepts only the new one.
+// RotateToken replaces the cluster token and returns once every node accepts only the new one, except for
+// the nodes listed in [Rotated].Left. If r.Cancel is set, it cancels the rotation in progress instead.
 func (c *Client) RotateToken(ctx context.Context, r Rotate, timeout time.Duration) (Rotated, error) {
 	query := timeoutQuery(timeout)
 	if r.Force {

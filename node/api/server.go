@@ -28,8 +28,8 @@ type Config struct {
 	// Tokens returns the valid cluster tokens, each of which grants full access. It is called concurrently, for
 	// every request that is checked. After its result changes, call [Access.Recheck]. Default: no tokens.
 	Tokens   func() []string
-	Access   *Access      // additional tokens; default: none, and reading status needs no token
-	SQL      SQL          // serves libSQL's Hrana protocol; default: 404
+	Access   *Access      // admin, read and SQL tokens; by default there are none, and reading status needs no token
+	SQL      SQL          // runs clients' SQL; if nil, the SQL endpoints respond with 404
 	TLS      *tls.Config  // must provide the server certificate; default: plain HTTP
 	MaxWaits int          // limit on concurrent waiting requests, including event streams; default 1024
 	MaxConns int          // connection limit; default 2048 or an eighth of the open file limit, whichever is less
@@ -59,7 +59,7 @@ const (
 	maxHeader       = 16 << 10
 	maxBody         = 64 << 10 // default body limit; a route can set its own
 	readTimeout     = 10 * time.Second
-	writeTimeout    = 30 * time.Second // starts when the response is ready to be written
+	writeTimeout    = 30 * time.Second // time limit for writing a response, counted from when it is ready
 	idleTimeout     = 2 * time.Minute
 	shutdownTimeout = 3 * time.Second
 )
@@ -72,8 +72,9 @@ type Server struct {
 
 	// Copies of the constants with the same names, so that tests can override them.
 	statementGrace, transactionGrace time.Duration
-	// transactions maps the baton (Hrana's stream handle) of each open SQL transaction to a func() that stops
-	// checking its token.
+	// transactions tracks the open SQL transactions, to roll them back if their token is revoked. The key is
+	// the transaction's baton (its handle in the Hrana protocol), and the value is a func() that stops the
+	// tracking.
 	transactions sync.Map
 }
 
@@ -112,8 +113,8 @@ func (s *Server) Run(ctx context.Context, ln net.Listener) error {
 		return fmt.Errorf("serve http on %s: %w", ln.Addr(), err)
 	case <-ctx.Done():
 	}
-	// Cancel the request contexts, because streams and requests that wait for a commit would block the
-	// shutdown. Other requests get shutdownTimeout to finish.
+	// Cancel the requests' contexts, because event streams and requests that wait for a commit would otherwise
+	// block the shutdown. Requests that ignore the cancellation get shutdownTimeout to finish.
 	cancelRequests()
 	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 	defer cancel()
@@ -131,7 +132,7 @@ type route struct {
 	auth      authLevel
 	handler   http.HandlerFunc
 	bodyLimit int64 // request body limit in bytes; default maxBody
-	changes   bool  // ?changes= selects the change stream, which has its own authorization
+	changes   bool  // if true, a request with ?changes= gets the stream of row changes, whose token check replaces auth
 }
 
 // routes returns the complete list of endpoints that [Server.Handler] serves.
@@ -161,7 +162,8 @@ func (s *Server) routes() []route {
 		{path: "/v1/token/rotate", methods: change, auth: needAdmin, handler: s.rotate},
 		{path: "/v1/remove", methods: change, auth: needAdmin, handler: s.remove},
 	}
-	if s.cfg.Page != nil { // the page's static files contain no cluster data, and the page prompts for a token itself
+	// The status page's files need no token: they contain no cluster data, and the page prompts for a token.
+	if s.cfg.Page != nil {
 		all = append(all, route{path: "/{$}", methods: read, auth: needNothing, handler: s.cfg.Page.ServeHTTP},
 			route{path: "/web/{file}", methods: read, auth: needNothing, handler: s.cfg.Page.ServeHTTP})
 	}

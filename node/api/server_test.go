@@ -26,7 +26,7 @@ type fakeBackend struct {
 	ready   error
 	wait    func(ctx context.Context, db string, pos walstream.Position) error
 	change  func(ctx context.Context, what string) error
-	changes atomic.Int64 // number of calls to do
+	changes atomic.Int64 // number of operations that reached the do method
 	open    atomic.Int64 // returned as Synced.OpenMS
 }
 
@@ -329,7 +329,7 @@ func start(t *testing.T, cfg Config) (*Client, func() error) {
 	return startServer(t, New(cfg))
 }
 
-// startServer is like start for an existing Server.
+// startServer runs s on a local port. It returns a client and a function that stops the server.
 func startServer(t *testing.T, s *Server) (*Client, func() error) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

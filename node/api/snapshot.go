@@ -9,9 +9,9 @@ import (
 // Snapshotted is the response to a snapshot request. It identifies the snapshot that the archive now holds.
 type Snapshotted struct {
 	Database string `json:"database"`
-	TXID     string `json:"txid"`     // 16 hex digits
+	TXID     string `json:"txid"`     // last transaction in the snapshot, 16 hex digits
 	Checksum string `json:"checksum"` // database checksum at TXID, 16 hex digits
-	Archive  string `json:"archive"`  // URL
+	Archive  string `json:"archive"`  // URL of the archive
 }
 
 func (s *Server) snapshot(w http.ResponseWriter, r *http.Request) {

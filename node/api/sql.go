@@ -15,14 +15,15 @@ import (
 
 // SQL runs clients' statements on the local replica or on the primary.
 type SQL interface {
-	// Do runs a pipeline of libSQL's Hrana protocol and returns the response. Unless q.NoWait is set, the
-	// pipeline's commits are durable on a quorum and visible to local readers when Do returns. An error, either
-	// a [*SQLError] or one of the [Backend] errors, means that nothing was executed. If the outcome is unknown,
-	// the response says so.
+	// Do runs a pipeline (a batch of requests in libSQL's Hrana protocol) and returns the response. Unless
+	// q.NoWait is set, the pipeline's commits are durable on a quorum and visible to local readers when Do
+	// returns. An error, either a [*SQLError] or one of the [Backend] errors, means that nothing was executed.
+	// If the outcome is unknown, the response says so.
 	Do(ctx context.Context, q SQLRequest) (SQLAnswer, error)
 }
 
-// SQLRequest is a client's pipeline and its options.
+// SQLRequest is a pipeline (a client's batch of SQL requests in the Hrana protocol) and the options for
+// running it.
 type SQLRequest struct {
 	Database string
 	Write    bool               // the client may write
@@ -35,11 +36,11 @@ type SQLRequest struct {
 	Visible  time.Duration      // how long to wait for the local replica to catch up; default 1 s
 }
 
-// SQLAnswer is the result of a pipeline.
+// SQLAnswer is the response to an [SQLRequest].
 type SQLAnswer struct {
 	Body []byte             // JSON or newline-delimited JSON
-	Rows io.ReadCloser      // replaces Body for a cursor whose rows are streamed; the caller must close it
-	At   walstream.Position // position that the client has seen after this response
+	Rows io.ReadCloser      // set instead of Body if result rows are streamed (a Hrana cursor); the caller must close it
+	At   walstream.Position // database position that the response reflects; sent to the client as its bookmark
 
 	// Continued is the baton (Hrana's single-use stream handle) that the request consumed, if any.
 	Continued string
@@ -48,7 +49,8 @@ type SQLAnswer struct {
 	OpenFor time.Duration // maximum idle time of the open transaction
 }
 
-// SQLError means that a pipeline was rejected before it started. Code is a machine-readable reason.
+// SQLError means that an SQL request was rejected before any statement ran. Code is a machine-readable
+// reason.
 type SQLError struct {
 	Status        int // HTTP status code
 	Code, Message string
@@ -70,8 +72,8 @@ const (
 	sqlTimeout = 30 * time.Second // time limit for reading a request and for each write of the response
 )
 
-// sqlRoutes returns the routes of libSQL's Hrana protocol. A client is configured with the part of the URL
-// before the protocol version.
+// sqlRoutes returns the routes of libSQL's Hrana protocol, or none if Config.SQL is nil. Clients are
+// configured with a base URL, such as http://HOST/db/NAME, and append the version (/v2 or /v3) themselves.
 func (s *Server) sqlRoutes() (all []route) {
 	if s.cfg.SQL == nil {
 		return nil
@@ -96,7 +98,8 @@ func (s *Server) pipeline(w http.ResponseWriter, r *http.Request) {
 	s.serveSQL(w, r, hrana.FormPipeline)
 }
 
-// serveSQLVersion reports the SQL dialect to DBeaver, which requests it without a token.
+// serveSQLVersion responds with "SQLite". The database tool DBeaver requests this endpoint, without a
+// token, to learn the SQL dialect.
 func serveSQLVersion(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "SQLite\n") }
 
 func (s *Server) serveSQL(w http.ResponseWriter, r *http.Request, form hrana.Form) {
@@ -166,9 +169,10 @@ func (s *Server) readSQL(w http.ResponseWriter, r *http.Request,
 		}
 		return q, nil, &SQLError{status, "BAD_REQUEST", err.Error()}
 	}
-	_ = reading.SetReadDeadline(time.Time{}) // otherwise the deadline would cancel the request's context
+	// Clear the read deadline, which would otherwise cancel the request's context while the SQL runs.
+	_ = reading.SetReadDeadline(time.Time{})
 
-	if !valid() { // the body can take long to arrive
+	if !valid() { // the token may have been revoked while the body was being read
 		w.Header().Set("WWW-Authenticate", `Bearer realm="lsnode"`)
 		return q, nil, &SQLError{http.StatusUnauthorized, "UNAUTHORIZED", ErrRevoked.Error()}
 	}
@@ -199,8 +203,8 @@ func (q *SQLRequest) parseHeaders(h http.Header) (err error) {
 	return nil
 }
 
-// writeSQLError responds that the pipeline was not executed. It puts the text in both "error" and
-// "message", because clients differ in which field they display.
+// writeSQLError sends the error response for an SQL request that was not executed. It puts the text in both
+// "error" and "message", because clients differ in which field they display.
 func writeSQLError(w http.ResponseWriter, err error) {
 	e := new(SQLError)
 	if !errors.As(err, &e) {

@@ -73,7 +73,7 @@ func TestSQLTokens(t *testing.T) {
 	post := sqlServer(t, n, "# for the shop\nwriter-of-the-application app:write\nreader-of-the-whole-shop shop--*:read shop--b:write\n")
 	for _, tt := range []struct {
 		path, token string
-		want        string // the database and the write permission, or the status code
+		want        string // "DATABASE MAY-WRITE" as passed to the backend, or the status code if the request is rejected
 	}{
 		{"/db/app/v2/pipeline", "writer-of-the-application", "app true"},
 		{"/v2/pipeline", "writer-of-the-application", "app true"},
@@ -82,7 +82,7 @@ func TestSQLTokens(t *testing.T) {
 		{"/db/shop--b/v3/pipeline", "reader-of-the-whole-shop", "shop--b true"},
 		// ambiguous: the token matches several databases
 		{"/v3/pipeline", "reader-of-the-whole-shop", "404"},
-		// unknown on this node, but the primary may have it
+		// A database that this node does not know is still accepted, because the primary may have it.
 		{"/db/shop--c/v3/pipeline", "reader-of-the-whole-shop", "shop--c false"},
 		{"/db/app/v3/pipeline", sqlClusterToken, "app true"},
 		{"/db/app/v3/pipeline", "an-admin-token-of-the-node", "403"},

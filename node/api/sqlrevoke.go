@@ -9,21 +9,23 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// When a token is revoked, SQL that is in progress gets a grace period, so that a rotation does not fail
-// the commit of a client that already has the new token. The periods equal the default time limits of a
+// Grace periods for SQL that is in progress when its token is revoked. They keep a token rotation from
+// failing the commit of a client that already has the new token. They equal the default time limits of a
 // write transaction.
 const (
-	// statementGrace is how long a running pipeline may continue before it is interrupted.
+	// statementGrace is how long an SQL request may keep running after its token was revoked.
 	statementGrace = 10 * time.Second
-	// transactionGrace is how long a client has to continue an open transaction with a valid token.
+	// transactionGrace is how long an open transaction survives after its token was revoked. It is rolled back
+	// unless the client continues it with a valid token within that time.
 	transactionGrace = 2 * time.Second
 )
 
 // rollbackTimeout bounds the request that rolls back the transaction of a revoked token.
 const rollbackTimeout = 30 * time.Second
 
-// doSQL runs a pipeline and interrupts it if it is still running a grace period after its token was revoked. The
-// rows of a cursor can be read until the caller calls done.
+// doSQL runs an SQL request. If the request's token is revoked meanwhile, doSQL interrupts the request
+// after statementGrace. Streamed result rows can be read until the caller calls done or the token is
+// revoked.
 func (s *Server) doSQL(ctx context.Context, q SQLRequest, valid func() bool) (_ SQLAnswer, done func(), _ error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	release := s.cfg.Access.watch(valid, func() { time.AfterFunc(s.statementGrace, func() { cancel(ErrRevoked) }) })
@@ -36,7 +38,7 @@ func (s *Server) doSQL(ctx context.Context, q SQLRequest, valid func() bool) (_ 
 	if resp.Rows == nil {
 		return resp, func() { cancel(nil) }, err
 	}
-	// A cursor commits nothing, so it needs no grace period.
+	// Streaming result rows commits nothing, so stop it without a grace period if the token is revoked.
 	release = s.cfg.Access.watch(valid, func() { cancel(ErrRevoked) })
 	resp.Rows = cancellableRows{resp.Rows, ctx}
 	return resp, func() {
@@ -45,15 +47,16 @@ func (s *Server) doSQL(ctx context.Context, q SQLRequest, valid func() bool) (_ 
 	}, err
 }
 
-// watchTransaction arranges for the transaction that a pipeline left open to be rolled back if the
-// pipeline's token is revoked.
+// watchTransaction arranges for the transaction that an SQL request left open to be rolled back if the
+// request's token is revoked.
 //
-// A transaction is identified by a baton, which every request replaces. If the client has continued with a
-// valid token, through this node or another, the baton recorded here is stale and the rollback has no
-// effect.
+// The rollback identifies the transaction by its baton, a single-use handle that each response replaces. If
+// the client has since continued the transaction with a valid token, through any node, the recorded baton
+// is stale and the rollback has no effect.
 func (s *Server) watchTransaction(q SQLRequest, resp SQLAnswer, valid func() bool) {
 	baton := resp.Open
-	q = SQLRequest{Database: q.Database, Write: q.Write} // the worker accepts a baton only with the same values
+	// The SQL worker process accepts a baton only with the Database and Write values of the original request.
+	q = SQLRequest{Database: q.Database, Write: q.Write}
 	release := s.cfg.Access.watch(valid, func() {
 		time.AfterFunc(s.transactionGrace, func() { s.rollBack(q, baton) })
 	})
@@ -67,14 +70,16 @@ func (s *Server) watchTransaction(q SQLRequest, resp SQLAnswer, valid func() boo
 	})
 }
 
-// forgetTransaction cancels the rollback that watchTransaction arranged for a baton, if there is one.
+// forgetTransaction stops watching the token of the open transaction whose Hrana handle is baton. It does
+// nothing if that transaction is not being watched.
 func (s *Server) forgetTransaction(baton string) {
 	if stop, found := s.transactions.LoadAndDelete(baton); found {
 		stop.(func())()
 	}
 }
 
-// rollBack closes the Hrana stream that baton identifies, which rolls back the stream's transaction.
+// rollBack rolls back an open transaction by closing its Hrana stream, which baton identifies. It logs a
+// failure.
 func (s *Server) rollBack(q SQLRequest, baton string) {
 	s.forgetTransaction(baton)
 	ctx, cancel := context.WithTimeout(context.Background(), rollbackTimeout)
@@ -89,7 +94,8 @@ func (s *Server) rollBack(q SQLRequest, baton string) {
 	}
 }
 
-// cancellableRows are the rows of a cursor. Once ctx has ended, not even buffered rows can be read.
+// cancellableRows is a stream of result rows whose Read fails once ctx has ended, even if rows are still
+// buffered.
 type cancellableRows struct {
 	io.ReadCloser
 	ctx context.Context

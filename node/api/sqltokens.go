@@ -11,9 +11,9 @@ import (
 	"unicode"
 )
 
-// SQLTokens lists the tokens that grant access to the contents of particular databases: by SQL, or as a stream of
-// row changes. Such a token authorizes nothing else. Conversely, admin and read tokens authorize neither, because
-// they were not issued for access to data.
+// SQLTokens lists the tokens that grant access to the contents of particular databases, either by SQL or as
+// a stream of row changes. These tokens grant nothing else. Admin and read tokens, in contrast, never grant
+// access to database contents.
 type SQLTokens []sqlToken
 
 type sqlToken struct {
@@ -35,7 +35,8 @@ type sqlRule struct {
 //	TOKEN app:write shop--*:read
 //	TOKEN app:changes # the search indexer
 //
-// If file is empty, it returns no tokens. The file itself may have no tokens, so that the last one can be revoked.
+// If the file argument is "", it returns no tokens. A file without tokens is valid, so that an operator can
+// revoke the last token.
 func ReadSQLTokens(file string) (all SQLTokens, err error) {
 	if file == "" {
 		return nil, nil
@@ -46,7 +47,8 @@ func ReadSQLTokens(file string) (all SQLTokens, err error) {
 		for i, text := range fields[1:] {
 			rule, err := parseSQLRule(text)
 			if err != nil {
-				return fmt.Errorf("field %d: %w", i+2, err) // the field may be another token, so do not quote it
+				// omit the field's text from the error, because it may be a misplaced secret token
+				return fmt.Errorf("field %d: %w", i+2, err)
 			}
 			one.rules = append(one.rules, rule)
 		}
@@ -108,9 +110,9 @@ func (t SQLTokens) grantsChanges(token digest, database string) bool {
 	return slices.ContainsFunc(t.matching(token, database), func(rule sqlRule) bool { return rule.changes })
 }
 
-// routeChanges serves requests with ?changes=DATABASE and passes all others to next. A change stream requires the
-// cluster token or a token with DATABASE:changes, but no read token, and ends when the token loses that right.
-// The rejection is the same whether or not the database exists.
+// routeChanges serves the stream of row changes for requests with ?changes=DATABASE, and passes all other
+// requests to next. The stream requires the cluster token or a token with the rule DATABASE:changes, and
+// ends if that token is revoked. A rejection does not reveal whether the database exists.
 func (s *Server) routeChanges(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		query := r.URL.Query()

@@ -20,17 +20,18 @@ type State string
 
 // The states of a database on a node.
 const (
-	StatePrimary    State = "primary"     // writable, and its commits are captured on this node
+	StatePrimary    State = "primary"     // writable on this node, which captures its commits for replication
 	StateStreaming  State = "streaming"   // applying the primary's live transactions
 	StateCatchingUp State = "catching-up" // fetching missed transactions from a log
 	StateSeeding    State = "seeding"     // receiving its initial content
-	StateRepairing  State = "repairing"   // receiving the pages that differ
+	StateRepairing  State = "repairing"   // receiving the pages in which the replica differs from the primary's database
 	StateFenced     State = "fenced"      // read-only, and no primary is known
 	StateRefused    State = "refused"     // not replicated; Error says why
 	StateUnmade     State = "unmade"      // no application has created it yet
 )
 
-// Replicated reports whether the database is being replicated, or can be without manual intervention.
+// Replicated reports whether the database is being replicated, or is expected to be without manual
+// intervention. It is false only for StateRefused and StateUnmade.
 func (s State) Replicated() bool { return s != StateRefused && s != StateUnmade }
 
 // Served reports whether applications can rely on the local database: it is writable on the primary, or
@@ -52,7 +53,8 @@ type Status struct {
 	Archive   Archive    `json:"archive"`
 	Guard     Guard      `json:"guard"`
 	Disks     []Disk     `json:"disks"` // file systems that the node writes to, without duplicates
-	// Timing is the cluster's lease timing level and the reason for it. Older versions omit it.
+	// Timing is the cluster's timing level, which sets the lease duration and election timeouts, and the reason
+	// for it. Older versions omit it.
 	Timing *Timing `json:"timing,omitempty"`
 	// NATS is the status of the external NATS server. It is omitted if the embedded server is used.
 	NATS *NATS `json:"nats,omitempty"`
@@ -76,7 +78,7 @@ type Status struct {
 type Node struct {
 	Name    string `json:"name"`
 	ID      string `json:"id"`
-	Address string `json:"address"` // node-to-node, HOST:PORT
+	Address string `json:"address"` // address for node-to-node traffic, HOST:PORT
 	HTTP    string `json:"http"`    // address of its HTTP API, HOST:PORT
 	Role    Role   `json:"role"`
 	Voter   bool   `json:"voter"`
@@ -93,11 +95,11 @@ type Database struct {
 	Epoch    uint64 `json:"epoch"`    // epoch of the current position
 	TXID     string `json:"txid"`     // TXID of the current position, 16 hex digits
 	Checksum string `json:"checksum"` // database checksum at TXID, 16 hex digits
-	Bookmark string `json:"bookmark"` // its position as opaque text
+	Bookmark string `json:"bookmark"` // the current position, encoded as an opaque string for clients
 	State    State  `json:"state"`
-	Error    string `json:"error"` // why it is not served; empty: no error
-	// Warning reports that a sole voter's database file was replaced or reverted to an older state, so commits
-	// may have been lost. It remains set until a rollback or a restart.
+	Error    string `json:"error"` // why the database is not being served on this node; empty if there is no error
+	// Warning reports that the database file of the cluster's only voter was replaced or reverted to an older
+	// state, so commits may have been lost. It remains set until a rollback or a restart.
 	Warning string `json:"warning,omitempty"`
 	// LagMS is the replication lag: the milliseconds since this node last knew that it was at the primary's
 	// position. It does not depend on synchronized clocks, and is 0 on the primary.
@@ -114,8 +116,8 @@ type Database struct {
 	Quarantined int `json:"quarantined"`
 	// DamagedPages is the number of local pages that were found corrupted and are not yet repaired.
 	DamagedPages int `json:"damaged_pages,omitempty"`
-	// Progress is the progress of a running seed or repair. It is omitted if there is none or its progress is
-	// not yet known.
+	// Progress shows how far the initial copy (seeding) or a repair of the replica has got. It is omitted if
+	// neither is running or the progress is not yet known.
 	Progress *Progress `json:"progress,omitempty"`
 	// Changes is the status of the database's change log on this node. It is omitted if the node has none.
 	Changes *ChangesList `json:"changes,omitempty"`
@@ -153,10 +155,10 @@ type Guard struct {
 	State    GuardState `json:"state"`
 	PID      int        `json:"pid"`      // 0 if no guard is running
 	Restarts int        `json:"restarts"` // number of restarts after the guard died
-	Error    string     `json:"error"`    // why it is absent
-	// Late counts the times that this node's guard fenced so late that another node may already have been
-	// writable. It covers the lifetime of the data directory. LateMS is the worst delay in milliseconds, and
-	// LateAt the time of the last occurrence (RFC 3339).
+	Error    string     `json:"error"`    // why the guard is not running, if State is GuardAbsent
+	// Late counts the times that this node's guard fenced the databases so late that another node may already
+	// have been accepting writes. It covers the lifetime of the data directory. LateMS is the worst delay in
+	// milliseconds, and LateAt the time of the last occurrence (RFC 3339).
 	Late   int     `json:"late,omitempty"`
 	LateMS float64 `json:"late_ms,omitempty"`
 	LateAt string  `json:"late_at,omitempty"`
@@ -174,15 +176,15 @@ type Disk struct {
 
 // NATS is the status of an external NATS server that carries the primary's transactions.
 type NATS struct {
-	URL string `json:"url"` // with the password removed
-	// Error describes what is failing for the responding node, why, and how to fix it. It is empty if
-	// everything works. During a failure, followers pull commits instead.
+	URL string `json:"url"` // the server's URL, without the password
+	// Error describes why this node cannot use the NATS server, and how to fix that. It is empty if everything
+	// works. While NATS is failing, followers pull commits instead of receiving them through NATS.
 	Error string `json:"error"`
 }
 
 const (
 	fullBytes = 1 << 20 // a disk with less free space is full
-	lowShare  = 20      // a disk is low if less than 1/lowShare of it is free
+	lowShare  = 20      // a disk is low on space if its free space is below both 1/lowShare of its size and lowBytes
 	lowBytes  = 1 << 30 // a disk with at least this much free space is never low
 )
 
@@ -222,12 +224,12 @@ type Archive struct {
 	// destination's, State is the worst state among them, and each database's progress is that of the
 	// destination that is furthest ahead.
 	Places []ArchivePlace `json:"places,omitempty"`
-	// Vote is the status of the archive as the third voter of a two-host cluster. It is omitted if that is
-	// neither configured nor useful.
+	// Vote is the status of the archive as the third voter of a two-host cluster. It is omitted if the archive
+	// is not configured to vote and its vote would not help.
 	Vote *ArchiveVote `json:"vote,omitempty"`
 }
 
-// VoteState is the state of the archive voter.
+// VoteState says whether the archive acts as the third voter of a two-host cluster.
 type VoteState string
 
 // The states of the archive voter.
@@ -236,7 +238,7 @@ const (
 	VoteWaiting     VoteState = "waiting"     // configured, but not voting yet; Error says why
 	VoteUnneeded    VoteState = "unneeded"    // configured, but enough hosts vote without it
 	VoteReady       VoteState = "ready"       // a voter; unused while both hosts are up
-	VoteNeeded      VoteState = "needed"      // the quorum consists of the archive and one host
+	VoteNeeded      VoteState = "needed"      // a voter that is in use: one host and the archive form the quorum
 	VoteUnreachable VoteState = "unreachable" // a voter, but unreachable
 )
 
@@ -283,7 +285,7 @@ func (s Status) normalised() Status {
 	s.Disks, s.Nodes, s.Databases = orEmpty(s.Disks), orEmpty(s.Nodes), orEmpty(s.Databases)
 	s.Archive.Databases = orEmpty(s.Archive.Databases)
 	for i, p := range s.Archive.Places {
-		if p.Databases == nil { // write only if necessary, because the backend may share this slice
+		if p.Databases == nil { // Assign only if necessary, because Places may share its elements with the backend.
 			s.Archive.Places[i].Databases = []ArchiveDatabase{}
 		}
 	}

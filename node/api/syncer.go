@@ -13,15 +13,15 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/batch"
 )
 
-// Syncer syncs one database repeatedly, for applications that sync after their transactions. It keeps a
-// connection open and batches concurrent calls into one request, so a sync costs a fraction of
-// [Client.Sync]. It is safe for concurrent use.
+// Syncer waits for one database's commits to become durable on a quorum, for applications that do so after
+// every transaction. It is much cheaper than [Client.Sync], because it keeps a connection open and combines
+// concurrent calls into one request. It is safe for concurrent use.
 type Syncer struct {
 	client  *Client
 	path    string
 	timeout time.Duration
 	shared  batch.Group[Synced]
-	conn    *syncConn // nil if not connected; used only by the batch that is running
+	conn    *syncConn // nil if not connected; needs no lock, because only one request runs at a time
 }
 
 // syncConn is a connection that was upgraded to [syncProtocol].
@@ -68,8 +68,8 @@ func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
 // response leaves it unclear whether the node became writable before or after the call began.
 const maxSyncAttempts = 10
 
-// sync performs one sync for all callers in a batch. If the existing connection turns out to be broken, it
-// reconnects.
+// sync sends one sync request on behalf of a batch of concurrent Sync calls. If the existing connection
+// turns out to be broken, it reconnects.
 func (s *Syncer) sync() (synced Synced, err error) {
 	if s.conn != nil {
 		if synced, err := s.roundTrip(); s.conn != nil {

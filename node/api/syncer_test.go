@@ -164,8 +164,8 @@ func TestSyncerOfHungNode(t *testing.T) {
 	}
 }
 
-// This test pins the wire format of the sync protocol, and checks that a stopping node closes the
-// connection.
+// Each line sent on an upgraded sync connection gets a response line "STATUS JSON". A stopping node closes
+// the connection.
 func TestSyncLines(t *testing.T) {
 	c, stop := start(t, Config{Backend: &fakeBackend{}})
 	conn, err := net.Dial("tcp", c.Address)
@@ -217,8 +217,8 @@ func TestSyncLineIsBounded(t *testing.T) {
 	}
 }
 
-// A delayed response shortly after the node became writable must not be mistaken for a loss of the primary
-// role.
+// Sync must succeed if the node became writable shortly before the call, even if a slow response makes it
+// look as if that happened during the call.
 func TestSyncerAnsweredLate(t *testing.T) {
 	b, late := new(fakeBackend), true
 	opened := time.Now()

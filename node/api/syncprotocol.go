@@ -85,7 +85,9 @@ func (s *Server) serveSyncProtocol(w http.ResponseWriter, r *http.Request, name 
 	for sendLine(conn, line) == nil && skipLine(rw.Reader) == nil {
 		code, resp := s.syncOnce(r.Context(), name, timeout, archived)
 		if revoked(r.Context()) {
-			return // a client reconnects and repeats the sync after a closed connection, but not after an error
+			// Close the connection instead of sending an error, so that the client reconnects with its new token and
+			// repeats the sync.
+			return
 		}
 		body, err := json.Marshal(resp)
 		if err != nil {

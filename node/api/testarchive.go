@@ -19,7 +19,7 @@ type ArchiveTester interface {
 type ArchiveTested struct {
 	Database string `json:"database"`
 	TXID     string `json:"txid"`    // the TXID that the restore reached, 16 hex digits
-	Archive  string `json:"archive"` // URL
+	Archive  string `json:"archive"` // URL of the archive
 }
 
 func (s *Server) testArchive(w http.ResponseWriter, r *http.Request) {

@@ -16,13 +16,14 @@ type Timing struct {
 	Reason string `json:"reason,omitempty"`
 }
 
-// TimingChange is one change of the cluster's timing level.
+// TimingChange is one change of the cluster's timing level, which sets the lease duration and election
+// timeouts.
 type TimingChange struct {
 	At    time.Time `json:"at"`
 	Epoch uint64    `json:"epoch"`
 	Level string    `json:"level"`
 	Was   string    `json:"was"`
-	Fixed bool      `json:"fixed"` // as in [Timing]
+	Fixed bool      `json:"fixed"` // true if a --timing setting determines the level, false if the level adapts
 	// Cause is "stall" (a deposed primary returned without having restarted), "slow" (lease renewals were slow),
 	// "quiet" (neither happened for a long time) or "setting" (a voter's --timing changed).
 	Cause  string `json:"cause"`

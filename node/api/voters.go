@@ -11,8 +11,8 @@ type Voters struct {
 	MayFail int `json:"may_fail"`
 	// Dead names the voters that are not alive. They count toward the quorum size until they are removed.
 	Dead []string `json:"dead,omitempty"`
-	// Note is human-readable advice about voters that are dead or whose disk is full, or about a missed
-	// recovery. It is omitted if there is none.
+	// Note is human-readable advice about voters that are dead or whose disk is full, or about a run of "lsnode
+	// recover" that excluded this node. It is omitted if there is none.
 	Note string `json:"note,omitempty"`
 }
 
@@ -55,8 +55,9 @@ func CountVoters(nodes []Node, vote *ArchiveVote) (v Voters) {
 	return v
 }
 
-// SetMissedRecovery marks the status of a node whose cluster was recovered without it. It replaces the advice
-// to remove absent nodes, because the recovered host is one of them.
+// SetMissedRecovery records that "lsnode recover" rebuilt the cluster without this node. It overwrites the
+// usual advice to remove dead voters, because one of those voters is the recovered host, which this node
+// must join.
 func (s *Status) SetMissedRecovery() {
 	s.MissedRecovery, s.Awaits, s.Voters.MayFail = true, "", 0
 	s.Voters.Note = "the cluster was recovered without this node, and the recovered host is unreachable: start that " +

@@ -16,7 +16,7 @@ func makeNodes(word string) (nodes []Node) {
 
 func TestCountVoters(t *testing.T) {
 	for _, tt := range []struct {
-		nodes   string // see makeNodes
+		nodes   string // one letter per node: v is a live voter, x a dead voter, r a nonvoter
 		archive VoteState
 		may     int
 		dead    []string
@@ -59,7 +59,8 @@ func TestFullVoterIsNoted(t *testing.T) {
 	}
 }
 
-// The absent voter may be the recovered host, so the status must not suggest removing it.
+// If the cluster was recovered without this node, the status must not suggest removing a dead voter,
+// because that voter may be the recovered host.
 func TestMissedRecoveryReplacesAdvice(t *testing.T) {
 	s := Status{Awaits: "n3", Voters: CountVoters(makeNodes("vvx"), nil)}
 	s.SetMissedRecovery()

@@ -31,7 +31,7 @@ const checkInterval = time.Second
 // renewal, the previous certificate stays in use. It is safe for concurrent use.
 type Certificate struct {
 	files   Files
-	local   *x509.Certificate // the client certificate of local clients, or nil
+	local   *x509.Certificate // certificate that clients on this host may present instead of a CA-signed one; may be nil
 	changed func(pin string) error
 	log     *slog.Logger
 
@@ -150,7 +150,7 @@ func (c *Certificate) stampsLocked() (all [3]stamp) {
 		if path == "" {
 			continue
 		}
-		if info, err := os.Stat(path); err == nil { // readLocked reports a missing file
+		if info, err := os.Stat(path); err == nil { // ignore a missing file here; readLocked returns the error
 			all[i] = stamp{info.ModTime(), info.Size(), info}
 		}
 	}
