@@ -44,8 +44,8 @@ func (e *Ended) Error() string {
 // zero value means that the application does not run.
 type Life struct {
 	Runs bool
-	// Epoch ties the run to one term as primary, so that a new term restarts the application. It is 0 if the
-	// run is not tied to a term.
+	// Epoch is the epoch in which this node is primary, so that becoming primary again restarts the
+	// application. It is 0 if the run does not depend on being primary.
 	Epoch uint64
 }
 
@@ -71,7 +71,8 @@ func New(config Config) *Child {
 	return &Child{config: config}
 }
 
-// Want requests that the application be started, restarted or stopped to match life. It does not block.
+// Want requests that the application be started, restarted or stopped, so that its current run is the given
+// Life. It does not block.
 func (c *Child) Want(life Life) { c.set(func() { c.wanted = life }) }
 
 // Lives returns the application's current run, or the zero Life if the application is not running or is
@@ -147,7 +148,7 @@ func (c *Child) Run(ctx context.Context) error {
 		}
 		select {
 		case <-change:
-		case <-signals: // no application is running, so drop the signal
+		case <-signals: // no application is running, so discard the signal
 		case <-ctx.Done():
 		}
 	}
@@ -183,7 +184,8 @@ func (c *Child) runLife(ctx context.Context, life Life, signals <-chan os.Signal
 			c.config.Logger.Warn("application has ended by itself: this node ends as well", "status", p.status)
 			return &Ended{Status: p.status}, false, nil
 		case s := <-signals:
-			// SIGINT shuts down the node. When that happens, stop the application with SIGINT instead of SIGTERM.
+			// Do not forward SIGINT now. It also shuts down the node, which then stops the application with SIGINT
+			// instead of SIGTERM.
 			if s == syscall.SIGINT {
 				stop = syscall.SIGINT
 				continue
@@ -194,7 +196,7 @@ func (c *Child) runLife(ctx context.Context, life Life, signals <-chan os.Signal
 		}
 	}
 	select {
-	case s := <-signals: // a signal may have arrived together with the stop request
+	case s := <-signals: // check for a SIGINT that arrived together with the stop request
 		if s == syscall.SIGINT {
 			stop = syscall.SIGINT
 		}
@@ -204,7 +206,7 @@ func (c *Child) runLife(ctx context.Context, life Life, signals <-chan os.Signal
 	p.awaitExit(c.config.Grace)
 	end = &Ended{Status: p.status}
 	if p.status == 128+int(stop) {
-		end.Status = 0 // dying of the stop signal counts as success
+		end.Status = 0 // being killed by the signal that was sent to stop it counts as success
 	}
 	c.config.Logger.Info("application stopped", "status", p.status)
 	return end, true, nil
@@ -219,9 +221,9 @@ type process struct {
 	status int           // exit status; valid once ended is closed
 }
 
-// gateScript runs the command after reading a line from descriptor 3, and exits without running it if this
-// process dies first. The command therefore never runs before Config.Group has received its process group
-// ID.
+// gateScript delays the application's command until this process writes a line to descriptor 3. If this
+// process dies first, the script exits without running the command. The command therefore never runs before
+// Config.Group has received its process group ID.
 const gateScript = `read -r _ <&3 && exec 3<&- && exec /bin/sh -c "$1"`
 
 // start starts the first process of the group, which blocks until release is called.
@@ -309,7 +311,8 @@ func groupHasLiveProcess(group int) bool {
 		if err != nil {
 			continue // the process has exited
 		}
-		// The name in parentheses may contain any character. It is followed by the state, parent ID and group ID.
+		// In /proc/PID/stat, the process name is in parentheses and may contain any character. The fields after it
+		// are the state, the parent ID and the group ID.
 		fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
 		if len(fields) > 2 && fields[2] == strconv.Itoa(group) && fields[0] != "Z" && fields[0] != "X" {
 			return true
@@ -321,9 +324,9 @@ func groupHasLiveProcess(group int) bool {
 // killTimeout limits the wait for the group to disappear after SIGKILL.
 const killTimeout = time.Second
 
-// awaitExit waits for the whole process group to exit. It sends SIGTERM to the remaining processes once the
-// first has exited, and SIGKILL after the grace period. From killTimeout after SIGKILL, it waits only for
-// the first process.
+// awaitExit waits for the whole process group to exit. Once the first process has exited, it sends SIGTERM
+// to the rest. After the grace period it sends SIGKILL. If processes remain killTimeout later, it gives up
+// on all but the first process.
 func (p *process) awaitExit(grace time.Duration) {
 	kill := time.NewTimer(grace)
 	defer kill.Stop()

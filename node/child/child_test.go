@@ -19,7 +19,7 @@ type fixture struct {
 	t     *testing.T
 	path  string
 	c     *Child
-	group atomic.Int64 // process group ID, as reported to the guard
+	group atomic.Int64 // the latest process group ID passed to Config.Group
 	stop  context.CancelFunc
 	ended chan error
 }
@@ -197,14 +197,14 @@ func TestSignalsArePassedOn(t *testing.T) {
 	b.awaitLine("hup")
 }
 
-// The command does not run if this process dies before release, when the guard may not know the process
-// group yet.
+// The command must not run if the node dies before calling process.release. At that point the guard may not
+// know the process group yet, and so could not kill it.
 func TestBeginsOnceItsGroupIsKnown(t *testing.T) {
 	p, err := start("echo begun >> "+filepath.Join(t.TempDir(), "notes"), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := p.gate.Close(); err != nil { // as the kernel does when this process dies
+	if err := p.gate.Close(); err != nil { // simulate the node's death, which closes this pipe
 		t.Fatal(err)
 	}
 	<-p.ended

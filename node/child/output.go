@@ -11,14 +11,14 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/logwriter"
 )
 
-// flushTimeout limits the wait for the application's remaining output, because a process that left the
-// group may hold the pipe open.
+// flushTimeout limits the wait for the application's remaining output, because a process that has left the
+// application's process group may hold the pipe open.
 const flushTimeout = time.Second
 
-// outputs holds the stdout and stderr of one run of the application. The reader of a pipe or socket may
-// hang or exit, which would block or kill the application and stop the node with it. Such output is
-// therefore copied through a non-blocking writer. Files and terminals are passed to the application
-// directly.
+// outputs holds the stdout and stderr of one run of the application. If the node's output is a file or
+// terminal, the application writes to it directly. If it is a pipe or socket, the application's output is
+// copied to it through a non-blocking writer. Otherwise a reader that hangs or exits would block or kill
+// the application, and the node would stop with it.
 type outputs struct {
 	stdout, stderr *os.File // passed to the application
 	copies         []outputCopy
@@ -42,7 +42,8 @@ func openOutputs(stdout, stderr *os.File, log *slog.Logger) (outputs, error) {
 	}
 	switch {
 	case err2 != nil || !isPipe(second):
-	case err1 == nil && os.SameFile(first, second): // share one pipe to preserve the order of lines
+	// stdout and stderr are the same pipe, so share one copy to keep lines in order
+	case err1 == nil && os.SameFile(first, second):
 		o.stderr = o.stdout
 	default:
 		if err := o.open(&o.stderr, log); err != nil {

@@ -17,16 +17,16 @@ import (
 // Prepared holds the values that [Config.Prepare] resolves on this host.
 type Prepared struct {
 	Group  int          // group ID of replica files; 0 for the process's group
-	Seals  *sealed.Keys // nil if the archive is not encrypted
+	Seals  *sealed.Keys // the archive's encryption keys; nil if it is not encrypted
 	Timing cluster.Timing
 	Token  secure.Token // zero if no token is configured
-	// Doubled has a warning for each file that is replicated as two databases. This is tolerated only if the
-	// data directory already contains both.
+	// Doubled has a warning for each file that is replicated under two database names. That is normally an
+	// error, but is tolerated if the data directory already has state for both names.
 	Doubled []string
 }
 
-// Prepare reads the files and resolves the names that the configuration refers to, and returns all problems
-// in one error. It modifies nothing.
+// Prepare loads the keys, tokens and certificates that the configuration refers to, and resolves its file
+// group and timing. It returns all problems in one error, and modifies nothing.
 func (c Config) Prepare() (p Prepared, err error) {
 	errs := make([]error, 5, 9)
 	p.Doubled, errs[4] = c.checkDistinct()

@@ -68,7 +68,7 @@ type Config struct {
 	ArchivePolicy policy.Policy // zero fields take their defaults
 	// Adopt lets a new cluster take over another cluster's archive, including its databases. Default false.
 	Adopt     bool
-	NATS      string // URL of an external NATS server; default embedded
+	NATS      string // URL of an external NATS server; by default the node uses its embedded server
 	Token     string // the cluster's secret; default: the token in DataDir, or a new one for a new cluster
 	Nonvoter  bool   // run as a read replica that never becomes primary; default false
 	NoPromote bool   // vote but never become primary; default false
@@ -79,16 +79,16 @@ type Config struct {
 	// Peers lists members to join through, each as HOST:PORT, dns:NAME:PORT or srv:NAME. Without peers, the
 	// node resumes from its data directory or bootstraps a single-node cluster.
 	Peers  []string
-	OrJoin bool // if the archive's cluster is still running, join it instead of failing; default false
-	// Expect is the number of nodes that bootstrap a cluster together if none of their peers belongs to one.
-	// With the default, 0, a node that has peers only joins.
+	OrJoin bool // if the cluster that owns the archive is still running, join it instead of failing; default false
+	// Expect is the number of nodes that bootstrap a new cluster together if none of their peers belongs to a
+	// cluster. With the default, 0, a node that has peers never bootstraps; it can only join.
 	Expect    int
 	Timing    string      // lease and election timing: adaptive ("auto") or fixed ("lan", "wan"); default auto
 	FileMode  os.FileMode // permission bits of replicas and their -wal and -shm; default 0644
 	FileGroup string      // group of replicas, by name or number; default: the process's group
 	LogBytes  int64       // size limit of the transaction log; default 1 GiB
-	// Replace allows renaming an existing file that is in the way of a replica or a restored database. Default
-	// false.
+	// Replace allows the node to rename an existing file that occupies the path of a replica or a restored
+	// database. Default false.
 	Replace bool
 	Exec    string // shell command of an application to run; default none
 	// ExecOn selects when the application runs: "always" (the default), or only while the node is "primary"
@@ -113,9 +113,9 @@ type Config struct {
 	// Worker is the command line of the process that runs client SQL, which must call engine.Main. By default
 	// this node runs no client SQL itself and relies on other nodes.
 	Worker []string
-	// Reload, if set, delivers complete new configurations. The node applies new databases, ArchivePolicy,
-	// ChangesTo and the HTTP token files, and reloads its certificate. It only logs changes to settings that
-	// need a restart.
+	// Reload, if set, delivers complete new configurations to the running node. The node applies new databases,
+	// ArchivePolicy, ChangesTo and the HTTP token files, and reloads its certificate. A changed setting that
+	// needs a restart is logged but not applied.
 	Reload <-chan Config
 	// AuditInterval is the duration of one audit round, which reads every page of every database from disk and
 	// verifies its checksum. A negative value disables audits. Default 24h.
@@ -135,7 +135,8 @@ type Config struct {
 	HTTPAdminTokenFile, HTTPReadTokenFile string
 	// HTTPSQLTokenFile contains tokens that grant SQL access to databases. Each line is "TOKEN DATABASE:read"
 	// or "TOKEN DATABASE:write", where * in DATABASE matches any text. "TOKEN DATABASE:changes" grants the
-	// stream of row changes instead. By default there are no such tokens, and both require the cluster token.
+	// stream of row changes instead. By default there are no such tokens, so SQL and row changes require the
+	// cluster token.
 	HTTPSQLTokenFile string
 	// SQLIdle limits how long an SQL client's transaction may be idle after it has written. SQLTime limits the
 	// total duration of such a transaction or of a single write. Both matter because the application on the
@@ -354,9 +355,9 @@ func (c Config) validateDatabases() (errs []error) {
 // CopyPath returns the default path of the replica of a database, used if none is configured.
 func (c Config) CopyPath(name string) string { return c.CopyPlace(name, "") }
 
-// CopyPlace returns the default path of a database's replica. The path keeps the extension of file, the
-// file name under which the database was registered. The extension is ".db" if file is empty or is not a
-// name that [FileName] could return for the database.
+// CopyPlace returns the default path of the named database's replica. The file argument is the file name
+// under which the database was registered, and supplies the path's extension. The extension is ".db" if
+// that argument is empty or is not a name that [FileName] could return for the database.
 func (c Config) CopyPlace(name, file string) string {
 	extension, fits := strings.CutPrefix(file, name)
 	if !fits || FileName(name, file) != file {

@@ -166,8 +166,9 @@ func TestFileNames(t *testing.T) {
 		{"production", "/app/production.sqlite3", "production.sqlite3"},
 		{"production", "/app/production.dat", "production.dat"},
 		{"production", "/app/production", "production"},
-		{"app", "/app/other.sqlite", "app.sqlite"}, // --db app=…
-		{"v1.app", "/app/v1.app", "v1.app.app"},    // "v1.app" could be the file of a database named v1
+		{"app", "/app/other.sqlite", "app.sqlite"}, // the database name differs from the file name, as with --db app=PATH
+		// a file named just "v1.app" could collide with the replica of a database named v1
+		{"v1.app", "/app/v1.app", "v1.app.app"},
 		{"v1.app", "/app/x", "v1.app.db"},
 		{"t1--app", "/app/t1/app.sqlite3", "t1--app.sqlite3"},
 		{"app", "/app/app.db-old", "app.db"},

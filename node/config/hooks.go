@@ -13,11 +13,13 @@ const (
 // they receive LSNODE_EVENT (promote, demote or primary-change), LSNODE_NODE, LSNODE_ROLE, LSNODE_EPOCH,
 // LSNODE_CLUSTER, LSNODE_DATA_DIR, LSNODE_PRIMARY, LSNODE_PRIMARY_ADDRESS and LSNODE_PRIMARY_HTTP.
 type Hooks struct {
-	OnPromote       string        // runs once all databases are writable; default none
-	OnDemote        string        // runs after fencing, or at the next start if the node was killed; default none
+	OnPromote string // runs once all databases are writable; default none
+	// runs after this node stops being primary and is fenced, or at the next start if it was killed; default
+	// none
+	OnDemote        string
 	OnPrimaryChange string        // runs on every node when it learns of a new primary; default none
 	Timeout         time.Duration // a command is killed after this time; default 30 s
-	// Failure selects what happens if OnPromote fails: "ignore" (the default), or "stepdown", which hands over
-	// if another node can take over.
+	// Failure selects what happens if OnPromote fails: "ignore" (the default), or "stepdown", which transfers
+	// the primary role if another node can take it.
 	Failure string
 }

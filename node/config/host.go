@@ -101,7 +101,7 @@ func checkArchiveFiles(url string) error {
 		return checkDirCreatable(l.Path)
 	}
 	for _, file := range []string{l.Key, l.KnownHosts} {
-		if !filepath.IsAbs(file) { // not set, or in the home directory of the node's user
+		if !filepath.IsAbs(file) { // skip a path that is unset or relative to the home directory of the node's user
 			continue
 		}
 		if _, err := os.Stat(file); err != nil && !errors.Is(err, fs.ErrPermission) {

@@ -23,5 +23,6 @@ func (c Config) validateHTTP() (errs []error) {
 	return errs
 }
 
-// minSQLMemory leaves room for the largest value that an SQL client may use.
+// minSQLMemory is the lowest allowed Config.SQLMemory. It leaves room for the largest string or blob that
+// an SQL client may use.
 const minSQLMemory = 32 << 20

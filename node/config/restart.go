@@ -7,7 +7,8 @@ import (
 	"unicode"
 )
 
-// changeable lists the Config fields that a reload applies or that are irrelevant once the node is running.
+// changeable lists the Config fields that may change without a restart: either a reload applies them, or
+// they no longer matter once the node is running.
 var changeable = []string{"Databases", "ArchivePolicy", "Peers", "Adopt", "OrJoin", "Replace", "Guard", "Worker",
 	"Logger", "Version", "Reload", "HTTPAdminTokenFile", "HTTPReadTokenFile", "HTTPSQLTokenFile", "Embedded", "ChangesTo"}
 

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// FolderMark separates directories in a database name. A name cannot contain "/" because it appears in
-	// URLs, archive paths and file names.
+	// FolderMark replaces "/" in the name of a database in a subdirectory: TENANT/app.db is named TENANT--app.
+	// A name cannot contain "/" because it appears in URLs, archive paths and file names.
 	FolderMark = "--"
 	// MaxNesting limits how deep subdirectories are scanned for databases.
 	MaxNesting = 8
@@ -31,8 +31,8 @@ func UnfitPart(name string) string {
 	return ""
 }
 
-// tenantPath returns the path, relative to DBDir and without extension, of a nested database. A name that
-// could not have come from a nested file is returned as a single path element.
+// tenantPath converts a database name such as TENANT--app to its path relative to DBDir, TENANT/app,
+// without an extension. It returns the name unchanged if no file in a subdirectory could have that name.
 func tenantPath(name string) string {
 	parts := strings.Split(name, FolderMark)
 	unfit := func(part string) bool { return part == "" || strings.HasPrefix(part, ".") || UnfitPart(part) != "" }
@@ -47,8 +47,8 @@ func DatabaseFile(name string) bool {
 	return slices.Contains([]string{".db", ".sqlite", ".sqlite3"}, filepath.Ext(name)) && !strings.HasPrefix(name, ".")
 }
 
-// watchedName returns the database name that file gets from the watched directory, or "" if it would not be
-// found there.
+// watchedName returns the database name under which a scan of DBDir would register file, or "" if the scan
+// would not find the file.
 func (c Config) watchedName(file string) string {
 	if c.DBDir == "" || !DatabaseFile(filepath.Base(file)) {
 		return ""
@@ -69,7 +69,7 @@ func (c Config) Takes(name string) bool {
 	return len(c.Take) == 0 || walstream.NameFits(name, c.Take)
 }
 
-// Taken returns the subset of names that this node replicates.
+// Taken filters a list of database names down to those that this node replicates.
 func (c Config) Taken(names []string) []string {
 	if len(c.Take) == 0 {
 		return names

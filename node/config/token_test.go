@@ -17,7 +17,8 @@ func TestEnsureToken(t *testing.T) {
 	if made, err := node.EnsureToken(path); err != nil || !made {
 		t.Fatalf("first: %t, %v", made, err)
 	}
-	first, err := secure.LoadToken(path) // LoadToken rejects a file mode that is too permissive
+	// also checks the file mode, because LoadToken rejects one that is too permissive
+	first, err := secure.LoadToken(path)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,10 +7,12 @@ import (
 	opener "github.com/lsnode/lsnode/archive/store/open"
 )
 
-// ErrCannotVote means that a store lacks the reliable compare-and-swap that an archive voter needs.
+// ErrCannotVote means that the archive cannot act as a voter, because its storage lacks a reliable
+// compare-and-swap.
 var ErrCannotVote = errors.New("this archive can't vote")
 
-// MayVote returns an error if url is invalid or names a kind of store that can never vote.
+// MayVote returns an error if an archive URL is invalid or names storage that can never act as a voter
+// (SFTP).
 func MayVote(url string) error {
 	at, err := opener.Parse(url)
 	if err != nil {

@@ -23,9 +23,9 @@ const (
 	Member Type = "member"
 	// Database means that a database was added to or removed from the cluster. Change says which.
 	Database Type = "database"
-	// Commit means that local readers now see a database's commits up to TXID. Commits counts the commits since
-	// the previous Commit event, if there was one since the node started. Tables lists the tables that they may
-	// have touched.
+	// Commit means that local readers now see a database's commits up to TXID. The Commits field counts the
+	// commits since the previous Commit event, if there was one since the node started. The Tables field lists
+	// the tables that those commits may have touched.
 	Commit Type = "commit"
 	// Fence means that a local database was fenced or unfenced. Change says which.
 	Fence Type = "fence"
@@ -43,7 +43,7 @@ const (
 	Repair Type = "repair"
 	// Hook means that a configured hook command failed.
 	Hook Type = "hook"
-	// Token reports the progress of a cluster token rotation in Change and State.
+	// Token reports the progress of a cluster token rotation, in the event's Change and State fields.
 	Token Type = "token"
 	// Timing means that the cluster's timing level changed from Was to State. Change is the cause ("stall",
 	// "slow", "quiet" or "setting"), and Reason explains it.
@@ -65,7 +65,8 @@ const (
 	ChangeOpened   = "opened" // a database was unfenced
 	ChangeClosed   = "closed" // a database was fenced
 	ChangeFenced   = "fenced" // the guard fenced the databases
-	ChangeLate     = "late"   // the guard fenced late: another node may already have been writable
+	// the guard fenced the databases too late: another node may already have been accepting writes
+	ChangeLate     = "late"
 	ChangeState    = "state"
 	ChangeSnapshot = "snapshot"
 	ChangeBegun    = "begun"
@@ -85,13 +86,13 @@ type Event struct {
 
 	Change   string `json:"change,omitempty"`
 	Database string `json:"database,omitempty"`
-	Member   string `json:"member,omitempty"`  // node name
-	Primary  string `json:"primary,omitempty"` // node name
+	Member   string `json:"member,omitempty"`  // name of the member that the event is about
+	Primary  string `json:"primary,omitempty"` // name of the primary
 	Role     string `json:"role,omitempty"`
 	Was      string `json:"was,omitempty"` // the previous role, primary or state
 	State    string `json:"state,omitempty"`
 	Epoch    uint64 `json:"epoch,omitempty"`
-	TXID     string `json:"txid,omitempty"`     // 16 hex digits
+	TXID     string `json:"txid,omitempty"`     // transaction ID, 16 hex digits
 	Bookmark string `json:"bookmark,omitempty"` // bookmark for TXID
 	Commits  uint64 `json:"commits,omitempty"`
 	Tables   Tables `json:"tables,omitempty"` // tables that the commits may have touched

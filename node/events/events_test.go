@@ -117,7 +117,8 @@ func TestPowerLoss(t *testing.T) {
 	if bytes.Count(all, []byte(`"reserved"`)) < 2 {
 		t.Fatalf("no second reservation:\n%s", all)
 	}
-	if err := os.WriteFile(path, all[:bytes.Index(all, []byte(`"type"`))], 0o600); err != nil { // tear the last line
+	// cut the file in the middle of the last line, as a power loss might
+	if err := os.WriteFile(path, all[:bytes.Index(all, []byte(`"type"`))], 0o600); err != nil {
 		t.Fatal(err)
 	}
 	again := open(t, Options{Path: path})

@@ -13,11 +13,13 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// idBlock is the number of IDs reserved at a time.
+// idBlock is the number of event IDs that are reserved on disk at a time, so that they are not reused after
+// a crash.
 const idBlock = 4096
 
 // fileVersion is the format version of the events file. New event types and fields do not change it. A file
-// with a newer version is rejected, because misreading its reservations could reuse IDs.
+// with a newer version is rejected, because misreading which event IDs it has reserved could cause IDs to
+// be reused.
 const fileVersion = 1
 
 // reservation is a line in the events file which records that all IDs up to Reserved may have been
@@ -27,8 +29,8 @@ type reservation struct {
 	Reserved uint64 `json:"reserved"`
 }
 
-// file is DATA-DIR/events.jsonl. It has one line of JSON for each event and for each ID reservation. A
-// reservation is made durable well before its first ID is assigned.
+// file is DATA-DIR/events.jsonl. Each line is JSON: either an event, or a reservation of a range of event
+// IDs. IDs are reserved durably well before they are assigned, so that they are not reused after a crash.
 type file struct {
 	path     string
 	f        *os.File
@@ -123,8 +125,8 @@ func (f *file) rewrite(events []Event) (err error) {
 	return durable.SyncDir(filepath.Dir(f.path))
 }
 
-// reserve ensures that id is covered by a durable reservation. If it is not, reserve records that all IDs
-// up to id+idBlock may be assigned, and fsyncs the file.
+// reserve ensures that the file durably records id as possibly assigned, so that it is not reused after a
+// restart. If the file does not do so yet, reserve records all IDs up to id+idBlock and fsyncs it.
 func (f *file) reserve(id uint64) error {
 	if id <= f.reserved {
 		return nil

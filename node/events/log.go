@@ -32,9 +32,9 @@ type Log struct {
 	more    notify.Notifier // notified when an event is added
 }
 
-// Open returns a log that contains the notable events stored in o.Path. It skips corrupt lines, so that a
-// damaged file does not prevent the node from starting. It fails if the file cannot be read or rewritten,
-// or was written by a newer version.
+// Open returns a log that contains the events stored in o.Path. Commit events are never stored. Open skips
+// corrupt lines, so that a damaged file does not prevent the node from starting. It fails if the file
+// cannot be read or rewritten, or was written by a newer version.
 func Open(o Options) (*Log, error) {
 	o.Notable = cmp.Or(o.Notable, 2048)
 	o.Commits = cmp.Or(o.Commits, 1024)
@@ -109,8 +109,8 @@ func (l *Log) Since(id uint64) (events []Event, gap bool, more <-chan struct{}) 
 	return merge(l.notable.since(id), l.commits.since(id)), gap, l.more.Next()
 }
 
-// Newest returns an ID that is at least that of the newest event and less than that of the next. It is zero
-// for a new log.
+// Newest returns the ID to pass to [Log.Since] to get only future events. After a restart it can be higher
+// than the ID of any event, because reserved IDs are skipped. It is zero for a new log.
 func (l *Log) Newest() uint64 {
 	if l == nil {
 		return 0

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// ring holds the newest size events, oldest first. It is not safe for concurrent use.
+// ring holds a limited number of events, oldest first, and evicts the oldest when it is full. It is not
+// safe for concurrent use.
 type ring struct {
 	size    int
 	events  []Event

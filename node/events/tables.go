@@ -41,7 +41,7 @@ func (t Tables) Touch(tables []string) bool {
 	})
 }
 
-// MarshalJSON writes the array.
+// MarshalJSON encodes t as a JSON array of names, or as null if t is the zero value.
 func (t Tables) MarshalJSON() ([]byte, error) {
 	if t == "" {
 		return []byte("null"), nil

@@ -24,9 +24,9 @@ type storage interface {
 // disk. A nil *writer writes nothing. It is safe for concurrent use.
 type writer struct {
 	storage  storage
-	retained func() []Event // returns the events to retain in a rewrite
-	// maxLines is the storage length above which the storage is rewritten. It also limits the length of
-	// pending.
+	retained func() []Event // returns the events that the storage must still hold after it is rewritten
+	// maxLines is how many lines the storage may hold before it is rewritten without the old events. It also
+	// limits the number of queued events in the pending field.
 	maxLines int
 	logger   *slog.Logger
 	done     chan struct{} // closed when the goroutine exits
@@ -57,7 +57,7 @@ func (w *writer) enqueue(e Event) {
 	w.newest = e.ID
 	if e.Type != Commit && !w.closed {
 		w.pending = append(w.pending, e)
-		// If the disk has fallen this far behind, drop the oldest pending events.
+		// If more than maxLines events are waiting for the disk, drop the oldest.
 		w.pending = w.pending[max(0, len(w.pending)-w.maxLines):]
 	}
 	nudge.Send(w.wake)
@@ -92,15 +92,15 @@ func (w *writer) run() {
 	}
 }
 
-// write stores events. It first reserves IDs up to at least idBlock/2 beyond the newest assigned ID,
-// because Add assigns IDs without waiting for a reservation.
+// write stores events. It first reserves at least idBlock/2 event IDs beyond the newest assigned one. The
+// reservation must stay ahead, because Log.Add assigns IDs without waiting for the disk.
 func (w *writer) write(events []Event, newest uint64) error {
 	if err := w.storage.reserve(newest + idBlock/2); err != nil {
 		return err
 	}
 	if w.storage.length()+len(events) > w.maxLines {
-		// The rewrite includes these events. It may also include newer ones that are appended again later; parse
-		// skips such duplicates.
+		// The storage is full, so rewrite it with only the events that the log still retains. Those may include
+		// events that are still queued and will be appended again; parse skips such duplicates.
 		return w.storage.rewrite(w.retained())
 	}
 	for _, e := range events {

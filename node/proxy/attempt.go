@@ -18,14 +18,17 @@ import (
 
 // Headers that the proxy adds to requests and responses.
 const (
-	headerNumber = "Lsnode-Proxy"  // in requests to Peers: the Config.Number of the target proxy
-	headerFailed = "Lsnode-Failed" // in responses from Peers: the kind and cause of a failure
-	headerVia    = "Lsnode-Via"    // in requests to an application: the proxies passed through
-	headerNode   = "Lsnode-Node"   // in responses to a client: the node whose application responded
+	// sent with a forwarded request: the Config.Number of the primary's proxy that must handle it
+	headerNumber = "Lsnode-Proxy"
+	headerFailed = "Lsnode-Failed" // returned to the forwarding proxy: the kind and cause of a failure on the primary
+	// sent to the application: the proxies that the request has passed through, to detect loops
+	headerVia  = "Lsnode-Via"
+	headerNode = "Lsnode-Node" // in responses to a client: the node whose application responded
 )
 
-// markTimeout limits how long a response is delayed to determine its database positions and to make them
-// durable on a quorum.
+// markTimeout limits how long the proxy delays a response on the primary. During that time it determines
+// the database positions for the response's bookmark and, if Rules.Sync is set, waits until a quorum has
+// the commits.
 const markTimeout = 5 * time.Second
 
 // applicationHost is the host name that denotes the local application in outgoing URLs.
@@ -57,7 +60,8 @@ func (t *delivery) attempt(start context.Context, r *http.Request, through *http
 	if t.class == write && t.writable != 0 && node == "" {
 		t.p.writes.enter()
 		defer t.p.writes.leave()
-		// recheck after counting the write, so that Settle cannot miss it
+		// Check again that this node is writable, now that the write is counted as in flight. Otherwise a write
+		// could start after Proxy.Settle has reported that none is left.
 		if t.p.cfg.Cluster.View().Writable != t.writable {
 			return errNoPrimary
 		}
@@ -100,7 +104,7 @@ func (t *delivery) watchPrimary(ctx context.Context, a *attempt, node string, ca
 	ctx, stop := context.WithCancel(ctx)
 	a.onHeader = stop
 	done := make(chan struct{})
-	go func() { // end waits for this goroutine
+	go func() { // the returned function waits for this goroutine
 		defer close(done)
 		for {
 			view := t.p.cfg.Cluster.View()
@@ -129,7 +133,8 @@ func (p *Proxy) newReverseProxy(transport http.RoundTripper, rewrite func(*httpu
 		Transport: transport,
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.Host = hostOf(r.In)
-			r.Out.Trailer = r.In.Trailer           // share the map, which is filled in after the body is read
+			// share the trailer map, because it is filled in only after the body has been read
+			r.Out.Trailer = r.In.Trailer
 			r.Out.URL.RawQuery = r.In.URL.RawQuery // preserve the query, including parameters that Go cannot parse
 			if r.Out.Body != nil && r.Out.Body != http.NoBody {
 				body := &attemptOf(r.In.Context()).delivery.body
@@ -170,7 +175,7 @@ func (p *Proxy) viaID() string {
 	return id + "/" + strconv.Itoa(p.cfg.Number)
 }
 
-// toPrimary rewrites a request for the primary's Peers.
+// toPrimary rewrites a request for forwarding to the primary, where [Peers] serves it.
 func (p *Proxy) toPrimary(r *httputil.ProxyRequest) {
 	p.setForwarded(r)
 	stripInternalHeaders(r.Out.Header)

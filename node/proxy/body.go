@@ -19,7 +19,7 @@ var errBodyGone = errors.New("the request's body is too large to be sent again")
 type replay struct {
 	mu  sync.Mutex
 	src io.Reader
-	buf []byte // all bytes read from src, or nil after an overflow; guarded by mu
+	buf []byte // all bytes read from src, or nil once they exceed maxReplay; guarded by mu
 	err error  // the error that ended src, including io.EOF; guarded by mu
 
 	overflowed atomic.Bool // more than maxReplay bytes were read
@@ -63,7 +63,7 @@ func (r *replayReader) Read(p []byte) (int, error) {
 		b.buf = nil
 	}
 	if b.overflowed.Load() {
-		r.off = maxReplay // this reader continues directly from src
+		r.off = maxReplay // marks this reader as the one that may keep reading from src without the buffer
 	} else {
 		b.buf = append(b.buf, p[:n]...)
 		r.off += n

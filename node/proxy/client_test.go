@@ -38,7 +38,7 @@ func TestHalfClosedClient(t *testing.T) {
 	w := newFakeCluster(t, Rules{}, func(n *fakeNode) http.HandlerFunc {
 		return func(rw http.ResponseWriter, r *http.Request) {
 			_, _ = io.ReadAll(r.Body)
-			select { // give the proxy time to cancel the request by mistake
+			select { // delay the response, so that a wrongful cancellation by the proxy has time to happen
 			case <-r.Context().Done():
 			case <-time.After(50 * time.Millisecond):
 			}
@@ -66,7 +66,7 @@ func TestNobodyAnswersForTheApplication(t *testing.T) {
 	for _, name := range []string{"n1", "n2"} {
 		w.client().do(name, "POST", "/", "x").want(t, http.StatusBadGateway, "It may have done")
 	}
-	// The retries of a safe request are limited by maxDeliveries.
+	// A GET that makes the application abort is retried only a limited number of times (maxDeliveries).
 	before := w.node("n1").requests()
 	w.node("n1").proxy.cfg.Rules.Hold = 10 * time.Second
 	w.client().do("n1", "GET", "/", "").want(t, http.StatusBadGateway, "It may have done")

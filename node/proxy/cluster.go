@@ -7,8 +7,8 @@ import (
 )
 
 var (
-	// ErrLost is wrapped by [Cluster.Reach] if the client's bookmark is on a timeline that the cluster has
-	// abandoned.
+	// ErrLost is wrapped by [Cluster.Reach] if the client's bookmark is not part of the cluster's history, for
+	// example because its commit was lost in a failover.
 	ErrLost = errors.New("the cluster's history has left the line of the client's bookmark")
 	// ErrDeposed is wrapped by [Cluster.Committed] if this node is no longer primary in the given epoch.
 	ErrDeposed = errors.New("this node is not primary any more")
@@ -35,7 +35,7 @@ type Cluster interface {
 	// Alive reports whether a node appears to be alive. It is only a hint; correctness must not depend on it.
 	Alive(node string) bool
 
-	// Dial connects to the [Peers] of a node.
+	// Dial connects to the server ([Peers]) with which the given node accepts forwarded requests.
 	Dial(ctx context.Context, node string) (net.Conn, error)
 
 	// Reach blocks until the local replicas have reached all positions in marks. It returns an error if ctx is
@@ -44,12 +44,14 @@ type Cluster interface {
 	Reach(ctx context.Context, marks Marks) error
 
 	// Seen returns the newest position of each database that a local reader may have seen. On the primary it
-	// also sets Marks.Unknown, because commits there are visible before they have a position.
+	// also sets Marks.Unknown, because readers there can see a commit before lsnode has captured it and
+	// assigned it a position.
 	Seen() Marks
 
 	// Committed returns, for each database, a position that includes everything committed before the call. This
-	// node must be primary in the given epoch. It fails if a database cannot currently be captured, and the
-	// error wraps ErrDeposed if the term ended before everything was captured.
+	// node must be primary in the given epoch. Committed fails if a database's commits cannot currently be
+	// captured for replication. The error wraps ErrDeposed if the node stopped being primary before all commits
+	// were captured.
 	Committed(ctx context.Context, epoch uint64) (Marks, error)
 
 	// Sync blocks until everything committed to the database before the call is durable on a quorum.

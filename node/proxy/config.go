@@ -16,7 +16,7 @@ import (
 
 // Route is one address to listen on and the application behind it.
 type Route struct {
-	Listen string // HOST:PORT
+	Listen string // HOST:PORT on which the proxy accepts clients
 	Target string // HOST:PORT of the application on this node
 }
 
@@ -114,7 +114,7 @@ type Config struct {
 	// Number distinguishes the proxies of one node. An application must have the same number on every node.
 	Number  int
 	Rules   Rules // zero fields take their defaults
-	MaxHeld int   // limit on concurrently held requests; default 1024
+	MaxHeld int   // limit on the number of requests that wait for a retry; default 1024
 	// MaxConns limits client connections, each of which may need a second connection to the application. The
 	// default is a quarter of the open file limit.
 	MaxConns int

@@ -16,8 +16,8 @@ var (
 	errUnconfirmed   = errors.New("a majority has not confirmed the commits")
 )
 
-// A held request is retried with exponential backoff between these intervals, or sooner if the view
-// changes.
+// A request that cannot be delivered yet is retried with exponential backoff between these intervals, or
+// sooner if the cluster state ([View]) changes.
 const (
 	minRetryInterval = 5 * time.Millisecond
 	maxRetryInterval = 25 * time.Millisecond
@@ -29,19 +29,20 @@ type delivery struct {
 	p        *Proxy
 	w        http.ResponseWriter
 	class    class
-	fromPeer bool  // forwarded by another node's proxy, which sets the client's cookies
+	fromPeer bool  // true if another node's proxy forwarded the request; that proxy sets the client's cookies
 	marks    Marks // positions that the client has seen, from its header and cookies
 	body     replay
 	began    time.Time
 
-	// The client's positions are on an abandoned timeline or in an unknown database, so the response replaces
-	// its cookies.
+	// marksLost is true if the client's bookmark names an unknown database or commits that the cluster has
+	// lost. The response then replaces the client's cookies.
 	marksLost  bool
-	appDown    bool   // the last attempt could not reach the local application
-	sent       bool   // an application may have received the request
-	deliveries int    // number of attempts that may have reached an application
-	writable   uint64 // this node's epoch as primary at local delivery; 0 on a follower
-	before     Marks  // positions visible locally just before delivery
+	appDown    bool // the last attempt could not reach the local application
+	sent       bool // an application may have received the request
+	deliveries int  // number of attempts that may have reached an application
+	// this node's epoch if it was the writable primary when its application got the request, otherwise 0
+	writable uint64
+	before   Marks // local database positions just before the application got the request
 }
 
 // run delivers the request to an application. It retries as long as that is safe, until Rules.Hold expires.
@@ -117,8 +118,9 @@ func (t *delivery) try(start context.Context, r *http.Request, view View) (Outco
 }
 
 // waitForReplica reports whether the local replicas have reached the positions that the client has seen. It
-// returns false immediately if those positions are unknown or lost. It waits up to Rules.Wait if another
-// node is primary, and otherwise for maxRetryInterval, after which run retries.
+// returns false immediately if those positions are unknown or can never be reached. It waits up to
+// Rules.Wait if another node is primary. Otherwise it waits up to maxRetryInterval, and leaves further
+// retries to the caller.
 func (t *delivery) waitForReplica(start context.Context, remotePrimary bool) bool {
 	if t.marks.Unknown || t.marksLost {
 		return false

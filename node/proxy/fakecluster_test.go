@@ -44,7 +44,7 @@ type fakeNode struct {
 	txid  walstream.TXID // the counter as seen by local readers; guarded by w.mu
 	moved chan struct{}  // closed and replaced when txid is set; guarded by w.mu
 	got   []string       // requests that the application received; guarded by w.mu
-	syncs int            // guarded by w.mu
+	syncs int            // number of calls to Sync; guarded by w.mu
 }
 
 func newFakeCluster(t *testing.T, rules Rules, app func(n *fakeNode) http.HandlerFunc) *fakeCluster {

@@ -17,11 +17,12 @@ const (
 	CookieSeen     = "Lsnode-Seen"     // positions that the client has read
 )
 
-// maxMarks is the size limit for encoded marks, because browsers reject cookies larger than 4 KiB.
+// maxMarks is the size limit for the encoded database positions ([Marks]), because browsers reject cookies
+// larger than 4 KiB.
 const maxMarks = 3500
 
-// unknownText is the encoding of [Marks] with Unknown set. Only the primary can serve a client that sends
-// it.
+// unknownText is the bookmark of a client whose database positions are unknown ([Marks].Unknown). Only the
+// primary can serve such a client, because any replica may be behind what it has seen.
 const unknownText = "*"
 
 // Marks holds, for each database, the newest position that a client has seen. The zero value means that the
@@ -47,9 +48,9 @@ func (m Marks) String() string {
 	return unknownText
 }
 
-// ParseMarks is the inverse of [Marks.String]. It also accepts a bookmark without a database name, as
-// returned by a sync, and assigns it to the database named by the sole argument. If that argument is empty,
-// such a bookmark is an error.
+// ParseMarks parses database positions as encoded by [Marks.String]. It also accepts a bookmark without a
+// database name, as returned by a sync. The parameter named sole gives the database for such a bookmark; if
+// it is empty, the bookmark is an error.
 func ParseMarks(text, sole string) (Marks, error) {
 	switch {
 	case text == "":
@@ -123,7 +124,7 @@ func requestMarks(r *http.Request, sole string) (Marks, error) {
 	return all, nil
 }
 
-// cookie returns a session cookie that carries m.
+// cookie returns a session cookie that carries the database positions m.
 func cookie(name string, m Marks) *http.Cookie {
 	return &http.Cookie{Name: name, Value: m.String(), Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode}
 }

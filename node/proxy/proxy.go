@@ -28,15 +28,14 @@ const (
 type Proxy struct {
 	cfg           Config
 	appTransport  *http.Transport // connects to the local application
-	peerTransport *http.Transport // connects to other nodes' Peers; a URL's host is a node ID
+	peerTransport *http.Transport // connects to other nodes to forward requests; the host in its URLs is a node ID
 	local         *httputil.ReverseProxy
 	remote        *httputil.ReverseProxy
 	held          atomic.Int64 // number of requests being held for a retry
 	writes        inFlight     // writes in flight at the local application
 }
 
-// New returns a proxy. Until [Proxy.Run] is called, it holds no resources except the connections opened for
-// requests passed to ServeHTTP.
+// New returns a proxy. It acquires no resources until [Proxy.Run] or [Proxy.ServeHTTP] is called.
 func New(cfg Config) *Proxy {
 	p := &Proxy{cfg: cfg.withDefaults()}
 	p.appTransport = newTransport(appIdleTimeout, func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -53,8 +52,9 @@ func New(cfg Config) *Proxy {
 	return p
 }
 
-// Idle timeouts for outgoing connections. Application servers close idle connections after as little as two
-// seconds, and a write sent at that moment would fail, so the proxy closes them first.
+// Idle timeouts for outgoing connections. Some application servers close idle connections after only two
+// seconds, and a write sent at that moment would fail. The proxy therefore closes idle connections before
+// the server does.
 const (
 	appIdleTimeout  = time.Second
 	peerIdleTimeout = time.Minute
@@ -126,7 +126,7 @@ func run(ctx context.Context, ln net.Listener, h http.Handler, maxConns int, log
 type class int
 
 const (
-	read        class = iota // a read for any node that has the commits the client has seen
+	read        class = iota // a read that any node can serve once it has the commits that the client has seen
 	primaryRead              // a read that must go to the primary
 	write                    // may write, so it must go to the primary
 	passthrough              // uses no database, so it is handled locally
@@ -202,7 +202,8 @@ func (p *Proxy) refuse(w http.ResponseWriter, code int, text string) {
 
 // fail writes the error response for a request that got no usable response from an application.
 func (p *Proxy) fail(w http.ResponseWriter, r *http.Request, t *delivery, err error) {
-	// The client is gone or the server is stopping. Returning normally would send status 200.
+	// The client is gone or the server is stopping. Abort the connection, because returning without a response
+	// would send an empty 200.
 	if r.Context().Err() != nil {
 		panic(http.ErrAbortHandler)
 	}

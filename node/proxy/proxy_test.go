@@ -44,7 +44,8 @@ func TestReadsAfterWrites(t *testing.T) {
 	w := newFakeCluster(t, Rules{Wait: 20 * time.Millisecond}, counter)
 	c := w.client()
 	c.do("n2", "POST", "/", "").want(t, 200, "n1 wrote 2")
-	c.do("n2", "GET", "/", "").want(t, 200, "n1 reads 2") // n2's replica is behind
+	// forwarded to the primary, because n2's replica lacks the client's write
+	c.do("n2", "GET", "/", "").want(t, 200, "n1 reads 2")
 	w.client().do("n2", "GET", "/", "").want(t, 200, "n2 reads 1")
 	w.node("n2").set(2)
 	c.do("n2", "GET", "/", "").want(t, 200, "n2 reads 2")
@@ -108,7 +109,8 @@ func TestBookmarkHeader(t *testing.T) {
 	w.client().send(r).want(t, 400, "not a bookmark")
 }
 
-// A bookmark on an abandoned timeline is replaced by the primary's.
+// If a client's bookmark was lost in a failover, its read goes to the primary and both of its cookies are
+// replaced.
 func TestLostBookmark(t *testing.T) {
 	w := newFakeCluster(t, Rules{}, counter)
 	c := w.client()
@@ -216,7 +218,8 @@ func TestApplicationNotUp(t *testing.T) {
 	w.client().do("n2", "GET", "/", "").want(t, 503, "It can be tried again")
 }
 
-// A write fails with 502 and is not retried if the primary's term ends before the commits are captured.
+// A write fails with 502 and is not retried if the node stops being primary before it has captured the
+// write's commits.
 func TestDeposedMeanwhile(t *testing.T) {
 	for _, node := range []string{"n1", "n2"} {
 		var w *fakeCluster
@@ -237,8 +240,8 @@ func TestDeposedMeanwhile(t *testing.T) {
 	}
 }
 
-// An application's 5xx response is passed on even if the term has ended, and even if the application has
-// not read the entire request body.
+// An application's 5xx response reaches the client even if the node has stopped being primary, and even if
+// the application has not read the entire request body.
 func TestFailureIsPassedOn(t *testing.T) {
 	for _, node := range []string{"n1", "n2"} {
 		for _, size := range []int{1, 20 << 20} {
@@ -275,7 +278,7 @@ func TestSync(t *testing.T) {
 	w := newFakeCluster(t, Rules{Sync: true}, counter)
 	c := w.client()
 	c.do("n2", "POST", "/", "").want(t, 200, "n1 wrote 2")
-	c.do("n2", "DELETE", "/", "").want(t, 200, "n1 reads 2") // commits nothing
+	c.do("n2", "DELETE", "/", "").want(t, 200, "n1 reads 2") // commits nothing, so it must not cause a sync
 	if got := w.node("n1").syncs; got != 1 {
 		t.Errorf("synced %d times", got)
 	}

@@ -33,8 +33,8 @@ func (t *delivery) processResponse(resp *http.Response) error {
 		if err != nil && resp.StatusCode < http.StatusInternalServerError {
 			return err
 		}
-		// The application reports a failure, so it has not acknowledged any commit that could be lost. Pass its
-		// response on.
+		// The database positions could not be confirmed, but the application responded with 5xx, so it has not
+		// acknowledged a commit that could be lost. Pass the response on with an unknown bookmark.
 		if err != nil {
 			marks = Marks{Unknown: true}
 		}
@@ -66,7 +66,8 @@ func (t *delivery) setBookmark(resp *http.Response, marks Marks) {
 		return
 	}
 	resp.Header.Set(HeaderBookmark, text)
-	renew := t.marksLost || t.marks.Unknown // the client's cookies are unusable and must be replaced
+	// true if the positions in the client's cookies are lost or unknown, so the cookies must be replaced
+	renew := t.marksLost || t.marks.Unknown
 	if t.class == write || renew {
 		resp.Header.Add("Set-Cookie", cookie(CookieBookmark, marks).String())
 	}
@@ -78,8 +79,8 @@ func (t *delivery) setBookmark(resp *http.Response, marks Marks) {
 	}
 }
 
-// responseMarks returns the positions that a response from the local application may reflect. For a write
-// with Rules.Sync set, it also waits until they are durable on a quorum.
+// responseMarks returns the database positions that the local application may have seen when it produced
+// its response. For a write with Rules.Sync set, it also waits until the commits are durable on a quorum.
 func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 	if t.writable == 0 {
 		return t.p.cfg.Cluster.Seen(), nil
@@ -121,14 +122,15 @@ func (t *delivery) sync(ctx context.Context, marks Marks) error {
 	return nil
 }
 
-// Kinds of failure that Peers reports in the Lsnode-Failed header.
+// Kinds of failure that the primary reports to the forwarding proxy in the Lsnode-Failed header.
 const (
 	failedRefused   = "refused"   // the application did not receive the request
 	failedBroken    = "broken"    // the application may have received the request
 	failedUncertain = "uncertain" // the application responded, but its commits may be lost
 )
 
-// peerError returns the error reported in the header of a response from Peers, or nil.
+// peerError returns the failure that the primary reported in a response's Lsnode-Failed header, or nil if
+// there is none.
 func peerError(h http.Header) error {
 	kind, why, _ := strings.Cut(h.Get(headerFailed), ": ")
 	switch kind {

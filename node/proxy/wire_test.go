@@ -77,7 +77,8 @@ func TestConnectionsAreBounded(t *testing.T) {
 	}
 }
 
-// A target that leads back to the proxy fails with 508, and Peers never forwards a request.
+// If the proxy's target address leads back to the proxy, a request fails with 508. A follower refuses a
+// request that another node forwarded to it, instead of forwarding it again.
 func TestNoLoops(t *testing.T) {
 	w := newFakeCluster(t, Rules{Hold: 50 * time.Millisecond}, counter)
 	n2 := w.node("n2")

@@ -23,18 +23,20 @@ import (
 // branchVersion is the format version of an entry's "branch" file.
 const branchVersion = 1
 
-// Branch is what a node knows about a database at the branch point, [Entry].From, where its commits
-// diverged from the cluster's history. It is used later to work out what the quarantined commits changed,
-// and what the cluster changed since. It is stored in the entry's "branch" file as a line of JSON followed
-// by the records of Images. Entries written by older versions have no such file.
+// Branch describes a database at the branch point: the last position, [Entry].From, that the node shared
+// with the cluster before their histories diverged. It is used later to work out what the quarantined
+// commits changed, and what the cluster has changed since.
+//
+// It is stored in the entry's "branch" file as a line of JSON followed by the records of Images. Entries
+// written by older versions have no such file.
 type Branch struct {
 	Version int `json:"version"`
 	// PageCount is the database size in pages at the branch point, or 0 if unknown.
 	PageCount uint32 `json:"page_count,omitempty"`
 	// Changed lists the pages that the quarantined commits are known to have changed.
 	Changed []uint32 `json:"changed,omitempty"`
-	// Images holds the content at the branch point of those Changed pages that were still in the log, and
-	// possibly of other pages. It is nil if there are none.
+	// Images holds page contents as they were before the quarantined commits. It covers the pages in Changed
+	// whose old content was still in the log, and possibly other pages. It is nil if there are none.
 	Images *walstream.Txn `json:"-"`
 }
 
@@ -88,7 +90,7 @@ func (q Dir) KeepBranch(entry string, b Branch) (err error) {
 func (q Dir) BranchPoint(ctx context.Context, entry Entry, now, path string) (exact bool, err error) {
 	defer func() {
 		if !exact || err != nil {
-			_ = os.Remove(path) // the file may not have been created
+			_ = os.Remove(path) // ignore the error, because the file may not have been created
 		}
 		if err != nil {
 			err = fmt.Errorf("make the database of the branch point: %w", err)
@@ -159,8 +161,8 @@ func records(r io.Reader) iter.Seq2[*walstream.Record, error] {
 	}
 }
 
-// patch reconstructs the database at a branch point from the quarantined copy, the cluster's current
-// database and the saved page images.
+// patch reconstructs a database as it was before the quarantined commits. Its inputs are the quarantined
+// copy, the cluster's current database and the saved old page contents.
 type patch struct {
 	Branch
 	ctx                       context.Context
@@ -197,9 +199,12 @@ func (p *patch) close() (err error) {
 	return err
 }
 
-// run assembles the output in three layers. It starts with the quarantined copy. It then takes from the
-// current database every page that the quarantined commits changed or truncated away. Finally it writes the
-// saved images, which are authoritative.
+// run writes the reconstructed database in three steps, each of which overwrites the previous one:
+//
+//  1. Copy the quarantined database.
+//  2. Copy from the cluster's current database the pages that the quarantined commits changed or truncated
+//     away.
+//  3. Write the saved images, which hold the exact old content of their pages.
 func (p *patch) run(images iter.Seq2[*walstream.Record, error]) error {
 	size := int64(0)
 	for {
@@ -278,7 +283,8 @@ func (p *patch) finish() (sum walstream.Checksum, err error) {
 	return sum, nil
 }
 
-// asFenced marks page 1 as fenced and in WAL mode, so that its checksum can be compared with the
-// original's. It reverses [asPlainFile]. The database checksum ignores the fence mark, and a checksum
-// stored at the end of page 1 becomes valid again.
+// asFenced sets the file format versions in page 1 to those of a fenced database in WAL mode, undoing
+// [asPlainFile]. This makes the page's checksum comparable with the original's: the database checksum
+// ignores the fence byte but not the WAL byte. A checksum stored at the end of page 1 also becomes valid
+// again.
 func asFenced(page1 []byte) { page1[18], page1[19] = sqlitefile.MarkFenced, sqlitefile.MarkWAL }

@@ -23,15 +23,15 @@ type Entry struct {
 	Database string `json:"database"`
 	Node     string `json:"node"`           // name of the node that had the commits
 	Path     string `json:"path,omitempty"` // path of the database on that node
-	// Epoch is the last epoch in which the node had logged anything.
+	// Epoch is the last epoch in which the node had written to this database's transaction log.
 	Epoch uint64 `json:"epoch,omitempty"`
 	// From is the last position that the node shares with the cluster. To is the last position that the node
 	// had logged.
 	From string `json:"from"`
 	To   string `json:"to"`
-	// Logged counts the commits that were captured and logged, and Uncaptured those that were only in the
-	// database file or its WAL. Exact is true if all of them could be counted in the WAL. Otherwise some were
-	// detected after the WAL was gone, and the counts are lower bounds.
+	// Logged counts the commits that lsnode had captured in its transaction log. Uncaptured counts those that
+	// were only in the database file or its WAL. Exact is true if all uncaptured commits could be counted in
+	// the WAL. Otherwise some were detected after the WAL was gone, and the counts are lower bounds.
 	Logged     uint64 `json:"logged_commits"`
 	Uncaptured int    `json:"uncaptured_commits"`
 	Exact      bool   `json:"exact"`
@@ -53,7 +53,7 @@ func (k Entry) Commits() uint64 { return k.Logged + uint64(k.Uncaptured) }
 type pageSource interface {
 	// PageCount is the size of the database in pages.
 	PageCount() uint32
-	// ReadPage reads page no, 1-based, into buf, which is one page long.
+	// ReadPage reads the page with the given 1-based number into buf, which is one page long.
 	ReadPage(no uint32, buf []byte) error
 }
 

@@ -68,7 +68,7 @@ func TestFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// an XML namespace, which is never fetched
+		// Exempt the SVG namespace, which looks like an external URL but is never fetched.
 		text := strings.ReplaceAll(string(body), `"http://www.w3.org/2000/svg"`, "")
 		if found := forbidden.FindString(text); found != "" {
 			t.Errorf("%s has %q", e.Name(), found)
