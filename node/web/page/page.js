@@ -137,7 +137,8 @@ function problemOf(n) {
   return databases.every(served) ? "" : "does not serve all its databases";
 }
 
-// lagOf returns a node's worst lag in milliseconds, negative if it has none or the lag is unknown.
+// lagOf returns a node's worst replication lag in milliseconds. It returns -1 if the node is the primary, has not
+// responded, has no databases, or does not know its lag.
 function lagOf(name) {
   const n = state.overview.nodes.find((n) => n.name === name);
   if (!n || n.role === "primary" || !n.databases.length) return -1;
@@ -174,7 +175,7 @@ function timingText(t) {
   return level + (t.since ? `, since ${stamp(t.since)}` : "") + (t.reason ? `: ${t.reason}` : "") + ".";
 }
 
-// votes describes each state of the archive voter that "lsnode status" can report.
+// votes maps each state of the archive as a third voter to the text that the page shows for it.
 const votes = {
   possible: "could be the third voter, so that one of the two hosts may fail: start a node with --archive-votes",
   waiting: "is not yet the third voter",
@@ -317,7 +318,7 @@ function showFailovers() {
   if (items.some((d, i) => list.children[i] !== d) || list.children.length !== items.length) list.replaceChildren(...items);
 }
 
-// since formats an offset in a failover's timeline, with millisecond precision below ten seconds.
+// since formats the time from the start of a failover to one of its steps, in milliseconds if below ten seconds.
 const since = (ms) => ms < 10000 ? Math.round(ms) + " ms" : duration(ms);
 
 function failover(f) {
