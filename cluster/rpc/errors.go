@@ -12,7 +12,7 @@ var (
 	// ErrLost is wrapped when the connection closed before the response arrived. The peer may or may not have
 	// received the request.
 	ErrLost = errors.New("connection was lost before the answer")
-	// ErrClosed is wrapped by calls after [Client.Close].
+	// ErrClosed is wrapped by the error of a call that is made after [Client.Close].
 	ErrClosed = errors.New("client is closed")
 )
 

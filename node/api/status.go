@@ -140,7 +140,7 @@ func (p Progress) Percent() int {
 	return int(100 * float64(min(max(p.Done, 0), p.Total)) / float64(p.Total))
 }
 
-// GuardState is the state of a node's guard process.
+// GuardState is the state of a node's guard, the process that blocks writes if the node cannot.
 type GuardState string
 
 // The states of a guard.

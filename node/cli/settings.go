@@ -106,8 +106,8 @@ func flagNames(model *kong.Application) []string {
 	return slices.Compact(names)
 }
 
-// parseFile parses a YAML mapping from keys to scalars or lists of scalars, and expands ${NAME} in the
-// values from environ. An error about a key or value includes the path and the line number.
+// parseFile parses a YAML mapping from keys to scalars or lists of scalars, and replaces ${NAME} in each
+// value with that variable from environ. An error about a key or value includes the path and the line number.
 func parseFile(path string, body []byte, known, environ []string) (map[string]fileValue, error) {
 	if !systemd.HasSettings(string(body)) {
 		return nil, nil

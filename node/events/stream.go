@@ -10,7 +10,7 @@ import (
 )
 
 // AppendSSE appends e to b in server-sent event format, with its ID, its type as the event name, and its
-// JSON encoding as the data.
+// JSON encoding as the data. A zero ID is omitted.
 func AppendSSE(b []byte, e Event) ([]byte, error) {
 	data, err := e.encode() // contains no newlines, so it fits in one data field
 	if err != nil {

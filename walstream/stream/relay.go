@@ -110,7 +110,7 @@ func payloadSize(line []byte) int {
 	line = bytes.TrimRight(line, "\r\n")
 	n, err := strconv.Atoi(string(line[bytes.LastIndexByte(line, ' ')+1:]))
 	if err != nil || n < 0 || n > wire.MaxMessage {
-		return 0 // malformed; the follower's NATS client will report it
+		return 0 // invalid or oversized length: treat the line as having no payload
 	}
 	return n + len("\r\n")
 }

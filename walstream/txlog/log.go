@@ -51,7 +51,7 @@ type Log struct {
 		notify  map[string]chan struct{}
 		tails   map[*Tail]struct{}
 		writers map[string]*sync.Mutex // serializes appends per database
-		round   *syncBatch             // the next fsync; nil if no caller is waiting for it
+		round   *syncBatch             // the next fsync; nil until a caller requests it
 	}
 	wakeSyncer chan struct{} // wakes syncLoop
 	stop       context.CancelFunc

@@ -69,8 +69,8 @@ func (s *Store) Replace(ctx context.Context, key, version string, content []byte
 	return now, nil
 }
 
-// write uploads a blob in one request and returns its new version. The upload succeeds only if the existing
-// blob has the given version or, if version is "", does not exist.
+// write uploads a blob in one request and returns its new version. If version is empty, the blob must not
+// exist. Otherwise it must have that version.
 func (s *Store) write(ctx context.Context, key, version string, body store.Body, meta store.Meta) (string, error) {
 	content, sum, err := section(body, 0, body.Size())
 	if err != nil {

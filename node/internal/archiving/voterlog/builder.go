@@ -38,8 +38,8 @@ type Config struct {
 	Snapshot func(ctx context.Context, db string) (txn *walstream.Txn, done func() error, err error)
 	// Archived returns the position up to which the archive is known to have a database.
 	Archived func(db string) walstream.Position
-	// Publish stores the key with which a restore decrypts the voter's transactions. It must apply the
-	// archive's own encryption, so that only readers of the archive can read that key.
+	// Publish stores reader, the decryption key for the voter's transactions, in the object named key. It must
+	// apply the archive's own encryption, so that only readers of the archive can read that object.
 	Publish func(ctx context.Context, key string, reader []byte) error
 	ID      string // the voter's ID
 	Key     []byte // the voter's encryption key

@@ -36,7 +36,7 @@ type snapshotEvent struct {
 
 // sendChunk reads the next snapshot chunk, sends the changes that precede it, and then sends its rows. A
 // change may arrive before the snapshot has reached its row. That is harmless if the consumer upserts,
-// because the snapshot later sends the row's state at that time.
+// because the snapshot later sends the row with that change applied.
 func (r *reader) sendChunk(ctx context.Context) error {
 	next, err := r.feed.readChunk(r.id.scan, r.filter)
 	if errors.Is(err, errNoCopy) {

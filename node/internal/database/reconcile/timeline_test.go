@@ -18,7 +18,7 @@ type entry struct {
 type walPosition struct {
 	salt  int32
 	count int   // number of commits in the WAL up to this position
-	id    int32 // ID of the last commit before this position, which models the WAL checksum
+	id    int32 // ID of the last commit up to this position; the ID models the WAL checksum
 	file  int
 	boot  int32 // Boot ID: boot/100 identifies the host, and boot%100 counts its reboots.
 }
