@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -30,14 +31,26 @@ func guardedServer(t *testing.T, b *fakeBackend, tokens Tokens) *Server {
 	ok := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("ok")) })
 	access := new(Access)
 	access.Set(tokens)
-	return New(Config{Backend: b, Page: ok, Metrics: ok, Tokens: clusterTokens(testToken), Access: access, Events: log, Logger: slog.New(slog.DiscardHandler)})
+	return New(Config{Backend: b, Changes: countingBackfiller{backend: b}, Page: ok, Metrics: ok, Tokens: clusterTokens(testToken), Access: access, Events: log, Logger: slog.New(slog.DiscardHandler)})
+}
+
+// countingBackfiller counts each backfill as a change of the backend. It serves no change stream.
+type countingBackfiller struct{ backend *fakeBackend }
+
+func (countingBackfiller) Changes(context.Context, string, string, []string, func(Change) error) error {
+	return ErrUnknownDatabase
+}
+
+func (c countingBackfiller) Backfill(context.Context, string, string, []string) error {
+	c.backend.changes.Add(1)
+	return nil
 }
 
 // target returns a concrete path for the route's pattern, with the query parameters that the endpoints
 // require.
 func (e route) target() string {
 	path := strings.NewReplacer("{$}", "", "{name}", "app", "{file}", "page.js").Replace(e.path)
-	return path + "?kind=kill&node=n3&txid=0000000000000007&path=/srv/app.db&to=n2&bookmark=x&id=v1&digest=d&attempt=1&status=0"
+	return path + "?kind=kill&node=n3&txid=0000000000000007&path=/srv/app.db&to=n2&bookmark=x&id=v1&digest=d&attempt=1&status=0&sink=s&table=t"
 }
 
 func serveWithAuth(s *Server, method, target, authorization string) *httptest.ResponseRecorder {

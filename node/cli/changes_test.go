@@ -112,7 +112,7 @@ func TestChangedRows(t *testing.T) {
 		t.Fatal(err)
 	}
 	run("lsnode unregister app --data-dir /var/lib/lsnode")
-	if err := <-ended; !errors.Is(err, io.EOF) {
+	if err := <-ended; err == nil || !strings.Contains(err.Error(), "it was unregistered") {
 		t.Errorf("the stream of a database that was taken out: %v", err)
 	}
 }

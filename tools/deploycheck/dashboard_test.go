@@ -42,7 +42,8 @@ func exposed(t *testing.T) string {
 			if labels != "" {
 				labels += ","
 			}
-			load += fmt.Sprintf("\t%s{%sinstance=%q,job=\"lsnode\"} %sx120\n", name, labels, node+":7480", value)
+			values := strings.Repeat(" "+value, 121) // the shorthand VALUEx120 does not accept NaN
+			load += fmt.Sprintf("\t%s{%sinstance=%q,job=\"lsnode\"}%s\n", name, labels, node+":7480", values)
 		}
 	}
 	return load
