@@ -11,6 +11,7 @@ const (
 	FormPipeline   Form = ""
 	FormCursor     Form = "cursor"
 	FormStatements Form = "statements" // legacy format used by DBeaver; see statements.go
+	FormDump       Form = "dump"       // an empty pipeline, whose response is the whole database as SQL text
 )
 
 // Read decodes a request body into a pipeline.

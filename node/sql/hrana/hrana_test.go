@@ -12,7 +12,8 @@ import (
 // TestValuesRoundTrip checks that SQLite values survive JSON encoding unchanged.
 func TestValuesRoundTrip(t *testing.T) {
 	for _, want := range []any{
-		nil, int64(0), int64(math.MaxInt64), int64(math.MinInt64), 0.1, -1e300, "", "é\"\x00", []byte{}, []byte{0, 255, 7, 1},
+		nil, int64(0), int64(math.MaxInt64), int64(math.MinInt64), 0.1, -1e300, math.Inf(1), math.Inf(-1),
+		"", "é\"\x00", []byte{}, []byte{0, 255, 7, 1},
 	} {
 		text, err := json.Marshal(ValueOf(want))
 		if err != nil {
@@ -45,8 +46,27 @@ func TestValuesRoundTrip(t *testing.T) {
 	if got := ValueOf("\xff"); got.Type != "blob" {
 		t.Errorf("text that is not UTF-8 goes as %+v", got)
 	}
-	if got := ValueOf(math.Inf(-1)); got.Value != "-Inf" {
-		t.Errorf("-Inf goes as %+v", got)
+}
+
+func TestStatementParameters(t *testing.T) {
+	for param, want := range map[string]any{
+		`{"base64":"AAEC"}`: []byte{0, 1, 2}, `{"base64":"AQ=="}`: []byte{1}, `{"base64":""}`: []byte{},
+		`9223372036854775807`: int64(math.MaxInt64), `1.0`: 1.0, `-1e999`: math.Inf(-1), `true`: int64(1), `null`: nil,
+	} {
+		p, err := FormStatements.Read([]byte(`{"statements":[{"q":"SELECT ?","params":[` + param + `]}]}`))
+		if err != nil {
+			t.Fatalf("%s: %v", param, err)
+		}
+		if got, err := p.Requests[0].Stmt.Args[0].Native(); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: %#v, %v, want %#v", param, got, err, want)
+		}
+	}
+	for _, param := range []string{`[1]`, `{}`, `{"a":1}`, `{"base64":1}`, `{"base64":"*"}`, `{"base64":"AA","a":1}`} {
+		for _, params := range []string{`[` + param + `]`, `{"v":` + param + `}`} {
+			if _, err := FormStatements.Read([]byte(`{"statements":[{"q":"SELECT :v","params":` + params + `}]}`)); err == nil {
+				t.Errorf("params %s are accepted", params)
+			}
+		}
 	}
 }
 

@@ -92,6 +92,11 @@ type StmtResult struct {
 	Affected int64     `json:"affected_row_count"`
 	RowID    *string   `json:"last_insert_rowid"`
 	Index    Index     `json:"replication_index,omitempty"`
+
+	// Statistics that Hrana 3 requires in every result.
+	RowsRead    int64   `json:"rows_read"`
+	RowsWritten int64   `json:"rows_written"`
+	DurationMS  float64 `json:"query_duration_ms"`
 }
 
 // Col is a column of a result.

@@ -3,24 +3,34 @@ package hrana
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
-	"strings"
 )
 
 // This file implements libSQL's older HTTP protocol, which DBeaver's driver uses. A request has the form
 // {"statements": [SQL, {"q": SQL, "params": VALUES}]}, where VALUES is an array or an object keyed by name.
 // Each request gets its own connection. The response is an array with a result or an error for each
 // statement.
+//
+// A node's HTTP API only decodes requests with this file. It runs the statements as a batch that stops at
+// the first error, and converts the response itself. writeStatements serves the requests that nodes of
+// earlier versions forward.
 
 // readStatements converts a request in the older protocol to a pipeline.
 func readStatements(body []byte) (*Pipeline, error) {
-	var all struct{ Statements []json.RawMessage }
+	var all struct {
+		Statements []json.RawMessage
+		Index      Index `json:"replication_index"`
+	}
 	if err := json.Unmarshal(body, &all); err != nil {
 		return nil, err
 	}
+	if all.Statements == nil {
+		return nil, errors.New(`the request has no array "statements"`)
+	}
 	p := new(Pipeline)
 	for i, text := range all.Statements {
-		s := new(Stmt)
+		s := &Stmt{Index: all.Index}
 		if json.Unmarshal(text, &s.SQL) != nil {
 			if err := s.readParams(text); err != nil {
 				return nil, fmt.Errorf("statement %d: %w", i+1, err)
@@ -46,12 +56,20 @@ func (s *Stmt) readParams(text []byte) error {
 	switch params := q.Params.(type) {
 	case nil:
 	case []any:
-		for _, v := range params {
-			s.Args = append(s.Args, plainValue(v))
+		for i, param := range params {
+			v, err := plainValue(param)
+			if err != nil {
+				return fmt.Errorf("parameter %d: %w", i+1, err)
+			}
+			s.Args = append(s.Args, v)
 		}
 	case map[string]any:
-		for name, v := range params {
-			s.NamedArgs = append(s.NamedArgs, NamedArg{Name: name, Value: plainValue(v)})
+		for name, param := range params {
+			v, err := plainValue(param)
+			if err != nil {
+				return fmt.Errorf("parameter %q: %w", name, err)
+			}
+			s.NamedArgs = append(s.NamedArgs, NamedArg{Name: name, Value: v})
 		}
 	default:
 		return fmt.Errorf("params: want an array or an object")
@@ -59,22 +77,28 @@ func (s *Stmt) readParams(text []byte) error {
 	return nil
 }
 
-// plainValue converts a decoded JSON value to a Value. Booleans become 0 or 1, and arrays and objects
-// become NULL.
-func plainValue(v any) Value {
+// plainValue converts a decoded JSON value to a Value. Booleans become 0 or 1, and {"base64": TEXT} becomes
+// a blob. An integer that exceeds 64 bits becomes a float, as it does in SQL text.
+func plainValue(v any) (Value, error) {
 	switch v := v.(type) {
+	case nil, string:
+		return ValueOf(v), nil
 	case json.Number:
-		if n, err := v.Int64(); err == nil && !strings.ContainsAny(v.String(), ".eE") {
-			return ValueOf(n)
+		if n, err := v.Int64(); err == nil {
+			return ValueOf(n), nil
 		}
-		f, _ := v.Float64()
-		return ValueOf(f)
+		f, _ := v.Float64() // the only possible error is an overflow to infinity
+		return ValueOf(f), nil
 	case bool:
-		return ValueOf(map[bool]int64{true: 1}[v])
-	case string:
-		return ValueOf(v)
+		return ValueOf(map[bool]int64{true: 1}[v]), nil
+	case map[string]any:
+		if text, ok := v["base64"].(string); ok && len(v) == 1 {
+			blob := Value{Type: "blob", Base64: &text}
+			_, err := blob.Native()
+			return blob, err
+		}
 	}
-	return ValueOf(nil)
+	return Value{}, errors.New(`want null, a boolean, a number, a string or {"base64": "…"}`)
 }
 
 // writeStatements encodes a response in the older protocol.
