@@ -47,6 +47,16 @@ type attempt struct {
 	sent     atomic.Bool
 	// onHeader is called when the response header arrives.
 	onHeader func()
+	// counted is true while the attempt is counted in Proxy.requests.
+	counted bool
+}
+
+// uncount removes the attempt from the requests that [Proxy.Drain] waits for.
+func (a *attempt) uncount() {
+	if a.counted {
+		a.counted = false
+		a.delivery.p.requests.leave()
+	}
 }
 
 type attemptKey struct{}
@@ -57,6 +67,11 @@ func attemptOf(ctx context.Context) *attempt { return ctx.Value(attemptKey{}).(*
 // is empty. It returns nil if a response was passed to the client. The start context limits the time until
 // the request headers are written; if it ends earlier, the attempt is cancelled.
 func (t *delivery) attempt(start context.Context, r *http.Request, through *httputil.ReverseProxy, node string) error {
+	if node == "" && !t.p.requests.tryEnter() {
+		return errDrained
+	}
+	a := &attempt{delivery: t, onHeader: func() {}, counted: node == ""}
+	defer a.uncount()
 	if t.class == write && t.writable != 0 && node == "" {
 		t.p.writes.enter()
 		defer t.p.writes.leave()
@@ -68,7 +83,6 @@ func (t *delivery) attempt(start context.Context, r *http.Request, through *http
 	}
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
-	a := &attempt{delivery: t, onHeader: func() {}}
 	ctx = context.WithValue(ctx, attemptKey{}, a)
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { a.sent.Store(true) }})
 	stop := context.AfterFunc(start, func() {
@@ -150,6 +164,9 @@ func (p *Proxy) newReverseProxy(transport http.RoundTripper, rewrite func(*httpu
 		ModifyResponse: func(resp *http.Response) error {
 			a := attemptOf(resp.Request.Context())
 			a.onHeader()
+			if endless(resp) {
+				a.uncount()
+			}
 			return a.delivery.processResponse(resp)
 		},
 		ErrorHandler: func(_ http.ResponseWriter, r *http.Request, err error) { attemptOf(r.Context()).err = err },

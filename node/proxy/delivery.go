@@ -37,7 +37,7 @@ type delivery struct {
 	// marksLost is true if the client's bookmark names an unknown database or commits that the cluster has
 	// lost. The response then replaces the client's cookies.
 	marksLost  bool
-	appDown    bool // the last attempt could not reach the local application
+	appDown    bool // the last attempt got no response from the local application
 	sent       bool // an application may have received the request
 	deliveries int  // number of attempts that may have reached an application
 	// this node's epoch if it was the writable primary when its application got the request, otherwise 0
@@ -87,7 +87,8 @@ const maxDeliveries = 3
 // isPermanent reports whether the request must not be retried after err.
 func (t *delivery) isPermanent(err error) bool {
 	return errors.Is(err, ErrDeposed) || errors.Is(err, errUnconfirmed) ||
-		t.sent && t.class == write || t.deliveries >= maxDeliveries || t.class == passthrough || !t.body.replayable()
+		t.sent && t.class == write || t.deliveries >= maxDeliveries || !t.body.replayable() ||
+		t.class == passthrough && !errors.Is(err, errDrained)
 }
 
 // try makes one delivery attempt, or returns an error if no node can handle the request now. The start
@@ -95,20 +96,23 @@ func (t *delivery) isPermanent(err error) bool {
 func (t *delivery) try(start context.Context, r *http.Request, view View) (Outcome, error) {
 	self, _ := t.p.cfg.Cluster.Self()
 	remotePrimary := view.Primary != "" && view.Primary != self
+	drained := t.p.requests.isClosed()
 	switch {
 	case t.class == passthrough, view.Writable != 0:
 		t.writable, t.before = view.Writable, t.p.cfg.Cluster.Seen()
 		return Local, t.attempt(start, r, t.p.local, "")
-	case t.class == read && view.Readable && !t.appDown && t.waitForReplica(start, remotePrimary):
+	case t.class == read && view.Readable && !t.appDown && !drained && t.waitForReplica(start, remotePrimary):
 		t.writable = 0
 		err := t.attempt(start, r, t.p.local, "")
-		// If the application is not running on this node, try the primary next.
-		t.appDown = err != nil && !t.sent
+		// If the local application is down, or has stopped while handling the request, try the primary next.
+		t.appDown = err != nil
 		return Local, err
 	case remotePrimary:
 		t.appDown = false
 		return Forwarded, t.attempt(start, r, t.p.remote, view.Primary)
-	case t.appDown:
+	case drained && view.Primary == self:
+		return Failed, errDrained
+	case t.appDown, drained:
 		t.appDown = false
 		return Failed, errNoApplication
 	case t.class == read && view.Readable:

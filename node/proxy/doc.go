@@ -27,7 +27,7 @@
 // While there is no primary, or the application is not up yet, requests that have not been delivered are
 // held for a limited time instead of failing. Safe requests are also retried if the connection to the
 // application breaks. Request bodies are buffered for retries up to a limit; a larger body is sent only
-// once.
+// once. [Proxy.Drain] uses the same mechanism to restart the application without failing a request.
 //
 // Commits that an application makes after it has started to respond are not in that response's bookmark. A
 // WebSocket starts as a GET and is therefore handled locally; one that is used for writes needs a path that

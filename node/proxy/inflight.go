@@ -3,15 +3,41 @@ package proxy
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 )
 
-// inFlight counts the writes that the local application is handling. The zero value is ready to use. It is
+// inFlight counts requests that the local application is handling. The zero value is ready to use. It is
 // safe for concurrent use.
 type inFlight struct {
 	mu    sync.Mutex
 	count int           // guarded by mu
 	idle  chan struct{} // closed when count drops to zero; nil if there is no waiter; guarded by mu
+
+	// closed counts the callers that have closed admission. It is incremented with mu held, so that no request
+	// enters after close has returned.
+	closed atomic.Int32
 }
+
+// tryEnter counts a request, unless admission is closed.
+func (f *inFlight) tryEnter() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.isClosed() {
+		return false
+	}
+	f.count++
+	return true
+}
+
+// close makes tryEnter fail until reopen is called.
+func (f *inFlight) close() (reopen func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.closed.Add(1)
+	return sync.OnceFunc(func() { f.closed.Add(-1) })
+}
+
+func (f *inFlight) isClosed() bool { return f.closed.Load() > 0 }
 
 func (f *inFlight) enter() {
 	f.mu.Lock()

@@ -74,6 +74,7 @@ func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	p := s.proxies[number]
+	p.holdLargeBody(r)
 	view := p.cfg.Cluster.View()
 	if view.Writable == 0 {
 		failPeer(w, failedRefused, errNoPrimary)

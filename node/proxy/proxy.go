@@ -33,6 +33,7 @@ type Proxy struct {
 	remote        *httputil.ReverseProxy
 	held          atomic.Int64 // number of requests being held for a retry
 	writes        inFlight     // writes in flight at the local application
+	requests      inFlight     // all requests in flight at the local application; closed by Drain
 }
 
 // New returns a proxy. It acquires no resources until [Proxy.Run] or [Proxy.ServeHTTP] is called.

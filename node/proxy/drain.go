@@ -1,0 +1,55 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+	"time"
+)
+
+// errDrained means that a request was not passed to the local application because of [Proxy.Drain].
+var errDrained = errors.New("the application is being restarted")
+
+// Drain stops passing requests to the local application, and blocks until those in flight have finished or
+// ctx is done. It does not wait for WebSockets and event streams, which have no natural end.
+//
+// Until resume is called, reads go to the primary if that is another node. Other requests for the local
+// application are held for up to Rules.Hold. Calling resume more than once has no further effect.
+func (p *Proxy) Drain(ctx context.Context) (resume func()) {
+	resume = p.requests.close()
+	p.requests.wait(ctx)
+	// A write sent on a connection to the old process would fail, and could not be retried.
+	p.appTransport.CloseIdleConnections()
+	return resume
+}
+
+// endless reports whether a response stays open until one side closes it.
+func endless(resp *http.Response) bool {
+	return resp.StatusCode == http.StatusSwitchingProtocols ||
+		strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream")
+}
+
+// holdLargeBody blocks a forwarded request while the application is drained, if its body may be too large
+// for the forwarding proxy to send again. It returns after Rules.Hold, or when this node is no longer
+// primary. Smaller requests are better refused: the forwarding proxy can still send them elsewhere if this
+// node dies.
+func (p *Proxy) holdLargeBody(r *http.Request) {
+	if !p.requests.isClosed() || r.ContentLength >= 0 && r.ContentLength <= maxReplay {
+		return
+	}
+	defer p.held.Add(-1)
+	if p.held.Add(1) > int64(p.cfg.MaxHeld) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), p.cfg.Rules.Hold)
+	defer cancel()
+	self, _ := p.cfg.Cluster.Self()
+	for p.requests.isClosed() && p.cfg.Cluster.View().Primary == self {
+		select {
+		case <-time.After(maxRetryInterval):
+		case <-ctx.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,113 @@
+package proxy
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+)
+
+// awaitHeld blocks until the node's proxy holds count requests.
+func (n *fakeNode) awaitHeld(t *testing.T, count int64) {
+	t.Helper()
+	for end := time.Now().Add(20 * time.Second); n.proxy.held.Load() != count; time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("%s holds %d requests, want %d", n.name, n.proxy.held.Load(), count)
+		}
+	}
+}
+
+// async sends a request in the background.
+func (c *client) async(node, method, path, body string) <-chan testResponse {
+	done := make(chan testResponse, 1)
+	go func() {
+		defer close(done)
+		done <- c.do(node, method, path, body)
+	}()
+	return done
+}
+
+func TestBrokenReadGoesToPrimary(t *testing.T) {
+	w := newFakeCluster(t, Rules{}, func(n *fakeNode) http.HandlerFunc {
+		if n.name == "n2" {
+			return func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+		}
+		return counter(n)
+	})
+	w.client().do("n2", "GET", "/", "").want(t, 200, "n1 reads")
+}
+
+func TestDrainedFollowerForwardsReads(t *testing.T) {
+	w := newFakeCluster(t, Rules{Passthrough: []string{"/static"}}, counter)
+	n := w.node("n2")
+	resume := n.proxy.Drain(t.Context())
+	w.client().do("n2", "GET", "/", "").want(t, 200, "n1 reads")
+	static := w.client().async("n2", "GET", "/static", "")
+	n.awaitHeld(t, 1)
+	if n.requests() != 0 {
+		t.Error("the drained application received a request")
+	}
+	resume()
+	(<-static).want(t, 200, "n2 reads")
+	w.client().do("n2", "GET", "/", "").want(t, 200, "n2 reads")
+}
+
+func TestDrainedPrimaryHoldsRequests(t *testing.T) {
+	w := newFakeCluster(t, Rules{}, counter)
+	n := w.node("n1")
+	resume := n.proxy.Drain(t.Context())
+	large := strings.Repeat("x", 2*maxReplay)
+	read, write := w.client().async("n1", "GET", "/", ""), w.client().async("n2", "POST", "/", "small")
+	upload := w.client().async("n3", "POST", "/", large)
+	n.awaitHeld(t, 2) // the read and the upload
+	w.node("n2").awaitHeld(t, 1)
+	if n.requests() != 0 {
+		t.Error("the drained application received a request")
+	}
+	resume()
+	(<-read).want(t, 200, "n1 reads")
+	(<-write).want(t, 200, "small")
+	if got := <-upload; got.code != 200 || !strings.HasSuffix(got.text, large) {
+		t.Errorf("the upload got status %d and %d bytes", got.code, len(got.text))
+	}
+	if n.requests() != 3 {
+		t.Errorf("the application received %d requests, want 3", n.requests())
+	}
+}
+
+func TestDrainWaitsForRequestsButNotStreams(t *testing.T) {
+	entered, finish := make(chan struct{}), make(chan struct{})
+	w := newFakeCluster(t, Rules{}, func(*fakeNode) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/events" {
+				w.Header().Set("Content-Type", "text/event-stream")
+				_ = http.NewResponseController(w).Flush()
+				<-r.Context().Done()
+				return
+			}
+			close(entered)
+			<-finish
+		}
+	})
+	n := w.node("n2")
+	stream, err := http.Get(n.front.URL + "/events")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stream.Body.Close()
+	slow := w.client().async("n2", "GET", "/slow", "")
+	<-entered
+	short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	if n.proxy.Drain(short); short.Err() == nil {
+		t.Error("Drain returned while a request was in flight")
+	}
+	close(finish)
+	long, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	if n.proxy.Drain(long); long.Err() != nil {
+		t.Error("Drain waited for an event stream")
+	}
+	(<-slow).want(t, 200, "")
+}
