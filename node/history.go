@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -79,6 +80,7 @@ const reportTimeout = 5 * time.Second
 func (n *Node) History(context.Context) api.History {
 	s, h := n.cluster.State(), api.History{Failovers: []api.Failover{}}
 	for _, f := range s.Failovers {
+		f.WasName = cmp.Or(f.WasName, s.NameOf(f.Was)) // the old primary may have been removed before the failover
 		h.Failovers = append(h.Failovers, status.Failover(f))
 	}
 	for _, c := range s.TimingChanges {

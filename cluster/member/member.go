@@ -180,11 +180,11 @@ func (m *Member) Await(ctx context.Context, done func(*state.State) bool) error 
 	return nil
 }
 
-// NameOf returns a member's name for display: "archive" for the archive voter, and the ID for an unknown
+// NameOf returns a node's name for display: "archive" for the archive voter, and the ID for an unknown
 // node.
 func (m *Member) NameOf(id string) string {
-	if n, ok := m.State().Nodes[id]; ok {
-		return n.Name
+	if name := m.State().NameOf(id); name != "" {
+		return name
 	}
 	if archivevoter.Is(id) {
 		return "archive"

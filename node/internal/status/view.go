@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,6 +18,7 @@ type view struct {
 
 	terms        []termView // the cluster's past and current primaries, oldest first
 	members      map[string]memberView
+	removed      map[string]string // names of former primaries that are no longer members, by ID
 	databases    []string
 	archive      api.ArchiveState
 	archiveAt    time.Time // when the archive state was read
@@ -41,12 +43,12 @@ type memberView struct {
 	alive, voter bool
 }
 
-// name returns the name of the member with the given ID, or the ID if the member is unknown.
+// name returns the name of the node with the given ID, or the ID if the node is unknown.
 func (v view) name(id string) string {
 	if m, ok := v.members[id]; ok {
 		return m.name
 	}
-	return id
+	return cmp.Or(v.removed[id], id)
 }
 
 // newest returns the most recent primary and its epoch, or the zero value if there is none.

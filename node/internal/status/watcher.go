@@ -55,7 +55,11 @@ func (w *Watcher) observe(now time.Time, was *view) view {
 			v.token.to, v.token.phase = r.To, string(r.Phase)
 		}
 	}
+	v.removed = map[string]string{}
 	for _, r := range s.History {
+		if _, member := s.Nodes[r.Node]; !member {
+			v.removed[r.Node] = s.NameOf(r.Node)
+		}
 		v.terms = append(v.terms, termView{epoch: r.Epoch, node: r.Node})
 	}
 	voters := w.Cluster.Voters()
