@@ -310,7 +310,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	}
 	server := api.New(api.Config{Backend: n, Metrics: n.metrics.Handler(), Tokens: n.tokens, Events: n.shared.Events,
 		Changes: n, Page: web.Handler(), Logger: n.log,
-		Access: &n.http.Access, SQL: n.sql, TLS: secure})
+		Access: &n.http.Access, SQL: n.sql, TLS: secure, DialPrimary: n.dialPrimary})
 	defer n.startGuard()()
 	defer n.startHooks()()
 	began()
@@ -318,6 +318,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	defer end()
 	group, runCtx := errgroup.WithContext(runCtx)
 	group.Go(func() error { return server.Run(runCtx, listener) })
+	group.Go(func() error { return n.serveForwarded(runCtx, server.ForwardedHandler()) })
 	// The proxies have their own context so that, on shutdown, they finish their requests while the node still
 	// knows which member is primary.
 	proxyCtx, stopProxies := context.WithCancel(runCtx)

@@ -201,6 +201,7 @@ func TestTrio(t *testing.T) {
 	w.subtest("proxy holds without primary", proxyHoldsWithoutPrimary)
 	w.subtest("pause shows", pauseIsReported)
 	w.subtest("register while running", registerWhileRunning)
+	w.subtest("follower forwards operator requests", followerForwards)
 	w.subtest("reseed follower", reseedFollower)
 	w.subtest("page of the primary's file changed", pageChanged)
 	w.subtest("file of the primary displaced", fileDisplaced)

@@ -31,6 +31,9 @@ type Client struct {
 	// rotation, the client can therefore retry rejected requests and resume streams. Token is used if the file
 	// cannot be read.
 	TokenFile string
+	// Forward asks a node that is not the primary to pass Verify, Rollback, Snapshot, TestArchive, Unregister
+	// and Backfill on to the primary, instead of rejecting them.
+	Forward bool
 }
 
 // Error is a node's response with a status other than 200. With [errors.Is], status 410 matches
@@ -179,6 +182,9 @@ func (c *Client) sendWith(ctx context.Context, token string, q request) (*http.R
 	if q.upgrade != "" {
 		r.Header.Set("Connection", "Upgrade")
 		r.Header.Set("Upgrade", q.upgrade)
+	}
+	if c.Forward {
+		r.Header.Set(headerForward, "true")
 	}
 	if token != "" {
 		r.Header.Set("Authorization", "Bearer "+token)

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/lsnode/lsnode/node/internal/units"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -219,7 +220,7 @@ func durationParam(r *http.Request, name string, defaultValue time.Duration) (ti
 	if text == "" {
 		return defaultValue, nil
 	}
-	d, err := time.ParseDuration(text)
+	d, err := units.ParseDuration(text)
 	if err != nil || d < 0 || d > maxTimeout {
 		return 0, fmt.Errorf("%s=%s: want a duration from 0s to %s, such as 500ms or 5s", name, text, maxTimeout)
 	}

@@ -36,6 +36,9 @@ type Config struct {
 	Events   *events.Log  // serves GET /v1/events; default: 404
 	Changes  Changes      // serves GET /v1/events?changes=DATABASE; default: 404
 	Logger   *slog.Logger // default slog.Default()
+	// DialPrimary connects to the primary's [Server.ForwardedHandler], for clients that set [Client.Forward]. It
+	// returns [ErrIsPrimary] on the primary. If it is nil, no request is forwarded.
+	DialPrimary func(context.Context) (net.Conn, error)
 }
 
 func (c Config) withDefaults() Config {
@@ -177,6 +180,9 @@ func (s *Server) routes() []route {
 func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
 	for _, e := range s.routes() {
+		if slices.Contains(forwardable, e.path) {
+			e.handler = s.forwardToPrimary(e.handler)
+		}
 		h := s.requireAuth(e.auth, e.handler)
 		if e.changes {
 			h = s.routeChanges(h)

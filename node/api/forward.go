@@ -1,0 +1,76 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"slices"
+)
+
+// headerForward asks a node that is not the primary to pass the request on to the primary, instead of
+// responding with 421. It is opt-in because scripts use the 421 to find out whether a host is the primary.
+const headerForward = "Lsnode-Forward"
+
+// forwardable lists the routes that a node passes on to the primary. Sync and register are absent, because
+// they are about the commits and files of the caller's own host.
+var forwardable = []string{
+	"/v1/databases/{name}/verify",
+	"/v1/databases/{name}/rollback",
+	"/v1/databases/{name}/snapshot",
+	"/v1/databases/{name}/test-archive",
+	"/v1/databases/{name}/unregister",
+	"/v1/databases/{name}/backfill",
+}
+
+// ErrIsPrimary is returned by [Config.DialPrimary] if this node is the primary.
+var ErrIsPrimary = errors.New("this node is the primary")
+
+// forwardToPrimary returns a handler that sends a request with headerForward to the primary, and passes any
+// other request to h. The caller has already checked the request's token, which is not sent on.
+func (s *Server) forwardToPrimary(h http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if s.cfg.DialPrimary == nil || r.Header.Get(headerForward) == "" {
+			h(w, r)
+			return
+		}
+		conn, err := s.cfg.DialPrimary(r.Context())
+		if errors.Is(err, ErrIsPrimary) {
+			h(w, r)
+			return
+		}
+		if err != nil {
+			writeError(w, statusCodeOf(err), err.Error())
+			return
+		}
+		defer conn.Close()
+		proxy := httputil.ReverseProxy{
+			// One connection per request, so that the transport never repeats an operation.
+			Transport: &http.Transport{DisableKeepAlives: true,
+				DialContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil }},
+			Rewrite: func(r *httputil.ProxyRequest) {
+				r.Out.URL.Scheme, r.Out.URL.Host, r.Out.Header = "http", "primary", http.Header{}
+			},
+			ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
+				writeError(w, http.StatusBadGateway, fmt.Sprintf("the connection to the primary was lost (%v), so the "+
+					"operation may or may not have completed; check \"lsnode events\" before repeating it", err))
+			},
+		}
+		proxy.ServeHTTP(w, r)
+	}
+}
+
+// ForwardedHandler returns the handler for the requests that other nodes pass on through
+// [Config.DialPrimary]. It checks no token, so serve it only to authenticated members of the cluster.
+func (s *Server) ForwardedHandler() http.Handler {
+	mux := http.NewServeMux()
+	for _, e := range s.routes() {
+		if slices.Contains(forwardable, e.path) {
+			mux.Handle(e.path, limitBody(allowMethods(e.handler, e.methods...), maxBody))
+		}
+	}
+	mux.HandleFunc("/", notFound)
+	return mux
+}

@@ -1,0 +1,42 @@
+package node
+
+import (
+	"errors"
+	"net/http"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+)
+
+// A follower passes operator requests on to the primary, but only for an authorized client that asks for it,
+// and never a sync.
+func followerForwards(t *testing.T, w *trio) {
+	w.waitStable()
+	primary := w.primary()
+	client := w.client(w.others(primary)[0])
+	wantCode := func(what string, code int, err error) {
+		t.Helper()
+		if e, ok := errors.AsType[*api.Error](err); !ok || e.Code != code {
+			t.Errorf("%s: %v, want status %d", what, err, code)
+		}
+	}
+	_, err := client.Verify(t.Context(), "app", false, dbtest.Soon)
+	wantCode("verify without Forward", http.StatusMisdirectedRequest, err)
+
+	client.Forward = true
+	onPrimary := w.client(primary)
+	onPrimary.Forward = true
+	for _, c := range []*api.Client{client, onPrimary} {
+		if v, err := c.Verify(t.Context(), "app", false, dbtest.Soon); err != nil || len(v.Nodes) != 3 || !v.Equal() {
+			t.Errorf("verify at %s: %+v, %v", c.Address, v, err)
+		}
+	}
+	_, err = client.Verify(t.Context(), "other", false, dbtest.Soon)
+	wantCode("verify of an unknown database", http.StatusNotFound, err)
+	_, err = client.Sync(t.Context(), "app", dbtest.Soon)
+	wantCode("sync", http.StatusMisdirectedRequest, err)
+	client.Token = ""
+	_, err = client.Verify(t.Context(), "app", false, dbtest.Soon)
+	wantCode("verify without a token", http.StatusUnauthorized, err)
+}
