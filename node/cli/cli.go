@@ -14,51 +14,51 @@ import (
 // cli defines the command line for the parser library kong. Its field names and tags declare the commands
 // and global flags.
 type cli struct {
-	Help        helpFlag    `short:"h" help:"Show what a command does and takes, and end."`
-	ShowVersion versionFlag `name:"version" hidden:"" help:"Show the version, and end."`
-	Config      string      `help:"Read settings from this YAML file; its keys are the flags' names, $${NAME} in a value is a variable of the environment. A running node reads it again on SIGHUP." placeholder:"FILE"`
-	LogLevel    enumValue   `help:"Log from this level on: ${enum}." enum:"debug,info,warn,error" default:"info"`
+	Help        helpFlag    `short:"h" help:"Show help."`
+	ShowVersion versionFlag `name:"version" hidden:"" help:"Show the version."`
+	Config      string      `help:"Read settings from this YAML file. Its keys are the flag names, and $${NAME} expands to an environment variable. A running node reloads it on SIGHUP." placeholder:"FILE"`
+	LogLevel    enumValue   `help:"Minimum log level: ${enum}." enum:"debug,info,warn,error" default:"info"`
 
-	Run        runCmd        `cmd:"" help:"Run a node. With an empty data dir it starts a new cluster of one; with a used one it resumes."`
-	Join       joinCmd       `cmd:"" help:"Join a cluster through any of its nodes, and run."`
-	Status     statusCmd     `cmd:"" help:"Show what a node knows: roles, positions, lag."`
-	Health     healthCmd     `cmd:"" help:"Exit with status 0 if a node serves all its databases, as primary or follower: for health checks of containers. Databases that no application has made yet don't count."`
-	Events     eventsCmd     `cmd:"" help:"Follow what happens on a node: roles, commits, members, archive, repairs."`
-	Changes    changesCmd    `cmd:"" help:"Follow which rows change in a database, by every process that writes it, as far as no failover can take it back."`
-	Backfill   backfillCmd   `cmd:"" help:"On the primary: send all rows of a table to a webhook or NATS sink again."`
-	Sync       syncCmd       `cmd:"" help:"On the primary: wait until a majority has everything on disk that was committed, and show the bookmark."`
-	Wait       waitCmd       `cmd:"" help:"Wait until a node shows the commit of a bookmark."`
-	SQL        sqlCmd        `cmd:"" name:"sql" help:"Run SQL on a database, through any node: reads run on its copy, writes on the primary, and are answered when a majority has them."`
-	Once       onceCmd       `cmd:"" help:"Run a command once in the cluster, on the primary's host, however many hosts call it: a release's migrations. The other hosts wait until they have its result."`
-	Switchover switchoverCmd `cmd:"" help:"Hand the primary's role to another node. No commit is lost."`
-	History    historyCmd    `cmd:"" help:"Show how the primary has changed: when, why, step by step, how long nobody could write."`
-	Drill      drillCmd      `cmd:"" help:"Fail over for real, on purpose: a switchover, or the death of the primary's lsnode, and how it went."`
-	Rollback   rollbackCmd   `cmd:"" help:"On the primary: put a database back to an earlier point, as a new transaction on top. The archive keeps what is undone."`
-	Snapshot   snapshotCmd   `cmd:"" help:"On the primary: archive a database whole now, and show the boundary."`
-	Leave      leaveCmd      `cmd:"" help:"Take a node out of its cluster, and stop it."`
-	Remove     removeCmd     `cmd:"" help:"Take another node, which is dead, out of the cluster."`
-	Pause      pauseCmd      `cmd:"" help:"Let no node take over by itself until resume: for maintenance."`
-	Resume     resumeCmd     `cmd:"" help:"Let another node take over by itself again, if the primary dies."`
-	Register   registerCmd   `cmd:"" help:"Replicate one more database of the primary's host."`
-	Unregister unregisterCmd `cmd:"" help:"Stop replicating a database. All copies stay, read-only."`
-	Reseed     reseedCmd     `cmd:"" help:"Let a follower compare every page of its copies with the primary's, and take what differs."`
-	Release    releaseCmd    `cmd:"" help:"Make a follower's copy an ordinary database again. No node may be running on it."`
-	Verify     verifyCmd     `cmd:"" help:"On the primary: compare what all nodes have of a database, at one position."`
-	Quarantine quarantineCmd `cmd:"" help:"Commits that this host's node had when another took over without them: list, show, export, drop."`
-	Recover    recoverCmd    `cmd:"" help:"Let this host's node go on alone, if most voters are lost for good. Stop it first."`
-	Restore    restoreCmd    `cmd:"" help:"Make a database file of what is in an archive, or in a Litestream replica."`
-	Archive    archiveCmd    `cmd:"" help:"What is in an archive, and whether it can be restored: list, check, test; a key to encrypt it: keygen."`
-	Token      tokenCmd      `cmd:"" help:"The cluster's secret: new, rotate."`
-	ConfigFile configCmd     `cmd:"" name:"config" help:"The configuration file: check."`
-	Setup      setupCmd      `cmd:"" help:"Make this host one that runs a node under systemd, with these settings; those that are not named stay. Given again it does what is missing. hosts.sh calls it on each host."`
-	Extension  extensionCmd  `cmd:"" help:"Write lsnode.so, which an application loads into SQLite: then a COMMIT is safe when it returns."`
-	Demo       demoCmd       `cmd:"" help:"Run three nodes on this machine, or with --two two and an archive: replicate, kill the primary, fail over, compare. Ends by itself."`
-	Completion completionCmd `cmd:"" help:"Print a script that lets a shell complete commands, flags and values."`
-	Complete   completeCmd   `cmd:"" hidden:"" help:"What may come next on a command line." passthrough:""`
+	Run        runCmd        `cmd:"" help:"Run a node. With an empty data directory it starts a new single-node cluster; otherwise it resumes."`
+	Join       joinCmd       `cmd:"" help:"Run a node that joins an existing cluster."`
+	Status     statusCmd     `cmd:"" help:"Show roles, positions and replication lag."`
+	Health     healthCmd     `cmd:"" help:"Check that a node serves its databases. Exits with status 0 if it does, as primary or follower. Databases that no application has created yet are ignored. Use it for container health checks."`
+	Events     eventsCmd     `cmd:"" help:"Stream a node's events. They cover roles, commits, members, the archive and repairs."`
+	Changes    changesCmd    `cmd:"" help:"Stream committed row changes. They include every process's writes, once no failover can lose them."`
+	Backfill   backfillCmd   `cmd:"" help:"Send all rows of a table to a webhook or NATS sink again."`
+	Sync       syncCmd       `cmd:"" help:"Wait until this host's commits are durable on a majority. Run it on the primary. It prints a bookmark."`
+	Wait       waitCmd       `cmd:"" help:"Wait until a node has applied a bookmark's commit."`
+	SQL        sqlCmd        `cmd:"" name:"sql" help:"Run SQL through any node. Reads run on its replica. Writes run on the primary and return once they are durable on a majority."`
+	Once       onceCmd       `cmd:"" help:"Run a command, such as a migration, once per cluster. It runs on the primary's host, and the other hosts that call it wait until they have its commits."`
+	Switchover switchoverCmd `cmd:"" help:"Make another node the primary. No commit is lost."`
+	History    historyCmd    `cmd:"" help:"Show past failovers and switchovers. Each has its cause, its steps and the length of the write outage."`
+	Drill      drillCmd      `cmd:"" help:"Test a real failover and report how it went. It performs a switchover, or kills lsnode on the primary."`
+	Rollback   rollbackCmd   `cmd:"" help:"Roll a live database back to an earlier point in time. The rollback is a new transaction, and the archive keeps the commits that it undoes."`
+	Snapshot   snapshotCmd   `cmd:"" help:"Write a full snapshot of a database to the archive now. It prints the snapshot's transaction ID."`
+	Leave      leaveCmd      `cmd:"" help:"Remove this node from its cluster and stop it."`
+	Remove     removeCmd     `cmd:"" help:"Remove a dead node from the cluster."`
+	Pause      pauseCmd      `cmd:"" help:"Disable automatic failover, for maintenance."`
+	Resume     resumeCmd     `cmd:"" help:"Enable automatic failover again."`
+	Register   registerCmd   `cmd:"" help:"Start replicating another database. Run it on the primary's host, where the file is."`
+	Unregister unregisterCmd `cmd:"" help:"Stop replicating a database. Its files stay on all hosts, read-only."`
+	Reseed     reseedCmd     `cmd:"" help:"Compare a follower's pages with the primary's and repair them."`
+	Release    releaseCmd    `cmd:"" help:"Turn a replica into an ordinary writable database. No node may be using the file."`
+	Verify     verifyCmd     `cmd:"" help:"Check that all nodes have identical databases."`
+	Quarantine quarantineCmd `cmd:"" help:"Inspect the commits that this host lost in a failover."`
+	Recover    recoverCmd    `cmd:"" help:"Continue with this node alone after losing the majority. Use it only if most voters are permanently lost, and stop the node first."`
+	Restore    restoreCmd    `cmd:"" help:"Restore a database file from an archive or Litestream replica."`
+	Archive    archiveCmd    `cmd:"" help:"List, check and test backups; create an encryption key."`
+	Token      tokenCmd      `cmd:"" help:"Create and rotate tokens."`
+	ConfigFile configCmd     `cmd:"" name:"config" help:"Check a configuration file."`
+	Setup      setupCmd      `cmd:"" help:"Configure and start this host's node as a systemd service. Settings that are not passed stay unchanged, and it is safe to repeat. hosts.sh runs it on each host."`
+	Extension  extensionCmd  `cmd:"" help:"Write lsnode.so, the SQLite extension for synchronous commits. In an application that loads it, COMMIT returns once the commit is durable on a majority."`
+	Demo       demoCmd       `cmd:"" help:"Watch replication, failover and restore on this machine. It runs three nodes, or with --two two nodes and an archive, and exits when it is done."`
+	Completion completionCmd `cmd:"" help:"Print a shell completion script."`
+	Complete   completeCmd   `cmd:"" hidden:"" help:"Print the completions for a command line." passthrough:""`
 	Man        manCmd        `cmd:"" hidden:"" help:"Write the man pages, for packages."`
-	Guard      guardCmd      `cmd:"" hidden:"" help:"The process beside a running node that closes its databases to writers if the node can't."`
-	SQLWorker  sqlWorkerCmd  `cmd:"" hidden:"" name:"sql-worker" help:"The process of a running node that runs SQL for clients."`
-	DemoApp    demoAppCmd    `cmd:"" hidden:"" help:"The application and the readers of the demo." passthrough:""`
+	Guard      guardCmd      `cmd:"" hidden:"" help:"Run the guard, which fences a node's databases if the node cannot."`
+	SQLWorker  sqlWorkerCmd  `cmd:"" hidden:"" name:"sql-worker" help:"Run the process that executes clients' SQL for a node."`
+	DemoApp    demoAppCmd    `cmd:"" hidden:"" help:"Run the demo's writer or reader." passthrough:""`
 	Version    versionCmd    `cmd:"" help:"Show the version."`
 }
 
@@ -69,12 +69,14 @@ type app struct {
 	in       io.Reader // standard input; nil if there is none
 	out, err io.Writer // out receives results, err receives messages and the log
 	// Supplies flag values from the environment and the configuration file.
-	settings *settings
-	runNode  func(context.Context, nodeConfig) error // runs a node until the context is canceled
-	program  Program                                 // The version and the demo implementation, from package main.
-	args     []string                                // the command line, without the program name
-	level    string                                  // name of the log level; set when the command line is parsed
-	logLevel slog.LevelVar                           // Minimum log level, shared by all loggers.
+	settings  *settings
+	installed installation                            // where to find this host's node if no flag names one
+	runNode   func(context.Context, nodeConfig) error // runs a node until the context is canceled
+	program   Program                                 // The version and the demo implementation, from package main.
+	args      []string                                // the command line, without the program name
+	command   string                                  // name of the command; set when the command line is parsed
+	level     string                                  // name of the log level; set when the command line is parsed
+	logLevel  slog.LevelVar                           // Minimum log level, shared by all loggers.
 }
 
 // usageError wraps an error caused by wrong usage. It results in exit status 2.
@@ -87,6 +89,7 @@ func usagef(format string, args ...any) error { return usageError{fmt.Errorf(for
 
 // main runs the command in args, prints any error, and returns the exit status.
 func (a *app) main(args []string) int {
+	args = rewriteHelp(args)
 	a.args = args
 	defer a.restoreStderr()
 	command, err := a.execute(args)
@@ -98,7 +101,7 @@ func (a *app) main(args []string) int {
 		return status
 	}
 	if _, usage := errors.AsType[usageError](err); usage || misconfigured(err) {
-		a.messagef("%q says what there is to give.\n", strings.TrimSpace("lsnode "+command)+" --help")
+		a.messagef("Run %q for usage.\n", strings.TrimSpace("lsnode "+command)+" --help")
 		return 2
 	}
 	return 1
@@ -123,16 +126,17 @@ type parsed struct {
 
 // parser returns a parser that stores the command line in c.
 func (a *app) parser(c *cli) (*kong.Kong, error) {
-	parser, err := kong.New(c,
+	parser, err := kong.New(c, append(unitMappers(),
 		kong.Name("lsnode"),
-		kong.Description("Replicates ordinary SQLite files between hosts: one primary, live copies, automatic failover."),
+		kong.Description("SQLite replication with automatic failover, read replicas and continuous backup."),
 		kong.NoDefaultHelp(),
+		kong.Help(printHelp),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true}),
 		kong.ValueFormatter(formatHelp),
 		kong.Writers(a.out, a.err),
 		kong.Resolvers(a.settings),
 		kong.Bind(a),
-	)
+	)...)
 	if err != nil {
 		return nil, fmt.Errorf("build command line: %w", err)
 	}
@@ -163,7 +167,8 @@ func (a *app) parse(args []string) (command string, _ *parsed, err error) {
 		return command, nil, usageError{suggest(a.settings.addFileLine(err, args), parser.Model, p)}
 	}
 	a.setLevel(string(c.LogLevel))
-	return commandOf(read), &parsed{Context: read, cli: &c}, nil
+	a.command = commandOf(read)
+	return a.command, &parsed{Context: read, cli: &c}, nil
 }
 
 // commandOf returns the command and subcommand names recognized so far, separated by spaces.

@@ -120,7 +120,7 @@ func TestExitStatus(t *testing.T) {
 			if tt.code != 0 && got.out != "" {
 				t.Errorf("stdout %q", got.out)
 			}
-			if tt.code == 2 && !strings.Contains(got.err, `--help" says`) {
+			if tt.code == 2 && !strings.Contains(got.err, `--help" for usage`) {
 				t.Errorf("no word about help: %q", got.err)
 			}
 		})

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -10,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/alecthomas/kong"
 
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
@@ -21,28 +24,48 @@ type configCmd struct {
 
 type configCheckCmd struct {
 	jsonFlag
-	File string `arg:"" help:"The file."`
+	File string `arg:"" optional:"" help:"File to check. Default: /etc/lsnode/lsnode.yml."`
 }
 
 // Run implements "lsnode config check".
-func (c *configCheckCmd) Run(a *app) error {
+func (c *configCheckCmd) Run(a *app, k *kong.Kong) error {
+	c.File = cmp.Or(c.File, a.settings.path, a.installed.config)
 	checked, err := a.checkFile(c.File, a.settings.environ)
+	if checked.settings == nil {
+		return err
+	}
+	// A running node only warns about these, because earlier versions accepted them.
+	mistakes := append(checked.settings.unusedKeys(k.Model, checked.command, "run", "join"), checked.settings.homePaths()...)
+	if len(mistakes) > 0 {
+		return errors.Join(errors.New(strings.Join(mistakes, "\n")), err)
+	}
 	if err != nil {
 		return err
 	}
-	text := fmt.Sprintf("%s is right. It sets: %s.", c.File, strings.Join(checked.keys, ", "))
+	warnings := append([]string{}, checked.settings.dependentKeys()...)
+	if cfg, err := checked.config.WithDefaults(); err == nil {
+		if err := cfg.CheckFolders(); err != nil {
+			warnings = append(warnings, "the node cannot start on this host yet: "+err.Error())
+		}
+	}
+	for _, w := range warnings {
+		a.messagef("warning: %s\n", w)
+	}
+	text := fmt.Sprintf("%s is valid. It sets: %s.", c.File, cmp.Or(strings.Join(checked.keys, ", "), "nothing"))
 	if len(checked.missing) > 0 {
 		text += fmt.Sprintf("\n\"lsnode %s\" also needs --%s.", checked.command, strings.Join(checked.missing, ", --"))
 	}
-	return c.showLine(a, map[string]any{"file": c.File, "keys": checked.keys, "missing": checked.missing}, text)
+	return c.showLine(a, map[string]any{"file": c.File, "keys": checked.keys, "missing": checked.missing,
+		"warnings": warnings}, text)
 }
 
 // checkedFile describes a configuration file that passed validation.
 type checkedFile struct {
-	config  node.Config
-	command string   // the command that the file is for: "run" or "join"
-	keys    []string // the keys that the file sets, sorted
-	missing []string // required settings that must come from flags or the environment
+	config   node.Config
+	settings *settings // the parsed file; set even if validation fails, unless parsing did
+	command  string    // the command that the file is for: "run" or "join"
+	keys     []string  // the keys that the file sets, sorted
+	missing  []string  // required settings that must come from flags or the environment
 }
 
 // checkFile reads a configuration file as --config would, and validates it against this host. environ is
@@ -58,6 +81,7 @@ func (a *app) checkFile(path string, environ []string) (c checkedFile, err error
 	if err != nil {
 		return c, asFileError(err)
 	}
+	c.settings = checked.settings
 	cfg, err := parsed.node(checked)
 	if err != nil {
 		return c, asFileError(err)

@@ -51,11 +51,11 @@ func TestExpandedConfig(t *testing.T) {
 }
 
 func TestConfigCheck(t *testing.T) {
-	// if want starts with " is right", the file is valid; otherwise want is part of the error
+	// if want starts with " is valid", the file is valid; otherwise want is part of the error
 	for _, tt := range []struct{ name, file, want string }{
-		{"right", "name: n1\ndata-dir: /d\narchive: s3://${BUCKET}/x\n", " is right. It sets: archive, data-dir, name.\n"},
-		{"right, to join", "peers: [n2:7400]\nlisten: :7400\n", " is right. It sets: listen, peers.\n\"lsnode join\" also needs --data-dir, --token-file.\n"},
-		{"empty", "", " is right. It sets: .\n\"lsnode run\" also needs --data-dir, --db.\n"},
+		{"right", "name: n1\ndata-dir: /d\narchive: s3://${BUCKET}/x\n", " is valid. It sets: archive, data-dir, name.\n"},
+		{"right, to join", "peers: [n2:7400]\nlisten: :7400\n", " is valid. It sets: listen, peers.\n\"lsnode join\" also needs --data-dir, --token-file.\n"},
+		{"empty", "", " is valid. It sets: nothing.\n\"lsnode run\" also needs --data-dir, --db.\n"},
 		{"unknown key", "name: n1\nlisen: :7400\n", `:2: unknown key "lisen"; did you mean "listen"?`},
 		{"value of a flag", "\n\narchive-interval: soon\n", `:3: --archive-interval: `},
 		{"word of a few", "timing: fast\n", `:1: --timing must be one of "auto","lan","wan" but got "fast"`},
@@ -63,6 +63,8 @@ func TestConfigCheck(t *testing.T) {
 		{"what can't work together", "archive-compaction: [1h, 5m]\n", `archive compaction [1h0m0s 5m0s]: want intervals that ascend`},
 		{"address", "listen: somewhere\n", `listen address "somewhere": want HOST:PORT`},
 		{"peer", "peers: [7400]\n", `peer "7400": want HOST:PORT`},
+		{"key of another command", "name: n1\nport: 3000\n", `:2: "lsnode run" ignores "port": to serve an application, use "proxy`},
+		{"home directory", "db: app=~/app.db\n", `:1: db: "~" is not expanded in ~/app.db`},
 		{"token twice", "token: x\ntoken-file: y\n", "--token and --token-file are both given"},
 		// The remaining cases cover checks that a node performs at startup, most of which depend on the host.
 		// "config check" must perform them too.
@@ -70,7 +72,7 @@ func TestConfigCheck(t *testing.T) {
 		{"address of another host", "listen: 203.0.113.9:7400\n", "--listen 203.0.113.9:7400"},
 		{"data dir", "data-dir: /proc/version/x\n", "/proc/version is no directory"},
 		{"one port for two", "http: :7400\n", "--listen 0.0.0.0:7400 and --http :7400 are one port"},
-		{"witness", "peers: [n1:7400]\nwitness: true\n", " is right. It sets: peers, witness.\n\"lsnode join\" also needs --data-dir, --token-file.\n"},
+		{"witness", "peers: [n1:7400]\nwitness: true\n", " is valid. It sets: peers, witness.\n\"lsnode join\" also needs --data-dir, --token-file.\n"},
 		{"directory as a database", "db: [/usr]\n", "database /usr is a directory"},
 		{"archive in a file", "archive: file:///proc/version\n", "archive file:///proc/version: /proc/version can't be written"},
 		{"key of the archive's server", "archive: sftp://u@h/x?key=/nowhere/key\n", "/nowhere/key: no such file"},
@@ -84,7 +86,7 @@ func TestConfigCheck(t *testing.T) {
 		path := writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), tt.file)
 		// LSNODE_ variables must not affect the check, even invalid ones.
 		got := call(t, []string{"BUCKET=b", "LSNODE_TIMING=wrong", "LSNODE_NAME=n 9"}, nil, "config", "check", path)
-		right := strings.HasPrefix(tt.want, " is right")
+		right := strings.HasPrefix(tt.want, " is valid")
 		if right && (got.code != 0 || got.out != path+tt.want || got.err != "") || !right && (got.code != 1 || got.out != "" || !strings.Contains(got.err, tt.want)) {
 			t.Errorf("%s: %+v, want %q", tt.name, got, tt.want)
 		}

@@ -26,124 +26,124 @@ var examples = map[string][]example{
 		{"lsnode join --peers n1:7400,n2:7400 --nonvoter --data-dir /var/lib/lsnode --token-file token", "a read replica"},
 	},
 	"status": {
-		{"lsnode status --data-dir /var/lib/lsnode", "what the node of this host knows"},
+		{"lsnode status", "what the node of this host knows"},
 		{"lsnode status --http n2:7480 --json", "what another one knows, for programs"},
 		{"lsnode status --http https://n2:7480 --http-ca ca.crt --http-token-file token",
 			"over TLS, from a node that wants a token for it"},
-		{"lsnode status --data-dir /var/lib/lsnode --watch=2s", "again every two seconds"},
+		{"lsnode status --watch=2s", "again every two seconds"},
 	},
 	"health": {
-		{"lsnode health --data-dir /var/lib/lsnode", "for the health check of a container"},
+		{"lsnode health", "for the health check of a container"},
 	},
 	"events": {
-		{"lsnode events --data-dir /var/lib/lsnode", "follow what happens, until interrupted"},
-		{"lsnode events --data-dir /var/lib/lsnode --since 0 --types primary", "changes of primary, also those of the past"},
-		{"lsnode events --data-dir /var/lib/lsnode --json --since 4711", "go on after the event that was handled last"},
+		{"lsnode events", "follow what happens, until interrupted"},
+		{"lsnode events --since 0 --types primary", "changes of primary, also those of the past"},
+		{"lsnode events --json --since 4711", "go on after the event that was handled last"},
 	},
 	"changes": {
-		{"lsnode changes app --data-dir /var/lib/lsnode", "follow which rows change, until interrupted"},
-		{"lsnode changes app --data-dir /var/lib/lsnode --table orders --from start --json",
+		{"lsnode changes app", "follow which rows change, until interrupted"},
+		{"lsnode changes app --table orders --from start --json",
 			"all rows of one table, and then what changes, for programs"},
 		{"lsnode changes app --archive s3://bucket/app --from 10h --to now",
 			"what has changed since last night, by the archive alone"},
 	},
 	"backfill": {
-		{"lsnode backfill app --sink crm --table orders --data-dir /var/lib/lsnode",
+		{"lsnode backfill app --sink crm --table orders",
 			"on the primary's host: the sink crm gets all rows of orders again"},
 	},
 	"sync": {
-		{"lsnode sync app --data-dir /var/lib/lsnode", "on the primary's host: no failover loses what was committed so far"},
+		{"lsnode sync app", "on the primary's host: no failover loses what was committed so far"},
 	},
 	"sql": {
-		{"lsnode sql --data-dir /var/lib/lsnode app", "one statement after the other, by hand, or those of standard input"},
-		{"lsnode sql --data-dir /var/lib/lsnode --csv app", "rows for a spreadsheet"},
+		{"lsnode sql app", "one statement after the other, by hand, or those of standard input"},
+		{"lsnode sql --csv app", "rows for a spreadsheet"},
 	},
 	"extension": {
 		{"lsnode extension -o /usr/local/lib/lsnode.so", "for all applications of this host"},
 		{"lsnode extension", "one of this user's own; prints its path"},
 	},
 	"wait": {
-		{"lsnode wait app BOOKMARK --data-dir /var/lib/lsnode --timeout 10s", "until reads here see that commit"},
+		{"lsnode wait app BOOKMARK --timeout 10s", "until reads here see that commit"},
 	},
 	"once": {
-		{"lsnode once --data-dir /var/lib/lsnode -- bin/rails db:migrate",
+		{"lsnode once -- bin/rails db:migrate",
 			"in the start script of every host, before the application"},
-		{"lsnode once --data-dir /var/lib/lsnode --db app --id v1.2.3 --retry -- python manage.py migrate",
+		{"lsnode once --db app --id v1.2.3 --retry -- python manage.py migrate",
 			"for release v1.2.3; again if it was cut off"},
 	},
 	"switchover": {
-		{"lsnode switchover --data-dir /var/lib/lsnode", "to the best placed node"},
-		{"lsnode switchover --data-dir /var/lib/lsnode --to n2", "to n2"},
+		{"lsnode switchover", "to the best placed node"},
+		{"lsnode switchover --to n2", "to n2"},
 	},
 	"history": {
-		{"lsnode history --data-dir /var/lib/lsnode", "all changes of primary that are kept, and the newest step by step"},
-		{"lsnode history --data-dir /var/lib/lsnode 7", "the one to epoch 7"},
-		{"lsnode history --data-dir /var/lib/lsnode --json", "for programs"},
+		{"lsnode history", "all changes of primary that are kept, and the newest step by step"},
+		{"lsnode history 7", "the one to epoch 7"},
+		{"lsnode history --json", "for programs"},
 	},
 	"drill": {
-		{"lsnode drill --data-dir /var/lib/lsnode --switchover", "hand over, and back again with --to"},
-		{"lsnode drill --data-dir /var/lib/lsnode --kill", "on a follower: kill the primary's lsnode"},
-		{"lsnode drill --data-dir /var/lib/lsnode --kill --yes --json", "for a scheduled drill"},
+		{"lsnode drill --switchover", "hand over, and back again with --to"},
+		{"lsnode drill --kill", "on a follower: kill the primary's lsnode"},
+		{"lsnode drill --kill --yes --json", "for a scheduled drill"},
 	},
 	"rollback": {
-		{"lsnode rollback app --data-dir /var/lib/lsnode --timestamp 1h30m",
+		{"lsnode rollback app --timestamp 1h30m",
 			"to what it was one and a half hours ago, after asking"},
-		{"lsnode rollback app --data-dir /var/lib/lsnode --txid 4711 --yes", "to what it was after commit 4711"},
+		{"lsnode rollback app --txid 4711 --yes", "to what it was after commit 4711"},
 	},
 	"snapshot": {
-		{"lsnode snapshot app --data-dir /var/lib/lsnode", "before a migration, to restore or roll back to"},
+		{"lsnode snapshot app", "before a migration, to restore or roll back to"},
 	},
 	"leave": {
-		{"lsnode leave --data-dir /var/lib/lsnode", "this host's node"},
+		{"lsnode leave", "this host's node"},
 	},
 	"remove": {
-		{"lsnode remove n3 --data-dir /var/lib/lsnode", "on any node: n3 won't come back"},
+		{"lsnode remove n3", "on any node: n3 won't come back"},
 	},
 	"pause": {
-		{"lsnode pause --data-dir /var/lib/lsnode", "before maintenance; lsnode resume ends it"},
+		{"lsnode pause", "before maintenance; lsnode resume ends it"},
 	},
 	"resume": {
-		{"lsnode resume --data-dir /var/lib/lsnode", "after maintenance"},
+		{"lsnode resume", "after maintenance"},
 	},
 	"register": {
-		{"lsnode register /srv/orders.db --data-dir /var/lib/lsnode", "on the primary's host, as orders"},
-		{"lsnode register shop=/srv/orders.db --data-dir /var/lib/lsnode", "as shop"},
+		{"lsnode register /srv/orders.db", "on the primary's host, as orders"},
+		{"lsnode register shop=/srv/orders.db", "as shop"},
 	},
 	"unregister": {
-		{"lsnode unregister orders --data-dir /var/lib/lsnode", "on all nodes; no file is removed"},
+		{"lsnode unregister orders", "on all nodes; no file is removed"},
 	},
 	"reseed": {
-		{"lsnode reseed n2 --data-dir /var/lib/lsnode", "all copies of n2"},
+		{"lsnode reseed n2", "all copies of n2"},
 	},
 	"release": {
 		{"lsnode release /srv/app.db", "after lsnode leave: applications may write it again"},
 	},
 	"verify": {
-		{"lsnode verify --data-dir /var/lib/lsnode", "all databases, by their checksums"},
-		{"lsnode verify app --deep --data-dir /var/lib/lsnode", "every page of app from every disk"},
+		{"lsnode verify", "all databases, by their checksums"},
+		{"lsnode verify app --deep", "every page of app from every disk"},
 	},
 	"quarantine list": {
-		{"lsnode quarantine list --data-dir /var/lib/lsnode", "what this host's node had and the cluster has not"},
+		{"lsnode quarantine list", "what this host's node had and the cluster has not"},
 	},
 	"quarantine show": {
-		{"lsnode quarantine show 20260506 --data-dir /var/lib/lsnode", "in SQL, the entry that begins like this"},
-		{"lsnode quarantine show 20260506 --with /srv/app.db --limit 1000 --data-dir /var/lib/lsnode",
+		{"lsnode quarantine show 20260506", "in SQL, the entry that begins like this"},
+		{"lsnode quarantine show 20260506 --with /srv/app.db --limit 1000",
 			"compared with a file"},
 	},
 	"quarantine export": {
-		{"lsnode quarantine export 20260506 -o /tmp/app.db --data-dir /var/lib/lsnode", "the whole database as it was there"},
+		{"lsnode quarantine export 20260506 -o /tmp/app.db", "the whole database as it was there"},
 	},
 	"quarantine drop": {
-		{"lsnode quarantine drop 20260506 --data-dir /var/lib/lsnode", "after asking"},
+		{"lsnode quarantine drop 20260506", "after asking"},
 	},
 	"recover": {
-		{"lsnode recover --data-dir /var/lib/lsnode", "shows what is known, and asks"},
+		{"lsnode recover", "shows what is known, and asks"},
 	},
 	"restore": {
 		{"lsnode restore s3://bucket/app/orders -o /srv/orders.db",
 			"database orders of the archive s3://bucket/app, the newest"},
 		{"lsnode restore file:///archive/orders -o orders.db --timestamp '2026-05-06 07:08:09'", "as it was then"},
-		{"lsnode restore orders -o orders.db --config /etc/lsnode.yml",
+		{"lsnode restore orders -o orders.db --config /etc/lsnode/lsnode.yml",
 			"from the node's archive: of its places the one with the newest state"},
 		{"lsnode restore file:///archive/orders -o orders.db --txid 4711 --force",
 			"after commit 4711, over the file that is there"},
@@ -155,7 +155,7 @@ var examples = map[string][]example{
 	},
 	"archive list": {
 		{"lsnode archive list s3://bucket/app", "all databases, and to when they can be restored"},
-		{"lsnode archive list --config /etc/lsnode.yml", "those of the node's archive"},
+		{"lsnode archive list --config /etc/lsnode/lsnode.yml", "those of the node's archive"},
 	},
 	"archive keygen": {
 		{"lsnode archive keygen -o archive.key", "one key for all nodes; what it shows is the recipient"},
@@ -164,7 +164,7 @@ var examples = map[string][]example{
 		{"lsnode archive check s3://bucket/app/orders --parallelism 16", "every object of one database"},
 	},
 	"archive test": {
-		{"lsnode archive test app --data-dir /var/lib/lsnode", "on the primary's host: could app be restored now?"},
+		{"lsnode archive test app", "on the primary's host: could app be restored now?"},
 	},
 	"token new": {
 		{"lsnode token new -o token", "into a file, to copy it to every host"},
@@ -173,11 +173,11 @@ var examples = map[string][]example{
 		{"lsnode token new --for-changes app -o /etc/lsnode/sql", "for a consumer of row changes, to the same file"},
 	},
 	"token rotate": {
-		{"lsnode token rotate --data-dir /var/lib/lsnode", "on any node; the new token is in the data dir of each then"},
-		{"lsnode token rotate --data-dir /var/lib/lsnode --new-token-file new.token",
+		{"lsnode token rotate", "on any node; the new token is in the data dir of each then"},
+		{"lsnode token rotate --new-token-file new.token",
 			"to a token of your own, made by lsnode token new"},
-		{"lsnode token rotate --data-dir /var/lib/lsnode --force", "go on without nodes that are gone"},
-		{"lsnode token rotate --data-dir /var/lib/lsnode --cancel", "no node uses the new one yet"},
+		{"lsnode token rotate --force", "go on without nodes that are gone"},
+		{"lsnode token rotate --cancel", "no node uses the new one yet"},
 	},
 	"config check": {
 		{"lsnode config check /etc/lsnode.yml", "before a restart or a reload"},

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,7 +15,8 @@ var reference = regexp.MustCompile(`\$\$\{|\$\{([^}]*)\}?`)
 var variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
 // expand replaces each ${NAME} in text with the value of that environment variable. An unset variable is an
-// error, but an empty one is not. Other dollar signs are left alone, because values may be shell commands.
+// error, except that HOSTNAME defaults to the host's name. Other dollar signs are left alone, because values
+// may be shell commands.
 func expand(text string, environ []string) (string, error) {
 	var failed error
 	out := reference.ReplaceAllStringFunc(text, func(found string) string {
@@ -23,6 +25,10 @@ func expand(text string, environ []string) (string, error) {
 		}
 		name, closed := strings.CutSuffix(strings.TrimPrefix(found, "${"), "}")
 		value, set := lookupEnv(environ, name)
+		if !set && name == "HOSTNAME" { // shells define this variable without exporting it
+			host, err := os.Hostname()
+			value, set = host, err == nil
+		}
 		switch {
 		case failed != nil:
 		case !closed || !variableName.MatchString(name):

@@ -25,7 +25,7 @@ const responseGrace = 5 * time.Second
 // localFlags select the node that a command connects to, by data directory on this host or by address, and
 // the credentials to use.
 type localFlags struct {
-	DataDir        string `help:"Data dir of a node on this host: its address and the token are found there." placeholder:"DIR"`
+	DataDir        string `help:"Data directory of a node on this host, which has its address and token. Default: that of /etc/lsnode/lsnode.yml, or /var/lib/lsnode." placeholder:"DIR"`
 	HTTP           string `name:"http" help:"Address of a node's endpoints, https://HOST:PORT if they are served over TLS. Default: found in --data-dir, else 127.0.0.1:7480." placeholder:"HOST:PORT"`
 	Token          string `help:"The cluster's token. Default: found in --data-dir." placeholder:"TOKEN"`
 	TokenFile      string `help:"Read the cluster's token from this file." placeholder:"FILE"`
@@ -33,6 +33,27 @@ type localFlags struct {
 	HTTPCA         string `name:"http-ca" help:"Authorities that may have signed the certificate of a node at https://, PEM. Default: this host's." placeholder:"FILE"`
 	HTTPClientCert string `name:"http-client-cert" help:"Certificate to show to a node that wants one, PEM. None is needed with --data-dir." placeholder:"FILE"`
 	HTTPClientKey  string `name:"http-client-key" help:"The key of --http-client-cert, PEM." placeholder:"FILE"`
+
+	// lockedDir is the installed node's data directory if this user may not read it.
+	lockedDir string
+}
+
+// AfterApply is a kong hook that selects the installed node if no flag names a node or a cluster token. If
+// that node's address cannot be read, the default address applies, at which anyone may read the status.
+func (f *localFlags) AfterApply(a *app) error {
+	if f.DataDir != "" || f.HTTP != "" || f.Token != "" || f.TokenFile != "" {
+		return nil
+	}
+	dir := a.installedDataDir()
+	if dir == "" {
+		return nil
+	}
+	if _, err := api.ReadEndpoint(dir); err == nil {
+		f.DataDir = dir
+	} else if errors.Is(err, fs.ErrPermission) {
+		f.lockedDir = dir
+	}
+	return nil
 }
 
 // readClient returns a client for requests that need no admin token. It uses the token of --http-token-file
@@ -42,6 +63,7 @@ func (f *localFlags) readClient() (*api.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.Forward = true
 	switch {
 	case f.HTTPTokenFile != "":
 		c.Token, err = firstToken(f.HTTPTokenFile)
@@ -71,6 +93,10 @@ func (f *localFlags) adminClient() (*api.Client, error) {
 	}
 	if err = f.setToken(c); err != nil || c.Token != "" {
 		return c, err
+	}
+	if f.lockedDir != "" {
+		return nil, usagef("this command needs the cluster token in %s, which this user may not read; run it with sudo, or pass --http-token-file with an admin token",
+			f.lockedDir)
 	}
 	if f.DataDir == "" {
 		return nil,

@@ -42,6 +42,6 @@ func Main(p Program) int {
 	// After the first signal, restore the default handling, so that a second signal ends the process.
 	context.AfterFunc(ctx, stop)
 	a := &app{ctx: ctx, in: os.Stdin, out: os.Stdout, err: os.Stderr, settings: &settings{environ: os.Environ()},
-		runNode: runNode, program: p}
+		runNode: runNode, program: p, installed: packagePaths}
 	return a.main(os.Args[1:])
 }

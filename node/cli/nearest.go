@@ -12,8 +12,16 @@ import (
 // match if the error already has a suggestion.
 var unknownCommandError = regexp.MustCompile(`^unexpected argument (\S+)$`)
 
-// suggest appends the most similar command to an unknown-command error for which kong made no suggestion.
+// mistypedCommand matches kong's error for an unknown command, with or without a suggestion.
+var mistypedCommand = regexp.MustCompile(`^unexpected argument ([^\s,]+)`)
+
+// suggest improves an unknown-command error. It names the command for a word in synonyms, and otherwise
+// appends the most similar command if kong made no suggestion.
 func suggest(err error, model *kong.Application, at *kong.ParseError) error {
+	if word := mistypedCommand.FindStringSubmatch(err.Error()); word != nil && synonyms[word[1]] != "" &&
+		(at == nil || at.Context == nil || at.Context.Selected() == nil) {
+		return fmt.Errorf("unknown command %q; did you mean %q?", word[1], synonyms[word[1]])
+	}
 	word := unknownCommandError.FindStringSubmatch(err.Error())
 	if word == nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -34,7 +35,7 @@ type nodeFlags struct {
 	HTTPSQLTokenFile        string          `name:"http-sql-token-file" help:"Tokens that open databases on --http. A line is TOKEN DATABASE:read or TOKEN DATABASE:write for SQL, or TOKEN DATABASE:changes for row changes, where * matches any text. Read again on SIGHUP." placeholder:"FILE" group:"HTTP endpoints:"`
 	SQLIdle                 time.Duration   `name:"sql-idle" help:"When to roll back a transaction of an SQL client that has written and falls silent. The application on the primary can't write meanwhile." default:"2s" group:"HTTP endpoints:"`
 	SQLTime                 time.Duration   `name:"sql-time" help:"How long a write of an SQL client may last, or a transaction with one." default:"10s" group:"HTTP endpoints:"`
-	SQLMemory               int64           `name:"sql-memory" help:"How many bytes SQLite may use for all SQL clients of this node." placeholder:"N" default:"268435456" group:"HTTP endpoints:"`
+	SQLMemory               int64           `name:"sql-memory" help:"How many bytes SQLite may use for all SQL clients of this node." type:"size" placeholder:"SIZE" default:"256MB" group:"HTTP endpoints:"`
 	HTTPCert                string          `name:"http-cert" help:"Serve --http over TLS with this certificate, PEM. Read again when it changes." placeholder:"FILE" group:"HTTP endpoints:"`
 	HTTPKey                 string          `name:"http-key" help:"The key of --http-cert, PEM." placeholder:"FILE" group:"HTTP endpoints:"`
 	HTTPClientCA            string          `name:"http-client-ca" help:"Answer only clients that have a certificate of one of these authorities, PEM. Commands with --data-dir on this host need none." placeholder:"FILE" group:"HTTP endpoints:"`
@@ -45,11 +46,11 @@ type nodeFlags struct {
 	ArchiveInterval         time.Duration   `help:"How soon after a commit the archive has it." default:"1s" group:"Archive:"`
 	ArchiveCompaction       []time.Duration `help:"How often the archive's segments are merged, level by level." default:"30s,5m,1h" placeholder:"DURATION" group:"Archive:"`
 	ArchiveSnapshotInterval time.Duration   `help:"How often a database that has changed is archived whole." default:"24h" group:"Archive:"`
-	ArchiveRetention        time.Duration   `help:"How far back the archive can restore." default:"720h" group:"Archive:"`
-	ArchiveDetail           []time.Duration `help:"How long segments are kept after they were merged, level by level. Within the first time, a restore is exact to the second." default:"24h,168h" placeholder:"DURATION" group:"Archive:"`
+	ArchiveRetention        time.Duration   `help:"How far back the archive can restore." default:"30d" group:"Archive:"`
+	ArchiveDetail           []time.Duration `help:"How long segments are kept after they were merged, level by level. Within the first time, a restore is exact to the second." default:"24h,7d" placeholder:"DURATION" group:"Archive:"`
 	ArchiveGrace            time.Duration   `help:"How long the archive still keeps what is no longer needed: longer than a restore lasts." default:"10m" group:"Archive:"`
-	ArchiveTestInterval     time.Duration   `help:"How often the newest state is really restored, into nothing, to see whether the archive works. A follower does it, if there is one; 0: never." default:"168h" group:"Archive:"`
-	ArchiveTestRate         int64           `help:"How many bytes a second such a restore reads at most." placeholder:"N" default:"10000000" group:"Archive:"`
+	ArchiveTestInterval     time.Duration   `help:"How often the newest state is really restored, into nothing, to see whether the archive works. A follower does it, if there is one; 0: never." default:"7d" group:"Archive:"`
+	ArchiveTestRate         int64           `help:"How many bytes a second such a restore reads at most." type:"size" placeholder:"SIZE" default:"10000000" group:"Archive:"`
 	NATS                    string          `name:"nats" help:"Send commits through this NATS server instead of the built-in one." placeholder:"URL" group:"A NATS server of your own:"`
 	NATSCredentials         string          `name:"nats-credentials" help:"Log in there with this .creds file. It is read again for each connection, like the next two." placeholder:"FILE" group:"A NATS server of your own:"`
 	NATSNkey                string          `name:"nats-nkey" help:"Log in there with the nkey whose seed is in this file." placeholder:"FILE" group:"A NATS server of your own:"`
@@ -60,13 +61,13 @@ type nodeFlags struct {
 	NoPromote               bool            `help:"Vote, but never be primary: for a small host that helps to make a majority." group:"Role:"`
 	Priority                int             `help:"If several nodes have everything, the one with the highest priority becomes primary." default:"0" placeholder:"N" group:"Role:"`
 	Timing                  enumValue       `help:"How long leases and elections last. auto adapts to hosts that stall or are far apart; lan and wan are fixed: ${enum}." enum:"auto,lan,wan" default:"auto" group:"Between the nodes:"`
-	LogBytes                int64           `help:"How many bytes the log of commits may have on disk. If a node was away for longer than the log reaches back, it compares pages instead." placeholder:"N" default:"1073741824" group:"Files:"`
+	LogBytes                int64           `help:"How many bytes the log of commits may have on disk. If a node was away for longer than the log reaches back, it compares pages instead." type:"size" placeholder:"SIZE" default:"1GB" group:"Files:"`
 	AuditInterval           time.Duration   `help:"How often every page is read from disk and compared with its checksum; 0: never." default:"24h" group:"Files:"`
 	Exec                    string          `help:"Run this shell command as long as the node. If the command ends by itself, the node ends too, with the same exit status." placeholder:"CMD" group:"Application and hooks:"`
 	Extension               bool            `help:"Answer applications that have loaded lsnode.so, on a socket beside each database: DATABASE-lsnode." group:"Application and hooks:"`
 	Changes                 []string        `help:"Keep a list of the rows that change in this database, for lsnode changes; * stands for any text. The list needs room for a private copy of the database, and for --changes-bytes." placeholder:"NAME" group:"Files:"`
-	ChangesKeep             time.Duration   `help:"How far back each of these lists goes. A reader who was away for longer gets all rows." default:"168h" group:"Files:"`
-	ChangesBytes            int64           `help:"How many bytes each of these lists may have on disk." placeholder:"N" default:"1073741824" group:"Files:"`
+	ChangesKeep             time.Duration   `help:"How far back each of these lists goes. A reader who was away for longer gets all rows." default:"7d" group:"Files:"`
+	ChangesBytes            int64           `help:"How many bytes each of these lists may have on disk." type:"size" placeholder:"SIZE" default:"1GB" group:"Files:"`
 	ChangesTo               []string        `help:"Send these changes, from the primary, to a webhook: NAME=https://HOST/PATH#secret=FILE, or to a stream of NATS: NAME=nats://HOST:PORT/SUBJECT; repeat for more. Give the same on every node. Read again on SIGHUP." placeholder:"NAME=URL" sep:"none" group:"Files:"`
 	ExecRestart             enumValue       `name:"exec-restart" help:"When to restart the command: never, or when this node becomes primary, once its databases are open. SQLite connections that were opened on a follower stay read-only, unless they have loaded lsnode.so: ${enum}." enum:"never,promote" default:"never" group:"Application and hooks:"`
 	ExecOn                  enumValue       `name:"exec-on" help:"When to run the command: always, or only while this node is primary and its databases are open: ${enum}." enum:"always,primary" default:"always" group:"Application and hooks:"`
@@ -177,7 +178,8 @@ func (a *app) run(configure func(*app) (node.Config, error), model *kong.Applica
 	if err != nil {
 		return err
 	}
-	for _, w := range append(a.settings.misspelledVariables(model), a.secretWarnings()...) {
+	for _, w := range slices.Concat(a.settings.misspelledVariables(model), a.secretWarnings(),
+		a.settings.unusedKeys(model, a.command), a.settings.homePaths()) {
 		cfg.Logger.Warn(w)
 	}
 	ctx, stopNode := context.WithCancel(a.ctx)

@@ -31,6 +31,12 @@ type quarantineFlags struct {
 	DataDir string `help:"Data dir of the node on this host that keeps it." placeholder:"DIR"`
 }
 
+// AfterApply is a kong hook that selects the installed node if --data-dir is not set.
+func (f *quarantineFlags) AfterApply(a *app) error {
+	f.DataDir = cmp.Or(f.DataDir, a.installedDataDir())
+	return nil
+}
+
 func (f *quarantineFlags) open() (node.Quarantine, error) {
 	if f.DataDir == "" {
 		return node.Quarantine{}, usagef("whose quarantine is meant: give --data-dir of a node on this host")

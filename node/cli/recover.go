@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -19,7 +20,7 @@ type recoverCmd struct {
 
 // Run implements "lsnode recover".
 func (c *recoverCmd) Run(a *app) error {
-	if c.DataDir == "" {
+	if c.DataDir = cmp.Or(c.DataDir, a.installedDataDir()); c.DataDir == "" {
 		return usagef("which node is to go on alone: give its --data-dir")
 	}
 	var (

@@ -61,19 +61,28 @@ func (s *settings) load(args []string, model *kong.Application) error {
 	if s.path == "" {
 		return nil
 	}
-	f, err := os.Open(s.path)
+	body, err := readConfigFile(s.path)
 	if err != nil {
-		return fmt.Errorf("read configuration: %w", err)
-	}
-	body, err := io.ReadAll(io.LimitReader(f, maxConfigFile+1))
-	if err := errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("read configuration %s: %w", s.path, err)
-	}
-	if len(body) > maxConfigFile {
-		return fmt.Errorf("read configuration %s: it is larger than %d bytes", s.path, maxConfigFile)
+		return err
 	}
 	s.file, err = parseFile(s.path, body, flagNames(model), s.environ)
 	return err
+}
+
+// readConfigFile returns the contents of a configuration file of at most maxConfigFile bytes.
+func readConfigFile(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, fmt.Errorf("read configuration: %w", err)
+	}
+	body, err := io.ReadAll(io.LimitReader(f, maxConfigFile+1))
+	if err := errors.Join(err, f.Close()); err != nil {
+		return nil, fmt.Errorf("read configuration %s: %w", path, err)
+	}
+	if len(body) > maxConfigFile {
+		return nil, fmt.Errorf("read configuration %s: it is larger than %d bytes", path, maxConfigFile)
+	}
+	return body, nil
 }
 
 // configPath scans args for the value of --config. The flag parser cannot do this, because the
@@ -109,19 +118,9 @@ func flagNames(model *kong.Application) []string {
 // parseFile parses a YAML mapping from keys to scalars or lists of scalars, and replaces ${NAME} in each
 // value with that variable from environ. An error about a key or value includes the path and the line number.
 func parseFile(path string, body []byte, known, environ []string) (map[string]fileValue, error) {
-	if !systemd.HasSettings(string(body)) {
-		return nil, nil
-	}
-	var doc yaml.Node
-	if err := yaml.Load(body, &doc); err != nil {
-		return nil, fmt.Errorf("parse %s: %w", path, err)
-	}
-	root := &doc
-	if root.Kind == yaml.DocumentNode && len(root.Content) == 1 {
-		root = root.Content[0]
-	}
-	if root.Kind != yaml.MappingNode {
-		return nil, fmt.Errorf("%s:%d: want lines of the form KEY: VALUE", path, root.Line)
+	root, err := parseMapping(path, body)
+	if err != nil {
+		return nil, err
 	}
 	values := map[string]fileValue{}
 	for i := 0; i+1 < len(root.Content); i += 2 {
@@ -141,6 +140,25 @@ func parseFile(path string, body []byte, known, environ []string) (map[string]fi
 		values[key.Value] = v
 	}
 	return values, nil
+}
+
+// parseMapping returns the top-level mapping of a YAML file. It is empty if the file has only comments.
+func parseMapping(path string, body []byte) (*yaml.Node, error) {
+	if !systemd.HasSettings(string(body)) {
+		return new(yaml.Node), nil
+	}
+	var doc yaml.Node
+	if err := yaml.Load(body, &doc); err != nil {
+		return nil, fmt.Errorf("parse %s: %w", path, err)
+	}
+	root := &doc
+	if root.Kind == yaml.DocumentNode && len(root.Content) == 1 {
+		root = root.Content[0]
+	}
+	if root.Kind != yaml.MappingNode {
+		return nil, fmt.Errorf("%s:%d: want lines of the form KEY: VALUE", path, root.Line)
+	}
+	return root, nil
 }
 
 func parseValue(n *yaml.Node, environ []string) (fileValue, error) {
@@ -184,7 +202,7 @@ func (s *settings) Resolve(_ *kong.Context, _ *kong.Path, flag *kong.Flag) (any,
 			return toAnySlice(splitURLs(value)), nil
 		}
 		if list && text {
-			return toAnySlice(strings.Split(value, ",")), nil
+			return toAnySlice(splitList(value)), nil
 		}
 		return value, nil
 	}
@@ -194,6 +212,8 @@ func (s *settings) Resolve(_ *kong.Context, _ *kong.Path, flag *kong.Flag) (any,
 		return nil, nil
 	case !text: // For a list of non-strings, kong splits the value at commas, as on the command line.
 		return strings.Join(v.values, ","), nil
+	case list && !v.list && flag.Tag.Sep == ',' && flag.PlaceHolder != "PATTERN": // a path pattern may contain commas
+		return toAnySlice(splitList(v.values[0])), nil
 	case list:
 		return toAnySlice(v.values), nil
 	case v.list:
@@ -216,6 +236,15 @@ func (s *settings) addFileLine(err error, args []string) error {
 }
 
 var leadingFlag = regexp.MustCompile(`^--[a-z][a-z-]*`)
+
+// splitList splits a list at commas and removes the spaces around each element.
+func splitList(text string) []string {
+	values := strings.Split(text, ",")
+	for i := range values {
+		values[i] = strings.TrimSpace(values[i])
+	}
+	return values
+}
 
 func toAnySlice(values []string) []any {
 	out := make([]any, len(values))

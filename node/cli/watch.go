@@ -16,6 +16,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/units"
 )
 
 const (
@@ -37,7 +38,7 @@ func (i *interval) Decode(ctx *kong.DecodeContext) error {
 		return nil
 	}
 	text := fmt.Sprint(ctx.Scan.Pop().Value)
-	d, err := time.ParseDuration(text)
+	d, err := units.ParseDuration(text)
 	if err != nil || d < minInterval {
 		return fmt.Errorf("want a time from %s on, such as 2s, but got %q", minInterval, text)
 	}

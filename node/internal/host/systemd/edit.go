@@ -46,7 +46,7 @@ func Edit(text string, settings []Setting) (string, error) {
 
 // HasSettings reports whether a configuration file contains more than comments and blank lines.
 func HasSettings(text string) bool {
-	for line := range strings.Lines(text) {
+	for line := range strings.Lines(strings.ReplaceAll(strings.TrimPrefix(text, "\uFEFF"), "\r", "\n")) {
 		if line = strings.TrimSpace(line); line != "" && line != "---" && line[0] != '#' {
 			return true
 		}

@@ -1,0 +1,64 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/alecthomas/kong"
+)
+
+// commandGroups lists the commands by task, in the order of "lsnode --help".
+var commandGroups = []struct {
+	title    string
+	commands []string
+}{
+	{"Get started", []string{"demo", "run", "join", "setup"}},
+	{"Monitor", []string{"status", "health", "events", "history", "verify"}},
+	{"Work with data", []string{"sql", "sync", "wait", "changes", "backfill", "register", "unregister"}},
+	{"Deploy an application", []string{"restart-app", "once", "extension"}},
+	{"Back up and restore", []string{"restore", "rollback", "snapshot", "archive"}},
+	{"Manage the cluster", []string{"switchover", "drill", "pause", "resume", "leave", "remove", "token", "config"}},
+	{"Repair", []string{"reseed", "quarantine", "recover", "release"}},
+	{"Other", []string{"completion", "version"}},
+}
+
+// synonyms maps the words that similar tools use to the lsnode command for the same task.
+var synonyms = map[string]string{
+	"promote": "switchover", "demote": "switchover", "failover": "switchover", "stepdown": "switchover",
+	"start": "run", "serve": "run", "server": "run", "init": "run", "replicate": "run", "mount": "run",
+	"backup": "snapshot", "snapshots": "archive list", "backups": "archive list",
+	"shell": "sql", "query": "sql", "exec": "sql",
+	"list": "status", "nodes": "status", "members": "status", "info": "status", "databases": "status", "logs": "events",
+	"deploy": "restart-app", "restart": "restart-app", "migrate": "once", "reinit": "reseed", "install": "setup",
+}
+
+// printHelp is the [kong.HelpPrinter]. It prints the overview of all commands itself, and leaves the help of
+// a single command to kong.
+func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
+	if ctx.Selected() != nil {
+		return kong.DefaultHelpPrinter(options, ctx)
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "Usage: lsnode <command> [flags]\n\n%s\n", ctx.Model.Help)
+	for _, group := range commandGroups {
+		fmt.Fprintf(&b, "\n%s:\n", group.title)
+		for _, name := range group.commands {
+			if i := slices.IndexFunc(ctx.Model.Children, func(n *kong.Node) bool { return n.Name == name }); i >= 0 {
+				fmt.Fprintf(&b, "  %-12s %s\n", name, firstSentence(ctx.Model.Children[i].Help))
+			}
+		}
+	}
+	b.WriteString("\nFlags for all commands: --config FILE, --log-level LEVEL, --help\n" +
+		"Run \"lsnode help <command>\" for a command's flags and examples.\n")
+	_, err := fmt.Fprint(ctx.Stdout, b.String())
+	return err
+}
+
+// rewriteHelp turns "help [COMMAND…]" into "[COMMAND…] --help", and returns other arguments unchanged.
+func rewriteHelp(args []string) []string {
+	if len(args) == 0 || args[0] != "help" {
+		return args
+	}
+	return append(slices.Clone(args[1:]), "--help")
+}

@@ -1,0 +1,36 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+)
+
+// The overview has exactly one line, of at most 80 columns, for each visible command.
+func TestOverviewListsEveryCommand(t *testing.T) {
+	overview := call(t, nil, nil, "--help").out
+	for _, n := range parserOf(t).Model.Children {
+		if count := strings.Count(overview, "\n  "+n.Name+" "); !n.Hidden && count != 1 {
+			t.Errorf("%s is listed %d times; add it to commandGroups", n.Name, count)
+		}
+	}
+	for line := range strings.SplitSeq(overview, "\n") {
+		if len(line) > 80 {
+			t.Errorf("line is too long: %s", line)
+		}
+	}
+}
+
+func TestHelpCommand(t *testing.T) {
+	for _, command := range []string{"", "run", "archive list"} {
+		want := call(t, nil, nil, strings.Fields(command+" --help")...)
+		if got := call(t, nil, nil, strings.Fields("help "+command)...); got.code != 0 || got.out != want.out {
+			t.Errorf("help %s: %+v, want %s", command, got, want.out)
+		}
+	}
+	for _, line := range []string{"promote", "promote n2", "help promote"} {
+		got := call(t, nil, nil, strings.Fields(line)...)
+		if got.code != 2 || !strings.Contains(got.err, `did you mean "switchover"?`) || strings.Contains(got.err, "remove") {
+			t.Errorf("%s: %+v", line, got)
+		}
+	}
+}

@@ -1,0 +1,78 @@
+package cli
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+// Without flags, a command uses the data directory of the installed configuration, or the default one.
+func TestCommandsFindInstalledNode(t *testing.T) {
+	dir, other := t.TempDir(), t.TempDir()
+	if err := api.WriteEndpoint(dir, api.Endpoint{Address: "127.0.0.1:1"}); err != nil {
+		t.Fatal(err)
+	}
+	config := writeFile(t, filepath.Join(other, "lsnode.yml"), "archive: s3://${ONLY_THE_SERVICE_HAS_IT}\ndata-dir: "+dir+"\n")
+	for _, tt := range []struct {
+		installed  installation
+		args, want string
+	}{
+		{installation{config, other}, "verify", dir},
+		{installation{filepath.Join(other, "none.yml"), dir}, "verify", dir},
+		{installation{config, other}, "verify --data-dir /d", "/d"},
+		{installation{config, other}, "verify --http n2:7480", ""},
+		{installation{config, other}, "verify --token-file t", ""},
+		{installation{"", other}, "verify", ""},
+	} {
+		a := &app{ctx: t.Context(), out: new(bytes.Buffer), err: new(bytes.Buffer), settings: &settings{}, installed: tt.installed}
+		_, parsed, err := a.parse(strings.Fields(tt.args))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := parsed.cli.Verify.DataDir; got != tt.want {
+			t.Errorf("%s with %+v: data directory %q, want %q", tt.args, tt.installed, got, tt.want)
+		}
+	}
+}
+
+// Flags, variables and the configuration file accept the same units, and the file accepts what people type.
+func TestSettingsAsPeopleTypeThem(t *testing.T) {
+	host, err := os.Hostname()
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := "# a comment\rname: ${HOSTNAME}\rpeers: a:7400, b:7400\rarchive-detail: [1d, 2 weeks]\rsql-memory: 64MB\rport: 3000\r"
+	got := call(t, []string{"LSNODE_LOG_BYTES=2GB"}, nil, "join", "--data-dir", t.TempDir(), "--changes-keep", "5min",
+		"--config", writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), file))
+	if got.config == nil {
+		t.Fatalf("%+v", got)
+	}
+	c := got.config
+	have := []any{c.Name, c.Peers, c.ArchivePolicy.Detail, c.SQLMemory, c.LogBytes, c.ChangesKeep}
+	want := []any{host, []string{"a:7400", "b:7400"}, []time.Duration{24 * time.Hour, 14 * 24 * time.Hour},
+		int64(64 << 20), int64(2 << 30), 5 * time.Minute}
+	if !reflect.DeepEqual(have, want) {
+		t.Errorf("%v, want %v", have, want)
+	}
+	if !strings.Contains(got.err, `ignores \"port\"`) {
+		t.Errorf("no warning about the unused key: %s", got.err)
+	}
+}
+
+func TestConfigCheckWarns(t *testing.T) {
+	for file, want := range map[string]string{
+		"proxy-sync: true\n":    `"proxy-sync" has no effect unless "proxy" is set`,
+		"db: /nowhere/app.db\n": "the node cannot start on this host yet",
+	} {
+		got := call(t, nil, nil, "config", "check", writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), file))
+		if got.code != 0 || !strings.HasPrefix(got.err, "warning: ") || !strings.Contains(got.err, want) {
+			t.Errorf("%q: %+v, want a warning with %q", file, got, want)
+		}
+	}
+}

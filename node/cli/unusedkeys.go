@@ -1,0 +1,78 @@
+//go:build linux && cgo
+
+package cli
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/alecthomas/kong"
+)
+
+// clientKeys are the settings with which commands connect to a node. A node ignores them, but they belong in
+// a file that both the node and the commands read.
+var clientKeys = []string{"http-token-file", "http-ca", "http-client-cert", "http-client-key", "identity"}
+
+// nodeEquivalents maps flags of "lsnode setup" to advice on the node's own setting for the same purpose.
+var nodeEquivalents = map[string]string{
+	"port": `to serve an application, use "proxy: 0.0.0.0:80=127.0.0.1:3000"; lsnode's own ports are "listen" and "http"`,
+	"user": `set the service's user with "lsnode setup --user"`,
+	"env":  "put the variables in /etc/lsnode/environment",
+}
+
+// unusedKeys returns a message for each key of the configuration file that none of the named commands uses.
+// The parser accepts the flags of all commands as keys, so such a key is otherwise silently ignored.
+func (s *settings) unusedKeys(model *kong.Application, commands ...string) (messages []string) {
+	used := slices.Clone(clientKeys)
+	for _, n := range model.Children {
+		if slices.Contains(commands, n.Name) {
+			for _, flag := range slices.Concat(n.AllFlags(false)...) {
+				used = append(used, flag.Name)
+			}
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(s.file)) {
+		if !slices.Contains(used, key) {
+			advice, ok := nodeEquivalents[key]
+			if !ok {
+				advice = "it is a flag of another command"
+			}
+			messages = append(messages, fmt.Sprintf("%s:%d: \"lsnode %s\" ignores %q: %s", s.path, s.file[key].line,
+				commands[0], key, advice))
+		}
+	}
+	return messages
+}
+
+// dependentKeys returns a message for each key, such as proxy-sync, that adjusts a feature which the
+// configuration file does not enable. A flag or variable may still enable it.
+func (s *settings) dependentKeys() (messages []string) {
+	for _, key := range slices.Sorted(maps.Keys(s.file)) {
+		feature, _, _ := strings.Cut(key, "-")
+		_, enabled := s.file[feature]
+		if !enabled && slices.Contains([]string{"archive", "changes", "exec", "nats", "proxy"}, feature) {
+			messages = append(messages, fmt.Sprintf("%s:%d: %q has no effect unless %q is set", s.path, s.file[key].line, key, feature))
+		}
+	}
+	return messages
+}
+
+// homePaths returns a message for each path in the configuration file that starts with "~". Only a shell
+// expands that, so the node would use a directory with the literal name.
+func (s *settings) homePaths() (messages []string) {
+	for _, key := range slices.Sorted(maps.Keys(s.file)) {
+		for _, value := range s.file[key].values {
+			if _, path, named := strings.Cut(value, "="); named && key == "db" {
+				value = path
+			}
+			isCommand := key == "exec" || strings.HasPrefix(key, "on-")
+			if strings.HasPrefix(value, "~") && !isCommand {
+				messages = append(messages, fmt.Sprintf("%s:%d: %s: \"~\" is not expanded in %s; use an absolute path or ${HOME}",
+					s.path, s.file[key].line, key, value))
+			}
+		}
+	}
+	return messages
+}
