@@ -22,6 +22,8 @@ type access struct {
 	key   string                 // shared account key
 	sas   string                 // a shared access signature
 	token azcore.TokenCredential // Microsoft Entra ID token source
+
+	tokenErr error // why the Microsoft Entra ID settings in the environment are unusable
 }
 
 // Environment variables, named as in Azure's own tools.
@@ -58,7 +60,7 @@ func (o Options) access(env func(string) string) (access, error) {
 		a.key, a.sas = env(envKey), env(envSAS)
 	}
 	if a.key == "" && a.sas == "" {
-		a.token = entra(env)
+		a.token, a.tokenErr = entra(env)
 	}
 	return a, nil
 }
@@ -70,7 +72,7 @@ func isAccountEndpoint(endpoint, account string) bool {
 		strings.HasSuffix(strings.TrimSuffix(endpoint, "/"), "/"+account)
 }
 
-// client returns a client for the named container. If credentials are missing or the key is malformed, it
+// client returns a client for the named container. If credentials are missing or malformed, it
 // returns a client whose requests all fail with [store.ErrDenied], so that the node keeps running without
 // its archive. It returns an error if a key is set without an account name.
 func (a access) client(name string, o *container.ClientOptions) (*container.Client, error) {
@@ -87,11 +89,13 @@ func (a access) client(name string, o *container.ClientOptions) (*container.Clie
 		return deniedClient(at, o, errors.New("the account's key is not one: it has to be in base64, as Azure shows it"))
 	case a.sas != "":
 		return container.NewClientWithNoCredential(at+"?"+strings.TrimPrefix(a.sas, "?"), o)
+	case a.tokenErr != nil:
+		return deniedClient(at, o, a.tokenErr)
 	case a.token != nil:
 		return container.NewClient(at, a.token, o)
 	}
 	return deniedClient(at, o,
-		fmt.Errorf("no credentials for account %s: set %s and %s or %s, %s, or what Microsoft Entra ID needs, as docs/stores.md has it",
+		fmt.Errorf("no credentials for account %s: set %s and %s or %s, %s, or the variables for Microsoft Entra ID (see docs/stores.md)",
 			a.account, envAccount, envKey, envSAS, envConnection))
 }
 

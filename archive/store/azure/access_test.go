@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/azure"
@@ -18,7 +19,7 @@ import (
 // login is a fake token endpoint that accepts the client secret or the Kubernetes token.
 func login(w http.ResponseWriter, r *http.Request) {
 	form := func(name, want string) bool { return r.PostFormValue(name) == want }
-	if !form("grant_type", "client_credentials") || !form("scope", "https://storage.azure.com/.default") || !form("client_id", "app") ||
+	if !form("grant_type", "client_credentials") || !strings.Contains(r.PostFormValue("scope"), "https://storage.azure.com/.default") || !form("client_id", "app") ||
 		!form("client_secret", "SESAME") && !(form("client_assertion", "SESAME") && form("client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer")) {
 		w.WriteHeader(http.StatusUnauthorized)
 		fmt.Fprint(w, `{"error": "invalid_client", "error_description": "AADSTS7000215: Invalid client secret provided.\r\nTrace ID: 1"}`)
@@ -27,12 +28,32 @@ func login(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, `{"token_type": "Bearer", "expires_in": 3599, "access_token": %q}`, azuretest.Token)
 }
 
-// Account keys, SAS tokens, connection strings, client secrets and workload identities work over TLS. Wrong
-// or missing credentials yield an error that contains no secret.
+// discovery is a fake OpenID configuration endpoint that points to login.
+func discovery(w http.ResponseWriter, r *http.Request) {
+	fmt.Fprintf(w, `{"issuer": "%[1]s/v2.0", "authorization_endpoint": "%[1]s/oauth2/v2.0/authorize", "token_endpoint": "%[1]s/oauth2/v2.0/token"}`,
+		"https://"+r.Host+"/tenant")
+}
+
+// appService is a fake of the identity endpoint of App Service and Container Apps.
+func appService(w http.ResponseWriter, r *http.Request) {
+	if q := r.URL.Query(); r.Header.Get("X-Identity-Header") != "SESAME" || q.Get("resource") != "https://storage.azure.com" || q.Get("client_id") == "unknown" {
+		w.WriteHeader(http.StatusBadRequest)
+		fmt.Fprint(w, `{"statusCode": 400, "message": "No such identity."}`)
+		return
+	}
+	fmt.Fprintf(w, `{"token_type": "Bearer", "expires_on": "%d", "access_token": %q}`, time.Now().Add(time.Hour).Unix(), azuretest.Token)
+}
+
+// Account keys, SAS tokens, connection strings, client secrets, and workload and managed identities work over
+// TLS. Wrong or missing credentials yield an error that contains no secret.
 func TestCredentials(t *testing.T) {
 	mux := http.NewServeMux()
 	mux.Handle("/"+azuretest.Account+"/", azuretest.New())
 	mux.HandleFunc("POST /tenant/oauth2/v2.0/token", login)
+	mux.HandleFunc("GET /tenant/v2.0/.well-known/openid-configuration", discovery)
+	identity := httptest.NewServer(http.HandlerFunc(appService))
+	defer identity.Close()
+	managed := []string{"IDENTITY_ENDPOINT=" + identity.URL, "IDENTITY_HEADER=SESAME"}
 	server := httptest.NewTLSServer(mux)
 	defer server.Close()
 	endpoint := server.URL + "/" + azuretest.Account
@@ -63,6 +84,10 @@ func TestCredentials(t *testing.T) {
 		{"WrongSecret", azuretest.Account, append(app, "AZURE_CLIENT_SECRET=SESAME2"), "Invalid client secret provided."},
 		{"Workload", azuretest.Account, append(app, "AZURE_FEDERATED_TOKEN_FILE="+file), ""},
 		{"WorkloadWithoutFile", azuretest.Account, append(app, "AZURE_FEDERATED_TOKEN_FILE="+file+"x"), "AZURE_FEDERATED_TOKEN_FILE"},
+		{"InvalidTenant", azuretest.Account, append(app, "AZURE_CLIENT_SECRET=SESAME", "AZURE_TENANT_ID=a b"), "tenantID"},
+		{"AppService", azuretest.Account, managed, ""},
+		{"AppServiceSelected", azuretest.Account, append(managed, "AZURE_TOKEN_CREDENTIALS=ManagedIdentityCredential", "AZURE_CLIENT_ID=second"), ""},
+		{"AppServiceUnknownIdentity", azuretest.Account, append(managed, "AZURE_CLIENT_ID=unknown"), "No such identity."},
 		{"None", azuretest.Account, nil, "AZURE_STORAGE_KEY"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

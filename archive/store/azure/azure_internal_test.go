@@ -1,6 +1,11 @@
 package azure
 
 import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
 	"testing"
 
 	"github.com/lsnode/lsnode/archive/store"
@@ -19,23 +24,27 @@ func TestSpelling(t *testing.T) {
 	}
 }
 
-// The managed identity token request matches the documentation. The test builds it but does not send it.
-func TestRequestOfMachine(t *testing.T) {
-	r, err := managedIdentityRequest(t.Context(), "one of two", "https://storage.azure.com/.default")
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := "http://169.254.169.254/metadata/identity/oauth2/token?api-version=2018-02-01&client_id=one+of+two&resource=https%3A%2F%2Fstorage.azure.com"
-	if got := r.Raw().URL.String(); got != want || r.Raw().Header.Get("Metadata") != "true" {
-		t.Errorf("%s, %v", got, r.Raw().Header)
+// Token requests of all tests in this package can reach only loopback addresses.
+func init() {
+	tokenTransport = func() *http.Transport {
+		via := transport()
+		via.Proxy = nil
+		via.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+			if at, err := netip.ParseAddrPort(address); err != nil || !at.Addr().IsLoopback() {
+				return nil, fmt.Errorf("tests must not connect to %s", address)
+			}
+			return new(net.Dialer).DialContext(ctx, network, address)
+		}
+		return via
 	}
 }
 
 // No token source is created unless the environment fully configures one.
 func TestNoTokenUnasked(t *testing.T) {
-	for _, env := range []map[string]string{nil, {"AZURE_CLIENT_ID": "a"}, {"AZURE_CLIENT_ID": "a", "AZURE_TENANT_ID": "t"}, {"AZURE_CLIENT_SECRET": "s"}} {
-		if c := entra(func(name string) string { return env[name] }); c != nil {
-			t.Errorf("%v: %v", env, c)
+	for _, env := range []map[string]string{nil, {"AZURE_CLIENT_ID": "a"}, {"AZURE_CLIENT_ID": "a", "AZURE_TENANT_ID": "t"}, {"AZURE_CLIENT_SECRET": "s"},
+		{"IDENTITY_ENDPOINT": "http://127.0.0.1:1"}, {"IDENTITY_HEADER": "h"}} {
+		if c, err := entra(func(name string) string { return env[name] }); c != nil || err != nil {
+			t.Errorf("%v: %v, %v", env, c, err)
 		}
 	}
 }

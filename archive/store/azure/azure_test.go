@@ -24,7 +24,9 @@ func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
 	for _, pair := range os.Environ() {
-		if name, _, _ := strings.Cut(pair, "="); strings.HasPrefix(name, "AZURE_") {
+		name, _, _ := strings.Cut(pair, "=")
+		switch family, _, _ := strings.Cut(name, "_"); family {
+		case "AZURE", "IDENTITY", "IMDS", "MSI", "MSAL":
 			os.Unsetenv(name)
 		}
 	}

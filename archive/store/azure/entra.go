@@ -4,10 +4,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"net/url"
 	"os"
 	"strings"
 	"time"
@@ -15,119 +14,134 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore"
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore/policy"
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore/runtime"
-	"github.com/Azure/azure-sdk-for-go/sdk/azcore/streaming"
+	"github.com/Azure/azure-sdk-for-go/sdk/azidentity"
 
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// tokenSource fetches Microsoft Entra ID tokens, with one request per token. The SDK caches and refreshes
-// them. Azure's identity package is not used because it adds six modules and half a megabyte, mostly for
-// interactive logins.
-type tokenSource struct {
-	pipeline runtime.Pipeline
-	request  func(ctx context.Context, scope string) (*policy.Request, error)
-}
+// tokenTransport returns the transport for token requests. Tests replace it with one that can reach only
+// loopback addresses.
+var tokenTransport = transport
 
-// entra returns a token source for the method that the environment configures, or nil if it configures
-// none:
+// entra returns the Microsoft Entra ID credential that the environment configures, or nil if it configures
+// none. It sends no request. The first match applies:
 //
-//	AZURE_TOKEN_CREDENTIALS=ManagedIdentityCredential             managed identity of the VM, no secret
+//	AZURE_TOKEN_CREDENTIALS=ManagedIdentityCredential             managed identity
 //	AZURE_TENANT_ID, AZURE_CLIENT_ID, AZURE_CLIENT_SECRET         application secret
 //	AZURE_TENANT_ID, AZURE_CLIENT_ID, AZURE_FEDERATED_TOKEN_FILE  Kubernetes workload identity
-func entra(env func(string) string) azcore.TokenCredential {
+//	IDENTITY_ENDPOINT, IDENTITY_HEADER                            managed identity of App Service or Container Apps
+//
+// It avoids the SDK's default credential chain, which probes the virtual machine's metadata address and
+// runs developer tools even if nothing is configured.
+func entra(env func(string) string) (azcore.TokenCredential, error) {
 	client, tenant := env("AZURE_CLIENT_ID"), env("AZURE_TENANT_ID")
-	secret, file := env("AZURE_CLIENT_SECRET"), env("AZURE_FEDERATED_TOKEN_FILE")
-	if strings.EqualFold(env("AZURE_TOKEN_CREDENTIALS"), "ManagedIdentityCredential") {
-		own := transport()
-		own.Proxy = nil // The VM's metadata service has a link-local address, which a proxy cannot reach.
-		return newTokenSource(own, func(ctx context.Context, scope string) (*policy.Request, error) {
-			return managedIdentityRequest(ctx, client, scope)
-		})
+	secret, file := env("AZURE_CLIENT_SECRET"), tokenFile(env("AZURE_FEDERATED_TOKEN_FILE"))
+	application, options := client != "" && tenant != "", tokenOptions(tokenTransport())
+	var c credential
+	var err error
+	// Instance discovery is disabled because it contacts Azure's public cloud, whichever authority is configured.
+	switch {
+	case strings.EqualFold(env("AZURE_TOKEN_CREDENTIALS"), "ManagedIdentityCredential"):
+		c.source, err = managedIdentity(client)
+	case application && secret != "":
+		c.source, err = azidentity.NewClientSecretCredential(tenant, client, secret,
+			&azidentity.ClientSecretCredentialOptions{ClientOptions: options, DisableInstanceDiscovery: true})
+	case application && file != "":
+		c.file = file
+		c.source, err = azidentity.NewClientAssertionCredential(tenant, client, file.read,
+			&azidentity.ClientAssertionCredentialOptions{ClientOptions: options, DisableInstanceDiscovery: true})
+	case env("IDENTITY_ENDPOINT") != "" && env("IDENTITY_HEADER") != "":
+		c.source, err = managedIdentity(client)
+	default:
+		return nil, nil
 	}
-	if client == "" || tenant == "" || secret == "" && file == "" {
-		return nil
-	}
-	at := strings.TrimSuffix(cmp.Or(env("AZURE_AUTHORITY_HOST"), "https://login.microsoftonline.com"),
-		"/") + "/" + url.PathEscape(tenant) + "/oauth2/v2.0/token"
-	return newTokenSource(transport(), func(ctx context.Context, scope string) (*policy.Request, error) {
-		form := url.Values{"grant_type": {"client_credentials"}, "client_id": {client}, "scope": {scope}}
-		if secret != "" {
-			form.Set("client_secret", secret)
-		} else {
-			text, err := os.ReadFile(file) // read every time: the file is rotated within an hour
-			if err != nil {
-				return nil, fmt.Errorf("read the token that AZURE_FEDERATED_TOKEN_FILE names: %w", err)
-			}
-			form.Set("client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer")
-			form.Set("client_assertion", strings.TrimSpace(string(text)))
-		}
-		r, err := runtime.NewRequest(ctx, http.MethodPost, at)
-		if err != nil {
-			return nil, err
-		}
-		return r, r.SetBody(streaming.NopCloser(strings.NewReader(form.Encode())), "application/x-www-form-urlencoded")
-	})
-}
-
-func newTokenSource(via *http.Transport, request func(context.Context, string) (*policy.Request, error)) *tokenSource {
-	return &tokenSource{request: request, pipeline: runtime.NewPipeline("lsnode", "", runtime.PipelineOptions{},
-		&policy.ClientOptions{
-			Transport: direct{via},
-			Retry: policy.RetryOptions{
-				TryTimeout: 10 * time.Second, MaxRetryDelay: 5 * time.Second,
-				// The metadata service returns 404 and 410 while it is being updated.
-				StatusCodes: []int{http.StatusNotFound, http.StatusGone, http.StatusTooManyRequests, http.StatusInternalServerError,
-					http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout},
-			},
-		})}
-}
-
-// managedIdentityRequest builds a token request for the virtual machine's managed identity. If the machine
-// has several, client selects one by its ID.
-func managedIdentityRequest(ctx context.Context, client, scope string) (*policy.Request, error) {
-	q := url.Values{"api-version": {"2018-02-01"}, "resource": {strings.TrimSuffix(scope, "/.default")}}
-	if client != "" {
-		q.Set("client_id", client)
-	}
-	r, err := runtime.NewRequest(ctx, http.MethodGet, "http://169.254.169.254/metadata/identity/oauth2/token?"+q.Encode())
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("configure Microsoft Entra ID from the AZURE_* variables: %w", err)
 	}
-	r.Raw().Header.Set("Metadata", "true")
-	return r, nil
+	return c, nil
+}
+
+// managedIdentity returns a credential for the host's managed identity. If the host has several, client
+// selects one by its ID.
+func managedIdentity(client string) (azcore.TokenCredential, error) {
+	via := tokenTransport()
+	via.Proxy = nil // Identity endpoints have local addresses, which a proxy cannot reach.
+	o := &azidentity.ManagedIdentityCredentialOptions{ClientOptions: tokenOptions(via)}
+	if client != "" {
+		o.ID = azidentity.ClientID(client)
+	}
+	return azidentity.NewManagedIdentityCredential(o)
+}
+
+// tokenOptions limits the retries of a token request to less than a minute; the SDK's defaults take several.
+func tokenOptions(via *http.Transport) azcore.ClientOptions {
+	return azcore.ClientOptions{Transport: direct{via}, Retry: policy.RetryOptions{
+		MaxRetries: 3, TryTimeout: 10 * time.Second, RetryDelay: 800 * time.Millisecond, MaxRetryDelay: 5 * time.Second,
+	}}
+}
+
+// tokenFile is the path of a Kubernetes service account token.
+type tokenFile string
+
+// read returns the token. It reads the file every time, because Kubernetes rotates the token.
+func (f tokenFile) read(context.Context) (string, error) {
+	text, err := os.ReadFile(string(f))
+	if err != nil {
+		return "", fmt.Errorf("read AZURE_FEDERATED_TOKEN_FILE: %w", err)
+	}
+	return strings.TrimSpace(string(text)), nil
+}
+
+// credential wraps an SDK credential. It shortens the errors to one line, and wraps [store.ErrDenied] if a
+// retry cannot help.
+type credential struct {
+	source azcore.TokenCredential
+	file   tokenFile // empty unless source is a workload identity
 }
 
 // GetToken implements [azcore.TokenCredential].
-func (t *tokenSource) GetToken(ctx context.Context, o policy.TokenRequestOptions) (azcore.AccessToken, error) {
-	began := time.Now()
-	r, err := t.request(ctx, strings.Join(o.Scopes, " "))
-	if err != nil {
-		return azcore.AccessToken{}, fmt.Errorf("%w: %w", store.ErrDenied, err)
-	}
-	resp, err := t.pipeline.Do(r)
-	if err != nil {
-		return azcore.AccessToken{}, fmt.Errorf("ask %s for a token: %w", r.Raw().URL.Host, err)
-	}
-	defer resp.Body.Close()
-	var response struct {
-		Token string `json:"access_token"`
-		// Token lifetime. It is a json.Number because the VM's metadata service sends it as a string.
-		Seconds json.Number `json:"expires_in"`
-		Code    string      `json:"error"`
-		Message string      `json:"error_description"`
-	}
-	err = json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&response)
-	if resp.StatusCode >= 400 {
-		message, _, _ := strings.Cut(response.Message, "\r\n") // Keep only the first line; the rest holds trace IDs.
-		err = fmt.Errorf("%s gives no token: status %d %s: %s", r.Raw().URL.Host, resp.StatusCode, response.Code, message)
-		if resp.StatusCode < 500 && resp.StatusCode != http.StatusTooManyRequests {
-			err = fmt.Errorf("%w: %w", store.ErrDenied, err)
+func (c credential) GetToken(ctx context.Context, o policy.TokenRequestOptions) (azcore.AccessToken, error) {
+	if c.file != "" { // Check the file here, because the SDK reports a read error only as text.
+		if _, err := c.file.read(ctx); err != nil {
+			return azcore.AccessToken{}, fmt.Errorf("%w: %w", store.ErrDenied, err)
 		}
-		return azcore.AccessToken{}, err
 	}
-	seconds, numberErr := response.Seconds.Int64()
-	if err != nil || numberErr != nil || response.Token == "" {
-		return azcore.AccessToken{}, fmt.Errorf("%s answers with something else than a token", r.Raw().URL.Host)
+	token, err := c.source.GetToken(ctx, o)
+	if err != nil {
+		err = fmt.Errorf("request a Microsoft Entra ID token: %w", cmp.Or(context.Cause(ctx), tokenError(err)))
 	}
-	return azcore.AccessToken{Token: response.Token, ExpiresOn: began.Add(time.Duration(seconds) * time.Second)}, nil
+	return token, err
+}
+
+// tokenError converts an error of the SDK's credentials.
+func tokenError(err error) error {
+	failed, ok := errors.AsType[*azidentity.AuthenticationFailedError](err)
+	if !ok {
+		// The SDK uses another, unexported type if the host has no managed identity.
+		return fmt.Errorf("%w: %s", store.ErrDenied, firstLine(err.Error()))
+	}
+	if failed.RawResponse == nil {
+		return errors.New(firstLine(err.Error()))
+	}
+	var response struct {
+		Code        string `json:"error"`
+		Description string `json:"error_description"`
+		Message     string `json:"message"` // App Service uses this field instead
+	}
+	if body, err := runtime.Payload(failed.RawResponse); err == nil {
+		_ = json.Unmarshal(body, &response) // if the body is not JSON, report only the status
+	}
+	status := failed.RawResponse.StatusCode
+	err = fmt.Errorf("status %d %s: %s", status, response.Code,
+		firstLine(cmp.Or(response.Description, response.Message, "the response holds no token")))
+	if status >= 400 && status < 500 && status != http.StatusTooManyRequests {
+		return fmt.Errorf("%w: %w", store.ErrDenied, err)
+	}
+	return err
+}
+
+// firstLine drops the later lines of a message, which hold trace IDs.
+func firstLine(message string) string {
+	line, _, _ := strings.Cut(message, "\n")
+	return strings.TrimSpace(line)
 }
