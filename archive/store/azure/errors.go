@@ -45,6 +45,9 @@ func code(err error) bloberror.Code {
 	return ""
 }
 
+// blobImmutableDueToLegalHold is an error code for which the SDK has no constant.
+const blobImmutableDueToLegalHold bloberror.Code = "BlobImmutableDueToLegalHold"
+
 // deniedHints maps authentication and authorization error codes to advice for the user.
 var deniedHints = map[bloberror.Code]string{
 	bloberror.AuthenticationFailed:            "the key or the SAS token is wrong or has expired, or this host's clock is wrong",
@@ -67,7 +70,7 @@ func (s *Store) classify(err error) error {
 		return fmt.Errorf("%w: %s: %w", store.ErrNoBucket, s.options.Container, err)
 	case bloberror.ConditionNotMet, bloberror.BlobAlreadyExists:
 		return fmt.Errorf("%w: %w", store.ErrChanged, err)
-	case bloberror.BlobImmutableDueToPolicy:
+	case bloberror.BlobImmutableDueToPolicy, blobImmutableDueToLegalHold:
 		return fmt.Errorf("%w: %w", store.ErrDenied, err)
 	default:
 		if hint := deniedHints[c]; hint != "" {

@@ -16,9 +16,10 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// errUnsorted reports a listing that is not in key order. An account with a hierarchical namespace causes
-// it by sorting each directory separately.
-var errUnsorted = errors.New("the service does not list in the order of names: lsnode needs a storage account without hierarchical namespace (Data Lake)")
+// errUnsorted reports a listing whose pages are not in key order. An account with a hierarchical namespace
+// lists "a/b" before "a-b". Each page is sorted on arrival, so that matters only if a page ends between two
+// such names. Within a database's directory, the archive has no such names.
+var errUnsorted = errors.New("the service does not list blobs in name order: use a storage account without a hierarchical namespace (Data Lake)")
 
 // List implements [store.Store]. Each request returns up to 5000 objects.
 //
@@ -38,6 +39,9 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 				return err
 			}
 			for _, o := range page {
+				if o.Key == last && strings.HasSuffix(last, "/") {
+					continue // The previous page ended inside this prefix, so the service lists it again.
+				}
 				if o.Key <= last {
 					return fmt.Errorf("%s comes after %s: %w", o.Key, last, errUnsorted)
 				}

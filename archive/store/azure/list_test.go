@@ -109,3 +109,44 @@ func TestNoList(t *testing.T) {
 		t.Errorf("%d entries, %v", n, err)
 	}
 }
+
+// If a page ends inside a prefix, the service repeats the prefix on the next page. List yields it once.
+func TestPrefixOnTwoPages(t *testing.T) {
+	s, _ := interceptedStore(t, func(w http.ResponseWriter, r *http.Request) bool {
+		first, second, marker := "a/", "b/", "next"
+		if r.URL.Query().Get("marker") != "" {
+			first, second, marker = "b/", "c/", ""
+		}
+		fmt.Fprintf(w, "<EnumerationResults><Blobs><BlobPrefix><Name>%[1]s%[2]s</Name></BlobPrefix><BlobPrefix><Name>%[1]s%[3]s</Name></BlobPrefix></Blobs><NextMarker>%[4]s</NextMarker></EnumerationResults>",
+			r.URL.Query().Get("prefix"), first, second, marker)
+		return true
+	})
+	got := ""
+	for o, err := range s.List(t.Context(), "", "", true) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		got += o.Key
+	}
+	if got != "a/b/c/" {
+		t.Errorf("listed %s", got)
+	}
+}
+
+// A legal hold forbids deletes, like missing permission. The store is still usable.
+func TestLegalHold(t *testing.T) {
+	s, _ := interceptedStore(t, func(w http.ResponseWriter, r *http.Request) bool {
+		if r.Method != http.MethodDelete {
+			return false
+		}
+		w.Header().Set("X-Ms-Error-Code", "BlobImmutableDueToLegalHold")
+		w.WriteHeader(http.StatusConflict)
+		return true
+	})
+	if err := store.Check(t.Context(), s); err != nil {
+		t.Error(err)
+	}
+	if err := s.Delete(t.Context(), "a"); !errors.Is(err, store.ErrDenied) {
+		t.Errorf("delete: %v, want %v", err, store.ErrDenied)
+	}
+}

@@ -30,3 +30,17 @@ func parseAzure(u *url.URL) (Location, error) {
 	}
 	return l, checkEndpoint(l.Endpoint, u.Scheme, azureCredentialsHint)
 }
+
+// parseLitestreamAzure parses Litestream's URL for Azure, abs://ACCOUNT@CONTAINER/PATH, and returns the
+// equivalent az:// location.
+func parseLitestreamAzure(u *url.URL) (Location, error) {
+	if _, has := u.User.Password(); has {
+		return Location{}, urlError("credentials do not belong in it, where everybody sees them: %s", azureCredentialsHint)
+	}
+	az := *u
+	az.Scheme, az.User = "az", nil
+	if account := u.User.Username(); account != "" {
+		az.RawQuery += "&account=" + url.QueryEscape(account)
+	}
+	return parseAzure(&az)
+}

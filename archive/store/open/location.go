@@ -53,7 +53,7 @@ func Parse(raw string) (Location, error) {
 	if err != nil {
 		return Location{}, urlError("it cannot be parsed; special characters have to be written as %%XX")
 	}
-	if u.User != nil && u.Scheme != "sftp" {
+	if u.User != nil && (u.Scheme == "s3" || u.Scheme == "az" || u.Scheme == "file") {
 		hint := awsCredentialsHint
 		if u.Scheme == "az" {
 			hint = azureCredentialsHint
@@ -68,6 +68,8 @@ func Parse(raw string) (Location, error) {
 		return parseS3(u)
 	case "az":
 		return parseAzure(u)
+	case "abs":
+		return parseLitestreamAzure(u)
 	case "sftp":
 		return parseSFTP(u)
 	case "file":

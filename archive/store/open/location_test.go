@@ -27,6 +27,7 @@ func TestParse(t *testing.T) {
 			url:  "s3://b/p?endpoint=https%3A%2F%2Fs3.example.com&path-style=false",
 			want: Location{Scheme: "s3", Bucket: "b", Path: "p", Endpoint: "https://s3.example.com"},
 		},
+		{url: "abs://backups@c/p", want: Location{Scheme: "az", Bucket: "c", Path: "p", Account: "backups"}, text: "az://c/p?account=backups"},
 		{url: "az://c", want: Location{Scheme: "az", Bucket: "c"}},
 		{url: "az://c/p/q?account=backups", want: Location{Scheme: "az", Bucket: "c", Path: "p/q", Account: "backups"}},
 		{
