@@ -32,11 +32,16 @@ func metaKey(folder bool) string {
 	return metaByOwn
 }
 
-// sealMeta encrypts the metadata of an object.
+// sealMeta encrypts the metadata of an object. It returns nil if meta is empty.
 func sealMeta(meta store.Meta, name string, fileKey []byte, folder bool) (store.Meta, error) {
 	if len(meta) == 0 {
 		return nil, nil
 	}
+	return encryptMeta(meta, name, fileKey, folder)
+}
+
+// encryptMeta is like sealMeta, but returns an encrypted value even if meta is empty.
+func encryptMeta(meta store.Meta, name string, fileKey []byte, folder bool) (store.Meta, error) {
 	text, err := json.Marshal(meta)
 	if err != nil {
 		return nil, fmt.Errorf("encode metadata: %w", err)

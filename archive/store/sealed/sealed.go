@@ -117,7 +117,14 @@ func (s *Store) Replace(ctx context.Context, key, version string, content []byte
 	if err != nil {
 		return fail(err)
 	}
-	if meta, err = sealMeta(meta, key, h.fileKey, false); err != nil {
+	// Some object stores keep an object's old metadata if the replacement has none, and the new file key cannot
+	// decrypt it. So overwrite it with an encrypted empty value. Directories do not need that, and there it
+	// would be unsafe: they replace metadata and content in two steps.
+	seal := encryptMeta
+	if s.Directory() {
+		seal = sealMeta
+	}
+	if meta, err = seal(meta, key, h.fileKey, false); err != nil {
 		return fail(err)
 	}
 	return s.Store.Replace(ctx, key, version, sealed, meta)
