@@ -123,7 +123,9 @@ func (s *Store) replace(ctx context.Context, key, old string, content []byte, me
 	if err := w.installMeta(key, metaTemp); err != nil {
 		return "", err
 	}
-	if err := w.install(name, key, old == ""); err != nil {
+	if err := w.install(name, key, old == ""); errors.Is(err, store.ErrExists) {
+		return "", store.ErrChanged // created by a writer that the lock does not exclude
+	} else if err != nil {
 		return "", err
 	}
 	info, err = w.root.Lstat(key)

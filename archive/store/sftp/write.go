@@ -160,7 +160,10 @@ func (s *Store) delete(ctx context.Context, key string) error {
 	exists, err := withRetry(ctx, s, func(c *session) (bool, error) {
 		info, err := c.Lstat(s.path(key))
 		if errors.Is(err, fs.ErrNotExist) {
-			return c.exists(s.path(files.MetaName(key)))
+			if exists, err := c.exists(s.path(files.MetaName(key))); exists || err != nil {
+				return exists, err
+			}
+			return false, s.checkAnchor(c, key)
 		}
 		return err == nil && !info.IsDir(), err
 	}, nil)

@@ -1,6 +1,7 @@
 package spool
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -8,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -111,7 +111,7 @@ func newCachingReader(r io.ReadCloser, dir, path string, object store.Object, le
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("keep %s: %w", object.Key, err)
 	}
-	if err := writeIfAbsent(filepath.Join(dir, "object.json"), text); err != nil {
+	if err := writeIfChanged(filepath.Join(dir, "object.json"), text); err != nil {
 		return nil, fmt.Errorf("keep %s: %w", object.Key, err)
 	}
 	k := &cachingReader{ReadCloser: r, path: path, left: length}
@@ -121,11 +121,11 @@ func newCachingReader(r io.ReadCloser, dir, path string, object store.Object, le
 	return k, nil
 }
 
-// writeIfAbsent atomically writes a small file, unless it already exists.
-func writeIfAbsent(path string, text []byte) error {
-	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		// err is nil if the file exists. It need not be rewritten, because the object it describes never changes.
-		return err
+// writeIfChanged atomically writes a small file, unless it already has that content. The file is not
+// synced, so a power failure can leave it corrupt; the next call then repairs it.
+func writeIfChanged(path string, text []byte) error {
+	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, text) {
+		return nil
 	}
 	tmp, err := os.CreateTemp(filepath.Dir(path), "part-*")
 	if err != nil {

@@ -124,3 +124,24 @@ func TestLeftovers(t *testing.T) {
 		t.Errorf("left %v", parts)
 	}
 }
+
+// A description that a power failure corrupted is rewritten, so that the object is cached again.
+func TestCorruptDescription(t *testing.T) {
+	memory, dir := store.NewMemory(nil), t.TempDir()
+	s, err := spool.Open(memory, dir)
+	if err = errors.Join(err, memory.Put(t.Context(), "a", store.Bytes([]byte("x")), nil)); err != nil {
+		t.Fatal(err)
+	}
+	get(t, s, "a", 0, -1, -1)
+	found, err := filepath.Glob(filepath.Join(dir, "*", "object.json"))
+	if err != nil || len(found) != 1 || os.Truncate(found[0], 0) != nil {
+		t.Fatal(found, err)
+	}
+	get(t, s, "a", 0, -1, -1)
+	if err := memory.Delete(t.Context(), "a"); err != nil {
+		t.Fatal(err)
+	}
+	if got, _ := get(t, s, "a", 0, -1, -1); string(got) != "x" {
+		t.Errorf("read %q from the cache", got)
+	}
+}

@@ -23,7 +23,7 @@ func RunAnchored(t *testing.T, path string, s store.Store) {
 		}
 		_, replace := s.Replace(t.Context(), "d", "", []byte("x"), nil)
 		for what, err := range map[string]error{"put": put("a/c"), "get": get, "stat": stat, "list": list,
-			"replace": replace} {
+			"replace": replace, "delete": s.Delete(t.Context(), "a/b")} {
 			if !errors.Is(err, store.ErrNotMounted) {
 				t.Errorf("%s: %s: %v, want %v", when, what, err, store.ErrNotMounted)
 			}
