@@ -25,6 +25,7 @@ type Store struct {
 	observer store.Observer
 	anchor   string    // Key of an object whose presence shows that the disk is mounted; "" disables the check.
 	sweep    sync.Once // Ensures that only the first write removes the temporary files left by crashed writers.
+	tails    tails
 }
 
 // New returns a Store for the directory at path, without accessing it. The first write creates the

@@ -3,6 +3,7 @@ package dir
 import (
 	"context"
 	"errors"
+	"io"
 	"io/fs"
 	"iter"
 	"os"
@@ -11,7 +12,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// List implements [store.Store]. It reads each directory completely before yielding its first object.
+// List implements [store.Store]. On a local Linux file system, repeatedly listing the last objects of a
+// large directory takes constant time; see [tails]. Elsewhere it reads all of the directory's names.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return store.Listing(prefix, s.observer, func(yield func(store.Object, error) bool) (err error) {
 		root, err := s.openRoot("")
@@ -22,23 +24,64 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 			return classify(err)
 		}
 		defer func() { err = errors.Join(err, root.Close()) }()
-		read := func(dir string) ([]fs.DirEntry, error) { return readDir(root, dir) }
-		return files.List(ctx, read, prefix, after, delimited, yield)
+		read := func(dir, from string) ([]fs.DirEntry, error) { return s.readDir(root, dir, from) }
+		return files.ListFrom(ctx, read, prefix, after, delimited, yield)
 	})
 }
 
-// readDir returns the entries of a directory. A directory that no longer exists is treated as empty.
-func readDir(root *os.Root, dir string) ([]fs.DirEntry, error) {
+// readDir returns the entries of a directory that [files.Wanted] accepts. A directory that no longer exists
+// is treated as empty.
+func (s *Store) readDir(root *os.Root, dir, from string) (_ []fs.DirEntry, err error) {
 	f, err := root.Open(dir)
-	if files.Absent(err) {
-		return nil, nil
-	}
 	if err != nil {
-		return nil, classify(err)
+		return nil, classifyUnlessAbsent(err)
 	}
-	all, err := f.ReadDir(-1)
-	if err := errors.Join(err, f.Close()); err != nil && !files.Absent(err) {
-		return nil, err
+	defer func() { err = errors.Join(err, f.Close()) }()
+	names, err := s.tails.names(f, dir, from)
+	if err != nil || len(names) == 0 {
+		return nil, classifyUnlessAbsent(err)
 	}
-	return all, nil
+	inside, err := root.OpenRoot(dir)
+	if err != nil {
+		return nil, classifyUnlessAbsent(err)
+	}
+	defer func() { err = errors.Join(err, inside.Close()) }()
+	entries := make([]fs.DirEntry, 0, len(names))
+	for _, name := range names {
+		info, err := inside.Lstat(name)
+		if err == nil {
+			entries = append(entries, fs.FileInfoToDirEntry(info))
+		} else if !files.Absent(err) {
+			return nil, classify(err)
+		}
+	}
+	return entries, nil
+}
+
+// classifyUnlessAbsent is like classify, but returns nil if err means that a file does not exist.
+func classifyUnlessAbsent(err error) error {
+	if files.Absent(err) {
+		return nil
+	}
+	return classify(err)
+}
+
+// scan reads the directory f. It returns the names that [files.Wanted] accepts, and the number of all
+// entries.
+func scan(f *os.File, from string) (names []string, total int, err error) {
+	for {
+		batch, err := f.Readdirnames(1024)
+		total += len(batch)
+		for _, name := range batch {
+			if files.Wanted(name, from) {
+				names = append(names, name)
+			}
+		}
+		if errors.Is(err, io.EOF) {
+			return names, total, nil
+		}
+		if err != nil {
+			return nil, 0, err
+		}
+	}
 }

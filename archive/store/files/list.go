@@ -17,6 +17,24 @@ import (
 // as empty. List returns nil if yield stops the walk.
 func List(ctx context.Context, read func(dir string) ([]fs.DirEntry, error), prefix, after string, delimited bool,
 	yield func(store.Object, error) bool) error {
+	readAll := func(dir, _ string) ([]fs.DirEntry, error) { return read(dir) }
+	return ListFrom(ctx, readAll, prefix, after, delimited, yield)
+}
+
+// Wanted reports whether a listing that starts at the name from can need the directory entry called name.
+// It compares name as if it were a subdirectory's, with a trailing "/", and rejects metadata files.
+func Wanted(name, from string) bool {
+	if name < from && (!strings.HasPrefix(from, name) || from[len(name):] > "/") {
+		return false
+	}
+	return !strings.HasSuffix(name, metaSuffix)
+}
+
+// ListFrom is like [List], but also passes read the name at which the listing starts within the directory,
+// or "" if it needs all entries. The read function may omit the entries that [Wanted] rejects. That makes
+// polling the end of a large directory cheap.
+func ListFrom(ctx context.Context, read func(dir, from string) ([]fs.DirEntry, error), prefix, after string,
+	delimited bool, yield func(store.Object, error) bool) error {
 	l := lister{ctx: ctx, readDir: read, prefix: prefix, after: after, delimited: delimited, yield: yield}
 	from := "."
 	if i := strings.LastIndexByte(prefix, '/'); i >= 0 {
@@ -31,7 +49,7 @@ func List(ctx context.Context, read func(dir string) ([]fs.DirEntry, error), pre
 // lister holds the state of one listing.
 type lister struct {
 	ctx           context.Context
-	readDir       func(dir string) ([]fs.DirEntry, error)
+	readDir       func(dir, from string) ([]fs.DirEntry, error)
 	prefix, after string
 	delimited     bool
 	yield         func(store.Object, error) bool
@@ -68,13 +86,27 @@ type entry struct {
 // a missing object. readWithoutGaps therefore reads twice, and returns the entries of the second read up to
 // the greatest name of the first.
 func (l *lister) readWithoutGaps(dir string) ([]fs.DirEntry, error) {
-	first, err := l.readDir(dir)
+	from := l.start(dir)
+	first, err := l.readDir(dir, from)
 	if err != nil || len(first) == 0 {
 		return nil, err
 	}
 	newest := slices.MaxFunc(first, func(a, b fs.DirEntry) int { return cmp.Compare(a.Name(), b.Name()) }).Name()
-	all, err := l.readDir(dir)
+	all, err := l.readDir(dir, from)
 	return slices.DeleteFunc(all, func(d fs.DirEntry) bool { return d.Name() > newest }), err
+}
+
+// start returns the element of l.after that lies directly in dir, or "" if l.after is not inside dir.
+func (l *lister) start(dir string) string {
+	rest, inside := l.after, true
+	if dir != "." {
+		rest, inside = strings.CutPrefix(l.after, dir+"/")
+	}
+	if !inside {
+		return ""
+	}
+	name, _, _ := strings.Cut(rest, "/")
+	return name
 }
 
 // read returns the sorted entries of dir that are valid keys and can match the prefix.

@@ -31,3 +31,30 @@ func TestListWhileObjectsCome(t *testing.T) {
 		t.Errorf("listed %v, %v; want %v", got, err, want)
 	}
 }
+
+// A listing is the same whether or not the read function omits the entries that Wanted rejects.
+func TestListFromOmitsOnlyUnneededEntries(t *testing.T) {
+	keys := []string{"a-b", "a.b/c", "a/a-b", "a/a/b", "a/a0", "a/b", "a0", "ab/c"}
+	tree := fstest.MapFS{}
+	for _, key := range keys {
+		tree[key], tree[files.MetaName(key)] = &fstest.MapFile{}, &fstest.MapFile{}
+	}
+	read := func(dir, from string) ([]fs.DirEntry, error) {
+		all, err := tree.ReadDir(dir)
+		return slices.DeleteFunc(all, func(e fs.DirEntry) bool { return !files.Wanted(e.Name(), from) }), err
+	}
+	for _, key := range keys {
+		for n := range len(key) + 1 {
+			after := key[:n]
+			var got []string
+			err := files.ListFrom(t.Context(), read, "", after, false, func(o store.Object, _ error) bool {
+				got = append(got, o.Key)
+				return true
+			})
+			want := slices.DeleteFunc(slices.Clone(keys), func(k string) bool { return k <= after })
+			if err != nil || !slices.Equal(got, want) {
+				t.Errorf("after %q: listed %v, %v; want %v", after, got, err, want)
+			}
+		}
+	}
+}

@@ -12,8 +12,13 @@ import (
 // Private is the top-level directory for temporary files and locks.
 const Private = "~lsnode"
 
+const metaSuffix = "~meta"
+
+// LargeDir is the number of entries from which a store avoids rereading a directory for every listing.
+const LargeDir = 1000
+
 // MetaName returns the name of an object's metadata file.
-func MetaName(key string) string { return key + "~meta" }
+func MetaName(key string) string { return key + metaSuffix }
 
 // A temporary file's name starts with its creation time in the format tempTime. A file older than tempAge
 // is assumed to have been left by a crashed writer, and a later process removes it on its first write.

@@ -10,19 +10,20 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// List implements [store.Store]. It reads each directory completely before yielding its first object.
+// List implements [store.Store]. SFTP cannot read part of a directory, so List reads each directory
+// completely, unless it is large and known to be unchanged; see [tails].
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return store.Listing(prefix, s.options.Observer, func(yield func(store.Object, error) bool) error {
-		read := func(dir string) ([]fs.DirEntry, error) { return s.readDir(ctx, dir) }
-		return s.classify(files.List(ctx, read, prefix, after, delimited, yield))
+		read := func(dir, from string) ([]fs.DirEntry, error) { return s.readDir(ctx, dir, from) }
+		return s.classify(files.ListFrom(ctx, read, prefix, after, delimited, yield))
 	})
 }
 
-// readDir returns the entries of a directory. A missing directory is treated as empty, unless the object
-// named by Options.Anchor is missing too, which means that the disk is not mounted.
-func (s *Store) readDir(ctx context.Context, dir string) ([]fs.DirEntry, error) {
+// readDir returns the entries of a directory that [files.Wanted] accepts. A missing directory is treated as
+// empty, unless the object named by Options.Anchor is missing too, which means that the disk is not mounted.
+func (s *Store) readDir(ctx context.Context, dir, from string) ([]fs.DirEntry, error) {
 	return withRetry(ctx, s, func(c *session) ([]fs.DirEntry, error) {
-		infos, err := c.list(s.path(dir))
+		infos, err := s.tails.read(c, s.path(dir), from)
 		if files.Absent(err) {
 			return nil, s.checkAnchor(c, "")
 		}

@@ -43,7 +43,7 @@ type Options struct {
 	Patience time.Duration
 
 	// Anchor is the key of an object that identifies the directory as the archive. While it is missing, writes
-	// to other keys and failed lookups return [store.ErrNotMounted]. If Anchor is empty, there is no check.
+	// to other keys, deletes and failed lookups return [store.ErrNotMounted]. If Anchor is empty, there is no check.
 	Anchor string
 
 	Observer store.Observer // may be nil
@@ -87,6 +87,8 @@ type Store struct {
 	connecting chan struct{}
 	session    *session  // most recent session; guarded by connecting
 	sweep      sync.Once // Ensures that only the first write removes the leftovers of crashed writers.
+
+	tails tails
 }
 
 // New returns a Store. It does not read key files or contact the server.

@@ -1,0 +1,187 @@
+package dir
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"os"
+	"runtime"
+	"slices"
+	"strconv"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/archive/store/files"
+)
+
+const (
+	maxTails     = 256  // number of directories that one store watches
+	maxTailNames = 4096 // number of names cached per directory
+)
+
+// tails caches the last names of large directories, so that polling for new objects need not read the
+// whole directory. The zero value is ready to use, and it is safe for concurrent use.
+//
+// The cache is never stale. Each cached directory has an inotify watch, the kernel queues an event before
+// the system call that caused it returns, and every lookup first applies the queued events. If inotify is
+// unavailable or may have missed a change, the directory is read instead.
+type tails struct {
+	mu      sync.Mutex
+	large   map[string]bool // paths of the directories that were found to be large
+	inotify *inotify        // nil until the first watch
+	byWatch map[int]*tail   // by watch descriptor, which identifies the directory's inode
+}
+
+// tail holds all names of a directory that [files.Wanted] accepts for from.
+type tail struct {
+	from  string
+	names map[string]bool
+}
+
+// names returns the names in the open directory f that a listing from the given name needs. dir is the
+// directory's path in the store.
+func (t *tails) names(f *os.File, dir, from string) ([]string, error) {
+	if from != "" {
+		if names, ok, err := t.watched(f, dir, from); ok {
+			return names, err
+		}
+	}
+	names, total, err := scan(f, from)
+	if total >= files.LargeDir && from != "" && len(names) < maxTailNames && reportsAllChanges(f) {
+		t.markLarge(dir)
+	}
+	return names, err
+}
+
+// markLarge makes the next listing of dir start to watch it.
+func (t *tails) markLarge(dir string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.large == nil || len(t.large) >= maxTails {
+		t.large = map[string]bool{}
+	}
+	t.large[dir] = true
+}
+
+// watched returns the names from the cache, filling it if necessary. If the directory is not marked as
+// large or cannot be watched, it leaves f unread and ok is false.
+func (t *tails) watched(f *os.File, dir, from string) (names []string, ok bool, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.large[dir] || !reportsAllChanges(f) {
+		return nil, false, nil
+	}
+	if t.inotify != nil && (len(t.byWatch) > maxTails || !t.inotify.drain(t.apply)) {
+		t.inotify.close()
+		t.inotify = nil
+	}
+	if t.inotify == nil {
+		if t.inotify = newInotify(); t.inotify == nil {
+			return nil, false, nil
+		}
+		t.byWatch = map[int]*tail{}
+	}
+	watch, ok := t.inotify.watch(f)
+	if !ok {
+		return nil, false, nil
+	}
+	if c := t.byWatch[watch]; c != nil && c.from <= from {
+		unwanted := func(name string) bool { return !files.Wanted(name, from) }
+		if len(c.names) > maxTailNames/2 {
+			c.from = from
+			maps.DeleteFunc(c.names, func(name string, _ bool) bool { return unwanted(name) })
+		}
+		return slices.DeleteFunc(slices.Collect(maps.Keys(c.names)), unwanted), true, nil
+	}
+	// The watch precedes the scan, so the next lookup applies any change that the scan misses.
+	if names, _, err = scan(f, from); err == nil && len(names) < maxTailNames {
+		c := &tail{from: from, names: map[string]bool{}}
+		for _, name := range names {
+			c.names[name] = true
+		}
+		t.byWatch[watch] = c
+	}
+	return names, true, err
+}
+
+// apply updates the cache for one inotify event.
+func (t *tails) apply(watch int, mask uint32, name string) {
+	switch c := t.byWatch[watch]; {
+	case c == nil:
+	case mask&(unix.IN_IGNORED|unix.IN_UNMOUNT) != 0, len(c.names) >= maxTailNames:
+		delete(t.byWatch, watch)
+	case mask&(unix.IN_DELETE|unix.IN_MOVED_FROM) != 0:
+		delete(c.names, name)
+	case files.Wanted(name, c.from):
+		c.names[name] = true
+	}
+}
+
+// reportsAllChanges reports whether f is on a file system where inotify sees every change. On network and
+// FUSE file systems it misses the changes of other hosts.
+func reportsAllChanges(f *os.File) bool {
+	const zfsMagic = 0x2fc12fc1
+	var fs unix.Statfs_t
+	if unix.Fstatfs(int(f.Fd()), &fs) != nil {
+		return false
+	}
+	switch uint32(fs.Type) {
+	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.F2FS_SUPER_MAGIC, unix.TMPFS_MAGIC,
+		unix.OVERLAYFS_SUPER_MAGIC, zfsMagic:
+		return true
+	}
+	return false
+}
+
+// inotify is a non-blocking inotify instance. A store has no Close method, so the instance is also closed
+// when it becomes unreachable.
+type inotify struct {
+	fd      int
+	cleanup runtime.Cleanup
+	buf     [16 << 10]byte
+}
+
+// newInotify returns nil if no instance can be created, for example because the user has too many.
+func newInotify() *inotify {
+	fd, err := unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
+	if err != nil {
+		return nil
+	}
+	n := &inotify{fd: fd}
+	n.cleanup = runtime.AddCleanup(n, func(fd int) { _ = unix.Close(fd) }, fd)
+	return n
+}
+
+func (n *inotify) close() {
+	n.cleanup.Stop()
+	_ = unix.Close(n.fd) // nothing was written, so nothing can be lost
+}
+
+// watch returns the watch descriptor of the open directory f, adding a watch if there is none.
+func (n *inotify) watch(f *os.File) (watch int, ok bool) {
+	watch, err := unix.InotifyAddWatch(n.fd, "/proc/self/fd/"+strconv.Itoa(int(f.Fd())),
+		unix.IN_CREATE|unix.IN_MOVED_TO|unix.IN_DELETE|unix.IN_MOVED_FROM|unix.IN_ONLYDIR)
+	return watch, err == nil
+}
+
+// drain passes all queued events to apply, in order. It returns false if events were lost.
+func (n *inotify) drain(apply func(watch int, mask uint32, name string)) bool {
+	for {
+		size, err := unix.Read(n.fd, n.buf[:])
+		if err != nil || size == 0 {
+			return errors.Is(err, unix.EAGAIN)
+		}
+		// Each event is a struct inotify_event (wd, mask, cookie, len), followed by len bytes of padded name.
+		for b := n.buf[:size]; len(b) > 0; {
+			watch, mask := int32(binary.NativeEndian.Uint32(b)), binary.NativeEndian.Uint32(b[4:])
+			end := unix.SizeofInotifyEvent + int(binary.NativeEndian.Uint32(b[12:]))
+			if mask&unix.IN_Q_OVERFLOW != 0 {
+				return false
+			}
+			apply(int(watch), mask, string(bytes.TrimRight(b[unix.SizeofInotifyEvent:end], "\x00")))
+			b = b[end:]
+		}
+	}
+}

@@ -1,0 +1,75 @@
+package dir
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/lsnode/lsnode/archive/store/files"
+)
+
+// Polling the end of a large directory does not read the directory, and still sees every change.
+func TestTails(t *testing.T) {
+	dir, empty := filepath.Join(t.TempDir(), "d"), filepath.Join(t.TempDir(), "empty")
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	add := func(name string) { must(os.Link(empty, filepath.Join(dir, name))) }
+	must(errors.Join(os.Mkdir(dir, 0o700), os.WriteFile(empty, nil, 0o600)))
+	for i := range files.LargeDir {
+		add(fmt.Sprintf("a%04d", i))
+	}
+	var cache tails
+	poll := func(from string, wantRead bool, want ...string) {
+		t.Helper()
+		f, err := os.Open(dir)
+		must(err)
+		defer f.Close()
+		if !reportsAllChanges(f) {
+			t.Skip("inotify is not used on this file system")
+		}
+		got, err := cache.names(f, "d", from)
+		must(err)
+		slices.Sort(got)
+		_, err = f.Readdirnames(1)
+		if read := errors.Is(err, io.EOF); read != wantRead || !slices.Equal(got, want) {
+			t.Fatalf("from %s: got %v, read the directory: %v; want %v, %v", from, got, read, want, wantRead)
+		}
+	}
+	poll("b", true)
+	poll("b", true)
+	poll("b", false)
+	add("b1")
+	add("b1~meta")
+	add("b2")
+	poll("b", false, "b1", "b2")
+	must(errors.Join(os.Remove(filepath.Join(dir, "b1")), os.Rename(filepath.Join(dir, "b2"), filepath.Join(dir, "b3"))))
+	poll("b", false, "b3")
+	poll("c", false)
+	poll("a0999", true, "a0999", "b3")
+
+	// Overflow the kernel's event queue, which holds 16,384 events by default.
+	for range 8200 {
+		add("a")
+		must(os.Remove(filepath.Join(dir, "a")))
+	}
+	add("b4")
+	f, err := os.Open(dir)
+	must(err)
+	defer f.Close()
+	if got, err := cache.names(f, "d", "b4"); err != nil || !slices.Equal(got, []string{"b4"}) {
+		t.Errorf("after many events: %v, %v", got, err)
+	}
+
+	// Another directory takes the path, as after a mount.
+	must(errors.Join(os.Rename(dir, dir+"-old"), os.Mkdir(dir, 0o700)))
+	add("b5")
+	poll("b4", true, "b5")
+}

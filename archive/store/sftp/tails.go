@@ -1,0 +1,98 @@
+package sftp
+
+import (
+	"io/fs"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/store/files"
+)
+
+const (
+	// timeStep exceeds the resolution of a directory's modification time: one second in the protocol, and two on
+	// FAT file systems.
+	timeStep = 2500 * time.Millisecond
+	// maxTailAge limits how long a listing is reused, in case a tool resets the directory's modification time.
+	maxTailAge = time.Minute
+
+	maxTails       = 256  // number of directories cached per store
+	maxTailEntries = 4096 // number of entries cached per directory
+)
+
+// tails caches the last entries of large directories, so that polling an unchanged directory takes one
+// request instead of one per hundred files. The zero value is ready to use, and it is safe for concurrent
+// use.
+//
+// A directory counts as unchanged while its modification time is. Two changes in quick succession can have
+// the same time, so a listing is reused only if it started at least timeStep after that time was first
+// seen. This needs no agreement between the clocks of client and server.
+type tails struct {
+	mu    sync.Mutex
+	byDir map[string]tail
+}
+
+// tail describes the last read of a large directory.
+type tail struct {
+	modified time.Time // the directory's modification time; zero if unknown
+	seen     time.Time // local time at which modified was first seen
+	read     time.Time // local time at which the read started; zero if entries must not be reused
+	from     string
+	entries  []fs.FileInfo // all entries that files.Wanted accepts for from
+}
+
+// dirReader is the part of a session that tails uses.
+type dirReader interface {
+	Stat(dir string) (fs.FileInfo, error)
+	list(dir string) ([]fs.FileInfo, error)
+}
+
+// read returns the entries of dir that [files.Wanted] accepts for from.
+func (t *tails) read(c dirReader, dir, from string) ([]fs.FileInfo, error) {
+	t.mu.Lock()
+	last, large := t.byDir[dir]
+	t.mu.Unlock()
+	if large && from != "" {
+		info, err := c.Stat(dir)
+		if err != nil {
+			return nil, err
+		}
+		if !info.ModTime().Equal(last.modified) {
+			last = tail{modified: info.ModTime(), seen: time.Now()}
+		} else if last.from <= from && last.read.Sub(last.seen) >= timeStep && time.Since(last.read) < maxTailAge {
+			return wanted(last.entries, from), nil
+		}
+	}
+	started := time.Now()
+	all, err := c.list(dir)
+	if err != nil {
+		return nil, err
+	}
+	entries := wanted(all, from)
+	if from == "" || len(all) < files.LargeDir || len(entries) > maxTailEntries {
+		return entries, nil
+	}
+	next := tail{modified: last.modified, seen: last.seen, from: from}
+	// Gateways to object stores do not update a directory's time. A file that is newer than its directory
+	// reveals such a server.
+	if !slices.ContainsFunc(all, func(e fs.FileInfo) bool { return e.ModTime().After(last.modified) }) {
+		next.read, next.entries = started, entries
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.byDir == nil || !large && len(t.byDir) >= maxTails {
+		t.byDir = map[string]tail{}
+	}
+	t.byDir[dir] = next
+	return entries, nil
+}
+
+// wanted returns a new slice with the entries that [files.Wanted] accepts.
+func wanted(all []fs.FileInfo, from string) (entries []fs.FileInfo) {
+	for _, e := range all {
+		if files.Wanted(e.Name(), from) {
+			entries = append(entries, e)
+		}
+	}
+	return entries
+}

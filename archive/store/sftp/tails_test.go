@@ -1,0 +1,80 @@
+package sftp
+
+import (
+	"fmt"
+	"io/fs"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/store/files"
+)
+
+// fakeFile is a file or directory with a name and a modification time.
+type fakeFile struct {
+	fs.FileInfo
+	name     string
+	modified time.Time
+}
+
+func (f fakeFile) Name() string       { return f.name }
+func (f fakeFile) ModTime() time.Time { return f.modified }
+
+// fakeDir is a remote directory whose times have a resolution of one second.
+type fakeDir struct {
+	fakeFile
+	frozen  bool // the server does not update the directory's time
+	entries []fs.FileInfo
+	reads   int
+}
+
+func (d *fakeDir) Stat(string) (fs.FileInfo, error) { return d.fakeFile, nil }
+
+func (d *fakeDir) list(string) ([]fs.FileInfo, error) {
+	d.reads++
+	return d.entries, nil
+}
+
+func (d *fakeDir) add(name string) {
+	now := time.Now().Truncate(time.Second)
+	if d.entries = append(d.entries, fakeFile{name: name, modified: now}); !d.frozen {
+		d.modified = now
+	}
+}
+
+// An unchanged large directory is not read again. A change is seen immediately, even if it leaves the
+// directory's time as it was.
+func TestTails(t *testing.T) {
+	for _, frozen := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			d := &fakeDir{frozen: frozen}
+			for i := range files.LargeDir {
+				d.add(fmt.Sprint("a", i))
+			}
+			var cache tails
+			poll := func(want int) {
+				t.Helper()
+				if got, err := cache.read(d, "d", "b"); err != nil || len(got) != want {
+					t.Fatalf("frozen %v: %d entries, %v; want %d", frozen, len(got), err, want)
+				}
+				time.Sleep(100 * time.Millisecond)
+			}
+			for i := range 20 { // several changes per second
+				d.add(fmt.Sprint("b", i))
+				poll(i + 1)
+				poll(i + 1)
+			}
+			time.Sleep(timeStep)
+			poll(20)
+			d.reads = 0
+			for range 100 {
+				poll(20)
+			}
+			if !frozen && d.reads > 0 {
+				t.Errorf("an unchanged directory was read %d times", d.reads)
+			}
+			d.add("c")
+			poll(21)
+		})
+	}
+}
