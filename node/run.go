@@ -121,7 +121,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		n.log.Warn("one file is replicated as two databases, which copies may not survive", "error", why)
 	}
 	n.shared.FileGroup = ready.Group
-	n.shared.Create = apply.CreateOptions{FileMode: n.shared.FileMode, FileGroup: n.shared.FileGroup}
+	n.shared.Create = apply.CreateOptions{FileMode: n.shared.FileMode, FileGroup: n.shared.FileGroup, DefaultMode: cfg.FileMode}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, n.close())

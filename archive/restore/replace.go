@@ -79,10 +79,11 @@ func lock(path string, off, n int64) (*os.File, error) {
 	return f, nil
 }
 
-// copyOwnership gives f the owner, group and mode of the old database, or mode 0644 if there is none.
+// copyOwnership gives f the owner, group and mode of the old database, or [durable.DatabaseMode] if there
+// is none.
 func (s *existingFiles) copyOwnership(f *os.File) error {
 	if s.main == nil {
-		return f.Chmod(0o644)
+		return f.Chmod(durable.DatabaseMode())
 	}
 	info, err := s.main.Stat()
 	if err != nil {

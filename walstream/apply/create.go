@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,9 +35,12 @@ type CreateOptions struct {
 	// path is on another file system, the error wraps [unix.EXDEV].
 	From string
 	// FileMode and FileGroup are the mode and group of the new file. By default it inherits mode, group and
-	// owner from the file that it replaces, or else gets 0644 and the process's group.
+	// owner from the file that it replaces, or else gets DefaultMode and the process's group.
 	FileMode  os.FileMode
 	FileGroup int
+	// DefaultMode is the mode if FileMode is 0 and no file is replaced. If it is 0 too, the mode is 0644,
+	// restricted by the umask.
+	DefaultMode os.FileMode
 	// Table, if not nil, is reset and then filled with the new replica's page checksums and position.
 	Table *pagesum.Table
 	// StatePath optionally names a state file. Before the replica appears at its path, its position is recorded
@@ -223,7 +227,7 @@ func setNewOwner(f *os.File, path string, o CreateOptions) error {
 	if err == nil {
 		err = durable.TakeOver(f, old)
 	} else if errors.Is(err, fs.ErrNotExist) {
-		err = f.Chmod(defaultMode)
+		err = f.Chmod(cmp.Or(o.DefaultMode, durable.DatabaseMode()))
 	}
 	return errors.Join(err, setOwner(f, o.FileMode, o.FileGroup))
 }

@@ -18,13 +18,10 @@ import (
 // CreatePlaceholder creates a placeholder at the path of a future replica: an empty database that SQLite
 // treats as read-only. Without it, an application that starts early would create its own database there.
 // CreatePlaceholder does nothing if the path, its -wal file or its -journal file already exists. [Create]
-// replaces the placeholder with the replica.
+// replaces the placeholder with the replica. A mode of 0 selects [durable.DatabaseMode].
 func CreatePlaceholder(path string, mode os.FileMode) error {
-	return createPlaceholder(path, func(f *os.File) error { return f.Chmod(cmp.Or(mode, defaultMode)) })
+	return createPlaceholder(path, func(f *os.File) error { return f.Chmod(cmp.Or(mode, durable.DatabaseMode())) })
 }
-
-// defaultMode is the default file mode of replicas.
-const defaultMode os.FileMode = 0o644
 
 // CreatePlaceholderLike is like [CreatePlaceholder] for a replica that replaces an application's file. The
 // placeholder gets the owner, group and mode of old, and the replica inherits them unless [CreateOptions]

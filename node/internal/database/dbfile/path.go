@@ -199,7 +199,7 @@ func (d *Database) CreatePlaceholder() error {
 	if err := os.MkdirAll(filepath.Dir(d.Path), 0o755); err != nil {
 		return fmt.Errorf("make directory of the copy: %w", err)
 	}
-	return apply.CreatePlaceholder(d.Path, d.Create.FileMode)
+	return apply.CreatePlaceholder(d.Path, d.Create.DefaultMode)
 }
 
 // Missing reports whether the path has no file, an empty file or a placeholder.

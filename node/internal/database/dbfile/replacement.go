@@ -50,7 +50,7 @@ func (d *Database) renewHold(ctx context.Context) error {
 	st, err := os.Stat(d.Path)
 	if errors.Is(err, fs.ErrNotExist) {
 		// Not an error if the directory was removed too.
-		return ignore(apply.CreatePlaceholder(d.Path, d.Create.FileMode), fs.ErrNotExist)
+		return ignore(apply.CreatePlaceholder(d.Path, d.Create.DefaultMode), fs.ErrNotExist)
 	}
 	if err != nil || !st.Mode().IsRegular() || apply.IsPlaceholder(d.Path) {
 		return err
