@@ -2,8 +2,10 @@ package node
 
 import (
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
@@ -34,6 +36,44 @@ func TestArchiveNotMounted(t *testing.T) {
 	}
 	dbtest.Must(t, os.Remove(k.dir))
 	dbtest.Must(t, os.Rename(k.dir+"-disk", k.dir))
+	n.stop()
+	k.wantArchived("1 2")
+}
+
+// After the archive's disk is replaced by an empty one, an ordinary snapshot fails and names --new-disk. With
+// that option the node archives there again, whether or not it was restarted in between.
+func TestArchiveOnNewDisk(t *testing.T) {
+	t.Parallel()
+	k := newTestArchive(t)
+	cfg := k.config()
+	path := cfg.Databases[0].Path
+	dbtest.CreateTable(t, path)
+	dbtest.SQLite(t, path, "INSERT INTO t VALUES(1)")
+	n := start(t, cfg)
+	for _, restart := range []bool{false, true} {
+		n.waitFor("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
+		made, err := k.client(n).SnapshotToNewDisk(t.Context(), "app", time.Minute)
+		if err != nil || restart && len(made.Initialized) > 0 {
+			t.Fatalf("with the disk in place: %+v, %v", made, err)
+		}
+		if restart {
+			n.stop()
+		}
+		dbtest.Must(t, os.Rename(k.dir, filepath.Join(t.TempDir(), "old")))
+		dbtest.Must(t, os.Mkdir(k.dir, 0o755))
+		if restart {
+			n = start(t, cfg)
+			n.waitFor("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
+		}
+		if _, err := k.client(n).Snapshot(t.Context(), "app", time.Minute); err == nil || !strings.Contains(err.Error(), "--new-disk") {
+			t.Fatalf("ordinary snapshot: %v", err)
+		}
+		if made, err = k.client(n).SnapshotToNewDisk(t.Context(), "app", time.Minute); err != nil || len(made.Initialized) != 1 {
+			t.Fatalf("snapshot to the new disk: %+v, %v", made, err)
+		}
+		k.wantArchived("1")
+	}
+	dbtest.SQLite(t, path, "INSERT INTO t VALUES(2)")
 	n.stop()
 	k.wantArchived("1 2")
 }

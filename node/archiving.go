@@ -11,6 +11,11 @@ func (n *Node) Snapshot(ctx context.Context, name string) (api.Snapshotted, erro
 	return n.archives.Snapshot(ctx, name)
 }
 
+// SnapshotToNewDisk implements [api.NewDiskSnapshotter].
+func (n *Node) SnapshotToNewDisk(ctx context.Context, name string) (api.Snapshotted, error) {
+	return n.archives.SnapshotToNewDisk(ctx, name)
+}
+
 // Archived implements [api.ArchiveSyncer].
 func (n *Node) Archived(ctx context.Context, name string) error {
 	return n.archives.Archived(ctx, name)
@@ -21,4 +26,7 @@ func (n *Node) TestArchive(ctx context.Context, name string) (api.ArchiveTested,
 	return n.archives.Test(ctx, name)
 }
 
-var _ api.ArchiveTester = (*Node)(nil)
+var (
+	_ api.ArchiveTester      = (*Node)(nil)
+	_ api.NewDiskSnapshotter = (*Node)(nil)
+)

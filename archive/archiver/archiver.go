@@ -32,6 +32,7 @@ type Archiver struct {
 	// Tasks that are due but wait because their lane is at its concurrency limit. Guarded by mu.
 	starved [lanes][]*task
 	running [lanes]int // guarded by mu
+	pauses  int        // number of Reset calls that keep jobs from starting; guarded by mu
 }
 
 // Database holds the archiver's state for one database.
@@ -201,7 +202,7 @@ func (a *Archiver) startDue(ctx context.Context, jobs *sync.WaitGroup) time.Dura
 		a.starved[t.lane] = append(a.starved[t.lane], t)
 	}
 	for l := range lanes {
-		for a.running[l] < laneConcurrency[l] && len(a.starved[l]) > 0 {
+		for a.pauses == 0 && a.running[l] < laneConcurrency[l] && len(a.starved[l]) > 0 {
 			t := a.starved[l][0]
 			a.starved[l] = a.starved[l][1:]
 			t.starved = false

@@ -26,7 +26,8 @@ var (
 	ErrNoBucket = errors.New("bucket does not exist")
 	// ErrNotMounted means that the directory is not the one that holds the archive, for example because its disk is
 	// not mounted. Objects that appear to be missing may still exist.
-	ErrNotMounted = errors.New("the archive's directory is empty or not there: is its disk mounted?")
+	ErrNotMounted = errors.New("the archive's directory is empty or not there: is its disk mounted? " +
+		`If the disk was replaced by an empty one, run "lsnode snapshot DB --new-disk" on the primary`)
 	// ErrUnconditional means that the store accepts conditional writes but ignores the condition. Such a store
 	// must not be used.
 	ErrUnconditional = errors.New("the store ignores conditions on writes (If-None-Match, If-Match)")

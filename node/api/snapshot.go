@@ -12,14 +12,40 @@ type Snapshotted struct {
 	TXID     string `json:"txid"`     // last transaction in the snapshot, 16 hex digits
 	Checksum string `json:"checksum"` // database checksum at TXID, 16 hex digits
 	Archive  string `json:"archive"`  // URL of the archive
+	// Initialized lists the URLs of the empty destinations in which a new_disk request started a new archive.
+	Initialized []string `json:"initialized,omitempty"`
+}
+
+// NewDiskSnapshotter is a [Backend] that can start a new archive after the archive's disk was replaced.
+type NewDiskSnapshotter interface {
+	// SnapshotToNewDisk is like [Backend.Snapshot], but first archives all databases to every destination that
+	// is empty. The node otherwise does not write to such a destination, whose disk may just be unmounted.
+	SnapshotToNewDisk(ctx context.Context, db string) (Snapshotted, error)
 }
 
 func (s *Server) snapshot(w http.ResponseWriter, r *http.Request) {
-	s.runChange(w, r, func(ctx context.Context) (any, error) { return s.cfg.Backend.Snapshot(ctx, r.PathValue("name")) })
+	snapshot := s.cfg.Backend.Snapshot
+	if r.URL.Query().Get("new_disk") == "true" {
+		b, ok := s.cfg.Backend.(NewDiskSnapshotter)
+		if !ok {
+			writeError(w, http.StatusConflict, "snapshot: this node has no archive to initialize")
+			return
+		}
+		snapshot = b.SnapshotToNewDisk
+	}
+	s.runChange(w, r, func(ctx context.Context) (any, error) { return snapshot(ctx, r.PathValue("name")) })
 }
 
 // Snapshot writes a full snapshot of a database to the archive, including everything committed before the
 // call. The node must be the primary.
 func (c *Client) Snapshot(ctx context.Context, db string, timeout time.Duration) (Snapshotted, error) {
 	return postAs[Snapshotted](ctx, c, databasePath(db, "snapshot"), timeoutQuery(timeout))
+}
+
+// SnapshotToNewDisk is like [Client.Snapshot], but first starts a new archive in every destination that is
+// empty; see [NewDiskSnapshotter].
+func (c *Client) SnapshotToNewDisk(ctx context.Context, db string, timeout time.Duration) (Snapshotted, error) {
+	query := timeoutQuery(timeout)
+	query.Set("new_disk", "true")
+	return postAs[Snapshotted](ctx, c, databasePath(db, "snapshot"), query)
 }

@@ -42,9 +42,15 @@ type destination struct {
 // conditional writes. The second check is needed even for an existing archive, which may have been copied
 // from a different store. A destination without an owner is claimed for this cluster, unless a local marker
 // file shows that this node has written to it before.
-func (s *destination) writableStore(ctx context.Context) (_ store.Store, err error) {
+func (s *destination) writableStore(ctx context.Context) (store.Store, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.writableStoreLocked(ctx, false)
+}
+
+// writableStoreLocked implements writableStore. If newDisk is set, it claims a destination without an owner
+// even if there is a marker file.
+func (s *destination) writableStoreLocked(ctx context.Context, newDisk bool) (_ store.Store, err error) {
 	if s.store == nil {
 		if s.store, err = s.archives.OpenStore(ctx, s.url); err != nil {
 			return nil, err
@@ -54,7 +60,8 @@ func (s *destination) writableStore(ctx context.Context) (_ store.Store, err err
 	epoch := now.Primary.Epoch
 	if time.Since(s.ownerCheckedAt) > ownershipTTL || epoch != s.epoch || !slices.Equal(s.members, members) {
 		marker := s.findMarker(s.store)
-		expect := owner.Expect{There: marker != "", Fresh: s.archives.Policy().Retention / 2, Recovery: s.archives.recovery()}
+		expect := owner.Expect{There: marker != "" && !newDisk, Fresh: s.archives.Policy().Retention / 2,
+			Recovery: s.archives.recovery()}
 		err := owner.ClaimForEpoch(ctx, s.store, s.archives.Cluster.ID(), now.Began(), epoch, members, expect,
 			s.archives.Keys()...)
 		if beyond := new(owner.BeyondError); errors.As(err, &beyond) {
@@ -63,7 +70,7 @@ func (s *destination) writableStore(ctx context.Context) (_ store.Store, err err
 		if errors.Is(err, owner.ErrOutlived) {
 			s.archives.Cluster.CheckRecovery(ctx)
 		}
-		if err = explainMissingOwner(s.store, marker, err); err != nil {
+		if err = explainMissingOwner(s.store, err); err != nil {
 			return nil, err
 		}
 		if err := s.archives.syncEpochFloor(ctx, s.store); err != nil {
@@ -116,12 +123,12 @@ func (s *destination) findMarker(st store.Store) string {
 // explainMissingOwner replaces [owner.ErrNone] with an error for the operator, and returns other errors
 // unchanged. If the marker file shows that this node has written to a destination that now has no owner,
 // the disk is unmounted or its content was lost, and new uploads would not continue the archive.
-func explainMissingOwner(st store.Store, marker string, err error) error {
+func explainMissingOwner(st store.Store, err error) error {
 	if !errors.Is(err, owner.ErrNone) {
 		return err
 	}
-	return fmt.Errorf("archive %s is empty, and this node has written there: is its disk mounted? Nothing is written until it is back; "+
-		"if it was emptied on purpose, remove %s, and it is begun anew", st.URL(), marker)
+	return fmt.Errorf("archive %s is empty, although this node has written there: is its disk mounted? Nothing is written until it is back. "+
+		`If the disk was replaced or emptied on purpose, run "lsnode snapshot DB --new-disk" on the primary`, st.URL())
 }
 
 // writeMarker durably records that this node writes to st.

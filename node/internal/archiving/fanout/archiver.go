@@ -35,6 +35,9 @@ func (a *Archiver) Run(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
+// At returns the archiver of the destination with the given index, in configuration order.
+func (a *Archiver) At(index int) *archiver.Archiver { return a.destinations[index].Archiver }
+
 // Database holds one database's handle in each destination's archiver.
 type Database []*archiver.Database
 

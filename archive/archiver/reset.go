@@ -1,0 +1,85 @@
+package archiver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/store"
+)
+
+// Reset starts a new archive after the store has lost its content, as when its disk was replaced.
+//
+// It waits for running jobs and then calls prepare, which must make the store writable. No job starts
+// meanwhile, so nothing that continues the lost objects is written. If prepare succeeds, Reset forgets the
+// progress of every database, and returns once the store has them all. After an error from one of those
+// uploads, the archiver keeps retrying.
+func (a *Archiver) Reset(ctx context.Context, prepare func(context.Context) error) error {
+	names, err := a.forgetProgress(ctx, prepare)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if err := a.Flush(ctx, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// forgetProgress pauses the archiver, calls prepare and resets all databases. It returns their names.
+func (a *Archiver) forgetProgress(ctx context.Context, prepare func(context.Context) error) (names []string, err error) {
+	a.addPause(1)
+	defer a.addPause(-1)
+	for !a.idle() {
+		if err := store.Pause(ctx, 20*time.Millisecond); err != nil {
+			return nil, fmt.Errorf("wait for running archive jobs: %w", err)
+		}
+	}
+	if err := prepare(ctx); err != nil {
+		return nil, err
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	now := time.Now()
+	for name, d := range a.databases {
+		d.resetLocked(now)
+		a.scheduleLocked(d, now)
+		names = append(names, name)
+	}
+	return names, nil
+}
+
+func (a *Archiver) addPause(n int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.pauses += n
+	a.wakeUp()
+}
+
+// idle reports whether no job is running.
+func (a *Archiver) idle() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.running == [lanes]int{}
+}
+
+// resetLocked forgets what was archived and schedules an upload, which inspects the store again. It keeps
+// the requests that callers are waiting for. No job may be running.
+func (d *Database) resetLocked(now time.Time) {
+	old := d.plan
+	d.plan = newPlanner(old.policy, Report{}, now)
+	d.plan.restorePoint, d.plan.wanted, d.plan.wantedTXID = old.restorePoint, old.wanted, old.wantedTXID
+	d.plan.requestFlush(now)
+	d.errs, d.uploadedSizes, d.checked, d.retryEnd = [lanes]error{}, nil, checked{}, 0
+	d.heal, d.proven, d.outline, d.rekeyRequested = false, nil, nil, false
+	d.testWaiters.notify(errReset)
+
+	d.folder.mu.Lock()
+	defer d.folder.mu.Unlock()
+	d.folder.parent, d.folder.hasManifest, d.folder.text = archiveEnd{}, false, nil
+}
+
+// errReset is returned to callers that wait for a test restore of the lost archive.
+var errReset = errors.New("the archive was reinitialized; retry the test restore")

@@ -1,0 +1,86 @@
+package archiving
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/archiver"
+	"github.com/lsnode/lsnode/archive/owner"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/archiving/fanout"
+)
+
+// emptyCheckTimeout limits how long SnapshotToNewDisk waits to learn whether a destination is empty.
+const emptyCheckTimeout = 15 * time.Second
+
+// SnapshotToNewDisk implements [api.NewDiskSnapshotter].
+func (a *Archives) SnapshotToNewDisk(ctx context.Context, name string) (api.Snapshotted, error) {
+	var initialized []string
+	err := a.WithArchiver(ctx, "initialize a new archive disk for", name, func(ctx context.Context, all *fanout.Archiver) error {
+		empty, unreadable := a.emptyDestinations(ctx)
+		if len(empty) == 0 {
+			return unreadable // the new disk may be among those that could not be read
+		}
+		for _, dest := range empty {
+			if err := dest.initialize(ctx, all.At(dest.index)); err != nil {
+				return fmt.Errorf("initialize archive %s: %w", dest.url, err)
+			}
+			initialized = append(initialized, dest.url)
+		}
+		return nil
+	})
+	if err != nil {
+		return api.Snapshotted{}, err
+	}
+	made, err := a.Snapshot(ctx, name)
+	made.Initialized = initialized
+	return made, err
+}
+
+// emptyDestinations returns the destinations that have no owner record, and the errors of those that could
+// not be read.
+func (a *Archives) emptyDestinations(ctx context.Context) (empty []*destination, unreadable error) {
+	ctx, cancel := context.WithTimeout(ctx, emptyCheckTimeout)
+	defer cancel()
+	errs := make([]error, len(a.destinations))
+	var all sync.WaitGroup
+	for i, dest := range a.destinations {
+		all.Go(func() {
+			st, err := a.OpenStore(ctx, dest.url)
+			if err == nil {
+				_, err = owner.Read(ctx, st)
+			}
+			errs[i] = err
+		})
+	}
+	all.Wait()
+	isEmpty := func(err error) bool { return errors.Is(err, owner.ErrNone) }
+	for i, err := range errs {
+		if isEmpty(err) {
+			empty = append(empty, a.destinations[i])
+		}
+	}
+	return empty, errors.Join(slices.DeleteFunc(errs, isEmpty)...)
+}
+
+// initialize claims an empty destination although this node has written to it before, and archives all
+// databases there. If the process dies after the claim, the next primary finds the databases missing and
+// uploads them.
+func (s *destination) initialize(ctx context.Context, to *archiver.Archiver) error {
+	return to.Reset(ctx, func(ctx context.Context) error {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		// Open and probe the store again: it is another disk, and cached encryption keys belong to the old one.
+		s.store, s.probed, s.ownerCheckedAt = nil, false, time.Time{}
+		if _, err := s.writableStoreLocked(ctx, true); err != nil {
+			return err
+		}
+		s.archives.Shared.Logger.Warn("started a new archive on an empty disk; earlier restore points are not on it",
+			"archive", s.url)
+		return nil
+	})
+}
