@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -89,20 +90,29 @@ func (c Chain) contiguousAfter(boundary walstream.TXID) bool {
 // TXID and including it. It searches forward if direction is 1 and backward if it is -1. It returns 0 if
 // there is none.
 func (c Chain) nearestRestorable(from walstream.TXID, direction int) walstream.TXID {
-	var ends []walstream.TXID
-	for _, s := range c.stepsUntil(math.MaxUint64) {
-		if s.Max == from || s.Max > from == (direction > 0) {
-			ends = append(ends, s.Max)
+	points := c.restorePoints()
+	i, found := slices.BinarySearch(points, from)
+	if !found && direction < 0 {
+		i--
+	}
+	if i < 0 || i == len(points) {
+		return 0
+	}
+	return points[i]
+}
+
+// restorePoints returns, in ascending order, the TXIDs at which an object ends and for which [MakePlan]
+// succeeds. The end of an object qualifies if the object holds the entire database, or if it starts no
+// later than just after the previous restore point.
+func (c Chain) restorePoints() (points []walstream.TXID) {
+	steps := c.stepsUntil(math.MaxUint64)
+	slices.SortFunc(steps, func(a, b Step) int { return cmp.Compare(a.Max, b.Max) })
+	var reached walstream.TXID
+	for _, s := range steps {
+		if s.Max > reached && s.Min <= reached+1 {
+			reached = s.Max
+			points = append(points, reached)
 		}
 	}
-	slices.Sort(ends)
-	if direction < 0 {
-		slices.Reverse(ends)
-	}
-	for _, end := range slices.Compact(ends) {
-		if _, err := MakePlan("", c, end); err == nil {
-			return end
-		}
-	}
-	return 0
+	return points
 }

@@ -16,8 +16,17 @@ import (
 // likely to need. A smaller folder takes only one or two requests to list in full.
 const outlineAbove = 2000
 
-// segmentLevels lists the levels that hold segments, from the longest interval to the shortest.
-var segmentLevels = []layout.Level{layout.Level1h, layout.Level5m, layout.Level30s, layout.LevelRaw}
+// segmentLevels returns the levels to list in f, from the longest interval to the shortest: those of the
+// default policy, and any higher level that has segments or was in the previous outline.
+func segmentLevels(f *Folder, was folderOutline) (levels []layout.Level) {
+	for level := layout.LevelSnapshot - 1; level >= layout.LevelRaw; level-- {
+		_, known := was.from[level]
+		if known || level <= layout.Level1h || slices.ContainsFunc(f.Objects, func(o Object) bool { return o.Level == level }) {
+			levels = append(levels, level)
+		}
+	}
+	return levels
+}
 
 // Outline records where the objects of a restore plan are, so that the next [Source.PlanNewest] call has to
 // list only those objects and newer ones. A full listing is slow, because a database that is written all
@@ -48,7 +57,7 @@ func (p *Plan) outline(before *Outline) *Outline {
 			x.count = max(x.count, was.count)
 		}
 		covered := max(f.Manifest.Branch, p.Steps[0].Max)
-		for _, level := range segmentLevels {
+		for _, level := range segmentLevels(f, was) {
 			from, end := f.nextStart(level, covered, max(was.from[level], f.Manifest.Branch+1)), covered
 			for _, s := range p.Steps[1:] {
 				switch {
@@ -143,7 +152,7 @@ func (s *Source) readOutlined(ctx context.Context, x folderOutline) (*Folder, er
 		}
 		f.Objects = append(f.Objects, Object{Segment: segment, Size: o.Size})
 	}
-	for _, level := range append([]layout.Level{layout.LevelSnapshot}, segmentLevels...) {
+	for _, level := range append([]layout.Level{layout.LevelSnapshot}, segmentLevels(f, x)...) {
 		prefix, after := f.Level(level), ""
 		if from := x.from[level]; from > 0 {
 			// Keys start with their first TXID, so this lists the segments that start at this TXID or later.

@@ -17,6 +17,8 @@ type Plan struct {
 	Steps    []Step         // A full copy of the database (omitted if incremental), then segments in ascending order.
 	// For a plan that updates an existing replica, the TXID that the replica is at; 0 for a full restore.
 	After walstream.TXID
+	// Inexact is set if the target is a time and the plan may lack commits made before that time.
+	Inexact *Inexact
 
 	chain Chain // The folders from which the plan was made.
 }

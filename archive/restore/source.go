@@ -32,11 +32,14 @@ func Databases(ctx context.Context, st store.Store) ([]string, error) {
 		if !folder || !walstream.ValidName(name) {
 			continue
 		}
-		epochs, err := NewSource(st, name).Epochs(ctx)
+		source := NewSource(st, name)
+		epochs, err := source.Epochs(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if len(epochs) > 0 {
+		if has, err := source.hasObjects(ctx, epochs); err != nil {
+			return nil, err
+		} else if has {
 			names = append(names, name)
 		}
 	}
@@ -71,7 +74,8 @@ func NewSource(st store.Store, database string) *Source {
 // NewReplica returns a Source for a store that is a Litestream replica.
 func NewReplica(st store.Store) *Source { return &Source{store: st} }
 
-// Epochs returns the epochs that have a folder, in ascending order.
+// Epochs returns the epochs that have a folder, in ascending order. Some stores also list folders that
+// have become empty.
 func (s *Source) Epochs(ctx context.Context) ([]walstream.Epoch, error) {
 	var epochs []walstream.Epoch
 	for o, err := range s.store.List(ctx, s.database+"/", "", true) {
@@ -180,17 +184,18 @@ func (s *Source) chain(ctx context.Context, epoch walstream.Epoch) (Chain, error
 	if err != nil {
 		return nil, err
 	}
-	if len(epochs) == 0 {
-		return nil, fmt.Errorf("%w: %s at %s", ErrNoDatabase, s.database, s.store.URL())
+	read := s.folderUnlessEmpty
+	if epoch != 0 && len(epochs) > 0 {
+		epochs, read = []walstream.Epoch{epoch}, s.Folder
 	}
-	if epoch == 0 {
-		epoch = slices.Max(epochs)
+	for _, epoch := range slices.Backward(epochs) {
+		if f, err := read(ctx, epoch); err != nil {
+			return nil, err
+		} else if f != nil {
+			return Chain{f}, nil
+		}
 	}
-	f, err := s.Folder(ctx, epoch)
-	if err != nil {
-		return nil, err
-	}
-	return Chain{f}, nil
+	return nil, fmt.Errorf("%w: %s at %s", ErrNoDatabase, s.database, s.store.URL())
 }
 
 // extend reads the parent of the chain's oldest folder and returns the chain with that parent appended.
@@ -231,6 +236,9 @@ func (s *Source) Plan(ctx context.Context, t Target) (*Plan, error) {
 	plan, err := MakePlan(s.database, chain, target)
 	if err != nil {
 		return nil, fmt.Errorf("plan restore: %w", err)
+	}
+	if t.TXID == 0 && !t.Time.IsZero() {
+		plan.Inexact = s.inexact(ctx, plan, t.Time)
 	}
 	return plan, nil
 }

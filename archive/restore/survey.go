@@ -44,15 +44,16 @@ func (s *Source) survey(ctx context.Context) (*survey, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.followParents(ctx, all, epochs); err != nil {
+	if err := s.followParents(ctx, all); err != nil {
 		return nil, err
 	}
 	for _, epoch := range slices.Backward(epochs) {
 		if all.has(epoch) {
 			continue
 		}
-		f, err := s.Folder(ctx, epoch)
+		f, err := s.folderUnlessEmpty(ctx, epoch)
 		switch {
+		case err == nil && f == nil:
 		case err == nil:
 			all.others = append(all.others, f)
 		case errors.Is(err, ErrMissing), errors.Is(err, ErrDamaged), errors.Is(err, store.ErrSealed):
@@ -64,9 +65,8 @@ func (s *Source) survey(ctx context.Context) (*survey, error) {
 	return all, nil
 }
 
-// followParents extends the chain until a folder has no parent or its parent is unusable. epochs lists the
-// folders that exist.
-func (s *Source) followParents(ctx context.Context, all *survey, epochs []walstream.Epoch) error {
+// followParents extends the chain until a folder has no parent or its parent is unusable.
+func (s *Source) followParents(ctx context.Context, all *survey) error {
 	for all.chain.last().Manifest.Parent != 0 {
 		longer, err := s.extend(ctx, all.chain)
 		if err == nil {
@@ -76,7 +76,10 @@ func (s *Source) followParents(ctx context.Context, all *survey, epochs []walstr
 		if !errors.Is(err, ErrMissing) && !errors.Is(err, ErrDamaged) && !errors.Is(err, store.ErrSealed) {
 			return err
 		}
-		retired := errors.Is(err, ErrMissing) && !slices.Contains(epochs, all.chain.last().Manifest.Parent)
+		retired, listErr := s.isEmpty(ctx, all.chain.last().Manifest.Parent)
+		if listErr != nil {
+			return listErr
+		}
 		if !retired || !all.chain.suffices(math.MaxUint64) {
 			all.lost = err
 		}

@@ -23,6 +23,7 @@ import (
 //
 // If the archive lacks the exact target, the error wraps [ErrBetween] and names the nearest restore points.
 // This happens for a transaction inside a segment, or after an outage that outlasted the primary's log.
+// A time inside a segment is not an error: it selects the previous restore point and sets [Plan.Inexact].
 type Target struct {
 	TXID walstream.TXID // Restore to the state just after this transaction.
 	Time time.Time      // Restore to the newest restore point committed at or before this time.

@@ -16,6 +16,8 @@ type Point struct {
 	Time time.Time      // the state after the newest commit at or before this time
 	// Before selects the nearest earlier point if the archive cannot restore the exact one.
 	Before bool
+	// Exact rejects a Time that falls between two restore points, instead of selecting the earlier one.
+	Exact bool
 }
 
 // values encodes the point as query parameters.
@@ -23,6 +25,9 @@ func (p Point) values() url.Values {
 	query := url.Values{}
 	if p.Before {
 		query.Set("or_before", "true")
+	}
+	if p.Exact {
+		query.Set("exact", "true")
 	}
 	if p.TXID != 0 {
 		query.Set("txid", p.TXID.String())
@@ -34,7 +39,7 @@ func (p Point) values() url.Values {
 
 // parsePoint is the inverse of Point.values.
 func parsePoint(query url.Values) (p Point, err error) {
-	p.Before = query.Get("or_before") == "true"
+	p.Before, p.Exact = query.Get("or_before") == "true", query.Get("exact") == "true"
 	txid, at := query.Get("txid"), query.Get("timestamp")
 	switch {
 	case (txid == "") == (at == ""):
@@ -61,6 +66,11 @@ type RolledBack struct {
 	TXID     string `json:"txid"`     // TXID of the rollback transaction; empty in a preview
 	Bookmark string `json:"bookmark"` // a position that includes the rollback; empty in a preview
 	Pages    int    `json:"pages"`    // number of pages that the rollback changed
+	// Warning is set if the content may lack commits made before the requested time. It names the restore
+	// points on both sides of that time.
+	Warning string `json:"warning,omitempty"`
+	// Exact confirms that the node enforced [Point.Exact]. Earlier versions ignore that option.
+	Exact bool `json:"exact,omitempty"`
 }
 
 func (s *Server) rollback(w http.ResponseWriter, r *http.Request) {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -32,43 +33,68 @@ func (c *changesCmd) diffArchive(a *app) (err error) {
 		}
 		target.Before = true
 	}
-	dir, err := os.MkdirTemp("", "lsnode-changes-")
+	before, err := c.restoreTemporary(a, restore.Target{Time: from, Before: true})
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	before, was, err := c.restoreAndOpen(a, restore.Target{Time: from, Before: true}, filepath.Join(dir, "from"))
+	defer func() { err = errors.Join(err, before.close()) }()
+	after, err := c.restoreTemporary(a, target)
 	if err != nil {
 		return err
 	}
-	defer before.Close() // The file is read-only, so a Close error does not matter.
-	after, is, err := c.restoreAndOpen(a, target, filepath.Join(dir, "to"))
-	if err != nil {
-		return err
-	}
-	defer after.Close()
+	defer func() { err = errors.Join(err, after.close()) }()
+	was, is := before.Result, after.Result
 	a.messagef("Between transaction %d, of %s, and %d, of %s:\n", was.Position.TXID, was.Time.Local().Format(time.DateTime),
 		is.Position.TXID, is.Time.Local().Format(time.DateTime))
 	if was.PageSize != is.PageSize {
 		return fmt.Errorf("compare the two states: the database had pages of %d bytes, and of %d later: choose two moments on one side of that",
 			was.PageSize, is.PageSize)
 	}
-	count, err := c.printDiff(a, pagesOf(before, was), pagesOf(after, is), uint64(is.Position.TXID))
-	if err == nil && count == 0 {
-		a.messagef("no row has changed\n")
+	// Compare in another goroutine, because a signal cannot interrupt a write to a full pipe. Closing the
+	// files stops that goroutine.
+	done := make(chan error, 1)
+	go func() {
+		count, err := c.printDiff(a, pagesOf(before.file, was), pagesOf(after.file, is), uint64(is.Position.TXID))
+		if err == nil && count == 0 {
+			a.messagef("no row has changed\n")
+		}
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-a.ctx.Done():
+		return fmt.Errorf("compare the two states: %w", context.Cause(a.ctx))
 	}
-	return err
 }
 
-// restoreAndOpen restores the database at target to path and opens the file for reading.
-func (c *changesCmd) restoreAndOpen(a *app, target restore.Target, path string) (*os.File, restore.Result, error) {
-	_, _, r, err := c.restoreTo(a, path, c.Database, target, restore.FileOptions{Force: true})
-	if err != nil {
-		return nil, r, err
-	}
-	f, err := os.Open(path)
-	return f, r, err
+// temporaryDatabase is a restored database, open for reading.
+type temporaryDatabase struct {
+	restore.Result
+	file *os.File
+	dir  string // directory that close must remove; empty if it is gone already
 }
+
+// restoreTemporary restores the database at target to a temporary file. It unlinks the file as soon as it
+// is open, so that nothing remains if a signal such as SIGPIPE kills the process.
+func (c *changesCmd) restoreTemporary(a *app, target restore.Target) (d temporaryDatabase, err error) {
+	dir, err := os.MkdirTemp("", "lsnode-changes-")
+	if err != nil {
+		return d, err
+	}
+	path := filepath.Join(dir, "db")
+	if _, _, d.Result, err = c.restoreTo(a, path, c.Database, target, false, restore.FileOptions{}); err == nil {
+		d.file, err = os.Open(path)
+	}
+	if removeErr := os.RemoveAll(dir); err != nil {
+		return d, errors.Join(err, removeErr)
+	} else if removeErr != nil {
+		d.dir = dir // Windows cannot remove an open file.
+	}
+	return d, nil
+}
+
+func (d temporaryDatabase) close() error { return errors.Join(d.file.Close(), os.RemoveAll(d.dir)) }
 
 // printDiff prints an event for each row or table definition that differs between the two database states,
 // and returns the number of events. It skips internal tables and those that --table excludes.
@@ -86,6 +112,9 @@ func (c *changesCmd) printDiff(a *app, before, after filePages, txid uint64) (co
 	// does not print.
 	source := debezium.Source{Database: c.Database, TXID: txid, Time: time.UnixMilli(0)}
 	keyed := rows.Keyed{Emit: func(e rows.Event) error {
+		if err := context.Cause(a.ctx); err != nil {
+			return err
+		}
 		if e.Table.Internal || !c.includesTable(e.Table.Name) && (e.Was == nil || !c.includesTable(e.Was.Name)) {
 			return nil
 		}

@@ -15,6 +15,7 @@ type pointFlags struct {
 	TXID      string `name:"txid" help:"The commit of this number is the last one: 16 hex digits, or a decimal number." placeholder:"X"`
 	Timestamp string `help:"The newest commit not after this time is the last one: RFC 3339, \"2006-01-02 15:04:05\" in local time, or a time ago, such as 1h30m." placeholder:"T"`
 	OrBefore  bool   `help:"Where the archive has not got just that moment, take the nearest one before it."`
+	Exact     bool   `help:"Fail instead of warning if --timestamp falls between two restore points, so that earlier commits may be missing."`
 }
 
 // point parses --txid or --timestamp. Both results are zero if neither flag is set.
@@ -22,6 +23,8 @@ func (f *pointFlags) point(now time.Time) (txid walstream.TXID, at time.Time, er
 	switch {
 	case f.TXID != "" && f.Timestamp != "":
 		return 0, at, usagef("--txid and --timestamp are both given: give one of them")
+	case f.Exact && f.OrBefore:
+		return 0, at, usagef("--exact and --or-before contradict each other: pass only one")
 	case f.TXID != "":
 		txid, err = parseTXID(f.TXID)
 	case f.Timestamp != "":

@@ -35,6 +35,7 @@ type restoreResult struct {
 	Objects  int                `json:"objects"`
 	Bytes    int64              `json:"bytes"`
 	Seconds  float64            `json:"seconds"`
+	Warning  string             `json:"warning,omitempty"` // set if the file may lack commits made before --timestamp
 }
 
 // Run implements "lsnode restore".
@@ -52,14 +53,14 @@ func (c *restoreCmd) Run(a *app) error {
 		return usagef("--promote makes a copy an ordinary database that --follow has made: give both")
 	}
 	if c.Follow {
-		if target != (restore.Target{}) || c.Force || c.JSON {
-			return usagef("--follow keeps the newest state, in a file that it makes: leave out --txid, --timestamp, --or-before, --epoch, --force and --json")
+		if target != (restore.Target{}) || c.Exact || c.Force || c.JSON {
+			return usagef("--follow keeps the newest state, in a file that it makes: leave out --txid, --timestamp, --or-before, --exact, --epoch, --force and --json")
 		}
 		return c.follow(a)
 	}
 	began := time.Now()
 	options := restore.FileOptions{Force: c.Force, Options: restore.Options{Parallelism: c.Parallelism}}
-	name, point, r, err := c.restoreTo(a, c.Out, c.URL, target, options)
+	name, point, r, err := c.restoreTo(a, c.Out, c.URL, target, c.Exact, options)
 	if errors.Is(err, restore.ErrExists) && !c.Force {
 		return fmt.Errorf("%w (--force replaces it)", err)
 	}
@@ -68,6 +69,11 @@ func (c *restoreCmd) Run(a *app) error {
 	}
 	if err := a.warnIfUnencrypted(point.Store, point.Plan); err != nil {
 		return err
+	}
+	warning := ""
+	if point.Plan.Inexact != nil {
+		warning = point.Plan.Inexact.String()
+		a.messagef("warning: %s\n", warning)
 	}
 	if point.Plan.Newest && target.Time.After(r.Time) {
 		fmt.Fprintf(a.err,
@@ -78,6 +84,7 @@ func (c *restoreCmd) Run(a *app) error {
 		Database: name, Path: c.Out, TXID: r.Position.TXID, Epoch: r.Position.Epoch, Checksum: r.Position.Checksum,
 		Time:     r.Time,
 		PageSize: r.PageSize, Pages: r.Pages, Objects: r.Objects, Bytes: r.Bytes, Seconds: time.Since(began).Seconds(),
+		Warning: warning,
 	}
 	return c.showLine(a, done, fmt.Sprintf("%s is the database after transaction %d of %s: %s, from %s of %s, in %.1f s.",
 		printable(c.Out), done.TXID, exactTime(done.Time), formatSize(int64(done.Pages)*int64(done.PageSize)),
@@ -85,8 +92,9 @@ func (c *restoreCmd) Run(a *app) error {
 }
 
 // restoreTo restores the database given by a URL or a name to path. If reading from one archive destination
-// fails, it falls back to another. It returns the database's name and the restore point that was used.
-func (f *archiveFlags) restoreTo(a *app, path, named string, target restore.Target,
+// fails, it falls back to another. It returns the database's name and the restore point that was used. If exact
+// is set, it writes nothing if the point may lack commits made before the target's time.
+func (f *archiveFlags) restoreTo(a *app, path, named string, target restore.Target, exact bool,
 	o restore.FileOptions) (name string, point *restore.Point, r restore.Result, err error) {
 	f.spool = filepath.Dir(path)
 	p, err := f.findOne(a, named, target)
@@ -98,6 +106,9 @@ func (f *archiveFlags) restoreTo(a *app, path, named string, target restore.Targ
 	}
 	onFallback := func(why error) { a.messagef("another place is read, since one does not serve: %v\n", why) }
 	err = point.Use(a.ctx, onFallback, func(from *restore.Point) (err error) {
+		if err := from.Plan.RequireExact(); exact && err != nil {
+			return err
+		}
 		bar := newBar(a.err)
 		defer bar.finish()
 		point, o.Progress = from, bar.show

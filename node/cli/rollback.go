@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -27,7 +28,7 @@ func (c *rollbackCmd) Run(a *app) error {
 	if to == (api.Point{}) {
 		return usagef("roll %s back: to when: give --timestamp T or --txid X", c.DB)
 	}
-	to.Before = c.OrBefore
+	to.Before, to.Exact = c.OrBefore, c.Exact
 	client, err := c.adminClient()
 	if err != nil {
 		return err
@@ -37,11 +38,18 @@ func (c *rollbackCmd) Run(a *app) error {
 			return client.Rollback(ctx, c.DB, to, preview, c.Timeout)
 		})
 	}
-	if !c.Yes {
-		would, err := rollback(true)
-		if err != nil {
+	var would api.RolledBack
+	requireExact := c.Exact && to.TXID == 0
+	if !c.Yes || requireExact {
+		if would, err = rollback(true); err != nil {
 			return err
 		}
+		if requireExact && !would.Exact {
+			return fmt.Errorf("roll %s back: the node's version does not support --exact: upgrade it, or use --txid", c.DB)
+		}
+		warnIfInexact(a, would)
+	}
+	if !c.Yes {
 		if to, err = c.confirm(a, would); err != nil {
 			return fmt.Errorf("roll %s back: %w", c.DB, err)
 		}
@@ -50,12 +58,21 @@ func (c *rollbackCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
+	warnIfInexact(a, back)
+	back.Warning = cmp.Or(back.Warning, would.Warning) // after a confirmation, the request names a TXID
 	return c.show(a, back, func() error {
 		a.messagef("%s is as it was after commit %s, of %s: commit %s has changed %d pages. To undo that, roll back to commit %s.\n",
 			c.DB, decimal(back.To), localTime(back.Time), decimal(back.TXID), back.Pages, decimal(back.From))
 		_, err := fmt.Fprintln(a.out, back.Bookmark)
 		return err
 	})
+}
+
+// warnIfInexact prints the node's warning that the restore point may lack commits made before --timestamp.
+func warnIfInexact(a *app, r api.RolledBack) {
+	if r.Warning != "" {
+		a.messagef("warning: %s\n", printable(r.Warning))
+	}
 }
 
 // confirm prints what the rollback would do and asks for confirmation. It returns the previewed target as a

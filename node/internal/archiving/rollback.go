@@ -47,6 +47,7 @@ type rollback struct {
 	d     *database.Database
 	term  *role.Session
 	point *restore.Point
+	exact bool // reject a point that may lack commits made before the requested time
 
 	archives *Archives
 }
@@ -65,10 +66,7 @@ func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview 
 		return result, err
 	}
 	now := b.Shared.TXLog.Last(name)
-	result = api.RolledBack{
-		Database: name, From: now.TXID.String(), To: r.point.Position.TXID.String(),
-		Time: r.point.Time.UTC().Format(time.RFC3339Nano),
-	}
+	result = r.describe(now.TXID)
 	if r.point.Position.TXID >= now.TXID {
 		return result, fmt.Errorf("%w: it stands at commit %d, and the newest point there is to go back to is commit %d",
 			api.ErrRefused, uint64(now.TXID), uint64(r.point.Position.TXID))
@@ -87,13 +85,26 @@ func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview 
 	if err != nil {
 		return result, err
 	}
-	result.From, result.TXID, result.Pages = before.TXID.String(), (before.TXID + 1).String(), pages
+	result = r.describe(before.TXID) // run may have fallen back to another destination's point
+	result.TXID, result.Pages = (before.TXID + 1).String(), pages
 	synced, err := b.sync(ctx, name)
 	if err != nil {
 		return result, fmt.Errorf("it is done on this node, and not confirmed by a majority: %w", err)
 	}
 	result.Bookmark = synced.Bookmark
 	return result, nil
+}
+
+// describe returns the parts of the response that are known before the rollback from the given TXID.
+func (r *rollback) describe(from walstream.TXID) api.RolledBack {
+	result := api.RolledBack{
+		Database: r.d.Name, From: from.String(), To: r.point.Position.TXID.String(),
+		Time: r.point.Time.UTC().Format(time.RFC3339Nano), Exact: r.exact,
+	}
+	if x := r.point.Plan.Inexact; x != nil {
+		result.Warning = x.String()
+	}
+	return result
 }
 
 // prepare checks that the database can be rolled back and finds the restore point.
@@ -121,13 +132,16 @@ func (b *Rollbacks) prepare(ctx context.Context, name string, to api.Point) (*ro
 		return nil, err
 	}
 	p, err := b.archives.Find(ctx, name, restore.Target{TXID: to.TXID, Time: to.Time, Before: to.Before})
+	if err == nil && to.Exact {
+		err = p.Plan.RequireExact()
+	}
 	if errors.Is(err, restore.ErrTooLate) {
 		err = fmt.Errorf("%w: it stands at commit %d: %w", api.ErrRefused, uint64(b.Shared.TXLog.Last(name).TXID), err)
 	}
 	if errors.Is(err, restore.ErrTooEarly) || errors.Is(err, restore.ErrBetween) || errors.Is(err, restore.ErrNoDatabase) {
 		err = fmt.Errorf("%w: %w", api.ErrRefused, err)
 	}
-	return &rollback{d: d, term: r, point: p, archives: b.archives}, err
+	return &rollback{d: d, term: r, point: p, exact: to.Exact, archives: b.archives}, err
 }
 
 // run restores the earlier content and writes it over the database. It returns the position before the
@@ -141,6 +155,9 @@ func (r *rollback) run(ctx context.Context) (before walstream.Position, pages in
 	var h *walstream.Header
 	var sums *restore.PageSums
 	err = r.archives.ReadPoint(ctx, r.point, func(p *restore.Point) (err error) {
+		if err := p.Plan.RequireExact(); r.exact && err != nil {
+			return fmt.Errorf("%w: %w", api.ErrRefused, err)
+		}
 		r.point = p
 		h, sums, err = p.Write(ctx, f, 0, r.d.ReportRestore)
 		return err

@@ -1,0 +1,63 @@
+package restore
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// Inexact describes a restore to a time that may lack commits made before that time. A segment records only
+// the time of its last commit, and can be applied only as a whole. So if the segment after the restore
+// point holds several commits, any but the last may have preceded the requested time.
+type Inexact struct {
+	Requested time.Time
+	TXID      walstream.TXID // the restore point that is used
+	Time      time.Time      // commit time of TXID; zero if it could not be read
+	Next      walstream.TXID // the next restore point; 0 if a gap makes all later ones unusable
+	NextTime  time.Time      // commit time of Next; zero if it could not be read
+}
+
+// String names the requested time and the restore points on both sides of it.
+func (x *Inexact) String() string {
+	point := func(txid walstream.TXID, at time.Time) string {
+		if at.IsZero() {
+			return fmt.Sprintf("transaction %d", txid)
+		}
+		return fmt.Sprintf("transaction %d at %s", txid, at.UTC().Format(time.RFC3339Nano))
+	}
+	next := "no later one is usable"
+	if x.Next != 0 {
+		next = "the next is " + point(x.Next, x.NextTime)
+	}
+	return fmt.Sprintf("the archive has no restore point for exactly %s: the nearest earlier one is %s, which may lack commits made before that time; %s",
+		x.Requested.UTC().Format(time.RFC3339Nano), point(x.TXID, x.Time), next)
+}
+
+// RequireExact returns an error wrapping [ErrBetween] if p.Inexact is set.
+func (p *Plan) RequireExact() error {
+	if p.Inexact == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %s; select one with --txid, or omit --exact", ErrBetween, p.Inexact)
+}
+
+// inexact checks a plan for the time t. It returns nil if the plan is known to include every archived
+// commit up to t.
+func (s *Source) inexact(ctx context.Context, p *Plan, t time.Time) *Inexact {
+	if p.TXID == p.chain.newest(math.MaxUint64) {
+		return nil
+	}
+	x := &Inexact{Requested: t, TXID: p.TXID, Next: p.chain.nearestRestorable(p.TXID+1, 1)}
+	if x.Next == p.TXID+1 {
+		return nil
+	}
+	// The times only improve the warning, so failing to read them must not fail the restore.
+	x.Time, _ = s.timeAt(ctx, p.chain, x.TXID)
+	if x.Next != 0 {
+		x.NextTime, _ = s.timeAt(ctx, p.chain, x.Next)
+	}
+	return x
+}
