@@ -90,8 +90,8 @@ func TestEmptyDirectories(t *testing.T) {
 	if plan, err := source.Plan(t.Context(), restore.Target{}); err != nil || plan.TXID != 6 {
 		t.Errorf("plan: %+v, %v", plan, err)
 	}
-	if _, err := source.Check(t.Context(), 1, nil); err != nil {
-		t.Errorf("check: %v", err)
+	if checked, err := source.Check(t.Context(), 1, nil); err != nil || len(checked.Problems) > 0 {
+		t.Errorf("check: %+v, %v", checked, err)
 	}
 	if err := memory.Delete(t.Context(), "app/0000000000000003/epoch.json"); err != nil {
 		t.Fatal(err)
