@@ -310,7 +310,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	}
 	server := api.New(api.Config{Backend: n, Metrics: n.metrics.Handler(), Tokens: n.tokens, Events: n.shared.Events,
 		Changes: n, Page: web.Handler(), Logger: n.log,
-		Access: &n.http.Access, SQL: n.sql, TLS: secure, DialPrimary: n.dialPrimary})
+		Access: &n.http.Access, SQL: n.sql, CORSOrigins: n.cfg.HTTPCORSOrigins, TLS: secure, DialPrimary: n.dialPrimary})
 	defer n.startGuard()()
 	defer n.startHooks()()
 	began()

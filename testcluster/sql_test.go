@@ -116,7 +116,7 @@ func TestCursors(t *testing.T) {
 		body := w.post(n, "/db/app", `{"statements":["INSERT INTO item(n) VALUES(2)","SELECT count(*) AS n FROM item WHERE n=2"]}`)
 		got, err := io.ReadAll(body)
 		w.must(errors.Join(err, body.Close()))
-		if want := fmt.Sprintf(`{"results":{"columns":["n"],"rows":[[%d]],"rows_written":0}}]`, i+1); !strings.HasSuffix(string(got), want) {
+		if want := fmt.Sprintf(`{"results":{"columns":["n"],"rows":[[%d]],"rows_written":0,`, i+1); !strings.Contains(string(got), want) {
 			t.Errorf("%s: %s, want %s", n.Name, got, want)
 		}
 		if rows, bytes, _ := w.cursor(n, "", large); rows != 30 || bytes < 40_000_000 {
@@ -182,7 +182,7 @@ func TestOpenTransactionHoldsNothingUp(t *testing.T) {
 	}
 }
 
-// caches lists the test programs for the cache and session examples in docs/sql.md.
+// caches lists the test programs for the cache and session examples in docs/examples.
 var caches = []stack{
 	{"Django's cache", "cache.py", []string{"/usr/bin/python3", "FILE"}, []string{"/usr/bin/python3", "-c", "import django"}},
 	{"Rails' cache", "cache.rb", []string{"ruby", "FILE"}, []string{"ruby", "-e", "require 'active_record'; require 'sqlite3'"}},

@@ -49,7 +49,7 @@ func TestLibSQLClients(t *testing.T) {
 		argv []string
 	}{
 		{"client", []string{"test", "-count=1", "github.com/tursodatabase/libsql-client-go/tests/http"}},
-		{"ORM", []string{"run", ".", address, token}},
+		{"ORM", []string{"run", ".", address + "/db/" + testcluster.DatabaseName + "/", token}},
 	} {
 		cmd := exec.CommandContext(w.ctx, "go", tool.argv...)
 		cmd.Dir = dir

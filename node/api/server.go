@@ -36,6 +36,9 @@ type Config struct {
 	Events   *events.Log  // serves GET /v1/events; default: 404
 	Changes  Changes      // serves GET /v1/events?changes=DATABASE; default: 404
 	Logger   *slog.Logger // default slog.Default()
+
+	// CORSOrigins lists the origins whose web pages may call the SQL endpoints; see [CheckOrigin]. Default: none.
+	CORSOrigins []string
 	// DialPrimary connects to the primary's [Server.ForwardedHandler], for clients that set [Client.Forward]. It
 	// returns [ErrIsPrimary] on the primary. If it is nil, no request is forwarded.
 	DialPrimary func(context.Context) (net.Conn, error)
@@ -136,6 +139,8 @@ type route struct {
 	handler   http.HandlerFunc
 	bodyLimit int64 // request body limit in bytes; default maxBody
 	changes   bool  // if true, a request with ?changes= gets the stream of row changes, whose token check replaces auth
+
+	crossOrigin bool // web pages from Config.CORSOrigins may call the endpoint
 }
 
 // routes returns the complete list of endpoints that [Server.Handler] serves.
@@ -187,13 +192,17 @@ func (s *Server) Handler() http.Handler {
 		if e.changes {
 			h = s.routeChanges(h)
 		}
-		mux.Handle(e.path, limitBody(allowMethods(h, e.methods...), cmp.Or(e.bodyLimit, maxBody)))
+		h = allowMethods(h, e.methods...)
+		if e.crossOrigin {
+			h = s.allowOrigins(h, e.methods)
+		}
+		mux.Handle(e.path, limitBody(h, cmp.Or(e.bodyLimit, maxBody)))
 	}
 	mux.Handle("/", limitBody(http.HandlerFunc(notFound), maxBody))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-		mux.ServeHTTP(w, r)
+		mux.ServeHTTP(w, mergeSlashes(r))
 	})
 }
 

@@ -72,36 +72,7 @@ const (
 	sqlTimeout = 30 * time.Second // time limit for reading a request and for each write of the response
 )
 
-// sqlRoutes returns the routes of libSQL's Hrana protocol, or none if Config.SQL is nil. Clients are
-// configured with a base URL, such as http://HOST/db/NAME, and append the version (/v2 or /v3) themselves.
-func (s *Server) sqlRoutes() (all []route) {
-	if s.cfg.SQL == nil {
-		return nil
-	}
-	read, change := []string{http.MethodGet}, []string{http.MethodPost}
-	supported := func(http.ResponseWriter, *http.Request) {} // a 200 response means that the protocol version is supported
-	for _, at := range []string{"/v2", "/v3", "/db/{name}/v2", "/db/{name}/v3"} {
-		all = append(all, route{path: at, methods: read, auth: needNothing, handler: supported},
-			route{path: at + "/pipeline", methods: change, auth: needNothing, handler: s.pipeline, bodyLimit: maxSQLBody})
-	}
-	for at, form := range map[string]hrana.Form{"/v3/cursor": hrana.FormCursor, "/db/{name}/v3/cursor": hrana.FormCursor,
-		"/db/{name}": hrana.FormStatements} {
-		do := func(w http.ResponseWriter, r *http.Request) { s.serveSQL(w, r, form) }
-		all = append(all, route{path: at, methods: change, auth: needNothing, handler: do, bodyLimit: maxSQLBody})
-	}
-	return append(all, route{path: "/db/{name}/version", methods: read, auth: needNothing, handler: serveSQLVersion})
-}
-
-// pipeline serves POST …/pipeline. The SQL handlers check the token themselves, because a token may be
-// limited to some databases.
-func (s *Server) pipeline(w http.ResponseWriter, r *http.Request) {
-	s.serveSQL(w, r, hrana.FormPipeline)
-}
-
-// serveSQLVersion responds with "SQLite". The database tool DBeaver requests this endpoint, without a
-// token, to learn the SQL dialect.
-func serveSQLVersion(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "SQLite\n") }
-
+// serveSQL serves a pipeline or a cursor.
 func (s *Server) serveSQL(w http.ResponseWriter, r *http.Request, form hrana.Form) {
 	q, valid, err := s.readSQL(w, r, form)
 	if err != nil {
@@ -176,7 +147,7 @@ func (s *Server) readSQL(w http.ResponseWriter, r *http.Request,
 		w.Header().Set("WWW-Authenticate", `Bearer realm="lsnode"`)
 		return q, nil, &SQLError{http.StatusUnauthorized, "UNAUTHORIZED", ErrRevoked.Error()}
 	}
-	return q, valid, nil
+	return q, valid, checkText(q.Pipeline)
 }
 
 // parseHeaders sets the request's options from the Lsnode-* headers.

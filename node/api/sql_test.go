@@ -138,7 +138,7 @@ func TestSQLRequests(t *testing.T) {
 	if w.Code != http.StatusOK || w.Header().Get(headerBookmark) != at.Bookmark() || !n.lastRequest.Archived || n.lastRequest.Seen != at || n.lastRequest.Time != time.Minute {
 		t.Errorf("%d %v: asked %+v", w.Code, w.Header(), n.lastRequest)
 	}
-	for path, form := range map[string]hrana.Form{"/v2/pipeline": hrana.FormPipeline, "/v3/cursor": hrana.FormCursor, "/db/app/v3/cursor": hrana.FormCursor, "/db/app": hrana.FormStatements} {
+	for path, form := range map[string]hrana.Form{"/v2/pipeline": hrana.FormPipeline, "/v3/cursor": hrana.FormCursor, "/db/app/v3/cursor": hrana.FormCursor} {
 		if w := post(path, "writer-of-the-application"); w.Code != http.StatusOK || n.lastRequest.Form != form || n.lastRequest.Database != "app" {
 			t.Errorf("%s: %d, asked %+v", path, w.Code, n.lastRequest)
 		}

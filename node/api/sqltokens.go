@@ -168,7 +168,7 @@ func (s *Server) authorizeSQL(r *http.Request, q *SQLRequest) (valid func() bool
 		}
 		if len(accessible) > 1 {
 			return refuse(http.StatusNotFound, "NO_DATABASE",
-				"the token opens several databases: name one in the address, as in /db/"+accessible[0])
+				"the token opens several databases: name one in the URL, as in /db/"+accessible[0]+"/")
 		}
 		if len(accessible) == 1 {
 			database = accessible[0]

@@ -33,6 +33,7 @@ type nodeFlags struct {
 	HTTPAdminTokenFile      string          `name:"http-admin-token-file" help:"Tokens that may do everything on --http, as the cluster's may, one in each line. Read again on SIGHUP." placeholder:"FILE" group:"HTTP endpoints:"`
 	HTTPReadTokenFile       string          `name:"http-read-token-file" help:"Tokens that may read on --http, one in each line. From then on reading needs one, except /primary, /replica, /readyz and /livez. Read again on SIGHUP." placeholder:"FILE" group:"HTTP endpoints:"`
 	HTTPSQLTokenFile        string          `name:"http-sql-token-file" help:"Tokens that open databases on --http. A line is TOKEN DATABASE:read or TOKEN DATABASE:write for SQL, or TOKEN DATABASE:changes for row changes, where * matches any text. Read again on SIGHUP." placeholder:"FILE" group:"HTTP endpoints:"`
+	HTTPCORSOrigin          []string        `name:"http-cors-origin" help:"Allow web pages from this origin, such as https://app.example.com, to send SQL to --http (CORS); repeat for more, or pass * for all. Requests still need a token." placeholder:"ORIGIN" sep:"none" group:"HTTP endpoints:"`
 	SQLIdle                 time.Duration   `name:"sql-idle" help:"When to roll back a transaction of an SQL client that has written and falls silent. The application on the primary can't write meanwhile." default:"2s" group:"HTTP endpoints:"`
 	SQLTime                 time.Duration   `name:"sql-time" help:"How long a write of an SQL client may last, or a transaction with one." default:"10s" group:"HTTP endpoints:"`
 	SQLMemory               int64           `name:"sql-memory" help:"How many bytes SQLite may use for all SQL clients of this node." type:"size" placeholder:"SIZE" default:"256MB" group:"HTTP endpoints:"`
@@ -97,8 +98,8 @@ func (f *nodeFlags) config(a *app) (node.Config, error) {
 		Name: f.Name, DataDir: f.DataDir, DBDir: f.DBDir, DBDirNested: f.DBDirNested, Take: f.Take,
 		Listen: f.Listen, Advertise: f.Advertise, HTTP: f.HTTP,
 		HTTPAdminTokenFile: f.HTTPAdminTokenFile, HTTPReadTokenFile: f.HTTPReadTokenFile,
-		HTTPSQLTokenFile: f.HTTPSQLTokenFile,
-		SQLIdle:          f.SQLIdle, SQLTime: f.SQLTime, SQLMemory: f.SQLMemory,
+		HTTPSQLTokenFile: f.HTTPSQLTokenFile, HTTPCORSOrigins: f.HTTPCORSOrigin,
+		SQLIdle: f.SQLIdle, SQLTime: f.SQLTime, SQLMemory: f.SQLMemory,
 		HTTPCert: f.HTTPCert, HTTPKey: f.HTTPKey, HTTPClientCA: f.HTTPClientCA,
 		ArchiveVotes: f.ArchiveVotes, ArchiveRecipients: f.ArchiveRecipient, ArchiveIdentities: f.ArchiveIdentity,
 		ArchivePolicy: node.ArchivePolicy{

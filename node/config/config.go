@@ -138,6 +138,9 @@ type Config struct {
 	// stream of row changes instead. By default there are no such tokens, so SQL and row changes require the
 	// cluster token.
 	HTTPSQLTokenFile string
+	// HTTPCORSOrigins lists the origins, such as "https://app.example.com", whose web pages may call the SQL
+	// endpoints. "*" allows every origin. Requests still need a token. The default is none.
+	HTTPCORSOrigins []string
 	// SQLIdle limits how long an SQL client's transaction may be idle after it has written. SQLTime limits the
 	// total duration of such a transaction or of a single write. Both matter because the application on the
 	// primary cannot write in the meantime. SQLMemory limits the bytes that SQLite may allocate for all SQL

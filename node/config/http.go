@@ -1,8 +1,12 @@
 package config
 
-import "fmt"
+import (
+	"fmt"
 
-// validateHTTP checks the combination of TLS files and the limits for SQL clients.
+	"github.com/lsnode/lsnode/node/api"
+)
+
+// validateHTTP checks the combination of TLS files, the CORS origins and the limits for SQL clients.
 func (c Config) validateHTTP() (errs []error) {
 	switch {
 	case c.HTTPCert != "" && c.HTTPKey == "":
@@ -13,6 +17,11 @@ func (c Config) validateHTTP() (errs []error) {
 		errs = append(errs,
 			fmt.Errorf("http client authorities %s: only with TLS do clients show certificates: give --http-cert and --http-key as well",
 				c.HTTPClientCA))
+	}
+	for _, origin := range c.HTTPCORSOrigins {
+		if err := api.CheckOrigin(origin); err != nil {
+			errs = append(errs, err)
+		}
 	}
 	if c.SQLIdle < 0 || c.SQLTime < 0 {
 		errs = append(errs, fmt.Errorf("sql idle %s, sql time %s: want more than none", c.SQLIdle, c.SQLTime))

@@ -35,6 +35,7 @@ var flagNames = map[string]string{
 	"ProxyRules":        "proxy-always-primary, proxy-passthrough, proxy-wait, proxy-hold or proxy-sync",
 	"ProxyDatabases":    "proxy-db",
 	"Expect":            "bootstrap-expect",
+	"HTTPCORSOrigins":   "http-cors-origin",
 	"NATSCA":            "nats-ca",
 	"ArchiveAlso":       "archive",
 	"ArchiveRecipients": "archive-recipient",

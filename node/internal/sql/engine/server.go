@@ -59,6 +59,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if t.Form == hrana.FormCursor {
 		done, err = s.streamCursor(r.Context(), w, t, p)
 	}
+	if t.Form == hrana.FormDump {
+		err = s.streamDump(r.Context(), w, t)
+		done = err == nil
+	}
 	if !done && err == nil {
 		body, commits, err = s.runBuffered(r.Context(), t, p)
 	}

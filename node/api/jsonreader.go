@@ -1,0 +1,136 @@
+package api
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+
+	"github.com/lsnode/lsnode/node/sql/hrana"
+)
+
+// jsonReader walks a JSON document without holding all of it in memory. Each callback must consume exactly
+// one value.
+type jsonReader struct{ *json.Decoder }
+
+// object calls field for each key of the next value, which must be an object or null.
+func (in jsonReader) object(field func(key string) error) error {
+	return in.container('{', func(int) error {
+		token, err := in.Token()
+		if err != nil {
+			return err
+		}
+		key, _ := token.(string) // the decoder accepts only a string here
+		return field(key)
+	})
+}
+
+// array calls element for each index of the next value, which must be an array or null.
+func (in jsonReader) array(element func(index int) error) error { return in.container('[', element) }
+
+func (in jsonReader) container(open json.Delim, each func(index int) error) error {
+	token, err := in.Token()
+	if err != nil || token == nil {
+		return err
+	}
+	if token != open {
+		return fmt.Errorf("read JSON: got %v, want %v", token, open)
+	}
+	return in.members(each)
+}
+
+// members calls each for every member of the object or array that has just been opened, and consumes the
+// closing delimiter.
+func (in jsonReader) members(each func(index int) error) error {
+	for i := 0; in.More(); i++ {
+		if err := each(i); err != nil {
+			return err
+		}
+	}
+	_, err := in.Token()
+	return err
+}
+
+// skip discards the next value.
+func (in jsonReader) skip() error { return in.Decode(new(json.RawMessage)) }
+
+// copy writes the next value to out. It streams the outer depth levels of objects and arrays, and buffers
+// each value below them.
+func (in jsonReader) copy(out *bufio.Writer, depth int) error {
+	if depth == 0 {
+		var value json.RawMessage
+		if err := in.Decode(&value); err != nil {
+			return err
+		}
+		_, err := out.Write(value)
+		return err
+	}
+	token, err := in.Token()
+	if err != nil {
+		return err
+	}
+	open, isContainer := token.(json.Delim)
+	if !isContainer {
+		return putJSON(out, token)
+	}
+	_ = out.WriteByte(byte(open))
+	err = in.members(func(i int) error {
+		putComma(out, i)
+		if open == '{' {
+			if err := in.copy(out, 1); err != nil { // the key
+				return err
+			}
+			_ = out.WriteByte(':')
+		}
+		return in.copy(out, depth-1)
+	})
+	if err != nil {
+		return err
+	}
+	if open == '{' {
+		return out.WriteByte('}')
+	}
+	return out.WriteByte(']')
+}
+
+// results walks the response to a pipeline. It calls field for each key of a successful request's response,
+// and failed for each failed request. Both get the request's index in the pipeline.
+func (in jsonReader) results(field func(request int, key string) error,
+	failed func(request int, e *hrana.Error) error) error {
+	result := func(request int) error {
+		return in.object(func(key string) error {
+			switch key {
+			case "response":
+				return in.object(func(key string) error { return field(request, key) })
+			case "error":
+				e := new(hrana.Error)
+				if err := in.Decode(e); err != nil {
+					return err
+				}
+				return failed(request, e)
+			}
+			return in.skip()
+		})
+	}
+	return in.object(func(key string) error {
+		if key == "results" {
+			return in.array(result)
+		}
+		return in.skip()
+	})
+}
+
+// putJSON writes v to out as JSON.
+func putJSON(out *bufio.Writer, v any) error {
+	text, err := json.Marshal(v)
+	if err == nil {
+		_, err = out.Write(text)
+	}
+	return err
+}
+
+// putComma writes the separator that precedes the member with the given index.
+func putComma(out *bufio.Writer, index int) {
+	if index > 0 {
+		_ = out.WriteByte(',')
+	}
+}

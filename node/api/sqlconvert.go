@@ -1,0 +1,162 @@
+package api
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/lsnode/lsnode/node/sql/hrana"
+)
+
+// This file and sqlstatements.go serve libSQL's stateless protocols. The receiving node converts a request
+// to an ordinary pipeline and converts the response back, so these protocols also work while the primary
+// runs an earlier version. A response is converted one row at a time and is never held in memory.
+
+// converter converts a request body to a pipeline, and returns the function that converts the response.
+type converter func(body []byte) (*hrana.Pipeline, responder, error)
+
+// responder reads a pipeline's response from in and writes the client's response to out. If it has written
+// nothing, it may return a [*SQLError] to set the HTTP status. Errors of out are reported by its Flush.
+type responder func(out *bufio.Writer, in jsonReader) error
+
+// serveConverted returns the handler of a stateless protocol.
+func (s *Server) serveConverted(convert converter) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		q, valid, err := s.readSQL(w, r, hrana.FormPipeline)
+		if err != nil {
+			writeSQLError(w, err)
+			return
+		}
+		pipeline, respond, err := convert(q.Pipeline)
+		if err == nil {
+			q.Pipeline, err = encodePipeline(pipeline)
+		}
+		if err != nil {
+			writeSQLError(w, &SQLError{http.StatusBadRequest, hrana.BadRequest, fmt.Sprintf("read request: %v", err)})
+			return
+		}
+		resp, done, err := s.doSQL(r.Context(), q, valid)
+		defer done()
+		if err != nil {
+			writeSQLError(w, err)
+			return
+		}
+		body := resp.reader()
+		defer body.Close()
+		w.Header().Set("Content-Type", "application/json")
+		if !resp.At.IsZero() {
+			w.Header().Set(headerBookmark, resp.At.Bookmark())
+		}
+		in, out := jsonReader{json.NewDecoder(body)}, bufio.NewWriter(deadlineWriter{w})
+		in.UseNumber()
+		err = respond(out, in)
+		if _, rejected := errors.AsType[*SQLError](err); rejected {
+			writeSQLError(w, err)
+		} else if err != nil || out.Flush() != nil {
+			panic(http.ErrAbortHandler) // so that the client cannot mistake a truncated response for a complete one
+		}
+	}
+}
+
+// encodePipeline encodes p without HTML escapes, which can make a request six times larger.
+func encodePipeline(p *hrana.Pipeline) ([]byte, error) {
+	var text bytes.Buffer
+	e := json.NewEncoder(&text)
+	e.SetEscapeHTML(false)
+	err := e.Encode(p)
+	return text.Bytes(), err
+}
+
+// reader returns the response body, whether it is streamed or not. The caller must close it.
+func (a SQLAnswer) reader() io.ReadCloser {
+	if a.Rows != nil {
+		return a.Rows
+	}
+	return io.NopCloser(bytes.NewReader(a.Body))
+}
+
+// deadlineWriter gives the client sqlTimeout to accept each write.
+type deadlineWriter struct{ w http.ResponseWriter }
+
+// Write implements [io.Writer].
+func (d deadlineWriter) Write(p []byte) (int, error) {
+	_ = http.NewResponseController(d.w).SetWriteDeadline(time.Now().Add(sqlTimeout))
+	return d.w.Write(p)
+}
+
+// convertExecute converts the request of POST …/v1/execute.
+func convertExecute(body []byte) (*hrana.Pipeline, responder, error) {
+	var q struct{ Stmt *hrana.Stmt }
+	if err := json.Unmarshal(body, &q); err != nil {
+		return nil, nil, err
+	}
+	if q.Stmt == nil {
+		return nil, nil, errors.New(`the request has no object "stmt"`)
+	}
+	const rowDepth = 2 // the result, and its rows
+	return closing(hrana.Request{Type: "execute", Stmt: q.Stmt}), respondV1(rowDepth), nil
+}
+
+// convertBatch converts the request of POST …/v1/batch.
+func convertBatch(body []byte) (*hrana.Pipeline, responder, error) {
+	var q struct{ Batch *hrana.Batch }
+	if err := json.Unmarshal(body, &q); err != nil {
+		return nil, nil, err
+	}
+	if q.Batch == nil {
+		return nil, nil, errors.New(`the request has no object "batch"`)
+	}
+	const rowDepth = 4 // the result, its step_results, one step's result, and its rows
+	return closing(hrana.Request{Type: "batch", Batch: q.Batch}), respondV1(rowDepth), nil
+}
+
+// closing returns a pipeline that runs the requests and then closes its stream, which rolls back any open
+// transaction.
+func closing(requests ...hrana.Request) *hrana.Pipeline {
+	return &hrana.Pipeline{Requests: append(requests, hrana.Request{Type: "close"})}
+}
+
+// respondV1 returns the responder of Hrana 1, which sends the first request's result as {"result": …} or
+// its error with an HTTP error status. rowDepth is the nesting depth of the rows within the result.
+func respondV1(rowDepth int) responder {
+	return func(out *bufio.Writer, in jsonReader) error {
+		found := false
+		err := in.results(func(request int, key string) error {
+			if request > 0 || key != "result" {
+				return in.skip()
+			}
+			found = true
+			_, _ = out.WriteString(`{"result":`)
+			return in.copy(out, rowDepth)
+		}, func(request int, e *hrana.Error) error {
+			if request > 0 {
+				return nil
+			}
+			return &SQLError{statusOfCode(e.Code), e.Code, e.Message}
+		})
+		if err == nil && !found {
+			err = errors.New("the response has no result")
+		}
+		if err == nil {
+			_, err = out.WriteString("}\n")
+		}
+		return err
+	}
+}
+
+// statusOfCode returns the HTTP status for a failed Hrana 1 request. Status 503 invites a retry, so only
+// requests that had no effect get it.
+func statusOfCode(code string) int {
+	switch code {
+	case hrana.OutcomeUnknown:
+		return http.StatusInternalServerError
+	case hrana.NoPrimary, hrana.Busy, hrana.TransactionLost, "SQLITE_BUSY":
+		return http.StatusServiceUnavailable
+	}
+	return http.StatusBadRequest
+}

@@ -1,0 +1,73 @@
+package api
+
+import (
+	"io"
+	"net/http"
+	"strings"
+
+	"github.com/lsnode/lsnode/node/sql/hrana"
+)
+
+// sqlRoutes returns the routes of libSQL's HTTP protocols, or none if Config.SQL is nil. Clients are
+// configured with a base URL, such as http://HOST/db/NAME/, and append a path such as v2/pipeline
+// themselves. Each path is also served at the root, for tokens that grant access to only one database.
+//
+// The handlers check the token themselves, because a token may be limited to some databases.
+func (s *Server) sqlRoutes() (all []route) {
+	if s.cfg.SQL == nil {
+		return nil
+	}
+	add := func(method, path string, h http.HandlerFunc) {
+		all = append(all, route{path: path, methods: []string{method}, auth: needNothing, handler: h,
+			bodyLimit: maxSQLBody, crossOrigin: true})
+	}
+	empty := func(http.ResponseWriter, *http.Request) {} // clients only check for status 200
+	for path, h := range map[string]http.HandlerFunc{
+		"/v1": empty, "/v2": empty, "/v3": empty, "/health": empty, "/version": serveSQLVersion, "/dump": s.serveDump,
+	} {
+		add(http.MethodGet, path, h)
+		add(http.MethodGet, "/db/{name}"+path, h)
+	}
+	serve := func(form hrana.Form) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) { s.serveSQL(w, r, form) }
+	}
+	for path, h := range map[string]http.HandlerFunc{
+		"/v1/execute":  s.serveConverted(convertExecute),
+		"/v1/batch":    s.serveConverted(convertBatch),
+		"/v2/pipeline": serve(hrana.FormPipeline),
+		"/v3/pipeline": serve(hrana.FormPipeline),
+		"/v3/cursor":   serve(hrana.FormCursor),
+	} {
+		add(http.MethodPost, path, h)
+		add(http.MethodPost, "/db/{name}"+path, h)
+		add(http.MethodPost, "/db"+path, serveMissingSlash)
+	}
+	add(http.MethodPost, "/db/{name}", s.serveConverted(convertStatements))
+	add(http.MethodPost, "/db/{name}/{$}", s.serveConverted(convertStatements))
+	return all
+}
+
+// serveSQLVersion responds with "SQLite". The database tool DBeaver requests this endpoint, without a
+// token, to learn the SQL dialect.
+func serveSQLVersion(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "SQLite\n") }
+
+// serveMissingSlash handles paths such as /db/v2/pipeline. The JavaScript and Python clients resolve
+// v2/pipeline as a relative link, which drops NAME from a base URL that ends in /db/NAME. Choosing the
+// database by the token instead could run the SQL on another database than the URL names.
+func serveMissingSlash(w http.ResponseWriter, r *http.Request) {
+	writeSQLError(w, &SQLError{http.StatusNotFound, "NO_DATABASE", r.URL.Path + ": the client has dropped the " +
+		"database name from the URL: end the URL with a slash, as in https://HOST:7480/db/app/"})
+}
+
+// mergeSlashes replaces a double slash in a path below /db/ with a single one. The Rust client appends
+// /v3/pipeline to a base URL even if it ends with a slash, and does not follow the redirect that
+// [http.ServeMux] would send.
+func mergeSlashes(r *http.Request) *http.Request {
+	if !strings.HasPrefix(r.URL.Path, "/db/") || !strings.Contains(r.URL.EscapedPath(), "//") {
+		return r
+	}
+	r = r.Clone(r.Context())
+	r.URL.Path = strings.Replace(r.URL.Path, "//", "/", 1)
+	r.URL.RawPath = strings.Replace(r.URL.RawPath, "//", "/", 1)
+	return r
+}

@@ -1,0 +1,89 @@
+package dump
+
+import (
+	"bytes"
+	"encoding/hex"
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+)
+
+// quotedOrComment matches a string, a quoted name or a comment in SQL. The end of the text also ends a
+// comment.
+var quotedOrComment = regexp.MustCompile(`(?s)'[^']*'|"[^"]*"|` + "`[^`]*`" + `|\[[^\]]*\]|--[^\n]*|/\*.*?(\*/|$)`)
+
+// terminate appends a semicolon to a definition from sqlite_schema. SQLite stores the trailing comment of
+// an index or view, and that comment must be closed first.
+func terminate(sql string) string {
+	matches := quotedOrComment.FindAllStringIndex(sql, -1)
+	if len(matches) == 0 || matches[len(matches)-1][1] < len(sql) {
+		return sql + ";"
+	}
+	last := sql[matches[len(matches)-1][0]:]
+	switch {
+	case strings.HasPrefix(last, "--"):
+		return sql + "\n;"
+	case strings.HasPrefix(last, "/*") && !strings.HasSuffix(last[2:], "*/"):
+		return sql + "*/;"
+	}
+	return sql + ";"
+}
+
+func quoteName(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
+
+// appendValue appends a single-line SQL expression whose value is exactly v.
+func appendValue(to []byte, v any) []byte {
+	switch v := v.(type) {
+	case int64:
+		return strconv.AppendInt(to, v, 10)
+	case float64:
+		return appendReal(to, v)
+	case string:
+		return appendText(to, v)
+	case []byte:
+		return append(hex.AppendEncode(append(to, "X'"...), v), '\'')
+	}
+	return append(to, "NULL"...)
+}
+
+// appendReal appends a real. SQLite's parser does not always round correctly, so the shortest
+// representation can load as a neighboring value. Two more digits than the usual 17 prevent that, except
+// for very small and very large magnitudes. Those are scaled by a power of two, which is exact.
+func appendReal(to []byte, f float64) []byte {
+	const digits, scale = 19, 1 << 62
+	switch size := math.Abs(f); {
+	case math.IsInf(f, 1):
+		return append(to, "9e999"...)
+	case math.IsInf(f, -1):
+		return append(to, "-9e999"...)
+	case size > 1e80:
+		return strconv.AppendInt(append(appendReal(to, f/scale), '*'), scale, 10)
+	case size < 1e-80 && size > 0:
+		return strconv.AppendInt(append(appendReal(to, f*scale), '/'), scale, 10)
+	}
+	start := len(to)
+	to = strconv.AppendFloat(to, f, 'g', digits, 64)
+	if !bytes.ContainsAny(to[start:], ".e") {
+		to = append(to, ".0"...)
+	}
+	return to
+}
+
+// appendText appends text. It escapes line breaks, because the sqlite3 shell drops a carriage return at the
+// end of a line, and uses hexadecimal for bytes that a string literal cannot hold.
+func appendText(to []byte, s string) []byte {
+	hasBreak := strings.ContainsAny(s, "\r\n")
+	if !utf8.ValidString(s) || strings.Contains(s, "\x00") || hasBreak && strings.Contains(s, `\`) {
+		return append(appendValue(append(to, "CAST("...), []byte(s)), " AS TEXT)"...)
+	}
+	literal := "'" + strings.ReplaceAll(s, "'", "''") + "'"
+	if strings.Contains(s, "\n") {
+		literal = "replace(" + strings.ReplaceAll(literal, "\n", `\n`) + `,'\n',char(10))`
+	}
+	if strings.Contains(s, "\r") {
+		literal = "replace(" + strings.ReplaceAll(literal, "\r", `\r`) + `,'\r',char(13))`
+	}
+	return append(to, literal...)
+}
