@@ -194,7 +194,7 @@ func (t *trial) do(ctx context.Context, s *step) (rejected, err error) {
 }
 
 // missingExtension matches SQLite's errors for features that the application provides and lsnode does not.
-var missingExtension = regexp.MustCompile("no such (module|function|collation)|unknown (function|tokenizer)")
+var missingExtension = regexp.MustCompile("no such (module|function|collation|tokenizer)|unknown (function|tokenizer)")
 
 // swap handles updates that block each other, such as two rows that exchange unique values. It deletes all
 // their rows, reinserts them, and returns those statements. If that fails too, it changes nothing and
