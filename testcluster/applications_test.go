@@ -20,7 +20,8 @@ import (
 // stack is a language or framework whose use of SQLite is shown in the documentation. Each stack has a test
 // program in testdata/stacks. Before the program runs, each of its comments of the form "SNIPPET [PAGE]
 // LANGUAGE NUMBER" is replaced by that code block from the documentation. Blocks are counted from 0, and
-// the default page is docs/applications.md.
+// the default page is docs/applications.md. A comment "EXAMPLE FILE" is replaced by that file of
+// docs/examples.
 type stack struct {
 	name  string
 	file  string
@@ -51,9 +52,19 @@ const jars = "/usr/share/java/sqlite-jdbc.jar:/usr/share/java/HikariCP.jar:/usr/
 // documentation is inserted into a test program.
 var snippetLine = regexp.MustCompile(`(?m)^\s*(?:#|//) SNIPPET (?:(\w+\.md) )?(\w+) (\d+)$`)
 
-// insertSnippets returns program with each SNIPPET comment replaced by the code block from the documentation.
+// exampleLine matches an "EXAMPLE FILE" comment, which marks where a file of docs/examples is inserted.
+var exampleLine = regexp.MustCompile(`(?m)^(?:#|//) EXAMPLE (\S+)$`)
+
+// insertSnippets returns program with each SNIPPET and EXAMPLE comment replaced by the documentation's code.
 func insertSnippets(t *testing.T, program string) string {
 	t.Helper()
+	program = exampleLine.ReplaceAllStringFunc(program, func(line string) string {
+		code, err := os.ReadFile(filepath.Join("..", "docs", "examples", exampleLine.FindStringSubmatch(line)[1]))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return strings.TrimPrefix(string(code), "<?php\n") // the test program has its own opening tag
+	})
 	return snippetLine.ReplaceAllStringFunc(program, func(line string) string {
 		m := snippetLine.FindStringSubmatch(line)
 		page, err := os.ReadFile(filepath.Join("..", "docs", cmp.Or(m[1], "applications.md")))

@@ -1,6 +1,6 @@
 const lines = require('readline').createInterface({ input: process.stdin })
 // SNIPPET applications.md js 0
-// SNIPPET sql.md js 0
+// EXAMPLE express_sessions.js
 let session = { Store: require('events') }
 try { session = require('express-session') } catch (e) {} // optional: the stub above is enough for the store
 const store = new (lsnodeStore(session))(db)

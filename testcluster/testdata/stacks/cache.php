@@ -1,7 +1,7 @@
 <?php
 require 'Illuminate/Cache/autoload.php';
 require 'Illuminate/Session/autoload.php';
-// SNIPPET sql.md php 0
+// EXAMPLE laravel_cache.php
 use Illuminate\Cache\Repository;
 use Illuminate\Session\CacheBasedSessionHandler;
 

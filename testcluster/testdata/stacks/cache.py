@@ -8,7 +8,7 @@ settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3"
 django.setup()
 # SNIPPET applications.md python 0
 # SNIPPET applications.md python 2
-# SNIPPET sql.md python 0
+# EXAMPLE django_cache.py
 from django.contrib.sessions.backends.cache import SessionStore
 from django.core.cache import cache
 

@@ -3,7 +3,7 @@ require "active_support"
 require "active_support/cache"
 # SNIPPET applications.md ruby 0
 ActiveRecord::Base.establish_connection(adapter: "sqlite3", database: "/srv/app/app.db", timeout: 5000)
-# SNIPPET sql.md ruby 0
+# EXAMPLE rails_cache.rb
 cache = PrimaryCache.new
 puts "ready"
 $stdout.flush
