@@ -27,6 +27,11 @@ type Config struct {
 	Grace   time.Duration // time between SIGTERM and SIGKILL; default 5 s
 	Group   func(int)     // called with the process group ID at each start, and with 0 after the exit; optional
 	Logger  *slog.Logger  // optional
+
+	Dir string   // working directory; default: that of this process
+	Env []string // NAME=VALUE entries that extend or override the environment of this process
+	// Supervise restarts the application with back-off whenever it exits on its own or cannot be started.
+	Supervise bool
 }
 
 // Ended is the error that reports the application's exit status, whether it exited on its own or was
@@ -49,8 +54,7 @@ type Life struct {
 	Epoch uint64
 }
 
-// Child supervises an application. Want and Halt may be called concurrently with Run, which must be called
-// only once.
+// Child supervises an application. It is safe for concurrent use. Run must be called only once.
 type Child struct {
 	config Config
 
@@ -58,7 +62,9 @@ type Child struct {
 	wanted  Life            // the run requested by Want; guarded by mu
 	current Life            // the run in progress; guarded by mu
 	up      bool            // some process of the application is running; guarded by mu
-	change  notify.Notifier // notified when wanted, current or up changes
+	program Program         // used for the next start; guarded by mu
+	state   State           // guarded by mu; State fills in the field Wanted
+	change  notify.Notifier // notified when any field that mu guards changes
 }
 
 // New returns a Child whose application is not running.
@@ -68,7 +74,7 @@ func New(config Config) *Child {
 	if config.Group == nil {
 		config.Group = func(int) {}
 	}
-	return &Child{config: config}
+	return &Child{config: config, program: Program{Command: config.Command, Dir: config.Dir, Env: config.Env}}
 }
 
 // Want requests that the application be started, restarted or stopped, so that its current run is the given
@@ -80,7 +86,7 @@ func (c *Child) Want(life Life) { c.set(func() { c.wanted = life }) }
 func (c *Child) Lives() Life {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.current != c.wanted {
+	if c.current != c.wanted || c.state.Applied != c.state.Restarts {
 		return Life{}
 	}
 	return c.current
@@ -91,7 +97,7 @@ func (c *Child) Lives() Life {
 func (c *Child) Halt(ctx context.Context) error {
 	c.Want(Life{})
 	for {
-		_, up, change := c.get()
+		up, change := c.isUp()
 		if !up {
 			return nil
 		}
@@ -110,15 +116,31 @@ func (c *Child) set(do func()) {
 	c.change.Notify()
 }
 
-func (c *Child) get() (wanted Life, up bool, change <-chan struct{}) {
+func (c *Child) isUp() (up bool, change <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.wanted, c.up, c.change.Next()
+	return c.up, c.change.Next()
 }
 
-// Run starts and stops the application as requested by Want. It forwards SIGHUP, SIGUSR1 and SIGUSR2 to the
-// application. It returns an error if the application cannot be started, and an [*Ended] if the application
-// exits on its own.
+// request identifies what the callers of Want and Restart have asked for. A run ends when it changes.
+type request struct {
+	life     Life
+	restarts uint64
+}
+
+// next returns the current request and program, and a channel that is closed at the next change.
+func (c *Child) next() (request, Program, <-chan struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return request{c.wanted, c.state.Restarts}, c.program, c.change.Next()
+}
+
+// Run starts and stops the application as requested by Want and Restart. It forwards SIGHUP, SIGUSR1 and
+// SIGUSR2 to the application, and restarts the application if such a signal ends it.
+//
+// Run returns an error if the application cannot be started, and an [*Ended] if the application exits on its
+// own for another reason. With Config.Supervise, and while [State.Trial] is set, it retries with back-off
+// instead.
 //
 // When ctx is done, Run stops the application with SIGTERM, or with SIGINT if this process received SIGINT.
 // It then returns nil, or an [*Ended] if the application exited with a failure status.
@@ -127,62 +149,94 @@ func (c *Child) Run(ctx context.Context) error {
 	signal.Notify(signals, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGINT)
 	defer signal.Stop(signals)
 	defer c.set(func() { c.up = false })
-	var last *Ended
-	for {
-		wanted, _, change := c.get()
-		switch {
-		case ctx.Err() != nil:
-			if last != nil && last.Status != 0 {
-				return last
-			}
-			return nil
-		case wanted.Runs:
-			end, asked, err := c.runLife(ctx, wanted, signals)
-			if err != nil {
-				return err
-			}
-			if last = end; !asked {
-				return end
+	var (
+		stopStatus int              // exit status of the last run, if it was told to stop
+		failed     request          // the request whose last run has failed
+		retry      <-chan time.Time // fires when that request may run again; nil if it may run now
+	)
+	for ctx.Err() == nil {
+		req, program, change := c.next()
+		if req.life.Runs && (retry == nil || req != failed) {
+			retry, stopStatus = nil, 0
+			end := c.runLife(ctx, req, program, signals)
+			switch {
+			case end.cause == stopped:
+				stopStatus = end.status
+			case end.cause == signaled:
+				c.config.Logger.Warn("the application exited after a forwarded signal; restarting it", "status", end.status)
+			case c.config.Supervise || end.trial:
+				delay := c.recordFailure(req, end)
+				c.config.Logger.Warn("the application failed; restarting it", "error", end.reason(), "delay", delay)
+				failed, retry = req, time.After(delay)
+			case end.err != nil:
+				return end.err
+			default:
+				c.config.Logger.Warn("application has ended by itself: this node ends as well", "status", end.status)
+				return &Ended{Status: end.status}
 			}
 			continue
 		}
 		select {
 		case <-change:
+		case <-retry:
+			retry = nil
 		case <-signals: // no application is running, so discard the signal
 		case <-ctx.Done():
 		}
 	}
+	if stopStatus != 0 {
+		return &Ended{Status: stopStatus}
+	}
+	return nil
 }
 
-// runLife runs the application once and returns its exit status. The boolean result is true if the
-// application was told to stop, and false if it exited on its own.
-func (c *Child) runLife(ctx context.Context, life Life, signals <-chan os.Signal) (end *Ended, asked bool, err error) {
-	p, err := start(c.config.Command, c.config.Logger)
-	if err != nil {
-		return nil, false, err
+// runLife runs the application once, and returns when all its processes have exited.
+func (c *Child) runLife(ctx context.Context, req request, program Program, signals <-chan os.Signal) (end exit) {
+	var output *tail
+	if c.config.Supervise || req.restarts > 0 {
+		output = new(tail)
 	}
+	c.set(func() { c.state.output = output })
+	defer func() { // Restart may have been called since req was read, so read the flag last.
+		state, _ := c.State()
+		end.trial = state.Trial
+	}()
+	p, err := start(program, output, c.config.Logger)
+	if err != nil {
+		return exit{err: err}
+	}
+	began := time.Now()
 	defer func() {
-		if !asked || ctx.Err() != nil { // no restart follows, so wait for the remaining output
+		end.lasted = time.Since(began)
+		if end.cause == exited || ctx.Err() != nil { // the last output explains the exit, so wait for it
 			p.out.close()
 		}
 	}()
-	c.set(func() { c.up, c.current = true, life })
-	defer c.set(func() { c.up, c.current = false, Life{} })
+	c.set(func() {
+		c.up, c.current = true, req.life
+		c.state.Run++
+		c.state.PID, c.state.Since, c.state.Applied = p.pid, began, req.restarts
+	})
+	defer c.set(func() { c.up, c.current, c.state.PID, c.state.Since = false, Life{}, 0, time.Now() })
 	c.config.Group(p.pid)
 	defer c.config.Group(0)
 	p.release()
 	c.config.Logger.Info("application started", "pid", p.pid)
-	stop := syscall.SIGTERM
-	for !asked {
-		wanted, _, change := c.get()
-		if asked = wanted != life || ctx.Err() != nil; asked {
+	stop, forwarded := syscall.SIGTERM, forwardedSignals{}
+	for {
+		next, _, change := c.next()
+		if next != req || ctx.Err() != nil {
 			break
 		}
 		select {
 		case <-p.ended:
+			end = exit{status: p.status}
+			if forwarded.explain(p.status, time.Now()) {
+				end.cause = signaled
+			}
+			c.set(func() { c.state.PID = 0 })
 			p.awaitExit(c.config.Grace)
-			c.config.Logger.Warn("application has ended by itself: this node ends as well", "status", p.status)
-			return &Ended{Status: p.status}, false, nil
+			return end
 		case s := <-signals:
 			// Do not forward SIGINT now. It also shuts down the node, which then stops the application with SIGINT
 			// instead of SIGTERM.
@@ -190,6 +244,7 @@ func (c *Child) runLife(ctx context.Context, life Life, signals <-chan os.Signal
 				stop = syscall.SIGINT
 				continue
 			}
+			forwarded[s.(syscall.Signal)] = time.Now()
 			p.signal(s.(syscall.Signal))
 		case <-change:
 		case <-ctx.Done():
@@ -202,14 +257,15 @@ func (c *Child) runLife(ctx context.Context, life Life, signals <-chan os.Signal
 		}
 	default:
 	}
+	c.set(func() { c.state.PID = 0 })
 	p.signal(stop)
 	p.awaitExit(c.config.Grace)
-	end = &Ended{Status: p.status}
+	end = exit{cause: stopped, status: p.status}
 	if p.status == 128+int(stop) {
-		end.Status = 0 // being killed by the signal that was sent to stop it counts as success
+		end.status = 0 // being killed by the signal that was sent to stop it counts as success
 	}
 	c.config.Logger.Info("application stopped", "status", p.status)
-	return end, true, nil
+	return end
 }
 
 // process is the process group of one run of the application.
@@ -226,20 +282,28 @@ type process struct {
 // Config.Group has received its process group ID.
 const gateScript = `read -r _ <&3 && exec 3<&- && exec /bin/sh -c "$1"`
 
-// start starts the first process of the group, which blocks until release is called.
+// start starts the first process of the group, which blocks until release is called. If output is not
+// nil, it receives a copy of stdout and stderr.
 //
 // Pdeathsig kills the child when the OS thread that started it exits. A goroutine locked to its thread
 // therefore starts the child and waits for it, which keeps the thread alive until the child exits.
-func start(command string, log *slog.Logger) (*process, error) {
+func start(program Program, output *tail, log *slog.Logger) (*process, error) {
+	if program.Dir != "" { // os/exec would report a missing directory as a missing shell
+		if _, err := os.Stat(program.Dir); err != nil {
+			return nil, fmt.Errorf("start application: working directory: %w", err)
+		}
+	}
 	hold, gate, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("start application: %w", err)
 	}
-	out, err := openOutputs(os.Stdout, os.Stderr, log)
+	out, err := openOutputs(os.Stdout, os.Stderr, output, log)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start application: %w", err), hold.Close(), gate.Close())
 	}
-	cmd := exec.Command("/bin/sh", "-c", gateScript, "sh", command)
+	cmd := exec.Command("/bin/sh", "-c", gateScript, "sh", program.Command)
+	cmd.Dir = program.Dir
+	cmd.Env = append(cmd.Environ(), program.Env...)
 	cmd.ExtraFiles = []*os.File{hold}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, out.stdout, out.stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}

@@ -200,7 +200,7 @@ func TestSignalsArePassedOn(t *testing.T) {
 // The command must not run if the node dies before calling process.release. At that point the guard may not
 // know the process group yet, and so could not kill it.
 func TestBeginsOnceItsGroupIsKnown(t *testing.T) {
-	p, err := start("echo begun >> "+filepath.Join(t.TempDir(), "notes"), slog.New(slog.DiscardHandler))
+	p, err := start(Program{Command: "echo begun >> " + filepath.Join(t.TempDir(), "notes")}, nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

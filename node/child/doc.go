@@ -10,6 +10,12 @@
 // stopped, so two lives never overlap. If the node is killed, the kernel kills the first process and the
 // node's guard kills the rest of the group.
 //
-// This package does not restart an application that exits on its own. The node then shuts down gracefully:
-// a primary hands over, and the application starts on the new primary.
+// By default, an application that exits on its own is not restarted. The node then shuts down gracefully:
+// a primary hands over, and the application starts on the new primary. There are three exceptions:
+//
+//   - An application that a forwarded signal has ended is restarted immediately.
+//   - With Config.Supervise, the application is restarted with back-off after every exit.
+//   - The same applies between [Child.Restart] and [Child.Confirm], while a new release is on trial.
+//
+// This package does not check whether the application is healthy.
 package child

@@ -6,6 +6,8 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/lsnode/lsnode/node/internal/host/logwriter"
@@ -18,10 +20,11 @@ const flushTimeout = time.Second
 // outputs holds the stdout and stderr of one run of the application. If the node's output is a file or
 // terminal, the application writes to it directly. If it is a pipe or socket, the application's output is
 // copied to it through a non-blocking writer. Otherwise a reader that hangs or exits would block or kill
-// the application, and the node would stop with it.
+// the application, and the node would stop with it. The output is also copied if its end is retained in a tail.
 type outputs struct {
 	stdout, stderr *os.File // passed to the application
 	copies         []outputCopy
+	tail           *tail // receives everything that is copied; may be nil
 }
 
 // outputCopy is a pipe whose content is copied to one output of this process.
@@ -30,19 +33,21 @@ type outputCopy struct {
 	done     chan struct{} // closed when copying has finished
 }
 
-// openOutputs returns the files through which the application writes to stdout and stderr.
-func openOutputs(stdout, stderr *os.File, log *slog.Logger) (outputs, error) {
-	o := outputs{stdout: stdout, stderr: stderr}
+// openOutputs returns the files through which the application writes to stdout and stderr. If last is
+// not nil, it receives a copy of both.
+func openOutputs(stdout, stderr *os.File, last *tail, log *slog.Logger) (outputs, error) {
+	o := outputs{stdout: stdout, stderr: stderr, tail: last}
+	copied := func(info os.FileInfo) bool { return last != nil || isPipe(info) }
 	first, err1 := stdout.Stat()
 	second, err2 := stderr.Stat()
-	if err1 == nil && isPipe(first) {
+	if err1 == nil && copied(first) {
 		if err := o.open(&o.stdout, log); err != nil {
 			return o, err
 		}
 	}
 	switch {
-	case err2 != nil || !isPipe(second):
-	// stdout and stderr are the same pipe, so share one copy to keep lines in order
+	case err2 != nil || !copied(second):
+	// stdout and stderr are the same file, so share one copy to keep lines in order
 	case err1 == nil && os.SameFile(first, second):
 		o.stderr = o.stdout
 	default:
@@ -66,11 +71,15 @@ func (o *outputs) open(at **os.File, log *slog.Logger) error {
 		log.Warn("lines that the application has written are missing: nobody has read them, or they could not be written",
 			"output", to.Name(), "lines", lines)
 	})
+	var from io.Reader = r
+	if o.tail != nil {
+		from = io.TeeReader(r, o.tail)
+	}
 	go func() { // close waits up to flushTimeout for this goroutine
 		defer close(done)
 		defer r.Close()
-		_, _ = io.Copy(out, r) // returns when the last writer has closed the pipe
-		_ = out.Close()        // never fails
+		_, _ = io.Copy(out, from) // returns when the last writer has closed the pipe
+		_ = out.Close()           // never fails
 	}()
 	*at, o.copies = w, append(o.copies, outputCopy{writeEnd: w, done: done})
 	return nil
@@ -95,4 +104,40 @@ func (o *outputs) close() {
 			return
 		}
 	}
+}
+
+// tailBytes is how much of the application's most recent output is retained.
+const tailBytes = 4096
+
+// tail retains the end of the output of one run. It is safe for concurrent use.
+type tail struct {
+	mu        sync.Mutex
+	text      []byte // guarded by mu
+	truncated bool   // earlier output has been dropped; guarded by mu
+}
+
+// Write implements [io.Writer]. It never fails.
+func (t *tail) Write(p []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.text = append(t.text, p...)
+	if extra := len(t.text) - tailBytes; extra > 0 {
+		t.text, t.truncated = append(t.text[:0], t.text[extra:]...), true
+	}
+	return len(p), nil
+}
+
+// String returns the retained output, without a truncated first line if other lines follow. It returns ""
+// for a nil tail.
+func (t *tail) String() string {
+	if t == nil {
+		return ""
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	text := string(t.text)
+	if _, rest, _ := strings.Cut(text, "\n"); t.truncated && rest != "" {
+		return rest
+	}
+	return text
 }

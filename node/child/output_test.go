@@ -45,7 +45,7 @@ func TestOutputWithoutReader(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer w.Close()
-	o, err := openOutputs(w, w, logger)
+	o, err := openOutputs(w, w, nil, logger)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func TestOutputWithoutReader(t *testing.T) {
 	if err := r.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if o, err = openOutputs(w, w, logger); err != nil {
+	if o, err = openOutputs(w, w, nil, logger); err != nil {
 		t.Fatal(err)
 	}
 	runScript(t, o, "echo one; echo two >&2")
@@ -75,7 +75,7 @@ func TestOutputIsRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	o, err := openOutputs(w, file, slog.New(slog.DiscardHandler))
+	o, err := openOutputs(w, file, nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

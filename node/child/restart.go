@@ -1,0 +1,147 @@
+package child
+
+import (
+	"fmt"
+	"syscall"
+	"time"
+)
+
+const (
+	// minRetryDelay is the delay after a first failure. It doubles with each further one, up to maxRetryDelay.
+	minRetryDelay = 250 * time.Millisecond
+	maxRetryDelay = 30 * time.Second
+	// StableAfter is how long a run must last for the failures before it to be forgotten.
+	StableAfter = 30 * time.Second
+	// hangupWindow is how long after a forwarded SIGHUP any exit is attributed to that signal.
+	hangupWindow = 2 * time.Second
+)
+
+// Program describes how to start the application. The fields have the same meaning as in [Config].
+type Program struct {
+	Command string
+	Dir     string
+	Env     []string
+}
+
+// State is a snapshot of a [Child].
+type State struct {
+	Wanted bool      // the application should be running
+	PID    int       // ID of the first process; 0 if it has exited or has been told to stop
+	Run    uint64    // number of starts so far, which identifies the current or last run
+	Since  time.Time // time of the last start or exit
+
+	Restarts uint64 // number of calls to [Child.Restart]
+	Applied  uint64 // value of Restarts for which the current or last run was started
+	// Trial is true from a call to [Child.Restart] until [Child.Confirm] accepts one of the runs that follow.
+	Trial bool
+
+	// Failures counts the consecutive runs that exited on their own or could not be started. The count starts
+	// again at a Restart, and when a run fails that has lasted for [StableAfter].
+	Failures int
+	Failure  string // describes the last of those failures
+
+	output, failedOutput *tail
+}
+
+// Output returns the end of the output of the last failed run or, if there is none, of the current run.
+// Output is retained only with Config.Supervise or after a Restart.
+func (s State) Output() string {
+	if s.Failures > 0 {
+		return s.failedOutput.String()
+	}
+	return s.output.String()
+}
+
+// State returns the current state, and a channel that is closed when it changes.
+func (c *Child) State() (State, <-chan struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s := c.state
+	s.Wanted = c.wanted.Runs
+	return s, c.change.Next()
+}
+
+// Restart makes program the one that all later runs use. If the application should be running, Restart also
+// stops the current run, starts a new one without any back-off, and returns true. It does not block.
+//
+// The new run is on trial: until Confirm is called, a failure is retried as with Config.Supervise, so that a
+// bad release does not stop the node.
+func (c *Child) Restart(program Program) (restarting bool) {
+	c.set(func() {
+		c.program, restarting = program, c.wanted.Runs
+		c.state.Restarts++
+		c.state.Trial, c.state.Failures, c.state.Failure = restarting, 0, ""
+	})
+	return restarting
+}
+
+// Confirm ends the trial that Restart began, if the given run ([State.Run]) was started after the last
+// Restart and is still running.
+func (c *Child) Confirm(run uint64) {
+	c.set(func() {
+		if s := &c.state; s.Run == run && s.PID != 0 && s.Applied == s.Restarts {
+			s.Trial = false
+		}
+	})
+}
+
+// exitCause is the reason why a run ended.
+type exitCause int
+
+const (
+	exited   exitCause = iota // the application exited on its own, or could not be started
+	stopped                   // the application was told to stop
+	signaled                  // a forwarded signal ended the application
+)
+
+// exit describes the end of a run.
+type exit struct {
+	cause  exitCause
+	status int
+	err    error // why the application could not be started
+	lasted time.Duration
+	trial  bool // the value of State.Trial at the end
+}
+
+func (e exit) reason() string {
+	if e.err != nil {
+		return e.err.Error()
+	}
+	return fmt.Sprintf("the application exited with status %d", e.status)
+}
+
+// recordFailure counts a failed run of req, and returns the delay before the next attempt.
+func (c *Child) recordFailure(req request, end exit) (delay time.Duration) {
+	c.set(func() {
+		s := &c.state
+		if s.Restarts != req.restarts { // the failure belongs to the program that Restart has replaced
+			return
+		}
+		if end.lasted >= StableAfter {
+			s.Failures = 0
+		}
+		s.Failures++
+		s.Failure, s.failedOutput, s.Since = end.reason(), s.output, time.Now()
+		delay = retryDelay(s.Failures)
+	})
+	return delay
+}
+
+// retryDelay returns the back-off after the given number of consecutive failures, which is at least 1.
+func retryDelay(failures int) time.Duration {
+	return min(minRetryDelay<<min(failures-1, 16), maxRetryDelay)
+}
+
+// forwardedSignals records when each signal was last forwarded to a run.
+type forwardedSignals map[syscall.Signal]time.Time
+
+// explain reports whether a forwarded signal caused an exit with the given status. That is the case if the
+// signal killed the application, or if the application exited soon after SIGHUP, which some servers treat as
+// a request to shut down.
+func (f forwardedSignals) explain(status int, now time.Time) bool {
+	if _, killed := f[syscall.Signal(status-128)]; killed {
+		return true
+	}
+	at, ok := f[syscall.SIGHUP]
+	return ok && now.Sub(at) < hangupWindow
+}
