@@ -38,11 +38,13 @@ type Node struct {
 	app        *app.Supervisor
 	hooks      *hook.Runner // nil if no hooks are configured
 	proxies    *app.Proxies
+	deployer   *app.Deployer
 	sql        *sql.Service
 	http       *httpEndpoints
 	shared     *dbfile.Shared
 
 	stopStarted   atomic.Pointer[time.Time] // when shutdown started; nil before that
+	reclaimed     atomic.Bool               // "lsnode once" has requested a switchover to this node
 	promoteFailed chan struct{}             // signaled when the promote hook has failed
 
 	stream     *replication.Link

@@ -31,7 +31,17 @@ var (
 
 // Once implements [api.OnceRunner].
 func (n *Node) Once(ctx context.Context, req api.Once, report func(api.OnceStep) error) error {
-	return once.Run(ctx, onceHost{n}, req, report)
+	if req.UnderExec = req.UnderExec && n.cfg.Exec != ""; !req.UnderExec {
+		return once.Run(ctx, onceHost{n}, req, report)
+	}
+	migrating, end := n.app.BeginOnce()
+	defer end()
+	return once.Run(ctx, execOnceHost{onceHost{n}}, req, func(step api.OnceStep) error {
+		if step.Step == api.OnceRun {
+			migrating()
+		}
+		return report(step)
+	})
 }
 
 // EndOnce implements [api.OnceRunner].

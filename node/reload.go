@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"reflect"
+	"slices"
 
 	"github.com/lsnode/lsnode/node/config"
 )
@@ -54,6 +55,10 @@ func (n *Node) reload(next Config) {
 	}
 	n.feeds.SetReceivers(next.ChangesTo)
 	for _, name := range config.NeedRestart(n.cfg, next) {
+		if n.cfg.Exec != "" && next.Exec != "" && slices.Contains(config.ApplicationSettings, name) {
+			n.log.Info("a setting of the application differs from the node's start; lsnode restart-app applies it", "setting", name)
+			continue
+		}
 		n.log.Warn("a setting can't change while the node runs: it takes effect at the next start", "setting", name)
 	}
 	n.log.Info("read the configuration again", "databases_added", added, "archive_policy_changed", archive)
@@ -62,6 +67,7 @@ func (n *Node) reload(next Config) {
 // copyReloaded copies the current values of the reloadable settings into cfg, so that they still apply if
 // the node is dropped from the cluster and joins again.
 func (n *Node) copyReloaded(cfg *Config) {
+	n.app.CopySettings(cfg)
 	cfg.ChangesTo = n.feeds.Receivers()
 	cfg.ArchivePolicy, cfg.Databases = n.archives.Policy(), n.registry.Configured()
 	files := n.http.currentTokenFiles()

@@ -50,8 +50,8 @@ import (
 // could not be made read-only, or if the last commits may not have reached a quorum or the archive.
 //
 // Run returns nil after a clean shutdown, and after this node has left or been removed from the cluster. If
-// the application ([Config.Exec]) exits with a non-zero status, on its own or when it is stopped, the error
-// wraps a [*child.Ended].
+// the application ([Config.Exec]) exits with a non-zero status, when it is stopped or, without
+// Config.ExecSupervise, on its own, the error wraps a [*child.Ended].
 //
 // One process may run several nodes, but they must not share a data directory or a database file.
 func Run(ctx context.Context, cfg Config) error {
@@ -182,20 +182,21 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		n.log.Warn("other programs of this user have all inotify instances: commits are seen some milliseconds later; raise fs.inotify.max_user_instances")
 	}
 	n.openGuard()
-	n.assemble(ready.Seals)
+	n.assemble(ready.Seals, ready.ExecEnv)
 	return n, n.openHooks()
 }
 
 // assemble creates, in dependency order, the components that have no resources to open.
-func (n *Node) assemble(seals *sealed.Keys) {
+func (n *Node) assemble(seals *sealed.Keys, execEnv []string) {
 	n.databases = catalog.NewDatabases(&n.cfg, n.cluster, n.registry, n.shared, n.metrics, n.dirty.Add)
 	n.registry.File = func(name string) string { return n.cluster.State().Files[name] }
 	n.disks = disk.New(n.databases.Dirs)
 	n.roles = role.New(n.databases, n.disks)
 	n.archives = archiving.NewArchives(n.roles, seals)
 	n.vote.Start(n.roles, n.archives)
-	n.app = app.NewSupervisor(n.roles)
+	n.app = app.NewSupervisor(n.roles, execEnv)
 	n.proxies = app.NewProxies(n.roles, n.Sync, n.app.CanWrite)
+	n.deployer = app.NewDeployer(n.app, n.proxies)
 	n.sql = sql.New(n.roles, n, n.cfg.Worker)
 	n.stream = replication.NewLink(&n.cfg, n.cluster, n.log)
 	n.follower = replication.NewFollower(n.roles, n.archives.FindSeed, n.stream)
@@ -308,6 +309,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	if err != nil {
 		return errors.Join(err, listener.Close())
 	}
+	n.deployer.Handle()
 	server := api.New(api.Config{Backend: n, Metrics: n.metrics.Handler(), Tokens: n.tokens, Events: n.shared.Events,
 		Changes: n, Page: web.Handler(), Logger: n.log,
 		Access: &n.http.Access, SQL: n.sql, CORSOrigins: n.cfg.HTTPCORSOrigins, TLS: secure, DialPrimary: n.dialPrimary})

@@ -70,6 +70,7 @@ func (n *Node) handOverBeforeStop() error {
 	cause := errors.New("failover is paused: no node is primary until this one is back, or lsnode resume")
 	if n.cluster.State().Paused == nil {
 		if cause = n.handOverToAny(); cause == nil {
+			n.recordHandover()
 			return nil
 		}
 	}

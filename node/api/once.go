@@ -21,6 +21,7 @@ type Once struct {
 	Digest    string   // digest of the full command, to detect an ID that is reused for a different command
 	Databases []string // databases that the command changes; empty means all
 	Retry     bool     // run even if an earlier attempt left changes behind
+	UnderExec bool     // the caller is part of the application that the node runs with --exec
 }
 
 // Values of OnceStep.Step: the node's instructions to a client that has asked to run a command.
@@ -80,7 +81,7 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	runner, ok := s.cfg.Backend.(OnceRunner)
 	query := r.URL.Query()
 	req := Once{ID: query.Get("id"), Command: query.Get("command"), Digest: query.Get("digest"), Databases: query["db"],
-		Retry: query.Get("retry") == "true"}
+		Retry: query.Get("retry") == "true", UnderExec: query.Get("exec") == "true"}
 	if !ok || req.ID == "" || req.Digest == "" {
 		writeError(w, http.StatusBadRequest, "once: name the release with ?id= and its command with ?command= and ?digest=")
 		return
@@ -178,6 +179,9 @@ func (c *Client) Once(ctx context.Context, req Once, each func(OnceStep) error) 
 	defer idle.Stop()
 	query := url.Values{"id": {req.ID}, "command": {req.Command}, "digest": {req.Digest}, "db": req.Databases,
 		"retry": {strconv.FormatBool(req.Retry)}}
+	if req.UnderExec {
+		query.Set("exec", "true")
+	}
 	resp, err := c.open(ctx, request{method: http.MethodPost, path: "/v1/once", query: query})
 	if err != nil {
 		return err

@@ -165,6 +165,7 @@ func (s *Server) routes() []route {
 		{path: "/v1/databases/{name}/test-archive", methods: change, auth: needAdmin, handler: s.testArchive},
 		{path: "/v1/once", methods: change, auth: needAdmin, handler: s.once},
 		{path: "/v1/once/end", methods: change, auth: needAdmin, handler: s.endOnce},
+		{path: "/v1/restart-app", methods: change, auth: needAdmin, handler: s.restartApp},
 		{path: "/v1/switchover", methods: change, auth: needAdmin, handler: s.switchover},
 		{path: "/v1/drill", methods: change, auth: needAdmin, handler: s.drill},
 		{path: "/v1/token/rotate", methods: change, auth: needAdmin, handler: s.rotate},

@@ -58,6 +58,8 @@ type Status struct {
 	Timing *Timing `json:"timing,omitempty"`
 	// NATS is the status of the external NATS server. It is omitted if the embedded server is used.
 	NATS *NATS `json:"nats,omitempty"`
+	// Application is the status of the application that this node runs. It is omitted without --exec.
+	Application *Application `json:"application,omitempty"`
 	// Paused is set while automatic failover is paused.
 	Paused *Pause `json:"paused,omitempty"`
 	// Awaits names the previous primary if this node could become primary but is waiting for that node, which

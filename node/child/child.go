@@ -205,9 +205,9 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 	if err != nil {
 		return exit{err: err}
 	}
-	began := time.Now()
+	stable := time.NewTimer(stableAfter)
+	defer stable.Stop()
 	defer func() {
-		end.lasted = time.Since(began)
 		if end.cause == exited || ctx.Err() != nil { // the last output explains the exit, so wait for it
 			p.out.close()
 		}
@@ -215,7 +215,7 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 	c.set(func() {
 		c.up, c.current = true, req.life
 		c.state.Run++
-		c.state.PID, c.state.Since, c.state.Applied = p.pid, began, req.restarts
+		c.state.PID, c.state.Since, c.state.Applied, c.state.BackingOff = p.pid, time.Now(), req.restarts, false
 	})
 	defer c.set(func() { c.up, c.current, c.state.PID, c.state.Since = false, Life{}, 0, time.Now() })
 	c.config.Group(p.pid)
@@ -246,6 +246,8 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 			}
 			forwarded[s.(syscall.Signal)] = time.Now()
 			p.signal(s.(syscall.Signal))
+		case <-stable.C:
+			c.set(func() { c.state.Failures, c.state.Failure = 0, "" })
 		case <-change:
 		case <-ctx.Done():
 		}

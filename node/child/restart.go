@@ -10,8 +10,8 @@ const (
 	// minRetryDelay is the delay after a first failure. It doubles with each further one, up to maxRetryDelay.
 	minRetryDelay = 250 * time.Millisecond
 	maxRetryDelay = 30 * time.Second
-	// StableAfter is how long a run must last for the failures before it to be forgotten.
-	StableAfter = 30 * time.Second
+	// stableAfter is how long a run must last for the failures before it to be forgotten.
+	stableAfter = 30 * time.Second
 	// hangupWindow is how long after a forwarded SIGHUP any exit is attributed to that signal.
 	hangupWindow = 2 * time.Second
 )
@@ -36,9 +36,10 @@ type State struct {
 	Trial bool
 
 	// Failures counts the consecutive runs that exited on their own or could not be started. The count starts
-	// again at a Restart, and when a run fails that has lasted for [StableAfter].
-	Failures int
-	Failure  string // describes the last of those failures
+	// again at a Restart, and once a run has lasted for 30 seconds.
+	Failures   int
+	Failure    string // describes the last of those failures
+	BackingOff bool   // the last run has failed, and the next one has not started yet
 
 	output, failedOutput *tail
 }
@@ -70,7 +71,7 @@ func (c *Child) Restart(program Program) (restarting bool) {
 	c.set(func() {
 		c.program, restarting = program, c.wanted.Runs
 		c.state.Restarts++
-		c.state.Trial, c.state.Failures, c.state.Failure = restarting, 0, ""
+		c.state.Trial, c.state.Failures, c.state.Failure, c.state.BackingOff = restarting, 0, "", false
 	})
 	return restarting
 }
@@ -99,8 +100,7 @@ type exit struct {
 	cause  exitCause
 	status int
 	err    error // why the application could not be started
-	lasted time.Duration
-	trial  bool // the value of State.Trial at the end
+	trial  bool  // the value of State.Trial at the end
 }
 
 func (e exit) reason() string {
@@ -117,10 +117,8 @@ func (c *Child) recordFailure(req request, end exit) (delay time.Duration) {
 		if s.Restarts != req.restarts { // the failure belongs to the program that Restart has replaced
 			return
 		}
-		if end.lasted >= StableAfter {
-			s.Failures = 0
-		}
 		s.Failures++
+		s.BackingOff = true
 		s.Failure, s.failedOutput, s.Since = end.reason(), s.output, time.Now()
 		delay = retryDelay(s.Failures)
 	})

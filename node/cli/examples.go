@@ -80,6 +80,10 @@ var examples = map[string][]example{
 		{"lsnode history 7", "the one to epoch 7"},
 		{"lsnode history --json", "for programs"},
 	},
+	"restart-app": {
+		{"lsnode restart-app --data-dir /var/lib/lsnode", "deploy the release that is now on all hosts"},
+		{"lsnode restart-app --data-dir /var/lib/lsnode --node n2", "only on the host of n2"},
+	},
 	"drill": {
 		{"lsnode drill --switchover", "hand over, and back again with --to"},
 		{"lsnode drill --kill", "on a follower: kill the primary's lsnode"},

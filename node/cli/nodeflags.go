@@ -64,7 +64,11 @@ type nodeFlags struct {
 	Timing                  enumValue       `help:"How long leases and elections last. auto adapts to hosts that stall or are far apart; lan and wan are fixed: ${enum}." enum:"auto,lan,wan" default:"auto" group:"Between the nodes:"`
 	LogBytes                int64           `help:"How many bytes the log of commits may have on disk. If a node was away for longer than the log reaches back, it compares pages instead." type:"size" placeholder:"SIZE" default:"1GB" group:"Files:"`
 	AuditInterval           time.Duration   `help:"How often every page is read from disk and compared with its checksum; 0: never." default:"24h" group:"Files:"`
-	Exec                    string          `help:"Run this shell command as long as the node. If the command ends by itself, the node ends too, with the same exit status." placeholder:"CMD" group:"Application and hooks:"`
+	Exec                    string          `help:"Run this shell command as the application. If it exits, the node exits with the same status, unless --exec-supervise is set." placeholder:"CMD" group:"Application and hooks:"`
+	ExecSupervise           bool            `name:"exec-supervise" help:"Restart the application with back-off when it exits, while the node keeps replicating. A primary hands over if its application keeps failing." group:"Application and hooks:"`
+	ExecDir                 string          `name:"exec-dir" help:"Working directory of the application. Default: that of lsnode." placeholder:"DIR" group:"Application and hooks:"`
+	ExecEnvFile             string          `name:"exec-env-file" help:"Add the NAME=VALUE lines of this file to the application's environment." placeholder:"FILE" group:"Application and hooks:"`
+	ExecHealth              string          `name:"exec-health" help:"A started application is healthy once this path at the target of the first --proxy, or this URL, responds with a status below 400. Default: any response from that target." placeholder:"PATH" group:"Application and hooks:"`
 	Extension               bool            `help:"Answer applications that have loaded lsnode.so, on a socket beside each database: DATABASE-lsnode." group:"Application and hooks:"`
 	Changes                 []string        `help:"Keep a list of the rows that change in this database, for lsnode changes; * stands for any text. The list needs room for a private copy of the database, and for --changes-bytes." placeholder:"NAME" group:"Files:"`
 	ChangesKeep             time.Duration   `help:"How far back each of these lists goes. A reader who was away for longer gets all rows." default:"7d" group:"Files:"`
@@ -112,6 +116,7 @@ func (f *nodeFlags) config(a *app) (node.Config, error) {
 		LogBytes: f.LogBytes,
 		FileMode: os.FileMode(f.FileMode), FileGroup: f.FileGroup,
 		Exec: f.Exec, ExecOn: string(f.ExecOn), ExecRestart: string(f.ExecRestart), Extension: f.Extension,
+		ExecSupervise: f.ExecSupervise, ExecDir: f.ExecDir, ExecEnvFile: f.ExecEnvFile, ExecHealth: f.ExecHealth,
 		Changes: f.Changes, ChangesKeep: f.ChangesKeep, ChangesBytes: f.ChangesBytes, ChangesTo: f.ChangesTo,
 		Hooks: node.Hooks{
 			OnPromote: f.OnPromote, OnDemote: f.OnDemote, OnPrimaryChange: f.OnPrimaryChange,
@@ -188,6 +193,10 @@ func (a *app) run(configure func(*app) (node.Config, error), model *kong.Applica
 	reload, end := a.reloadOnHangup(ctx, cfg, stopNode)
 	defer end()
 	cfg.Reload = reload
+	cfg.Reread = func() (node.Config, error) {
+		next, _, err := a.rereadConfig()
+		return next, err
+	}
 	if err := a.runNode(ctx, cfg); err != nil {
 		return fmt.Errorf("run node %s: %w", named.Name, err)
 	}

@@ -77,6 +77,7 @@ func (c *onceCmd) Run(a *app) error {
 // --files and the migration directories.
 func (c *onceCmd) buildRequest(a *app) (api.Once, error) {
 	req := api.Once{ID: c.ID, Digest: once.Digest(c.Command), Retry: c.Retry}
+	req.UnderExec = a.settings.env(once.EnvApplication) != ""
 	req.Command = strings.ToValidUTF8(strings.Join(c.Command, " "), "?")
 	if len(req.Command) > maxCommandText {
 		req.Command = strings.ToValidUTF8(req.Command[:maxCommandText], "") + "…"

@@ -53,6 +53,7 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 		writeDatabases(&b, p, st.Databases)
 		writeSinks(&b, p, st.Databases)
 	}
+	writeApplication(&b, p, st.Application)
 	if st.Guard.State == api.GuardAbsent {
 		fmt.Fprintf(&b, "\n%s: %s\n", p.paint(red, "this node has no guard at present"),
 			cmp.Or(printable(st.Guard.Error), "it shows no life"))

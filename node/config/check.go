@@ -20,6 +20,8 @@ type Prepared struct {
 	Seals  *sealed.Keys // the archive's encryption keys; nil if it is not encrypted
 	Timing cluster.Timing
 	Token  secure.Token // zero if no token is configured
+	// ExecEnv holds the variables of Config.ExecEnvFile.
+	ExecEnv []string
 	// Doubled has a warning for each file that is replicated under two database names. That is normally an
 	// error, but is tolerated if the data directory already has state for both names.
 	Doubled []string
@@ -40,6 +42,8 @@ func (c Config) Prepare() (p Prepared, err error) {
 	_, err = api.LoadTokens(c.HTTPAdminTokenFile, c.HTTPReadTokenFile)
 	_, sqlErr := api.ReadSQLTokens(c.HTTPSQLTokenFile)
 	errs = append(errs, err, sqlErr)
+	p.ExecEnv, err = c.PrepareExec()
+	errs = append(errs, err)
 	receivers, _ := sink.ParseReceivers(c.ChangesTo) // Validate reports parse errors
 	for i := range receivers {
 		errs = append(errs, receivers[i].Check())

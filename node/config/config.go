@@ -97,6 +97,14 @@ type Config struct {
 	// ExecRestart selects when the application is restarted: "never" (the default), or on "promote", once the
 	// databases are writable.
 	ExecRestart string
+	ExecDir     string // the application's working directory; default: that of this process
+	ExecEnvFile string // file of NAME=VALUE lines that are added to the application's environment; default none
+	// ExecHealth is a path at the target of the first proxy, or a URL. A started application is healthy once it
+	// responds there with a status below 400. By default any response from that target is enough.
+	ExecHealth string
+	// ExecSupervise restarts the application with back-off when it exits, instead of stopping the node. A primary
+	// whose application keeps failing hands its role over. Default false.
+	ExecSupervise bool
 	// Changes lists the databases that have a change log (change data capture). In a name, * matches any text.
 	// Default none.
 	Changes      []string
@@ -117,6 +125,9 @@ type Config struct {
 	// ArchivePolicy, ChangesTo and the HTTP token files, and reloads its certificate. A changed setting that
 	// needs a restart is logged but not applied.
 	Reload <-chan Config
+	// Reread, if set, returns the configuration as it is now. "lsnode restart-app" calls it, possibly
+	// concurrently, and applies the [ApplicationSettings].
+	Reread func() (Config, error)
 	// AuditInterval is the duration of one audit round, which reads every page of every database from disk and
 	// verifies its checksum. A negative value disables audits. Default 24h.
 	AuditInterval time.Duration
@@ -261,6 +272,7 @@ func (c Config) Validate() error {
 	errs = append(errs, c.ArchivePolicy.Validate())
 	errs = append(errs, c.validateTenants()...)
 	errs = append(errs, c.validateProxies()...)
+	errs = append(errs, c.validateExecHealth())
 	errs = append(errs, c.validateHTTP()...)
 	errs = append(errs, c.validateNATS()...)
 	errs = append(errs, c.validateEncryption()...)

@@ -10,7 +10,7 @@ import (
 // changeable lists the Config fields that may change without a restart: either a reload applies them, or
 // they no longer matter once the node is running.
 var changeable = []string{"Databases", "ArchivePolicy", "Peers", "Adopt", "OrJoin", "Replace", "Guard", "Worker",
-	"Logger", "Version", "Reload", "HTTPAdminTokenFile", "HTTPReadTokenFile", "HTTPSQLTokenFile", "Embedded", "ChangesTo"}
+	"Logger", "Version", "Reload", "Reread", "HTTPAdminTokenFile", "HTTPReadTokenFile", "HTTPSQLTokenFile", "Embedded", "ChangesTo"}
 
 // NeedRestart returns the flag names of the settings that differ between two configurations and cannot change
 // without a restart. Both configurations must have their defaults applied.

@@ -6,6 +6,11 @@
 //
 // A term is one period during which this node is primary; its epoch identifies it. If the application is
 // configured to start or restart with each term, the proxies send it write requests only after it has been
-// started for the current term. This package does not restart an application that exits on its own; the
-// node stops instead.
+// started for the current term.
+//
+// If the application exits on its own, the node stops, unless Config.ExecSupervise is set. The application is
+// then restarted with back-off, and a primary whose application keeps failing hands its role over.
+//
+// [Deployer] serves "lsnode restart-app" (package rollout). On each host it drains the proxies, restarts the
+// application with the settings that the configuration has now, and waits for its health check.
 package app

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -97,6 +98,28 @@ func (p *Proxies) Halt(ctx context.Context) (resume func()) {
 func (p *Proxies) StopWrites(ctx context.Context) {
 	p.stopping.Store(true)
 	p.drain(ctx)
+}
+
+// restartDrainTimeout limits how long a restart of the application waits for the requests in flight. New
+// requests may be held meanwhile, so it is well below the default of [proxy.Rules.Hold].
+const restartDrainTimeout = 5 * time.Second
+
+// Drain stops passing requests to the local application until resume is called, and waits up to
+// restartDrainTimeout for those in flight. Calling resume more than once has no further effect.
+func (p *Proxies) Drain(ctx context.Context) (resume func()) {
+	ctx, cancel := context.WithTimeout(ctx, restartDrainTimeout)
+	defer cancel()
+	resumes := make([]func(), len(p.all))
+	var drained sync.WaitGroup
+	for i, one := range p.all {
+		drained.Go(func() { resumes[i] = one.Drain(ctx) })
+	}
+	drained.Wait()
+	return func() {
+		for _, resume := range resumes {
+			resume()
+		}
+	}
 }
 
 // drain waits up to drainTimeout until no proxied write request is in progress at the local application.

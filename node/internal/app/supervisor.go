@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
@@ -20,6 +21,17 @@ type Supervisor struct {
 
 	child   *child.Child  // nil if no application is configured
 	started chan struct{} // In ExecAlways mode, closed once the application has been told to start for the first time.
+
+	running context.Context // canceled when the node stops the application for the last time
+	stop    context.CancelFunc
+
+	settings    atomic.Pointer[config.Config] // the configuration at the node's start, or at the last Restart
+	health      atomic.Pointer[health]        // result for the latest run that was checked
+	restarting  atomic.Bool                   // Restart is in progress
+	deployEpoch atomic.Uint64                 // this node's epoch as primary at the last Restart; 0 if it was not primary
+
+	onceBegun, onceEnded atomic.Int64 // count the application's calls of "lsnode once"
+	migrations           atomic.Int64 // number of those calls that are running their command
 }
 
 const (
@@ -30,13 +42,17 @@ const (
 )
 
 // NewSupervisor returns a supervisor for the configured application, if any. It does not start the
-// application.
-func NewSupervisor(r *role.Roles) *Supervisor {
+// application. env holds the variables that [config.Config.PrepareExec] returns.
+func NewSupervisor(r *role.Roles, env []string) *Supervisor {
 	a := &Supervisor{Roles: r}
+	a.running, a.stop = context.WithCancel(context.Background())
 	if a.Config.Exec != "" {
-		a.child = child.New(child.Config{Command: a.Config.Exec, Grace: execGrace, Group: a.Shared.Guard.Group,
-			Logger: a.Shared.Logger})
+		p := programOf(*a.Config, env)
+		a.child = child.New(child.Config{Command: p.Command, Dir: p.Dir, Env: p.Env, Supervise: a.Config.ExecSupervise,
+			Grace: execGrace, Group: a.Shared.Guard.Group, Logger: a.Shared.Logger})
 		a.started = make(chan struct{})
+		a.settings.Store(a.Config)
+		a.health.Store(new(health))
 	}
 	return a
 }
@@ -75,12 +91,14 @@ func (a *Supervisor) CanWrite(epoch uint64) bool {
 
 // Run supervises the application in the background, if one is configured. The returned function stops the
 // application, waits for it, and returns an error if it failed. onExit is called when supervision ends, in
-// particular when the application exits on its own; the node must then stop too.
+// particular when an application without Config.ExecSupervise exits on its own; the node must then stop too.
 func (a *Supervisor) Run(onExit func()) (end func() error) {
 	if a.child == nil {
-		return func() error { return nil }
+		return func() error { a.stop(); return nil }
 	}
-	ctx, stop := context.WithCancel(context.Background())
+	ctx := a.running
+	go a.watchHealth(ctx)
+	go a.stepDownOnFailure(ctx)
 	if a.Config.ExecOn == config.ExecAlways {
 		go a.startWhenReady(ctx)
 	}
@@ -91,7 +109,7 @@ func (a *Supervisor) Run(onExit func()) (end func() error) {
 		done <- err
 	}()
 	return sync.OnceValue(func() error {
-		stop()
+		a.stop()
 		err := <-done
 		if ended, ok := err.(*child.Ended); ok && ended.Status == 0 {
 			return nil

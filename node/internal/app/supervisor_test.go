@@ -28,7 +28,7 @@ func TestWrites(t *testing.T) {
 		{config.ExecAlways, config.RestartPromote, false},
 		{config.ExecPrimary, config.RestartNever, false},
 	} {
-		a := NewSupervisor(&role.Roles{Config: &config.Config{Exec: "exec sleep 1000", ExecOn: c.on, ExecRestart: c.restart}, Shared: &dbfile.Shared{}})
+		a := NewSupervisor(&role.Roles{Config: &config.Config{Exec: "exec sleep 1000", ExecOn: c.on, ExecRestart: c.restart}, Shared: &dbfile.Shared{}}, nil)
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- a.child.Run(ctx) }()

@@ -14,5 +14,8 @@
 // before it. Otherwise it may have been applied in part, and only its author knows whether it is safe to
 // repeat. All hosts are then informed of the failure and of the point to roll back to.
 //
+// A request from an application under --exec may move the primary role to its own node, under the narrow
+// conditions of mayReclaim.
+//
 // This package does not run the command. The caller does, on the host that made the request.
 package once

@@ -68,6 +68,7 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 	}
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
+	var reclaim reclaimWatch
 	for {
 		changed := h.Changed()
 		epoch, over, open := h.Term()
@@ -93,6 +94,9 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 				return err
 			}
 			last = why
+		}
+		if err := reclaim.step(ctx, h, req, report); err != nil {
+			return err
 		}
 		select {
 		case <-changed:

@@ -1,0 +1,154 @@
+package api
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// ApplicationState is the state of the application that a node runs with --exec.
+type ApplicationState string
+
+// The states of an application.
+const (
+	// ApplicationStopped means that the application is not supposed to run on this node at present.
+	ApplicationStopped    ApplicationState = "stopped"
+	ApplicationStarting   ApplicationState = "starting" // started, but not yet healthy
+	ApplicationRunning    ApplicationState = "running"
+	ApplicationRestarting ApplicationState = "restarting" // "lsnode restart-app" is restarting it
+	ApplicationFailing    ApplicationState = "failing"    // it has exited, and no later run has been healthy
+)
+
+// Application is the status of the application that a node runs with --exec.
+type Application struct {
+	State    ApplicationState `json:"state"`
+	PID      int              `json:"pid,omitempty"`      // omitted while no process is running
+	Since    time.Time        `json:"since,omitzero"`     // time of the last start or exit
+	Failures int              `json:"failures,omitempty"` // consecutive runs that have failed
+	Error    string           `json:"error,omitempty"`    // the last failure, or why the health check fails
+}
+
+// RestartApp is a request to restart the application.
+type RestartApp struct {
+	Node    string        // name or ID of the only node to restart it on; empty means all nodes
+	Timeout time.Duration // time limit for each host
+}
+
+// Values of RestartStep.Step.
+const (
+	RestartBegun   = "restarting" // the restart on Node has begun
+	RestartHealthy = "restarted"  // the application on Node is healthy again
+	RestartSkipped = "skipped"    // nothing was restarted on Node; Text gives the reason
+	RestartDone    = "done"       // final step: the request has succeeded
+	RestartFailed  = "failed"     // final step: the request has failed; Text gives the reason
+)
+
+// RestartStep reports the progress of a [RestartApp] request.
+type RestartStep struct {
+	Step    string  `json:"step"`
+	Node    string  `json:"node,omitempty"`
+	Text    string  `json:"text,omitempty"`
+	Output  string  `json:"output,omitempty"`  // the last output of an application that has failed
+	Seconds float64 `json:"seconds,omitempty"` // time from the start of draining until the application was healthy
+}
+
+// AppRestarter is a [Backend] that can restart the application across the cluster.
+type AppRestarter interface {
+	// RestartApp passes each step but the final one to report, and returns the final step. If ctx is done, it
+	// finishes the host in progress and leaves the remaining hosts unchanged.
+	RestartApp(ctx context.Context, req RestartApp, report func(RestartStep)) RestartStep
+}
+
+// restartTimeout is the default of RestartApp.Timeout.
+const restartTimeout = 5 * time.Minute
+
+// restartApp streams the steps of an application restart as lines of JSON. Empty lines are keepalives.
+func (s *Server) restartApp(w http.ResponseWriter, r *http.Request) {
+	restarter, ok := s.cfg.Backend.(AppRestarter)
+	if !ok {
+		notFound(w, r)
+		return
+	}
+	timeout, err := durationParam(r, "timeout", restartTimeout)
+	if err == nil && timeout == 0 {
+		err = errors.New("restart the application: the timeout must be positive")
+	}
+	if err != nil {
+		writeError(w, http.StatusBadRequest, err.Error())
+		return
+	}
+	release, ok := s.acquireWaitSlot(w, "restart the application")
+	if !ok {
+		return
+	}
+	defer release()
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	req, steps := RestartApp{Node: r.URL.Query().Get("node"), Timeout: timeout}, make(chan RestartStep)
+	go func() { // the loop below waits for this goroutine
+		defer close(steps)
+		steps <- restarter.RestartApp(ctx, req, func(step RestartStep) { steps <- step })
+	}()
+	w.Header().Set("Content-Type", "application/x-ndjson")
+	out := newFlushWriter(w)
+	tick := time.NewTicker(onceHeartbeat)
+	defer tick.Stop()
+	for {
+		select {
+		case step, more := <-steps:
+			if !more {
+				return
+			}
+			err = out.writeLine(step)
+		case <-tick.C:
+			err = out.send([]byte{'\n'})
+		}
+		if err != nil {
+			cancel()
+		}
+	}
+}
+
+// RestartApp restarts the application, and passes each step but the final one to report. It returns the final
+// step, which may be RestartFailed. It returns an error if the request fails, or if the node disconnects or
+// sends nothing for 30 seconds; the outcome is then unknown.
+func (c *Client) RestartApp(ctx context.Context, req RestartApp, report func(RestartStep)) (RestartStep, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	idle := time.AfterFunc(onceIdleTimeout, cancel)
+	defer idle.Stop()
+	query := url.Values{"node": {req.Node}}
+	if req.Timeout != 0 {
+		query.Set("timeout", req.Timeout.String())
+	}
+	resp, err := c.open(ctx, request{method: http.MethodPost, path: "/v1/restart-app", query: query})
+	if err != nil {
+		return RestartStep{}, err
+	}
+	defer resp.Body.Close()
+	for in := bufio.NewReader(io.LimitReader(resp.Body, maxResponse)); ; {
+		line, err := in.ReadBytes('\n')
+		if err != nil {
+			return RestartStep{}, fmt.Errorf("read the response of the node at %s: %w", c.Address, err)
+		}
+		idle.Reset(onceIdleTimeout)
+		if len(bytes.TrimSpace(line)) == 0 {
+			continue
+		}
+		var step RestartStep
+		if err := json.Unmarshal(line, &step); err != nil {
+			return RestartStep{}, fmt.Errorf("decode the response of the node at %s: %w", c.Address, err)
+		}
+		if step.Step == RestartDone || step.Step == RestartFailed {
+			return step, nil
+		}
+		report(step)
+	}
+}

@@ -1,0 +1,111 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+type restartAppCmd struct {
+	localFlags
+	jsonFlag
+	Node    string        `help:"Restart the application only on this node's host. Default: all hosts." placeholder:"NODE"`
+	Timeout time.Duration `help:"How long the application on each host may take to become healthy, including migrations." default:"5m"`
+}
+
+// Help returns the detailed help text of the command.
+func (restartAppCmd) Help() string {
+	return `Each node rereads --exec, --exec-dir, --exec-env-file and --exec-health from its configuration file. ` +
+		`The proxy drains each application, and holds or reroutes requests until it is healthy. ` +
+		`The command stops at the first failure and prints the application's last output.`
+}
+
+// Run implements "lsnode restart-app". It prints one line for each host.
+func (c *restartAppCmd) Run(a *app) error {
+	if c.Timeout <= 0 {
+		return usagef("restart the application: --timeout must be positive")
+	}
+	client, err := c.adminClient()
+	if err != nil {
+		return err
+	}
+	var result struct {
+		Nodes []api.RestartStep `json:"nodes"`
+	}
+	err = a.restartApp(&c.localFlags, client, api.RestartApp{Node: c.Node, Timeout: c.Timeout}, func(step api.RestartStep) {
+		line := fmt.Sprintf("%s: restarted, healthy after %.1f s\n", printable(step.Node), step.Seconds)
+		switch step.Step {
+		case api.RestartBegun:
+			a.messagef("%s: restarting the application\n", printable(step.Node))
+			return
+		case api.RestartSkipped:
+			line = fmt.Sprintf("%s: skipped: %s\n", printable(step.Node), printable(step.Text))
+		}
+		if result.Nodes = append(result.Nodes, step); c.JSON {
+			a.messagef("%s", line)
+		} else {
+			_, _ = fmt.Fprint(a.out, line) // a closed output must not interrupt the deploy
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return c.show(a, result, func() error { return nil })
+}
+
+// restartApp restarts the application through client, and passes the progress to report. If an application
+// fails, the error ends with its last output.
+func (a *app) restartApp(f *localFlags, client *api.Client, req api.RestartApp, report func(api.RestartStep)) error {
+	begun := false
+	end, err := client.RestartApp(a.ctx, req, func(step api.RestartStep) {
+		begun = begun || step.Step == api.RestartBegun
+		report(step)
+	})
+	const unfinished = "a host that was being restarted finishes on its own, and later hosts are unchanged; " +
+		"run lsnode restart-app again to complete the deploy"
+	switch answer, answered := errors.AsType[*api.Error](err); {
+	case answered && answer.Code == http.StatusNotFound:
+		return fmt.Errorf("restart the application: the node at %s runs an older version of lsnode: upgrade it first",
+			client.Address)
+	case err != nil && a.ctx.Err() != nil:
+		return errors.New("restart the application: interrupted: " + unfinished)
+	case err != nil && begun:
+		return fmt.Errorf("restart the application: %w: %s", err, unfinished)
+	case err != nil: // request only adds advice to the error
+		return a.request(f, 0, func(context.Context) error { return fmt.Errorf("restart the application: %w", err) })
+	case end.Step == api.RestartDone:
+		return nil
+	case end.Output == "":
+		return fmt.Errorf("restart the application: %s", printableLines(end.Text))
+	}
+	output := printableLines(strings.TrimRight(strings.ReplaceAll(end.Output, "\r\n", "\n"), "\n"))
+	return fmt.Errorf("restart the application: %s\nlast output of the application on %s:\n  %s", printableLines(end.Text),
+		printable(end.Node), strings.ReplaceAll(output, "\n", "\n  "))
+}
+
+// writeApplication writes the state of the node's application, if it has one.
+func writeApplication(b *strings.Builder, p palette, app *api.Application) {
+	if app == nil {
+		return
+	}
+	state := printable(string(app.State))
+	if app.State == api.ApplicationFailing {
+		state = p.paint(red, state)
+	}
+	fmt.Fprintf(b, "\napplication: %s", state)
+	if app.PID != 0 {
+		fmt.Fprintf(b, ", pid %d, started %s", app.PID, localTime(app.Since.Format(time.RFC3339)))
+	}
+	if app.Failures > 0 {
+		fmt.Fprintf(b, ", consecutive failures: %d", app.Failures)
+	}
+	if app.Error != "" {
+		fmt.Fprintf(b, ": %s", printable(app.Error))
+	}
+	b.WriteByte('\n')
+}

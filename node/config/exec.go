@@ -1,0 +1,75 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"strings"
+
+	"github.com/lsnode/lsnode/node/internal/host/envfile"
+)
+
+// ApplicationSettings lists, by flag name, the settings that "lsnode restart-app" applies to a running node.
+// Adding or removing the application altogether still requires a restart of the node.
+var ApplicationSettings = []string{"exec", "exec-dir", "exec-env-file", "exec-health"}
+
+// maxEnvFile is the maximum size in bytes of Config.ExecEnvFile.
+const maxEnvFile = 1 << 20
+
+// HealthURL returns the URL of the application's health check, or "" if ExecHealth is empty.
+func (c Config) HealthURL() string {
+	if strings.HasPrefix(c.ExecHealth, "/") && len(c.Proxies) > 0 {
+		return "http://" + c.Proxies[0].Target + c.ExecHealth
+	}
+	return c.ExecHealth
+}
+
+// validateExecHealth rejects a health check that does not resolve to an HTTP URL.
+func (c Config) validateExecHealth() error {
+	if c.ExecHealth == "" {
+		return nil
+	}
+	if u, err := url.Parse(c.HealthURL()); err != nil || u.Scheme != "http" || u.Host == "" {
+		return fmt.Errorf("--exec-health %q: want a path such as /up together with --proxy, or a URL such as http://127.0.0.1:3000/up",
+			c.ExecHealth)
+	}
+	return nil
+}
+
+// PrepareExec checks that the application's working directory exists, and returns the variables in
+// ExecEnvFile as NAME=VALUE entries. It does nothing if no application is configured.
+func (c Config) PrepareExec() (env []string, err error) {
+	if c.Exec == "" {
+		return nil, nil
+	}
+	if c.ExecDir != "" {
+		if st, err := os.Stat(c.ExecDir); err != nil {
+			return nil, fmt.Errorf("check --exec-dir: %w", err)
+		} else if !st.IsDir() {
+			return nil, fmt.Errorf("check --exec-dir: %s is not a directory", c.ExecDir)
+		}
+	}
+	if c.ExecEnvFile == "" {
+		return nil, nil
+	}
+	if env, err = readEnvFile(c.ExecEnvFile); err != nil {
+		return nil, fmt.Errorf("read --exec-env-file %s: %w", c.ExecEnvFile, err)
+	}
+	return env, nil
+}
+
+func readEnvFile(path string) ([]string, error) {
+	st, err := os.Stat(path)
+	if err != nil {
+		return nil, err
+	}
+	if !st.Mode().IsRegular() || st.Size() > maxEnvFile {
+		return nil, errors.New("want a regular file of at most 1 MiB")
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	return envfile.Parse(string(text))
+}

@@ -1,0 +1,149 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/rpc"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/app/rollout"
+	"github.com/lsnode/lsnode/node/internal/host/backoff"
+)
+
+// RPC methods. Versions without "lsnode restart-app" respond with [rpc.CodeUnknownMethod].
+const (
+	methodLock    = "app.lock"
+	methodCheck   = "app.check"
+	methodRestart = "app.restart"
+	methodStatus  = "app.status"
+)
+
+// Deployer connects rollouts (package rollout) to the cluster: it sends their requests to other nodes, and
+// serves the requests of rollouts that run elsewhere.
+type Deployer struct {
+	app     *Supervisor
+	proxies *Proxies
+	lock    rollout.Lock // used while this node is primary
+}
+
+var _ rollout.Cluster = (*Deployer)(nil)
+
+// NewDeployer returns the Deployer of the node that a and p belong to.
+func NewDeployer(a *Supervisor, p *Proxies) *Deployer { return &Deployer{app: a, proxies: p} }
+
+// reply is the response to methodLock and methodCheck. A refusal is part of the response, so that its text
+// reaches the user without the details of the call.
+type reply struct {
+	HasApplication bool   `json:"hasApplication,omitempty"`
+	Refusal        string `json:"refusal,omitempty"`
+}
+
+func replyOf(has bool, err error) reply {
+	if err != nil {
+		return reply{Refusal: err.Error()}
+	}
+	return reply{HasApplication: has}
+}
+
+// Handle registers the RPC methods. Call it after [Proxies.Open].
+func (d *Deployer) Handle() {
+	d.handle(methodLock, func(body []byte) (any, error) {
+		var req rollout.LockRequest
+		if err := rpc.Decode(body, &req); err != nil {
+			return nil, err
+		}
+		return replyOf(false, d.lock.Apply(req, d.app.epoch())), nil
+	})
+	d.handle(methodCheck, func([]byte) (any, error) { return replyOf(d.app.CheckRestart()), nil })
+	d.handle(methodStatus, func([]byte) (any, error) { return d.app.Status(), nil })
+	d.handle(methodRestart, func(body []byte) (any, error) {
+		var req rollout.Restart
+		if err := rpc.Decode(body, &req); err != nil {
+			return nil, err
+		}
+		return d.app.Restart(req.Timeout, d.proxies.Drain, func() error {
+			if d.app.Cluster.State().Primary.Epoch > req.Epoch {
+				return rollout.ErrPrimaryChanged
+			}
+			return nil
+		}), nil
+	})
+}
+
+// handle registers a method that only members may call. The method continues if its caller disconnects.
+func (d *Deployer) handle(method string, serve func(body []byte) (any, error)) {
+	d.app.Cluster.Server.Handle(method, func(_ context.Context, from string, body []byte) (any, error) {
+		if _, member := d.app.Cluster.State().Nodes[from]; !member {
+			return nil, errors.New("the caller is not a member of this cluster")
+		}
+		return serve(body)
+	})
+}
+
+// Hosts implements [rollout.Cluster].
+func (d *Deployer) Hosts() (hosts []rollout.Host) {
+	for _, m := range d.app.Cluster.State().Members() {
+		hosts = append(hosts, rollout.Host{ID: m.ID, Name: m.Name, Witness: m.Witness, Alive: d.alive(m.ID)})
+	}
+	return hosts
+}
+
+func (d *Deployer) alive(node string) bool {
+	return node == d.app.Cluster.Self() || d.app.Cluster.Alive(node)
+}
+
+// Primary implements [rollout.Cluster].
+func (d *Deployer) Primary() (id string, epoch uint64) {
+	return d.app.Roles.Primary(), d.app.Cluster.State().Primary.Epoch
+}
+
+// Lock implements [rollout.Cluster].
+func (d *Deployer) Lock(ctx context.Context, node string, req rollout.LockRequest) error {
+	_, err := d.ask(ctx, node, methodLock, req)
+	return err
+}
+
+// Check implements [rollout.Cluster].
+func (d *Deployer) Check(ctx context.Context, node string) (bool, error) {
+	return d.ask(ctx, node, methodCheck, struct{}{})
+}
+
+// ask calls a method whose response is a reply.
+func (d *Deployer) ask(ctx context.Context, node, method string, req any) (hasApplication bool, err error) {
+	var r reply
+	switch err := d.app.Cluster.Call(ctx, node, method, req, &r); {
+	case rpc.Code(err) == rpc.CodeUnknownMethod:
+		return false, rollout.ErrUnsupported
+	case err != nil:
+		return false, err
+	case r.Refusal != "":
+		return false, errors.New(r.Refusal)
+	}
+	return r.HasApplication, nil
+}
+
+// Restart implements [rollout.Cluster]. It gives up if the node dies, since the connection to a dead host may
+// stay open, or if this node stops.
+func (d *Deployer) Restart(ctx context.Context, node string, req rollout.Restart) (result rollout.Result, err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() { // ends with ctx
+		for backoff.Sleep(ctx, time.Second) {
+			if !d.alive(node) {
+				cancel(errors.New("the node no longer responds"))
+			} else if d.app.running.Err() != nil {
+				cancel(errors.New("the node that coordinates the restart is stopping"))
+			}
+		}
+	}()
+	if err = d.app.Cluster.Call(ctx, node, methodRestart, req, &result); err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	return result, err
+}
+
+// Run implements [api.AppRestarter].
+func (d *Deployer) Run(ctx context.Context, req api.RestartApp, report func(api.RestartStep)) api.RestartStep {
+	return rollout.Run(ctx, d, d.app.Config.Name, req, report)
+}

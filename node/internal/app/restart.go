@@ -1,0 +1,148 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lsnode/lsnode/node/child"
+	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/app/once"
+	"github.com/lsnode/lsnode/node/internal/app/rollout"
+	"github.com/lsnode/lsnode/node/internal/host/backoff"
+)
+
+// restartPollInterval is how often a restart checks on the application.
+const restartPollInterval = 5 * time.Millisecond
+
+var (
+	errRestarting = errors.New("the application is already being restarted: wait for that to finish")
+	errStopping   = errors.New("the node is stopping")
+	errInOnce     = errors.New("lsnode once has not finished")
+)
+
+// programOf returns the program that cfg describes, given the variables of its environment file.
+func programOf(cfg config.Config, env []string) child.Program {
+	return child.Program{Command: cfg.Exec, Dir: cfg.ExecDir, Env: append(slices.Clip(env), once.EnvApplication+"=1")}
+}
+
+// reread returns the configuration as it is now, and the program that it describes.
+func (a *Supervisor) reread() (cfg config.Config, _ child.Program, err error) {
+	if cfg = *a.Config; cfg.Reread != nil {
+		if cfg, err = cfg.Reread(); err != nil {
+			return cfg, child.Program{}, fmt.Errorf("reread the configuration: %w", err)
+		}
+	}
+	switch {
+	case (cfg.Exec == "") != (a.Config.Exec == ""):
+		return cfg, child.Program{}, errors.New("exec was added to or removed from the configuration: restart lsnode on that host")
+	case cfg.Exec != "" && !slices.Equal(cfg.Proxies, a.Config.Proxies):
+		return cfg, child.Program{}, errors.New("proxy was changed in the configuration: restart lsnode on that host")
+	}
+	env, err := cfg.PrepareExec()
+	return cfg, programOf(cfg, env), err
+}
+
+// CopySettings copies the [config.ApplicationSettings] that are in effect into cfg.
+func (a *Supervisor) CopySettings(cfg *config.Config) {
+	if s := a.settings.Load(); s != nil {
+		cfg.Exec, cfg.ExecDir, cfg.ExecEnvFile, cfg.ExecHealth = s.Exec, s.ExecDir, s.ExecEnvFile, s.ExecHealth
+	}
+}
+
+// CheckRestart reports whether this node has an application. It returns an error if Restart would fail
+// without stopping the application.
+func (a *Supervisor) CheckRestart() (hasApplication bool, err error) {
+	if a.restarting.Load() {
+		return true, errRestarting
+	}
+	_, _, err = a.reread()
+	return a.child != nil, err
+}
+
+// Restart restarts the local application with the settings that the configuration has now, and waits until
+// it is healthy. It calls drain before stopping the application, and the function that drain returns when the
+// application is healthy or has failed.
+//
+// Restart stops waiting when interrupted returns an error. After a failure the application keeps being
+// retried in the background.
+func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) (resume func()),
+	interrupted func() error) rollout.Result {
+	if a.child == nil {
+		return rollout.Result{Skipped: "it has no --exec"}
+	}
+	if !a.restarting.CompareAndSwap(false, true) {
+		return rollout.Result{Error: errRestarting.Error()}
+	}
+	defer a.restarting.Store(false)
+	ctx, cancel := context.WithTimeout(a.running, timeout)
+	defer cancel()
+	pause := func() error {
+		switch {
+		case backoff.Sleep(ctx, restartPollInterval):
+			return interrupted()
+		case a.running.Err() != nil:
+			return errStopping
+		}
+		return fmt.Errorf("timed out after %s", timeout)
+	}
+	for a.migrations.Load() > 0 { // stopping the application now would interrupt a migration
+		if err := pause(); err != nil {
+			return rollout.Result{Error: fmt.Sprintf("wait for the command that lsnode once is running: %v", err)}
+		}
+	}
+	cfg, program, err := a.reread()
+	if err != nil {
+		return rollout.Result{Error: err.Error()}
+	}
+	began := time.Now()
+	resume := drain(ctx)
+	defer resume()
+	a.settings.Store(&cfg)
+	a.deployEpoch.Store(a.epoch())
+	if !a.child.Restart(program) {
+		return rollout.Result{Skipped: "the application is not running there; its next start uses the new settings"}
+	}
+	a.Shared.Logger.Info("restarting the application on request")
+	for {
+		s, _ := a.child.State()
+		h := *a.health.Load()
+		healthy := s.Applied == s.Restarts && h.isHealthy(s)
+		if healthy {
+			resume()
+		}
+		switch {
+		case s.Failures > 0:
+			return rollout.Result{Output: s.Output(),
+				Error: s.Failure + "; lsnode keeps retrying it there: fix the release and run lsnode restart-app again"}
+		case healthy && !s.Trial:
+			return rollout.Result{Took: h.since.Sub(began)}
+		}
+		if err := pause(); err != nil {
+			if h.run == s.Run && h.err != nil {
+				err = fmt.Errorf("%w; last health check: %w", err, h.err)
+			}
+			return rollout.Result{Output: s.Output(), Error: fmt.Sprintf("wait for the application to become healthy: %v", err)}
+		}
+	}
+}
+
+// epoch returns the epoch in which this node is primary, or 0.
+func (a *Supervisor) epoch() uint64 { return lifeForTerm(a.Roles.Session()).Epoch }
+
+// BeginOnce records that the application has called "lsnode once". The caller must call migrating if the
+// command is to run on this host, and end when the request is over.
+func (a *Supervisor) BeginOnce() (migrating, end func()) {
+	a.onceBegun.Add(1)
+	counted := int64(0)
+	migrating = func() {
+		counted++
+		a.migrations.Add(1)
+	}
+	return migrating, func() {
+		a.migrations.Add(-counted)
+		a.onceEnded.Add(1)
+	}
+}

@@ -1,0 +1,47 @@
+package rollout
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+)
+
+// lockTTL is how long a lock lasts without a renewal.
+const lockTTL = 10 * time.Second
+
+// ErrPrimaryChanged means that the epoch of a rollout has ended.
+var ErrPrimaryChanged = errors.New("the primary has changed during the restart: run lsnode restart-app again")
+
+// LockRequest acquires, renews or releases a [Lock].
+type LockRequest struct {
+	Owner   string `json:"owner"` // random ID of the rollout
+	Node    string `json:"node"`  // name of the node that runs the rollout, for messages
+	Epoch   uint64 `json:"epoch"`
+	Release bool   `json:"release,omitempty"`
+}
+
+// Lock admits one rollout at a time. The zero value is unlocked. It is safe for concurrent use.
+type Lock struct {
+	mu      sync.Mutex
+	holder  LockRequest // guarded by mu
+	expires time.Time   // guarded by mu
+}
+
+// Apply handles a request on a node that is primary in the given epoch, which is 0 on any other node. It
+// fails if the request is for another epoch, or if another rollout holds the lock.
+func (l *Lock) Apply(req LockRequest, epoch uint64) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case req.Epoch != epoch:
+		return ErrPrimaryChanged
+	case l.holder.Owner != req.Owner && l.holder.Epoch == epoch && time.Now().Before(l.expires):
+		return fmt.Errorf("another restart, requested on %s, is in progress: wait for it to finish", l.holder.Node)
+	case req.Release:
+		l.expires = time.Time{}
+	default:
+		l.holder, l.expires = req, time.Now().Add(lockTTL)
+	}
+	return nil
+}

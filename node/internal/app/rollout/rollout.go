@@ -1,0 +1,251 @@
+// Package rollout restarts the application across a cluster, one host at a time, for "lsnode restart-app".
+//
+//	lock on the primary ─▶ check all hosts ─▶ restart the primary's host ─▶ restart the others, by name
+//
+// The node that received the request runs the rollout. The primary's host goes first, because migrations
+// run there. A rollout belongs to one epoch: it stops if the primary changes, since the order is then wrong.
+//
+// A [Lock] in the primary's memory keeps rollouts from overlapping. It expires unless it is renewed, so a
+// rollout whose node dies leaves nothing behind. Nothing is stored: an incomplete rollout is repeated from
+// the beginning.
+package rollout
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+const (
+	// callTimeout limits each request to another node that does not wait for an application.
+	callTimeout = 10 * time.Second
+	// stopAllowance is added to a host's time limit on the caller's side, so that the host's own error arrives.
+	stopAllowance = 15 * time.Second
+	// renewInterval is how often a rollout renews its lock.
+	renewInterval = time.Second
+)
+
+// ErrUnsupported is returned by a [Cluster] for a node whose version cannot restart the application.
+var ErrUnsupported = errors.New("it runs an older version of lsnode, or is still starting: upgrade lsnode there first")
+
+// Host is a member of the cluster.
+type Host struct {
+	ID, Name string
+	Alive    bool
+	Witness  bool
+}
+
+// Restart asks one host to restart its application.
+type Restart struct {
+	Epoch   uint64        `json:"epoch"` // the host stops waiting for its application when a later epoch begins
+	Timeout time.Duration `json:"timeout"`
+}
+
+// Result is the outcome of a [Restart]. If Skipped and Error are empty, the application is healthy.
+type Result struct {
+	Skipped string        `json:"skipped,omitempty"` // why there was no process to restart
+	Error   string        `json:"error,omitempty"`
+	Output  string        `json:"output,omitempty"` // the application's last output, if Error is set
+	Took    time.Duration `json:"took,omitempty"`
+}
+
+// Cluster gives a rollout access to the nodes, which are identified by ID. It must be safe for concurrent
+// use.
+type Cluster interface {
+	Hosts() []Host
+	// Primary returns the primary and its epoch. The ID is empty if there is no primary.
+	Primary() (id string, epoch uint64)
+	// Lock passes req to the [Lock] of the given node. It fails unless that node is primary in req.Epoch.
+	Lock(ctx context.Context, node string, req LockRequest) error
+	// Check reports whether a node has an application. It fails if the node could not restart it now.
+	Check(ctx context.Context, node string) (hasApplication bool, err error)
+	// Restart blocks until the node has restarted its application, or has failed to.
+	Restart(ctx context.Context, node string, req Restart) (Result, error)
+}
+
+// rollout is the state of one call to Run.
+type rollout struct {
+	cluster Cluster
+	primary Host
+	lock    LockRequest
+	report  func(api.RestartStep)
+}
+
+// Run implements [api.AppRestarter] on the node with the given name.
+func Run(ctx context.Context, c Cluster, self string, req api.RestartApp, report func(api.RestartStep)) api.RestartStep {
+	hosts := c.Hosts()
+	primary, epoch := c.Primary()
+	at := slices.IndexFunc(hosts, func(h Host) bool { return h.ID == primary })
+	if at < 0 {
+		return failure("no node is primary: see lsnode status; nothing was restarted")
+	}
+	r := &rollout{cluster: c, primary: hosts[at], report: report, lock: LockRequest{Owner: rand.Text(), Node: self, Epoch: epoch}}
+	hosts, err := selectHosts(hosts, primary, req.Node)
+	if err != nil {
+		return failure("%v", err)
+	}
+	if err := r.sendLock(ctx, r.lock); err != nil {
+		return failure("%v; nothing was restarted", err)
+	}
+	defer r.holdLock(ctx)()
+	targets, down, err := r.check(ctx, hosts)
+	if err != nil {
+		return failure("%v; nothing was restarted", err)
+	}
+	for i, h := range targets {
+		if err := r.mayContinue(ctx); err != nil {
+			return failure("%v%s", err, notRestarted(slices.Concat(targets[i:], down)))
+		}
+		if result := r.restart(ctx, h, req.Timeout); result.Error != "" {
+			end := failure("%s: %s%s", h.Name, result.Error, notRestarted(slices.Concat(targets[i+1:], down)))
+			end.Node, end.Output = h.Name, result.Output
+			return end
+		}
+	}
+	switch {
+	case len(down) > 0:
+		return failure("cannot reach %s: run lsnode restart-app --node NAME for each such node when it is back", names(down))
+	case len(targets) == 0 && req.Node != "":
+		return failure("%s runs no application: it was started without --exec", hosts[0].Name)
+	case len(targets) == 0:
+		return failure("no node runs an application: all were started without --exec")
+	}
+	return api.RestartStep{Step: api.RestartDone}
+}
+
+// selectHosts returns the host with the name or ID only or, if that is empty, all hosts in the order of the
+// rollout.
+func selectHosts(all []Host, primary, only string) ([]Host, error) {
+	if only != "" {
+		at := slices.IndexFunc(all, func(h Host) bool { return h.Name == only || h.ID == only })
+		if at < 0 {
+			return nil, fmt.Errorf("no node is named %q: the cluster has %s", only, names(all))
+		}
+		return all[at : at+1], nil
+	}
+	rank := func(h Host) int {
+		if h.ID == primary {
+			return 0
+		}
+		return 1
+	}
+	return slices.SortedFunc(slices.Values(all), func(a, b Host) int {
+		return cmp.Or(rank(a)-rank(b), strings.Compare(a.Name, b.Name))
+	}), nil
+}
+
+// check returns the hosts that have an application, and those that are down. It fails if a live host could
+// not take part.
+func (r *rollout) check(ctx context.Context, hosts []Host) (targets, down []Host, err error) {
+	for _, h := range hosts {
+		if h.Witness {
+			continue
+		}
+		if !h.Alive {
+			down = append(down, h)
+			continue
+		}
+		call, cancel := context.WithTimeout(ctx, callTimeout)
+		has, err := r.cluster.Check(call, h.ID)
+		cancel()
+		switch {
+		case err != nil:
+			return nil, nil, fmt.Errorf("%s: %w", h.Name, err)
+		case has:
+			targets = append(targets, h)
+		default:
+			r.report(api.RestartStep{Step: api.RestartSkipped, Node: h.Name, Text: "it has no --exec"})
+		}
+	}
+	return targets, down, nil
+}
+
+// mayContinue returns an error if the rollout must not begin with another host.
+func (r *rollout) mayContinue(ctx context.Context) error {
+	if ctx.Err() != nil {
+		return errors.New("interrupted")
+	}
+	if _, epoch := r.cluster.Primary(); epoch != r.lock.Epoch {
+		return ErrPrimaryChanged
+	}
+	return r.sendLock(ctx, r.lock)
+}
+
+// restart restarts the application on one host and reports a success. It ignores the cancellation of ctx, so
+// that the lock is held for as long as the host is restarting.
+func (r *rollout) restart(ctx context.Context, h Host, timeout time.Duration) Result {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout+stopAllowance)
+	defer cancel()
+	r.report(api.RestartStep{Step: api.RestartBegun, Node: h.Name})
+	result, err := r.cluster.Restart(ctx, h.ID, Restart{Epoch: r.lock.Epoch, Timeout: timeout})
+	switch {
+	case err != nil:
+		result.Error = fmt.Sprintf("the outcome is unknown: %v: see lsnode status there", err)
+	case result.Error != "":
+	case result.Skipped != "":
+		r.report(api.RestartStep{Step: api.RestartSkipped, Node: h.Name, Text: result.Skipped})
+	default:
+		r.report(api.RestartStep{Step: api.RestartHealthy, Node: h.Name, Seconds: result.Took.Seconds()})
+	}
+	return result
+}
+
+func (r *rollout) sendLock(ctx context.Context, req LockRequest) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if err := r.cluster.Lock(ctx, r.primary.ID, req); err != nil {
+		return fmt.Errorf("primary %s: %w", r.primary.Name, err)
+	}
+	return nil
+}
+
+// holdLock renews the lock in the background until release is called, even after ctx is done.
+func (r *rollout) holdLock(ctx context.Context) (release func()) {
+	ctx = context.WithoutCancel(ctx)
+	stop, done := make(chan struct{}), make(chan struct{})
+	go func() { // release waits for this goroutine
+		defer close(done)
+		for {
+			select {
+			case <-time.After(renewInterval):
+				_ = r.sendLock(ctx, r.lock) // mayContinue detects a lost lock before the next host
+			case <-stop:
+				return
+			}
+		}
+	}()
+	return func() {
+		close(stop)
+		<-done
+		req := r.lock
+		req.Release = true
+		_ = r.sendLock(ctx, req) // the lock expires if this fails
+	}
+}
+
+func failure(format string, args ...any) api.RestartStep {
+	return api.RestartStep{Step: api.RestartFailed, Text: fmt.Sprintf(format, args...)}
+}
+
+// notRestarted returns a suffix for an error message that names the remaining hosts, if any.
+func notRestarted(hosts []Host) string {
+	if len(hosts) == 0 {
+		return ""
+	}
+	return "; not restarted: " + names(hosts)
+}
+
+func names(hosts []Host) string {
+	var all []string
+	for _, h := range hosts {
+		all = append(all, h.Name)
+	}
+	return strings.Join(all, ", ")
+}

@@ -1,0 +1,96 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/child"
+)
+
+const (
+	// maxFailures is the number of consecutive failures of the application after which a primary hands over.
+	maxFailures = 5
+	// stepDownCooldown is the minimum time between two such handovers by one node. Without it, an application
+	// that fails on every primary would pass the role around forever.
+	stepDownCooldown = 10 * time.Minute
+	// stepDownTimeout limits one attempt to hand over, and statusTimeout the query of one candidate.
+	stepDownTimeout = 30 * time.Second
+	statusTimeout   = 2 * time.Second
+)
+
+// keepsFailing reports whether a node should give up the primary role because of its application. epoch is
+// the node's epoch as primary, or 0. deployEpoch is the value that epoch had at the last requested restart.
+//
+// A release that has failed from its first start on the primary is no reason to hand over. The other hosts
+// probably have the same files, and a promotion could restart their working application into that release.
+func keepsFailing(s child.State, epoch, deployEpoch uint64) bool {
+	return epoch != 0 && s.BackingOff && s.Failures >= maxFailures && (!s.Trial || deployEpoch != epoch)
+}
+
+// stepDownOnFailure tries to hand the primary role over each time that an application which keeps failing
+// fails again. It runs until ctx is done.
+func (a *Supervisor) stepDownOnFailure(ctx context.Context) {
+	var handled, handedOver time.Time // times of the last failure that was considered, and of the last handover
+	for {
+		s, changed := a.child.State()
+		if s.BackingOff && !s.Since.Equal(handled) {
+			handled = s.Since
+			if keepsFailing(s, a.epoch(), a.deployEpoch.Load()) {
+				if err := a.stepDown(ctx, handedOver); err != nil {
+					a.Shared.Logger.Error("the application keeps failing, but this node stays primary", "reason", err)
+				} else {
+					handedOver = time.Now()
+					a.Shared.Logger.Warn("handed the primary role over, because the application keeps failing")
+				}
+			}
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// stepDown switches over to a voter whose application is running, or runs only on the primary. last is the
+// time of the previous such handover.
+func (a *Supervisor) stepDown(ctx context.Context, last time.Time) error {
+	s := a.Cluster.State()
+	switch {
+	case s.Paused != nil:
+		return errors.New("failover is paused")
+	case time.Since(last) < stepDownCooldown:
+		return errors.New("it has recently handed over for the same reason")
+	}
+	ctx, cancel := context.WithTimeout(ctx, stepDownTimeout)
+	defer cancel()
+	candidates := s.Members()
+	slices.SortStableFunc(candidates, func(a, b state.Node) int { return cmp.Compare(b.Priority, a.Priority) })
+	err := errors.New("no other voter has a working application")
+	for _, m := range candidates {
+		if m.ID == a.Cluster.Self() || m.NoPromote || !slices.Contains(a.Cluster.Voters(), m.ID) || !a.worksOn(ctx, m.ID) {
+			continue
+		}
+		if a.epoch() != s.Primary.Epoch { // a switchover would now depose another node
+			return nil
+		}
+		if err = a.Cluster.Switchover(ctx, m.ID); err == nil {
+			return nil
+		}
+	}
+	return err
+}
+
+// worksOn reports whether another node's application can be expected to serve if that node becomes primary.
+func (a *Supervisor) worksOn(ctx context.Context, node string) bool {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	var status api.Application
+	return a.Cluster.Call(ctx, node, methodStatus, struct{}{}, &status) == nil &&
+		(status.State == api.ApplicationRunning || status.State == api.ApplicationStopped)
+}
