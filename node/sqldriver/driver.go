@@ -21,8 +21,8 @@ func (e *Unconfirmed) Error() string {
 func (e *Unconfirmed) Unwrap() error { return e.Err }
 
 // Wrap returns a driver that calls the wait function after each commit, and returns its error as an
-// [*Unconfirmed]. Outside a transaction, every successful Exec counts as a commit. So does every query that
-// does not start with SELECT, VALUES, EXPLAIN or PRAGMA.
+// [*Unconfirmed]. Outside a transaction, every successful Exec counts as a commit. So does every query, unless
+// it consists only of SELECT, VALUES and EXPLAIN statements and of pragmas that do not change the database.
 //
 // The wait function receives the statement's context or, for a [database/sql.Tx], the context that started
 // the transaction. If wait is nil, commits do not wait.

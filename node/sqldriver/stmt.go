@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 )
 
 type stmt struct {
@@ -54,17 +53,6 @@ func (c *conn) rows(ctx context.Context, query string, r driver.Rows, err error)
 		return r, nil
 	}
 	return &rows{Rows: r, c: c, ctx: ctx}, nil
-}
-
-// isReadOnly reports whether query starts with SELECT, VALUES, EXPLAIN or PRAGMA, and is therefore assumed
-// not to write.
-func isReadOnly(query string) bool {
-	word, _, _ := strings.Cut(strings.TrimSpace(query), " ")
-	switch strings.ToUpper(strings.TrimSpace(word)) {
-	case "SELECT", "VALUES", "EXPLAIN", "PRAGMA":
-		return true
-	}
-	return false
 }
 
 // rows wraps the result of a statement that may write, such as INSERT … RETURNING.
