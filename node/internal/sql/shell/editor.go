@@ -1,0 +1,191 @@
+package shell
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"sync/atomic"
+	"unicode/utf8"
+
+	"golang.org/x/term"
+)
+
+const (
+	ctrlC      = 0x03
+	escape     = 0x1b
+	pasteStart = "\x1b[200~"
+	pasteEnd   = "\x1b[201~"
+)
+
+// Unicode noncharacters that stand in for input that [term.Terminal] would silently drop.
+const (
+	markInvalid     = '\uffff' // a byte that is not UTF-8, or a pasted control character
+	markReplacement = '\ufffe' // U+FFFD
+)
+
+var (
+	errInterrupted = errors.New("interrupted")
+	errInvalidLine = errors.New("the input has a control character or is not valid UTF-8, and was not run: " +
+		"check the terminal's encoding, or run it from a file")
+)
+
+// editor reads lines from a terminal in raw mode, with editing and history.
+//
+// [term.Terminal] drops typed tabs and every character after the 4,096th, but not within a bracketed paste.
+// The editor therefore presents all text to it as pasted, and only editing keys as typed.
+type editor struct {
+	terminal *term.Terminal
+	keys     *bufio.Reader
+	// interrupt, if set, is called for Ctrl-C instead of delivering the key.
+	interrupt atomic.Pointer[func()]
+
+	translated  bytes.Buffer // input for terminal
+	pasting     bool         // within a real bracketed paste
+	afterCR     bool         // the previous key was a carriage return
+	interrupted bool         // Ctrl-C ended the current line
+}
+
+// newEditor returns an editor whose input ends when ctx is canceled.
+func newEditor(ctx context.Context, in io.Reader, out io.Writer) *editor {
+	e := new(editor)
+	typed, w := io.Pipe()
+	context.AfterFunc(ctx, func() { w.Close() })
+	go e.watch(in, w)
+	e.keys = bufio.NewReader(typed)
+	e.terminal = term.NewTerminal(struct {
+		io.Reader
+		io.Writer
+	}{e, &replacingWriter{out, "\t", " "}}, "") // The terminal counts a tab as one column.
+	return e
+}
+
+// watch copies in to w. It reads while a statement runs, because in raw mode Ctrl-C is a byte, not a signal.
+func (e *editor) watch(in io.Reader, w *io.PipeWriter) {
+	chunks := make(chan []byte, 256) // typed ahead
+	var readErr error
+	go func() {
+		for chunk := range chunks {
+			_, _ = w.Write(chunk) // fails only after the shell has ended
+		}
+		w.CloseWithError(readErr)
+	}()
+	defer close(chunks)
+	for readErr == nil {
+		chunk := make([]byte, 4096)
+		var n int
+		n, readErr = in.Read(chunk)
+		if interrupt := e.interrupt.Load(); interrupt != nil && bytes.IndexByte(chunk[:n], ctrlC) >= 0 {
+			(*interrupt)()
+		} else if n > 0 {
+			chunks <- chunk[:n]
+		}
+	}
+}
+
+// readLine returns the next line. It returns errInterrupted for Ctrl-C, and the line with errInvalidLine if
+// the line cannot be represented exactly.
+func (e *editor) readLine(prompt string) (string, error) {
+	e.terminal.SetPrompt(prompt)
+	line, err := e.terminal.ReadLine()
+	switch {
+	case err != nil && !errors.Is(err, term.ErrPasteIndicator):
+		return "", err
+	case e.interrupted:
+		e.interrupted = false
+		return "", errInterrupted
+	case strings.ContainsRune(line, markInvalid):
+		return line, errInvalidLine
+	}
+	return strings.ReplaceAll(line, string(markReplacement), "\ufffd"), nil
+}
+
+// Read implements [io.Reader] for e.terminal. It translates one key at a time, so that it never runs ahead
+// of the line being edited.
+func (e *editor) Read(p []byte) (int, error) {
+	for e.translated.Len() == 0 {
+		if err := e.translateKey(); err != nil {
+			return 0, err
+		}
+	}
+	return e.translated.Read(p)
+}
+
+func (e *editor) translateKey() error {
+	r, size, err := e.keys.ReadRune()
+	if err != nil {
+		return err
+	}
+	afterCR := e.afterCR
+	e.afterCR = r == '\r'
+	isControl := r < ' ' && r != '\t' || r == 0x7f
+	switch {
+	case r == '\n' && afterCR:
+	case r == '\r' || r == '\n':
+		e.translated.WriteByte('\r')
+	case r == escape:
+		return e.translateSequence()
+	case r == ctrlC && !e.pasting:
+		e.interrupted = true
+		e.translated.WriteByte('\r')
+	case isControl && !e.pasting:
+		e.translated.WriteRune(r)
+	case isControl, r == utf8.RuneError && size == 1, r == markReplacement:
+		e.insert(markInvalid)
+	case r == utf8.RuneError:
+		e.insert(markReplacement)
+	default:
+		e.insert(r)
+	}
+	return nil
+}
+
+func (e *editor) insert(r rune) { e.translated.WriteString(pasteStart + string(r) + pasteEnd) }
+
+// translateSequence handles the input after an escape character.
+func (e *editor) translateSequence() error {
+	next, err := e.keys.Peek(1)
+	if err != nil {
+		return err
+	}
+	sequence := []byte{escape}
+	if next[0] == '[' || next[0] == 'O' {
+		// After the introducer come parameters and a final byte, which is '@' or above.
+		for len(sequence) < 3 || sequence[len(sequence)-1] < '@' && len(sequence) < 16 {
+			c, err := e.keys.ReadByte()
+			if err != nil {
+				return err
+			}
+			sequence = append(sequence, c)
+		}
+		sequence[1] = '[' // Some terminals send ESC O A for the key ESC [ A.
+	}
+	switch last := sequence[len(sequence)-1]; {
+	case string(sequence) == pasteStart || string(sequence) == pasteEnd:
+		e.pasting = string(sequence) == pasteStart
+	case e.pasting:
+		e.insert(markInvalid)
+	case len(sequence) > 2 && (last == '~' || last >= 'A' && last <= 'Z'): // others would swallow the following text
+		e.translated.Write(sequence)
+	}
+	return nil
+}
+
+// replacingWriter replaces a one-byte string in everything that it writes.
+type replacingWriter struct {
+	out      io.Writer
+	from, to string
+}
+
+// Write implements [io.Writer].
+func (w *replacingWriter) Write(p []byte) (int, error) {
+	if len(p) == 0 {
+		return 0, nil
+	}
+	if _, err := w.out.Write(bytes.ReplaceAll(p, []byte(w.from), []byte(w.to))); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}

@@ -1,0 +1,151 @@
+package shell
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	"golang.org/x/term"
+
+	"github.com/lsnode/lsnode/node/internal/host/backoff"
+	"github.com/lsnode/lsnode/node/sql/hrana"
+)
+
+// tokenPollInterval is how often the shell checks for a rotated token while a transaction is open.
+const tokenPollInterval = 200 * time.Millisecond
+
+// Interact runs the interactive shell on the terminal in until the user exits, and closes the session.
+func (s *Session) Interact(ctx context.Context, in *os.File) (err error) {
+	// The terminal stays in raw mode while statements run. In canonical mode the kernel would truncate the
+	// long lines of a paste that is still arriving.
+	fd := int(in.Fd())
+	saved, err := term.MakeRaw(fd)
+	if err != nil {
+		return fmt.Errorf("set up the terminal: %w", err)
+	}
+	defer func() { err = errors.Join(err, term.Restore(fd, saved)) }()
+	return s.interact(ctx, in, func() (width, height int, err error) { return term.GetSize(fd) })
+}
+
+// interact reads lines and runs them once they form complete statements. It prints a statement's error and
+// continues.
+func (s *Session) interact(ctx context.Context, in io.Reader, size func() (width, height int, err error)) error {
+	if err := s.start(ctx); err != nil {
+		return err
+	}
+	defer s.close(ctx)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	e := newEditor(ctx, in, s.cfg.Out)
+	e.terminal.SetBracketedPasteMode(true)
+	defer e.terminal.SetBracketedPasteMode(false)
+	s.cfg.Messages = &replacingWriter{s.cfg.Out, "\n", "\r\n"} // Raw mode does not convert line endings.
+	s.out.Reset(s.cfg.Messages)
+	fmt.Fprintf(s.cfg.Messages, "Connected to %s through the node at %s. Enter .help for help.\n",
+		printable(s.cfg.Database), s.cfg.Client.Address)
+
+	var (
+		input   strings.Builder
+		invalid error // why input must not be run
+	)
+	for {
+		prompt := s.cfg.Database + "> "
+		if input.Len() > 0 {
+			prompt = strings.Repeat(" ", max(0, utf8.RuneCountInString(s.cfg.Database)-1)) + "-> "
+		}
+		if width, height, err := size(); err == nil && width > 0 {
+			_ = e.terminal.SetSize(width, height) // A write error also fails the next read.
+		}
+		line, err := s.awaitLine(ctx, func() (string, error) { return e.readLine(prompt) })
+		switch {
+		case errors.Is(err, io.EOF), ctx.Err() != nil:
+			fmt.Fprintln(s.cfg.Messages)
+			s.warnIfOpen()
+			return nil
+		case errors.Is(err, errInterrupted):
+			input.Reset()
+			invalid = nil
+			continue
+		case errors.Is(err, errInvalidLine):
+			// Keep reading to the end of the statement. The rest of a trigger must not run on its own.
+			invalid = err
+		case err != nil:
+			return fmt.Errorf("read from the terminal: %w", err)
+		}
+		mayComplete := input.Len() == 0 || strings.Contains(line, ";") || strings.Contains(line, "*/")
+		input.WriteString(line + "\n")
+		if !mayComplete || !isComplete(input.String()) {
+			continue
+		}
+		if err = invalid; err == nil {
+			err = s.runInput(ctx, e, input.String())
+		}
+		if errors.Is(err, errQuit) {
+			s.warnIfOpen()
+			return nil
+		}
+		if err != nil {
+			fmt.Fprintln(s.cfg.Messages, printableLines(err.Error()))
+		}
+		input.Reset()
+		invalid = nil
+	}
+}
+
+func (s *Session) warnIfOpen() {
+	if s.open && !s.abandoned {
+		fmt.Fprintln(s.cfg.Messages, "The open transaction is rolled back.")
+	}
+}
+
+// runInput runs the statements in input until one fails or the user presses Ctrl-C.
+func (s *Session) runInput(ctx context.Context, e *editor, input string) error {
+	if strings.TrimSpace(input) == "" {
+		return nil
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	interrupt := func() { cancel(errInterrupted) }
+	e.interrupt.Store(&interrupt)
+	defer e.interrupt.Store(nil)
+	r := s.newRun(strings.NewReader(input))
+	err := r.all(ctx)
+	s.reportChanged(r.progress.changed + r.progress.pendingChanged)
+	failed, ok := errors.AsType[*statementError](err)
+	switch {
+	case ok && failed.lastUnknown != nil:
+		return fmt.Errorf("%w\nThe outcome is unknown: check the database before you run this again", err)
+	case ok && r.scanner.count > 1:
+		return fmt.Errorf("%w\n  stopped at statement %d: %s", err, failed.at.number, excerpt(failed.at.text))
+	}
+	return err
+}
+
+// awaitLine waits for the next line of input. While a transaction is open, it also watches the token file.
+// If the token is rotated, awaitLine sends a harmless request with the new token, because the node would
+// roll back a transaction that still uses the old one.
+func (s *Session) awaitLine(ctx context.Context, line func() (string, error)) (string, error) {
+	if !s.open {
+		return line()
+	}
+	waiting, cancel := context.WithCancel(ctx)
+	var polling sync.WaitGroup
+	defer polling.Wait()
+	defer cancel()
+	polling.Go(func() {
+		for backoff.Sleep(waiting, tokenPollInterval) {
+			if s.fileToken() != s.token {
+				// This request only presents the new token. If it fails, the user's next statement reports that the
+				// transaction was lost.
+				_, _ = s.pipeline(ctx, hrana.Request{Type: "get_autocommit"})
+			}
+		}
+	})
+	return line()
+}

@@ -1,0 +1,214 @@
+package shell
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/lsnode/lsnode/node/sql/hrana"
+)
+
+// Limits on the statements that are read ahead, and thus on one batch. A larger statement is sent alone.
+const (
+	maxBatchBytes      = 1 << 20
+	maxBatchStatements = 1000
+)
+
+// errAbandoned rejects statements while [Session.abandoned] is set.
+var errAbandoned = errors.New("the transaction was interrupted by a failed request: enter ROLLBACK, then start it again")
+
+// statementError is the failure that stopped a run.
+type statementError struct {
+	at  statement
+	err error
+	// lastUnknown is set if the statements from at through lastUnknown may or may not have been committed.
+	lastUnknown *statement
+}
+
+// Error implements error.
+func (e *statementError) Error() string { return e.err.Error() }
+
+// Unwrap returns the cause.
+func (e *statementError) Unwrap() error { return e.err }
+
+// run is the execution of one script, or of one input of the interactive shell.
+type run struct {
+	*Session
+	scanner  *scanner
+	printer  *printer
+	progress progress
+
+	pending []statement // scanned but not yet sent
+	size    int         // bytes in pending
+}
+
+func (s *Session) newRun(script io.Reader) *run {
+	return &run{Session: s, scanner: newScanner(script), printer: newPrinter(s.cfg.Format, s.out)}
+}
+
+// all runs the statements up to the first that fails, which it reports as a [*statementError].
+func (r *run) all(ctx context.Context) (err error) {
+	defer func() {
+		if closeErr := r.printer.close(); err == nil {
+			err = closeErr
+		}
+	}()
+	for {
+		st, scanErr := r.scanner.scan()
+		full := len(r.pending) >= maxBatchStatements || r.size+len(st.text) > maxBatchBytes
+		if scanErr != nil || st.kind == kindDot || full {
+			if err := r.flush(ctx); err != nil {
+				return err
+			}
+		}
+		switch {
+		case errors.Is(scanErr, io.EOF):
+			return nil
+		case scanErr != nil:
+			return &statementError{at: st, err: scanErr}
+		case st.kind == kindDot:
+			if err := r.dotCommand(ctx, st.text); errors.Is(err, errQuit) {
+				return err
+			} else if err != nil {
+				return &statementError{at: st, err: err}
+			}
+		case r.abandoned && st.kind != kindRollback:
+			return &statementError{at: st, err: errAbandoned}
+		case r.abandoned:
+			// SQLite's error for a transaction that is already gone is as good as success.
+			_, err := r.query(ctx, "ROLLBACK")
+			if e, ok := errors.AsType[*hrana.Error](err); err != nil && (!ok || e.Code != "SQLITE_ERROR") {
+				return &statementError{at: st, err: err}
+			}
+			r.abandoned, r.open = false, false
+		default:
+			r.pending, r.size = append(r.pending, st), r.size+len(st.text)
+		}
+	}
+}
+
+// flush runs the pending statements.
+func (r *run) flush(ctx context.Context) error {
+	for _, b := range split(r.pending, r.open) {
+		if err := r.execute(ctx, b); err != nil {
+			return err
+		}
+	}
+	clear(r.pending)
+	r.pending, r.size = r.pending[:0], 0
+	return nil
+}
+
+// outcome is the node's report on one statement of a batch.
+type outcome struct {
+	done       bool
+	changed    int64
+	autocommit bool // no transaction was open after the statement; only set if it controls transactions
+	failure    *hrana.Error
+}
+
+// send runs b, prints its results, and fills in outcomes. A commit is confirmed only if send returns nil.
+func (r *run) send(ctx context.Context, b batch, outcomes []outcome) error {
+	request, steps := b.plan()
+	transport := r.buffered
+	if b.onlyQueries() {
+		transport = r.streamed
+	}
+	var current step
+	return transport(ctx, request, func(e hrana.Entry) error {
+		if e.Step != nil {
+			if *e.Step < 0 || *e.Step >= len(steps) {
+				return r.badResponse(fmt.Errorf("unknown step %d", *e.Step))
+			}
+			current = steps[*e.Step]
+		}
+		o := &outcomes[current.statement]
+		switch {
+		case e.Type == "step_error" && e.Error != nil && e.Error.Code == hrana.OutcomeUnknown:
+			return e.Error
+		case current.probe: // Even a probe that fails has met its condition.
+			o.autocommit = true
+		case e.Type == "step_begin":
+			r.printer.begin(e.Cols)
+		case e.Type == "row":
+			return r.printer.row(e.Row)
+		case e.Type == "step_error":
+			o.failure = e.Error
+		case e.Type == "step_end":
+			if o.done = true; e.Affected != nil {
+				o.changed = *e.Affected
+			}
+			r.printer.end(o.changed, e.RowID)
+		}
+		return nil
+	})
+}
+
+// execute runs b and records which of its statements are committed.
+func (r *run) execute(ctx context.Context, b batch) error {
+	if ctx.Err() != nil {
+		return &statementError{at: b[0], err: context.Cause(ctx)}
+	}
+	outcomes := make([]outcome, len(b))
+	if err := r.send(ctx, b, outcomes); err != nil {
+		return r.requestFailed(b, err, outcomes)
+	}
+	stop := slices.IndexFunc(outcomes, func(o outcome) bool { return !o.done })
+	if stop >= 0 && outcomes[stop].failure == nil {
+		return r.requestFailed(b, r.badResponse(io.ErrUnexpectedEOF), outcomes)
+	}
+	for i, st := range b {
+		o, wasOpen := outcomes[i], r.open
+		if !o.done {
+			return &statementError{at: st, err: o.failure}
+		}
+		if st.kind.controlsTransaction() {
+			r.open = !o.autocommit
+		}
+		r.progress.record(st, o.changed, wasOpen, r.open)
+	}
+	return r.printer.flush()
+}
+
+// requestFailed returns the error for a batch without a complete response.
+func (r *run) requestFailed(b batch, err error, outcomes []outcome) error {
+	failed := &statementError{at: b[0], err: err}
+	r.abandoned = r.open || b.has(kindBegin)
+	mayCommit := b.has(kindWrite)
+	if r.open {
+		mayCommit = b.has(kindCommit, kindRelease, kindRollback)
+	}
+	switch {
+	case wasRejected(err):
+	case mayCommit:
+		last := b[len(b)-1]
+		failed.lastUnknown = &last
+	default: // The batch cannot have committed anything, so name the statement that was running.
+		failed.at = b[max(0, slices.IndexFunc(outcomes, func(o outcome) bool { return !o.done }))]
+	}
+	return failed
+}
+
+// explain adds the location, the statement and an account of the committed work to a script's error.
+func (r *run) explain(e *statementError) error {
+	advice := ""
+	if cause, ok := errors.AsType[*hrana.Error](e.err); ok && (cause.Code == hrana.TransactionTimeout || cause.Code == hrana.TransactionLost) {
+		advice = "\nIf the transaction needs more time, pass --time (at most 1h). Other writers wait while it is open."
+	}
+	return fmt.Errorf("line %d: %w\n  statement %d: %s\n%s%s",
+		e.at.line, e.err, e.at.number, excerpt(e.at.text), r.progress.account(r.open, e), advice)
+}
+
+// excerpt returns the start of a statement on one line.
+func excerpt(text string) string {
+	const limit = 120
+	start := text[:min(len(text), 8*limit)]
+	short := truncate(strings.Join(strings.Fields(start), " "), limit)
+	if len(start) < len(text) && !strings.HasSuffix(short, "…") {
+		short += "…"
+	}
+	return printable(short)
+}
