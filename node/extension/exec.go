@@ -3,6 +3,7 @@ package extension
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"os"
 	"strconv"
 	"time"
+	"unicode/utf8"
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/sql/hrana"
@@ -23,7 +25,7 @@ const maxExec = 16 << 20
 
 // errGarbled means that an exec request was malformed or incomplete. The start of the next request is then
 // unknown, so the connection must be closed.
-var errGarbled = errors.New("the statement did not come whole")
+var errGarbled = errors.New("malformed or incomplete exec request")
 
 // exec handles an "exec" request: it reads a statement and its arguments from the connection and runs it on
 // the primary, in its own transaction. It then waits, up to the request's timeout, for the effects to
@@ -52,7 +54,11 @@ func (s *Server) exec(ctx context.Context, conn net.Conn, in *bufio.Reader, requ
 		return "", errGarbled
 	}
 	values, err := decode(message)
-	if err != nil || len(values) == 0 || values[0].Type != "text" {
+	if err != nil || len(values) == 0 {
+		return "", errGarbled
+	}
+	sql, isText := values[0].(string)
+	if !isText {
 		return "", errGarbled
 	}
 	if !mayWrite(conn, s.path) {
@@ -60,9 +66,11 @@ func (s *Server) exec(ctx context.Context, conn net.Conn, in *bufio.Reader, requ
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	sql, _ := values[0].Value.(string)
-	pipeline, err := json.Marshal(hrana.Pipeline{Requests: []hrana.Request{{Type: "execute",
-		Stmt: &hrana.Stmt{SQL: &sql, Args: values[1:]}}, {Type: "close"}}})
+	batch, err := batchOf(sql, values[1:])
+	if err != nil {
+		return "", err
+	}
+	pipeline, err := json.Marshal(hrana.Pipeline{Requests: []hrana.Request{{Type: "batch", Batch: batch}, {Type: "close"}}})
 	if err != nil {
 		return "", err
 	}
@@ -73,25 +81,66 @@ func (s *Server) exec(ctx context.Context, conn net.Conn, in *bufio.Reader, requ
 	return resultOf(answer.Body)
 }
 
-// resultOf returns the first statement's result from a Hrana pipeline response, encoded for the extension.
-// If the statement failed, it returns that error.
+// batchOf returns a batch that applies the caller's settings and then runs the statement as its last step.
+// It rejects values that the protocol would alter.
+//
+// The statement depends only on the first setting, foreign_keys. A primary of an earlier version rejects
+// the others, and writes must keep working during a rolling upgrade.
+func batchOf(text string, args []any) (*hrana.Batch, error) {
+	pragmas, sql := cutSettings(text)
+	if !utf8.ValidString(sql) {
+		return nil, errors.New("lsnode_exec: the statement is not valid UTF-8: convert it, or pass the bytes as a blob argument")
+	}
+	statement := hrana.Step{Stmt: hrana.Stmt{SQL: &sql}}
+	for i, arg := range args {
+		if text, ok := arg.(string); ok && !utf8.ValidString(text) {
+			return nil, fmt.Errorf("lsnode_exec: argument %d is text that is not valid UTF-8: "+
+				"convert it, or pass it as a blob and write CAST(? AS TEXT)", i+1)
+		}
+		statement.Stmt.Args = append(statement.Stmt.Args, hrana.ValueOf(arg))
+	}
+	batch := new(hrana.Batch)
+	for _, pragma := range pragmas {
+		batch.Steps = append(batch.Steps, hrana.Step{Stmt: hrana.Stmt{SQL: &pragma}})
+		statement.Condition = &hrana.Condition{Type: "ok", Step: 0}
+	}
+	batch.Steps = append(batch.Steps, statement)
+	return batch, nil
+}
+
+// resultOf returns the statement's result from the response to a batch built by [batchOf], encoded for the
+// extension. If the statement failed or was skipped, it returns the reason.
 func resultOf(body []byte) (string, error) {
 	var answer struct {
 		Results []struct {
-			Response struct{ Result hrana.StmtResult }
+			Response struct{ Result hrana.BatchResult }
 			Error    *hrana.Error
 		}
 	}
-	if err := json.Unmarshal(body, &answer); err != nil || len(answer.Results) == 0 {
-		return "", fmt.Errorf("%w: read answer: %w", ErrUnknowable, err)
+	if err := json.Unmarshal(body, &answer); err != nil {
+		return "", fmt.Errorf("%w: read response: %w", ErrUnknowable, err)
 	}
-	switch result := answer.Results[0].Response.Result; {
-	case answer.Results[0].Error != nil && answer.Results[0].Error.Code == hrana.OutcomeUnknown:
-		return "", fmt.Errorf("%w: %w", ErrUnknowable, answer.Results[0].Error)
-	case answer.Results[0].Error != nil:
-		e := answer.Results[0].Error
+	var (
+		result  *hrana.StmtResult
+		failure *hrana.Error
+	)
+	if len(answer.Results) > 0 {
+		failure = answer.Results[0].Error
+		steps := answer.Results[0].Response.Result
+		if last := len(steps.Results) - 1; last >= 0 && len(steps.Errors) > last {
+			if result = steps.Results[last]; result == nil {
+				failure = cmp.Or(steps.Errors[last], steps.Errors[0])
+			}
+		}
+	}
+	switch {
+	case failure != nil && failure.Code == hrana.OutcomeUnknown:
+		return "", fmt.Errorf("%w: %w", ErrUnknowable, failure)
+	case failure != nil:
 		// The extension reads the number at the start of the message as the SQLite error code.
-		return "", fmt.Errorf("%d %w", e.SQLiteNumber(), e)
+		return "", fmt.Errorf("%d %w", failure.SQLiteNumber(), failure)
+	case result == nil:
+		return "", fmt.Errorf("%w: the response has no result for the statement", ErrUnknowable)
 	case len(result.Cols) == 0:
 		return encode(result.Affected), nil
 	case len(result.Rows) == 0:
@@ -119,7 +168,7 @@ func encode(value any) string {
 }
 
 // decode parses the sequence of values in an exec request.
-func decode(message []byte) (all []hrana.Value, err error) {
+func decode(message []byte) (all []any, err error) {
 	for len(message) > 0 {
 		head, rest, ok := bytes.Cut(message, []byte(":"))
 		if !ok || len(head) < 2 {
@@ -145,7 +194,7 @@ func decode(message []byte) (all []hrana.Value, err error) {
 		case 'b':
 			value = text
 		}
-		all, message = append(all, hrana.ValueOf(value)), rest[length:]
+		all, message = append(all, value), rest[length:]
 	}
 	return all, nil
 }

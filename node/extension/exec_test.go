@@ -183,20 +183,16 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			return
 		}
-		again := encoded(t, values)
-		if got, err := decode(again); err != nil || !bytes.Equal(encoded(t, got), again) {
+		again := encoded(values)
+		if got, err := decode(again); err != nil || !bytes.Equal(encoded(got), again) {
 			t.Errorf("%q: %v, %v, want %v", again, got, err, values)
 		}
 	})
 }
 
-func encoded(t *testing.T, values []hrana.Value) (all []byte) {
+func encoded(values []any) (all []byte) {
 	for _, v := range values {
-		native, err := v.Native()
-		if err != nil {
-			t.Fatal(err)
-		}
-		all = append(all, encode(native)...)
+		all = append(all, encode(v)...)
 	}
 	return all
 }

@@ -3,6 +3,9 @@
 ** colon and the bytes. The node runs the statement on the primary and, once the effects are visible
 ** locally, responds with a value in the same encoding.
 **
+** The statement runs with the calling connection's settings, such as foreign_keys. They travel in an SQL
+** comment before the statement, which a node of an earlier version ignores.
+**
 ** If the database is not replicated, as on a developer's machine, the statement runs on a second
 ** connection, so that it is a separate transaction there too.
 */
@@ -12,18 +15,61 @@
 
 enum { HEAD = 24 }; /* maximum size of a value's prefix: type letter, length and colon */
 
+enum { SETTINGS = 256 }; /* maximum size of the settings as text */
+
+/* Settings that change the effect of a statement and are off by default, each with a query that returns 1 if
+** it is on. The node has the same list, in settings.go. */
+static const struct { const char *name, *query; } optional[] = {
+	{"recursive_triggers", "PRAGMA recursive_triggers"},
+	{"ignore_check_constraints", "PRAGMA ignore_check_constraints"},
+	{"legacy_alter_table", "PRAGMA legacy_alter_table"},
+	{"case_sensitive_like", "SELECT 'a' NOT LIKE 'A'"}, /* this pragma cannot be read */
+};
+
+/* is_on runs a query from optional. If the application's authorizer denies it, the setting counts as off. */
+static int is_on(sqlite3 *db, const char *query) {
+	sqlite3_stmt *s = NULL;
+	int on = sqlite3_prepare_v2(db, query, -1, &s, NULL) == SQLITE_OK && s && sqlite3_step(s) == SQLITE_ROW &&
+		sqlite3_value_int64(sqlite3_column_value(s, 0)) != 0;
+	sqlite3_finalize(s);
+	return on;
+}
+
+/* read_settings writes the PRAGMA statements that reproduce db's settings to pragmas, which holds SETTINGS
+** bytes. */
+static void read_settings(sqlite3 *db, char *pragmas) {
+	int keys = 0;
+	sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_FKEY, -1, &keys);
+	int used = snprintf(pragmas, SETTINGS, "PRAGMA foreign_keys=%s;", keys ? "ON" : "OFF");
+	for (size_t i = 0; i < sizeof optional / sizeof *optional; i++) {
+		if (is_on(db, optional[i].query)) used += snprintf(pragmas + used, SETTINGS - used, "PRAGMA %s=ON;", optional[i].name);
+	}
+}
+
 static void put(char **at, char type, const void *bytes, int length) {
 	*at += snprintf(*at, HEAD, "%c%d:", type, length);
 	if (length) memcpy(*at, bytes, length);
 	*at += length;
 }
 
+/* put_statement encodes the statement as a text value that starts with the settings comment. */
+static void put_statement(char **at, const char *pragmas, sqlite3_value *statement) {
+	char comment[SETTINGS + HEAD];
+	int prefix = snprintf(comment, sizeof comment, "/*lsnode:%s*/", pragmas);
+	const void *bytes = sqlite3_value_text(statement);
+	int length = sqlite3_value_bytes(statement);
+	*at += snprintf(*at, HEAD + sizeof comment, "t%d:%s", prefix + length, comment);
+	if (length) memcpy(*at, bytes, length);
+	*at += length;
+}
+
 /* encode returns the request payload, which the caller must free, or NULL if allocation fails. */
-static char *encode(int count, sqlite3_value **args, size_t *length) {
-	long long room = 1;
+static char *encode(const char *pragmas, int count, sqlite3_value **args, size_t *length) {
+	long long room = SETTINGS + HEAD;
 	for (int i = 0; i < count; i++) room += 2 * HEAD + sqlite3_value_bytes(args[i]);
 	char *message = room < 0x7fffffff ? sqlite3_malloc((int)room) : NULL, *at = message, text[HEAD];
-	for (int i = 0; message && i < count; i++) {
+	if (message) put_statement(&at, pragmas, args[0]);
+	for (int i = 1; message && i < count; i++) {
 		double real;
 		long long integer;
 		switch (sqlite3_value_type(args[i])) {
@@ -83,11 +129,12 @@ static void give(sqlite3_context *ctx, const char *value, size_t size) {
 }
 
 /* alone implements lsnode_exec for an unreplicated database: it runs the statement on a second connection. */
-static void alone(sqlite3_context *ctx, sqlite3 *db, int timeout, int count, sqlite3_value **args) {
+static void alone(sqlite3_context *ctx, sqlite3 *db, const char *pragmas, int timeout, int count, sqlite3_value **args) {
 	sqlite3 *other = NULL;
 	sqlite3_stmt *s = NULL;
 	int rc = sqlite3_open_v2(sqlite3_db_filename(db, "main"), &other, SQLITE_OPEN_READWRITE | SQLITE_OPEN_PRIVATECACHE, NULL);
 	if (rc == SQLITE_OK) sqlite3_busy_timeout(other, timeout);
+	if (rc == SQLITE_OK) rc = sqlite3_exec(other, pragmas, NULL, NULL, NULL);
 	if (rc == SQLITE_OK) rc = sqlite3_prepare_v2(other, (const char *)sqlite3_value_text(args[0]), -1, &s, NULL);
 	for (int i = 1; i < count && rc == SQLITE_OK; i++) rc = sqlite3_bind_value(s, i, args[i]);
 	if (rc == SQLITE_OK && s) {
@@ -111,7 +158,7 @@ static void alone(sqlite3_context *ctx, sqlite3 *db, int timeout, int count, sql
 void exec(sqlite3_context *ctx, sqlite3 *db, struct node *n, int timeout, int count, sqlite3_value **args) {
 	int writes = sqlite3_libversion_number() < HAS_TXN_STATE ? !sqlite3_get_autocommit(db) : sqlite3_txn_state(db, "main") == SQLITE_TXN_WRITE;
 	const char *wrong = NULL;
-	char reply[LINE_MAX_BYTES], *value = NULL;
+	char reply[LINE_MAX_BYTES], pragmas[SETTINGS], *value = NULL;
 	size_t length = 0, size = 0;
 	if (count < 1 || sqlite3_value_type(args[0]) != SQLITE_TEXT) wrong = "lsnode_exec: want a statement, and its arguments";
 	else if (!n) wrong = "lsnode_exec: the database is in memory";
@@ -120,7 +167,8 @@ void exec(sqlite3_context *ctx, sqlite3 *db, struct node *n, int timeout, int co
 		sqlite3_result_error(ctx, wrong, -1);
 		return;
 	}
-	char *message = encode(count, args, &length);
+	read_settings(db, pragmas);
+	char *message = encode(pragmas, count, args, &length);
 	if (!message) {
 		sqlite3_result_error_code(ctx, SQLITE_NOMEM);
 		return;
@@ -131,7 +179,7 @@ void exec(sqlite3_context *ctx, sqlite3 *db, struct node *n, int timeout, int co
 		sqlite3_free(value);
 		break;
 	case ANSWER_NOBODY:
-		alone(ctx, db, timeout, count, args);
+		alone(ctx, db, pragmas, timeout, count, args);
 		break;
 	case ANSWER_NEVER:
 		sqlite3_result_error(ctx, reply, -1);

@@ -401,8 +401,10 @@ static void exec_function(sqlite3_context *ctx, int count, sqlite3_value **args)
 	struct connection *c = sqlite3_user_data(ctx);
 	int rc;
 	struct node *n = node_of(c, "main", &rc);
+	c->busy = 1; /* exec queries the connection's settings */
 	if (rc == SQLITE_OK) exec(ctx, c->db, n, c->timeout, count, args);
 	else sqlite3_result_error_code(ctx, rc);
+	c->busy = 0;
 }
 
 static void forget(void *arg) {

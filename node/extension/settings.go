@@ -1,0 +1,39 @@
+package extension
+
+import (
+	"slices"
+	"strings"
+)
+
+// settingsPrefix starts the SQL comment in which lsnode.so sends the calling connection's settings, as in
+//
+//	/*lsnode:PRAGMA foreign_keys=OFF;PRAGMA recursive_triggers=ON;*/INSERT …
+//
+// A comment keeps the request valid for nodes of earlier versions, which ignore it.
+const settingsPrefix = "/*lsnode:"
+
+// knownSettings lists the statements that the comment may contain. It must match exec.c.
+var knownSettings = []string{
+	"PRAGMA foreign_keys=ON",
+	"PRAGMA foreign_keys=OFF",
+	"PRAGMA recursive_triggers=ON",
+	"PRAGMA ignore_check_constraints=ON",
+	"PRAGMA legacy_alter_table=ON",
+	"PRAGMA case_sensitive_like=ON",
+}
+
+// cutSettings splits the text of an exec request into the caller's settings and the statement. An earlier
+// lsnode.so sends no settings, and the unknown settings of a later one are dropped.
+func cutSettings(text string) (pragmas []string, sql string) {
+	rest, hasPrefix := strings.CutPrefix(text, settingsPrefix)
+	comment, sql, closed := strings.Cut(rest, "*/")
+	if !hasPrefix || !closed {
+		return nil, text
+	}
+	for pragma := range strings.SplitSeq(comment, ";") {
+		if slices.Contains(knownSettings, pragma) && !slices.Contains(pragmas, pragma) {
+			pragmas = append(pragmas, pragma)
+		}
+	}
+	return pragmas, sql
+}
