@@ -18,11 +18,13 @@ const (
 	escape     = 0x1b
 	pasteStart = "\x1b[200~"
 	pasteEnd   = "\x1b[201~"
+	// editingKeys are the control characters that [term.Terminal] acts on.
+	editingKeys = "\x01\x02\x04\x05\x06\x08\x0b\x0c\x0e\x10\x14\x15\x17\x7f"
 )
 
 // Unicode noncharacters that stand in for input that [term.Terminal] would silently drop.
 const (
-	markInvalid     = '\uffff' // a byte that is not UTF-8, or a pasted control character
+	markInvalid     = '\uffff' // a byte that is not UTF-8, or a control character that is not an editing key
 	markReplacement = '\ufffe' // U+FFFD
 )
 
@@ -43,7 +45,6 @@ type editor struct {
 	interrupt atomic.Pointer[func()]
 
 	translated  bytes.Buffer // input for terminal
-	pasting     bool         // within a real bracketed paste
 	afterCR     bool         // the previous key was a carriage return
 	interrupted bool         // Ctrl-C ended the current line
 }
@@ -120,19 +121,18 @@ func (e *editor) translateKey() error {
 	}
 	afterCR := e.afterCR
 	e.afterCR = r == '\r'
-	isControl := r < ' ' && r != '\t' || r == 0x7f
 	switch {
 	case r == '\n' && afterCR:
 	case r == '\r' || r == '\n':
 		e.translated.WriteByte('\r')
 	case r == escape:
 		return e.translateSequence()
-	case r == ctrlC && !e.pasting:
+	case r == ctrlC:
 		e.interrupted = true
 		e.translated.WriteByte('\r')
-	case isControl && !e.pasting:
+	case strings.ContainsRune(editingKeys, r):
 		e.translated.WriteRune(r)
-	case isControl, r == utf8.RuneError && size == 1, r == markReplacement:
+	case r < ' ' && r != '\t', r == utf8.RuneError && size == 1, r == markReplacement:
 		e.insert(markInvalid)
 	case r == utf8.RuneError:
 		e.insert(markReplacement)
@@ -163,12 +163,11 @@ func (e *editor) translateSequence() error {
 		sequence[1] = '[' // Some terminals send ESC O A for the key ESC [ A.
 	}
 	switch last := sequence[len(sequence)-1]; {
-	case string(sequence) == pasteStart || string(sequence) == pasteEnd:
-		e.pasting = string(sequence) == pasteStart
-	case e.pasting:
-		e.insert(markInvalid)
-	case len(sequence) > 2 && (last == '~' || last >= 'A' && last <= 'Z'): // others would swallow the following text
+	case string(sequence) == pasteStart || string(sequence) == pasteEnd: // another program left this mode on
+	case len(sequence) > 2 && (last == '~' || last >= 'A' && last <= 'Z'): // a cursor or function key
 		e.translated.Write(sequence)
+	default: // for example, a color code in pasted text
+		e.insert(markInvalid)
 	}
 	return nil
 }

@@ -43,8 +43,6 @@ func (s *Session) interact(ctx context.Context, in io.Reader, size func() (width
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	e := newEditor(ctx, in, s.cfg.Out)
-	e.terminal.SetBracketedPasteMode(true)
-	defer e.terminal.SetBracketedPasteMode(false)
 	s.cfg.Messages = &replacingWriter{s.cfg.Out, "\n", "\r\n"} // Raw mode does not convert line endings.
 	s.out.Reset(s.cfg.Messages)
 	fmt.Fprintf(s.cfg.Messages, "Connected to %s through the node at %s. Enter .help for help.\n",

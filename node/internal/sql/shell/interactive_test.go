@@ -30,7 +30,7 @@ func TestInteractiveInput(t *testing.T) {
 		"trigger, not UTF-8":  {strings.Replace(trigger, "X", "\xe9", 1), "", "0"},
 		"tabs in a long line": {"INSERT INTO t VALUES('" + long + "');\r", long, "0"},
 		"bracketed paste":     {pasteStart + "INSERT INTO t VALUES('a\t\r\n.quit\r\n\ufffd');" + pasteEnd + "\r", "a\t\n.quit\n\ufffd", "0"},
-		"pasted control key":  {pasteStart + "INSERT INTO t VALUES('ab\x08');\r" + pasteEnd + "INSERT INTO t VALUES(2);\r", "2", "0"},
+		"control characters":  {"INSERT INTO t VALUES('a\x1fb');\rINSERT INTO t VALUES('\x1b[0m');\rINSERT INTO t VALUES(2);\r", "2", "0"},
 		"editing and history": {"INSERT INTO t VALUES(1x\x7f);\r\x1b[A\x1b[D\x1bOD2\r", "1,12", "0"},
 		"Ctrl-C":              {"INSERT INTO t VALUES(1)\r;\x03INSERT INTO t VALUES(2);\r", "2", "0"},
 		"error, then more":    {"bad; INSERT INTO t VALUES(1);\r.nosuch\rINSERT INTO t VALUES(2);\r.quit\rINSERT INTO t VALUES(3);\r", "2", "0"},
