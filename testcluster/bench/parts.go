@@ -29,6 +29,7 @@ var parts = []part{
 	{"changes", "what lists of changed rows cost the writer, and how long after a commit its event is there",
 		(*bench).changes},
 	{"sql", "a write sent to a follower beside one sent to the primary, and commits beside 16 remote readers", (*bench).sql},
+	{"proxy", "requests a second through a follower's proxy, beside Caddy", (*bench).proxy},
 	{"sync", "commits that are durable on a majority, beside rqlite's writes", (*bench).syncs},
 	{"reads", "reads a second on a follower under 1,000 commits a second, beside a plain database under the same",
 		(*bench).reads},
