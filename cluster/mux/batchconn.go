@@ -79,3 +79,6 @@ func (w *batchConn) batch(write func() (int, error)) (int, error) {
 	}
 	return n, err
 }
+
+// NetConn returns the underlying connection, as [crypto/tls.Conn.NetConn] does.
+func (w *batchConn) NetConn() net.Conn { return w.Conn }

@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptrace"
 	"net/http/httputil"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -47,6 +47,8 @@ type attempt struct {
 	sent     atomic.Bool
 	// onHeader is called when the response header arrives.
 	onHeader func()
+	// settled is set by whichever comes first: the response header, or the cancellation by watchPrimary.
+	settled atomic.Bool
 	// counted is true while the attempt is counted in Proxy.requests.
 	counted bool
 }
@@ -64,9 +66,9 @@ type attemptKey struct{}
 func attemptOf(ctx context.Context) *attempt { return ctx.Value(attemptKey{}).(*attempt) }
 
 // attempt sends the request through a reverse proxy to the given node, or to the local application if node
-// is empty. It returns nil if a response was passed to the client. The start context limits the time until
-// the request headers are written; if it ends earlier, the attempt is cancelled.
-func (t *delivery) attempt(start context.Context, r *http.Request, through *httputil.ReverseProxy, node string) error {
+// is empty. It returns nil if a response was passed to the client. The attempt is cancelled if the request
+// has not been sent by sendBy.
+func (t *delivery) attempt(sendBy time.Time, r *http.Request, through *httputil.ReverseProxy, node string) error {
 	if node == "" && !t.p.requests.tryEnter() {
 		return errDrained
 	}
@@ -84,15 +86,13 @@ func (t *delivery) attempt(start context.Context, r *http.Request, through *http
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
 	ctx = context.WithValue(ctx, attemptKey{}, a)
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { a.sent.Store(true) }})
-	stop := context.AfterFunc(start, func() {
+	defer time.AfterFunc(time.Until(sendBy), func() {
 		if !a.sent.Load() {
-			cancel(context.Cause(start))
+			cancel(context.DeadlineExceeded)
 		}
-	})
-	defer stop()
+	}).Stop()
 	if node != "" {
-		defer t.watchPrimary(ctx, a, node, cancel)()
+		defer t.watchPrimary(a, node, cancel)()
 	}
 	out := r.WithContext(ctx)
 	if r.ContentLength != 0 && r.Body != nil {
@@ -114,37 +114,43 @@ func (t *delivery) attempt(start context.Context, r *http.Request, through *http
 // dead host can hang for a long time. It cancels a read as soon as another node is primary, and a write
 // only if the target node is also dead. Watching stops when the response header arrives or the returned
 // function is called.
-func (t *delivery) watchPrimary(ctx context.Context, a *attempt, node string, cancel context.CancelCauseFunc) (end func()) {
-	ctx, stop := context.WithCancel(ctx)
-	a.onHeader = stop
-	done := make(chan struct{})
-	go func() { // the returned function waits for this goroutine
-		defer close(done)
+func (t *delivery) watchPrimary(a *attempt, node string, cancel context.CancelCauseFunc) (end func()) {
+	responded := make(chan struct{})
+	// Most responses arrive before the delay has passed, and then no goroutine is started.
+	watcher := time.AfterFunc(watchDelay, func() {
 		for {
 			view := t.p.cfg.Cluster.View()
 			if view.Primary != node && view.Primary != "" && (t.class != write || !t.p.cfg.Cluster.Alive(node)) {
-				cancel(errPrimaryChanged)
+				if a.settled.CompareAndSwap(false, true) {
+					cancel(errPrimaryChanged)
+				}
 				return
 			}
 			select {
 			case <-view.Changed:
 			case <-time.After(time.Second):
-			case <-ctx.Done():
+			case <-responded:
 				return
 			}
 		}
-	}()
-	return func() {
-		stop()
-		<-done
+	})
+	a.onHeader = func() {
+		if a.settled.CompareAndSwap(false, true) {
+			watcher.Stop()
+			close(responded)
+		}
 	}
+	return a.onHeader
 }
+
+// watchDelay is how long a forwarded request waits for its response before watchPrimary starts to watch.
+const watchDelay = 10 * time.Millisecond
 
 // newReverseProxy returns a reverse proxy that records errors in the request's attempt instead of writing
 // an error response, so that the caller can retry.
 func (p *Proxy) newReverseProxy(transport http.RoundTripper, rewrite func(*httputil.ProxyRequest)) *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{
-		Transport: transport,
+		Transport: transport, BufferPool: copyBuffers{},
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.Host = hostOf(r.In)
 			// share the trailer map, because it is filled in only after the body has been read
@@ -172,6 +178,16 @@ func (p *Proxy) newReverseProxy(transport http.RoundTripper, rewrite func(*httpu
 		ErrorHandler: func(_ http.ResponseWriter, r *http.Request, err error) { attemptOf(r.Context()).err = err },
 	}
 }
+
+// copyBuffers is an [httputil.BufferPool]. Without one, every response allocates 32 KiB.
+type copyBuffers struct{}
+
+type copyBuffer [32 << 10]byte
+
+var copyBufferPool = sync.Pool{New: func() any { return new(copyBuffer) }}
+
+func (copyBuffers) Get() []byte  { return copyBufferPool.Get().(*copyBuffer)[:] }
+func (copyBuffers) Put(b []byte) { copyBufferPool.Put((*copyBuffer)(b)) }
 
 // toApplication rewrites a request for the local application.
 func (p *Proxy) toApplication(r *httputil.ProxyRequest) {

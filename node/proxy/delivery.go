@@ -49,15 +49,12 @@ type delivery struct {
 // It does not retry if Config.MaxHeld requests are already waiting for a retry.
 func (t *delivery) run(r *http.Request) (Outcome, error) {
 	t.began = time.Now()
-	hold, cancel := context.WithTimeout(r.Context(), max(t.p.cfg.Rules.Hold, 0))
-	defer cancel()
-	start, cancelStart := context.WithTimeout(r.Context(), max(t.p.cfg.Rules.Hold, dialTimeout))
-	defer cancelStart()
+	holdUntil, sendBy := t.began.Add(t.p.cfg.Rules.Hold), t.began.Add(max(t.p.cfg.Rules.Hold, dialTimeout))
 	release := func() {}
 	defer func() { release() }()
 	for interval := time.Duration(0); ; {
 		view := t.p.cfg.Cluster.View()
-		outcome, err := t.try(start, r, view)
+		outcome, err := t.try(sendBy, r, view)
 		if err == nil || t.isPermanent(err) {
 			return outcome, err
 		}
@@ -70,11 +67,11 @@ func (t *delivery) run(r *http.Request) (Outcome, error) {
 		}
 		select {
 		case <-view.Changed:
-		case <-time.After(interval):
+		case <-time.After(min(interval, time.Until(holdUntil))):
 			interval = min(2*interval, maxRetryInterval)
-		case <-hold.Done():
+		case <-r.Context().Done():
 		}
-		if hold.Err() != nil {
+		if r.Context().Err() != nil || !time.Now().Before(holdUntil) {
 			return Failed, err
 		}
 	}
@@ -91,25 +88,25 @@ func (t *delivery) isPermanent(err error) bool {
 		t.class == passthrough && !errors.Is(err, errDrained)
 }
 
-// try makes one delivery attempt, or returns an error if no node can handle the request now. The start
-// context limits the time until the request is sent.
-func (t *delivery) try(start context.Context, r *http.Request, view View) (Outcome, error) {
+// try makes one delivery attempt, or returns an error if no node can handle the request now. The request
+// must be sent by sendBy.
+func (t *delivery) try(sendBy time.Time, r *http.Request, view View) (Outcome, error) {
 	self, _ := t.p.cfg.Cluster.Self()
 	remotePrimary := view.Primary != "" && view.Primary != self
 	drained := t.p.requests.isClosed()
 	switch {
 	case t.class == passthrough, view.Writable != 0:
 		t.writable, t.before = view.Writable, t.p.cfg.Cluster.Seen()
-		return Local, t.attempt(start, r, t.p.local, "")
-	case t.class == read && view.Readable && !t.appDown && !drained && t.waitForReplica(start, remotePrimary):
+		return Local, t.attempt(sendBy, r, t.p.local, "")
+	case t.class == read && view.Readable && !t.appDown && !drained && t.waitForReplica(r.Context(), sendBy, remotePrimary):
 		t.writable = 0
-		err := t.attempt(start, r, t.p.local, "")
+		err := t.attempt(sendBy, r, t.p.local, "")
 		// If the local application is down, or has stopped while handling the request, try the primary next.
 		t.appDown = err != nil
 		return Local, err
 	case remotePrimary:
 		t.appDown = false
-		return Forwarded, t.attempt(start, r, t.p.remote, view.Primary)
+		return Forwarded, t.attempt(sendBy, r, t.p.remote, view.Primary)
 	case drained && view.Primary == self:
 		return Failed, errDrained
 	case t.appDown, drained:
@@ -125,15 +122,18 @@ func (t *delivery) try(start context.Context, r *http.Request, view View) (Outco
 // returns false immediately if those positions are unknown or can never be reached. It waits up to
 // Rules.Wait if another node is primary. Otherwise it waits up to maxRetryInterval, and leaves further
 // retries to the caller.
-func (t *delivery) waitForReplica(start context.Context, remotePrimary bool) bool {
+func (t *delivery) waitForReplica(ctx context.Context, sendBy time.Time, remotePrimary bool) bool {
 	if t.marks.Unknown || t.marksLost {
 		return false
+	}
+	if len(t.marks.At) == 0 {
+		return true
 	}
 	wait := maxRetryInterval
 	if remotePrimary {
 		wait = max(t.p.cfg.Rules.Wait, 0)
 	}
-	ctx, cancel := context.WithTimeout(start, wait)
+	ctx, cancel := context.WithTimeout(ctx, min(wait, time.Until(sendBy)))
 	defer cancel()
 	err := t.p.cfg.Cluster.Reach(ctx, t.marks)
 	t.marksLost = errors.Is(err, ErrLost)

@@ -85,9 +85,7 @@ func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		t.class = write
 	}
 	t.body.src = r.Body
-	start, cancel := context.WithTimeout(r.Context(), dialTimeout)
-	defer cancel()
-	switch err := t.attempt(start, r, s.toApp[number], ""); {
+	switch err := t.attempt(time.Now().Add(dialTimeout), r, s.toApp[number], ""); {
 	case err == nil:
 	case errors.Is(err, ErrDeposed), errors.Is(err, errUnconfirmed):
 		failPeer(w, failedUncertain, err)

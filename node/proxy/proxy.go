@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -27,8 +28,8 @@ const (
 // Proxy serves the clients of one application. It is safe for concurrent use.
 type Proxy struct {
 	cfg           Config
-	appTransport  *http.Transport // connects to the local application
-	peerTransport *http.Transport // connects to other nodes to forward requests; the host in its URLs is a node ID
+	appTransport  *upstream // connects to the local application
+	peerTransport *upstream // connects to other nodes to forward requests; the host in its URLs is a node ID
 	local         *httputil.ReverseProxy
 	remote        *httputil.ReverseProxy
 	held          atomic.Int64 // number of requests being held for a retry
@@ -39,14 +40,10 @@ type Proxy struct {
 // New returns a proxy. It acquires no resources until [Proxy.Run] or [Proxy.ServeHTTP] is called.
 func New(cfg Config) *Proxy {
 	p := &Proxy{cfg: cfg.withDefaults()}
-	p.appTransport = newTransport(appIdleTimeout, func(ctx context.Context, _, _ string) (net.Conn, error) {
+	p.appTransport = newUpstream(appIdleTimeout, func(ctx context.Context, _ string) (net.Conn, error) {
 		return (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", p.cfg.Route.Target)
 	})
-	p.peerTransport = newTransport(peerIdleTimeout, func(ctx context.Context, _, address string) (net.Conn, error) {
-		node, _, err := net.SplitHostPort(address)
-		if err != nil {
-			return nil, err
-		}
+	p.peerTransport = newUpstream(peerIdleTimeout, func(ctx context.Context, node string) (net.Conn, error) {
 		return p.cfg.Cluster.Dial(ctx, node)
 	})
 	p.local, p.remote = p.newReverseProxy(p.appTransport, p.toApplication), p.newReverseProxy(p.peerTransport, p.toPrimary)
@@ -60,15 +57,6 @@ const (
 	appIdleTimeout  = time.Second
 	peerIdleTimeout = time.Minute
 )
-
-// newTransport returns a transport that reuses connections and does not request or decode compression.
-func newTransport(maxIdle time.Duration, dial func(ctx context.Context, network,
-	address string) (net.Conn, error)) *http.Transport {
-	return &http.Transport{
-		DialContext: dial, DisableCompression: true,
-		MaxIdleConnsPerHost: 64, IdleConnTimeout: maxIdle, MaxResponseHeaderBytes: maxHeader * 4,
-	}
-}
 
 // Run serves clients on ln until ctx is done. It then closes ln, gives requests in flight a few seconds to
 // finish, and returns nil. While requests are waiting for a retry, it extends that time to about
@@ -174,6 +162,13 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	t := &delivery{p: p, w: w, class: p.classify(r), marks: marks}
 	t.body.src = r.Body
+	// Receive a small body before any time limit starts, so that a slow client occupies no application.
+	if r.ContentLength > 0 && !needsDuplex(r) {
+		if _, err := io.Copy(io.Discard, t.body.reader()); err != nil {
+			p.refuse(w, http.StatusBadRequest, "read the request body: "+err.Error())
+			return
+		}
+	}
 	outcome, err := t.run(r)
 	if err != nil {
 		outcome = Failed

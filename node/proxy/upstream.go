@@ -1,0 +1,228 @@
+package proxy
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"net/textproto"
+	"time"
+)
+
+const (
+	// maxDirectBody is the largest request body that is written before the response is read. It fits into any
+	// socket's buffers, so the write cannot block on a server that responds without reading.
+	maxDirectBody = 16 << 10
+	// maxResponseHeader limits the header of a response, together with any informational responses before it.
+	maxResponseHeader = 4 * maxHeader
+)
+
+// upstream is the [http.RoundTripper] for requests to the application or to other nodes. It records in the
+// request's attempt when a request may have been received. It is safe for concurrent use.
+//
+// An [http.Transport] hands each request to two other goroutines, which costs more than the rest of the
+// proxy. upstream therefore performs ordinary requests on the calling goroutine, and uses a Transport only
+// for those that must write and read concurrently: uploads, upgrades and "Expect: 100-continue".
+type upstream struct {
+	dial   func(ctx context.Context, host string) (net.Conn, error)
+	idle   idleConns
+	duplex *http.Transport
+}
+
+// newUpstream returns an upstream that closes connections after they have been idle for maxIdle.
+func newUpstream(maxIdle time.Duration, dial func(ctx context.Context, host string) (net.Conn, error)) *upstream {
+	return &upstream{dial: dial, idle: idleConns{timeout: maxIdle}, duplex: &http.Transport{
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			host, _, err := net.SplitHostPort(address)
+			if err != nil {
+				return nil, err
+			}
+			return dial(ctx, host)
+		},
+		DisableCompression: true, MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: maxIdle,
+		MaxResponseHeaderBytes: maxResponseHeader,
+	}}
+}
+
+// CloseIdleConnections closes the connections that no request is using.
+func (u *upstream) CloseIdleConnections() {
+	u.idle.closeOlder(0)
+	u.duplex.CloseIdleConnections()
+}
+
+// RoundTrip implements [http.RoundTripper] for the requests of an [httputil.ReverseProxy], which gives each
+// call its own copy of the request.
+func (u *upstream) RoundTrip(r *http.Request) (*http.Response, error) {
+	ctx, a := r.Context(), attemptOf(r.Context())
+	if needsDuplex(r) {
+		trace := &httptrace.ClientTrace{WroteHeaders: func() { a.sent.Store(true) }}
+		return u.duplex.RoundTrip(r.WithContext(httptrace.WithClientTrace(ctx, trace)))
+	}
+	// With the body in memory, the request is sent in one write.
+	body := make([]byte, r.ContentLength)
+	if len(body) > 0 {
+		if _, err := io.ReadFull(r.Body, body); err != nil {
+			return nil, fmt.Errorf("read the request body: %w", err)
+		}
+	}
+	for c := u.idle.take(r.URL.Host); ; c = nil {
+		reused := c != nil
+		if !reused {
+			conn, err := u.dial(ctx, r.URL.Host)
+			if err != nil {
+				return nil, err
+			}
+			c = newUpstreamConn(conn, r.URL.Host)
+		}
+		if err := ctx.Err(); err != nil {
+			u.idle.put(c)
+			return nil, err
+		}
+		if len(body) > 0 {
+			r.Body = io.NopCloser(bytes.NewReader(body))
+		}
+		a.sent.Store(true)
+		resp, err := u.exchange(c, r)
+		// The server may have closed the idle connection just as the request was sent.
+		if err == nil || !reused || !safe(r.Method) || c.limited.N != maxResponseHeader || ctx.Err() != nil {
+			return resp, err
+		}
+	}
+}
+
+// needsDuplex reports whether the server may respond to r while r is still being sent.
+func needsDuplex(r *http.Request) bool {
+	return r.ContentLength < 0 || r.ContentLength > maxDirectBody || r.Header["Upgrade"] != nil || r.Header["Expect"] != nil
+}
+
+// exchange sends r on c and reads the response header. It closes c on an error, or as soon as the request's
+// context ends. Otherwise the response body releases c.
+func (u *upstream) exchange(c *upstreamConn, r *http.Request) (*http.Response, error) {
+	stop := context.AfterFunc(r.Context(), c.close)
+	resp, err := c.roundTrip(r)
+	if err != nil {
+		stop()
+		c.close()
+		return nil, contextOr(r.Context(), err)
+	}
+	body := &upstreamBody{ctx: r.Context(), src: resp.Body, conn: c, idle: &u.idle, stop: stop, reusable: !resp.Close}
+	if resp.Body == http.NoBody {
+		body.release(true)
+	} else {
+		resp.Body = body
+	}
+	return resp, nil
+}
+
+// contextOr returns the error of ctx if ctx has ended, since that has closed the connection, and otherwise err.
+func contextOr(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return err
+}
+
+// upstreamConn is an HTTP/1.1 client connection. One request uses it at a time.
+type upstreamConn struct {
+	conn      net.Conn
+	host      string
+	limited   io.LimitedReader // reads conn; its limit applies to the response header
+	in        *bufio.Reader    // reads limited
+	out       *bufio.Writer
+	idleSince time.Time
+}
+
+func newUpstreamConn(conn net.Conn, host string) *upstreamConn {
+	c := &upstreamConn{conn: conn, host: host, limited: io.LimitedReader{R: conn}, out: bufio.NewWriter(conn)}
+	c.in = bufio.NewReader(&c.limited)
+	return c
+}
+
+func (c *upstreamConn) close() { _ = c.conn.Close() } // nothing is left to flush
+
+// roundTrip writes r and returns the final response. It reports informational responses, such as 103 Early
+// Hints, to the request's trace.
+func (c *upstreamConn) roundTrip(r *http.Request) (*http.Response, error) {
+	c.limited.N = maxResponseHeader
+	if err := r.Write(c.out); err != nil {
+		return nil, err
+	}
+	if err := c.out.Flush(); err != nil {
+		return nil, err
+	}
+	for {
+		resp, err := http.ReadResponse(c.in, r)
+		switch {
+		case err != nil && c.limited.N == 0:
+			return nil, fmt.Errorf("the response header is larger than %d bytes", maxResponseHeader)
+		case err != nil:
+			return nil, err
+		case resp.StatusCode == http.StatusSwitchingProtocols:
+			return nil, errors.New("the server switched protocols although no upgrade was requested")
+		case resp.StatusCode < http.StatusContinue:
+			return nil, fmt.Errorf("invalid status %q", resp.Status)
+		case resp.StatusCode >= http.StatusOK:
+			c.limited.N = 1<<63 - 1
+			return resp, nil
+		}
+		if trace := httptrace.ContextClientTrace(r.Context()); trace != nil && trace.Got1xxResponse != nil {
+			if err := trace.Got1xxResponse(resp.StatusCode, textproto.MIMEHeader(resp.Header)); err != nil {
+				return nil, err
+			}
+		}
+	}
+}
+
+// upstreamBody is a response body that releases its connection when it has been read or closed. It is used
+// by one goroutine.
+type upstreamBody struct {
+	ctx      context.Context // the request's context
+	src      io.Reader
+	conn     *upstreamConn // nil once released
+	idle     *idleConns
+	stop     func() bool // keeps the end of ctx from closing conn; reports false if it is too late
+	reusable bool        // the server allows another request on conn
+	err      error       // the error that ended the body, including io.EOF
+}
+
+// Read implements [io.Reader].
+func (b *upstreamBody) Read(p []byte) (n int, err error) {
+	if b.err != nil {
+		return 0, b.err
+	}
+	if n, b.err = b.src.Read(p); b.err != nil {
+		if b.release(b.err == io.EOF); b.err != io.EOF {
+			b.err = contextOr(b.ctx, b.err)
+		}
+	}
+	return n, b.err
+}
+
+// Close closes the connection if the body has not been read to its end.
+func (b *upstreamBody) Close() error {
+	if b.err == nil {
+		b.err = http.ErrBodyReadAfterClose
+	}
+	b.release(false)
+	return nil
+}
+
+// release returns the connection to the pool if the response is complete and nothing follows it, and
+// otherwise closes the connection.
+func (b *upstreamBody) release(complete bool) {
+	c := b.conn
+	if c == nil {
+		return
+	}
+	b.conn = nil
+	if b.stop() && complete && b.reusable && c.in.Buffered() == 0 {
+		b.idle.put(c)
+	} else {
+		c.close()
+	}
+}
