@@ -21,6 +21,7 @@ mkdir -p "$dir"
 arch="$(go env GOARCH)"
 (cd node/extension && CGO_ENABLED=0 GOOS="$(go env GOHOSTOS)" GOARCH="$(go env GOHOSTARCH)" go run ./generate "$arch")
 for package in "$@"; do
-	CGO_ENABLED=1 go build -trimpath -tags netgo,osusergo,sqlite_omit_load_extension \
+	CGO_ENABLED=1 go build -trimpath \
+		-tags netgo,osusergo,sqlite_omit_load_extension,sqlite_fts5,sqlite_math_functions,sqlite_dbstat \
 		-ldflags "-s -w -linkmode external -extldflags \"-static\" -X main.release=${VERSION:-}" -o "$dir/" "$package"
 done

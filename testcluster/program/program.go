@@ -10,6 +10,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"time"
 
@@ -37,7 +39,7 @@ func build(ctx context.Context, module, pkg string, flags []string) (string, err
 	}
 	// With "-exec echo", "go run" prints the binary's path instead of running it. A run that has to link prints
 	// a temporary path that is deleted on exit; the next run prints the cached path.
-	argv := append(append([]string{"run", "-exec", "echo"}, flags...), pkg)
+	argv := slices.Concat([]string{"run", "-exec", "echo"}, ownTags(), flags, []string{pkg})
 	for range 2 {
 		out, err := goCommand(ctx, module, argv...)
 		if err != nil {
@@ -49,6 +51,19 @@ func build(ctx context.Context, module, pkg string, flags []string) (string, err
 		}
 	}
 	return "", errors.New("the Go command doesn't keep what it has linked")
+}
+
+// ownTags returns the -tags flag that this process was built with, if any. A test and the binary that it
+// starts then have the same SQLite features, and SQLite is compiled only once.
+func ownTags() []string {
+	if info, ok := debug.ReadBuildInfo(); ok {
+		for _, s := range info.Settings {
+			if s.Key == "-tags" {
+				return []string{"-tags=" + s.Value}
+			}
+		}
+	}
+	return nil
 }
 
 // lock serializes builds in one module directory across processes, so that they do not compile and link the
