@@ -12,7 +12,11 @@ type Baton struct {
 	Node        string // ID of the node that holds the stream's state; empty if no node does
 	Stream      string // random stream ID
 	Transaction bool   // a transaction was open when the baton was issued
+	ReadOnly    bool   // that transaction was started with BEGIN READONLY
 	NoKeys      bool   // PRAGMA foreign_keys is off
+	// State holds the rest of the connection's state, such as its pragmas, in a format that only the SQL engine
+	// interprets. Released versions treat it as part of Stream.
+	State string
 }
 
 // NewBaton returns a baton with a new random stream ID.
@@ -25,17 +29,25 @@ func (b Baton) String() string {
 	flags := "s"
 	if b.Transaction {
 		flags = "t"
+		if b.ReadOnly {
+			flags = "tr"
+		}
 	}
 	if b.NoKeys {
 		flags += "n"
 	}
-	return flags + "." + b.Node + "." + b.Stream
+	text := flags + "." + b.Node + "." + b.Stream
+	if b.State != "" {
+		text += "." + b.State
+	}
+	return text
 }
 
 // ParseBaton decodes a baton. Malformed text yields a baton that matches no stream.
 func ParseBaton(text string) Baton {
 	flags, rest, _ := strings.Cut(text, ".")
-	node, stream, _ := strings.Cut(rest, ".")
+	node, rest, _ := strings.Cut(rest, ".")
+	stream, state, _ := strings.Cut(rest, ".")
 	return Baton{Node: node, Stream: stream, Transaction: strings.HasPrefix(flags, "t"),
-		NoKeys: strings.HasSuffix(flags, "n")}
+		ReadOnly: strings.HasPrefix(flags, "tr"), NoKeys: strings.HasSuffix(flags, "n"), State: state}
 }

@@ -208,7 +208,10 @@ func (p *Pipeline) inTransaction() bool {
 // Failed returns a response in which every request failed with e. If the client may be in a transaction,
 // the response's baton says so, and the node then rejects the client's statements until it sends ROLLBACK.
 func (p *Pipeline) Failed(e *Error) Answer {
-	text := NewBaton("", p.inTransaction(), ParseBaton(p.Baton).NoKeys).String()
+	before := ParseBaton(p.Baton)
+	next := NewBaton("", p.inTransaction(), before.NoKeys)
+	next.State = before.State
+	text := next.String()
 	a := Answer{Baton: &text, Results: make([]Result, len(p.Requests))}
 	for i := range a.Results {
 		a.Results[i] = Result{Type: "error", Error: e}

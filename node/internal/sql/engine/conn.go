@@ -1,64 +1,44 @@
 package engine
 
 // #include <stdlib.h>
-// #include "sqlite.h"
+// #include "connection.h"
 import "C"
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"strconv"
 	"strings"
-	"sync"
+	"sync/atomic"
+	"time"
 	"unsafe"
 
 	_ "github.com/mattn/go-sqlite3" // links in the SQLite library that this package calls through cgo
-
-	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// SQLite result codes used by this package.
-const (
-	codeError     = 1
-	codeBusy      = 5
-	codeNoMem     = 7
-	codeReadonly  = 8
-	codeInterrupt = 9
-	codeTooBig    = 18
-	codeRow       = 100
-	codeDone      = 101
-)
-
-// sqliteError is an error reported by SQLite.
-type sqliteError struct {
-	code    int // extended result code
-	message string
-}
-
-func (e *sqliteError) Error() string { return e.message }
-
-func (e *sqliteError) is(code int) bool { return e.code&0xff == code }
-
-// isCode reports whether err is an SQLite error with the given primary result code.
-func isCode(err error, code int) bool {
-	var e *sqliteError
-	return errors.As(err, &e) && e.is(code)
-}
-
-// conn is an SQLite connection. Only interrupt may be called concurrently with other methods.
+// conn is an SQLite connection with its cached statements. It is not safe for concurrent use.
 type conn struct {
-	c *C.struct_connection
+	c        *C.struct_connection
+	path     string
+	files    fileIDs // the files that were at path when the connection was opened
+	readonly bool    // opened without write access
 
-	mu sync.Mutex // serializes close and interrupt
+	cache    map[string]*stmt // keyed by SQL text
+	settings settings         // the settings that are in effect
+	// schemaChecked is set once the cached schema has been compared with the file for the current client.
+	schemaChecked bool
+	// discard is set if the connection must not be reused. The pool may set it while a request is running.
+	discard   atomic.Bool
+	idleSince time.Time // guarded by the pool's mutex
 }
 
-// open opens an existing database file, read-only unless write is set. If keys is set, foreign keys are
-// enforced. maxValue limits the size of a string or blob, in bytes.
-func open(path string, write, keys bool, maxValue int) (*conn, error) {
+// open opens an existing database file, read-only unless write is set.
+func open(path string, write bool) (*conn, error) {
 	name := C.CString(path)
 	defer C.free(unsafe.Pointer(name))
-	c := &conn{c: (*C.struct_connection)(C.calloc(1, C.sizeof_struct_connection))}
-	if rc := C.connection_open(c.c, name, flag(write), flag(keys), C.int(maxValue)); rc != 0 {
+	c := &conn{c: (*C.struct_connection)(C.calloc(1, C.sizeof_struct_connection)), path: path, readonly: !write,
+		cache: map[string]*stmt{}}
+	if rc := C.connection_open(c.c, name, cBool(write), maxValue); rc != 0 {
 		err := c.fail(rc)
 		c.close()
 		return nil, fmt.Errorf("open %s: %w", path, err)
@@ -66,7 +46,7 @@ func open(path string, write, keys bool, maxValue int) (*conn, error) {
 	return c, nil
 }
 
-func flag(b bool) C.int {
+func cBool(b bool) C.int {
 	if b {
 		return 1
 	}
@@ -75,261 +55,208 @@ func flag(b bool) C.int {
 
 // close closes the connection, rolling back any open transaction.
 func (c *conn) close() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.c == nil {
-		return
+	for _, s := range c.cache {
+		s.finalize()
 	}
-	C.sqlite3_close_v2(c.c.db)
-	C.free(unsafe.Pointer(c.c))
-	c.c = nil
+	C.connection_close(c.c)
+	c.c, c.cache = nil, nil
 }
 
-// interrupt aborts the running statement. It may be called from any goroutine, even after close.
-func (c *conn) interrupt() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.c != nil {
-		C.sqlite3_interrupt(c.c.db)
-	}
-}
-
+// fail returns the error for a call that returned rc. After an error that concerns the file or the
+// connection rather than the statement, the connection is not reused.
 func (c *conn) fail(rc C.int) error {
 	e := &sqliteError{code: int(rc), message: "out of memory"}
-	if c.c.db != nil {
+	if c.c.db != nil && rc != codeNoMem {
 		e.code, e.message = int(C.sqlite3_extended_errcode(c.c.db)), C.GoString(C.sqlite3_errmsg(c.c.db))
+	}
+	switch e.code & 0xff {
+	case codeNoMem, codeIOErr, codeCorrupt, codeCantOpen, codeProtocol, codeNotADB:
+		c.discard.Store(true)
 	}
 	return e
 }
 
-func (c *conn) commits() int         { return int(c.c.commits) }
-func (c *conn) autocommit() bool     { return C.sqlite3_get_autocommit(c.c.db) != 0 }
-func (c *conn) keys() bool           { return C.connection_keys(c.c) != 0 }
-func (c *conn) rowID() int64         { return int64(C.sqlite3_last_insert_rowid(c.c.db)) }
-func (c *conn) setRowID(rowID int64) { C.sqlite3_set_last_insert_rowid(c.c.db, C.int64_t(rowID)) }
-
-// total returns the number of rows changed since the connection was opened. changes returns the number
-// changed by the last INSERT, UPDATE or DELETE.
-func (c *conn) total() int64   { return int64(C.sqlite3_total_changes64(c.c.db)) }
-func (c *conn) changes() int64 { return int64(C.sqlite3_changes64(c.c.db)) }
-
-// writing reports whether the connection holds the write lock.
-func (c *conn) writing() bool { return C.sqlite3_txn_state(c.c.db, nil) == 2 }
-
-// stmt is a prepared statement.
-type stmt struct {
-	c *conn
-	s *C.sqlite3_stmt // nil if the SQL held only white space or comments
+// exec runs the engine's own SQL, which the authorizer does not check.
+func (c *conn) exec(sql string) error {
+	text := C.CString(sql)
+	defer C.free(unsafe.Pointer(text))
+	if rc := C.connection_exec(c.c, text); rc != 0 {
+		return c.fail(rc)
+	}
+	return nil
 }
 
-// textOf returns sql as the NUL-terminated bytes that prepare expects. It rejects SQL that contains a NUL.
-func textOf(sql string) ([]byte, error) {
-	if strings.IndexByte(sql, 0) >= 0 {
-		return nil, &sqliteError{code: codeError,
-			message: "a statement with a zero byte: bind text that has one as an argument"}
-	}
-	return append([]byte(sql), 0), nil
+// queryInt returns the integer that a query yields.
+func (c *conn) queryInt(sql string) (n int64, err error) {
+	err = c.query(sql, func(row []any) error {
+		n, _ = row[0].(int64)
+		return nil
+	})
+	return n, err
 }
 
-// prepare compiles the first statement in text and returns it with its length in bytes.
-func (c *conn) prepare(text []byte) (s stmt, length int, err error) {
-	used := C.int(0)
-	s.c = c
-	if rc := C.connection_prepare(c.c, (*C.char)(unsafe.Pointer(&text[0])), C.int(len(text)), &s.s, &used); rc != 0 {
-		return s, 0, c.fail(rc)
-	}
-	return s, min(int(used), len(text)-1), nil
+func (c *conn) autocommit() bool { return c.c.autocommit != 0 }
+func (c *conn) hasTemp() bool    { return c.c.has_temp != 0 }
+
+// writing reports whether the connection holds SQLite's write lock.
+func (c *conn) writing() bool { return c.c.writing != 0 }
+
+// fenced reports whether a writable connection has found the file closed to writes. Such a connection stays
+// read-only after the fence is removed.
+func (c *conn) fenced() bool { return !c.readonly && C.connection_read_only(c.c) != 0 }
+
+// takeCommits returns the number of commits since the last call.
+func (c *conn) takeCommits() int {
+	n := int(c.c.commits)
+	c.c.commits = 0
+	return n
 }
 
-// prepareSingle compiles sql, which must contain exactly one statement.
-func (c *conn) prepareSingle(sql string) (stmt, error) {
-	text, err := textOf(sql)
-	if err != nil {
-		return stmt{}, err
-	}
-	s, length, err := c.prepare(text)
-	if err != nil {
-		return s, err
-	}
-	if s.s == nil {
-		return s, &sqliteError{code: codeError, message: "there is no statement"}
-	}
-	more, _, err := c.prepare(text[length:])
-	more.finalize()
-	if more.s != nil || err != nil {
-		s.finalize()
-		return s, &sqliteError{code: codeError, message: "there is more than one statement: send a batch or a sequence"}
-	}
-	return s, nil
+// counters returns the client's values of the SQL functions that report on earlier statements.
+func (c *conn) counters() counters {
+	return counters{rowID: int64(c.c.rowid), changes: int64(C.client_changes(c.c)), total: c.total()}
 }
 
-func (s stmt) finalize()       { C.sqlite3_finalize(s.s) }
-func (s stmt) readonly() bool  { return C.sqlite3_stmt_readonly(s.s) != 0 }
-func (s stmt) isExplain() bool { return C.sqlite3_stmt_isexplain(s.s) != 0 }
+func (c *conn) rowID() int64 { return int64(c.c.rowid) }
 
-// params returns the names of a statement's parameters.
-func (s stmt) params() []hrana.Param {
-	all := make([]hrana.Param, C.sqlite3_bind_parameter_count(s.s))
-	for i := range all {
-		all[i].Name = optional(C.sqlite3_bind_parameter_name(s.s, C.int(i+1)))
-	}
-	return all
-}
+// total returns the number of rows that the client has changed, including changes made by triggers.
+func (c *conn) total() int64 { return int64(c.c.total + c.c.total_offset) }
 
-func optional(text *C.char) *string {
-	if text == nil {
+// changes returns the number of rows changed by the connection's last INSERT, UPDATE or DELETE.
+func (c *conn) changes() int64 { return int64(c.c.changes) }
+
+// ownChanges records that the client has run a statement that sets SQLite's changes() counter, even if to zero.
+func (c *conn) ownChanges() { c.c.inherit_changes = 0 }
+
+// restore replaces the state that the previous client left with the given session.
+func (c *conn) restore(s session) error {
+	c.schemaChecked = false
+	C.connection_begin_client(c.c, C.int64_t(s.rowID), C.int64_t(s.changes), C.int64_t(s.total))
+	if len(c.settings) == 0 && len(s.settings) == 0 {
 		return nil
 	}
-	s := C.GoString(text)
-	return &s
-}
-
-// cols returns the statement's result columns.
-func (s stmt) cols() []hrana.Col {
-	all := make([]hrana.Col, C.sqlite3_column_count(s.s))
-	for i := range all {
-		all[i] = hrana.Col{Name: C.GoString(C.sqlite3_column_name(s.s, C.int(i))),
-			DeclType: optional(C.sqlite3_column_decltype(s.s, C.int(i)))}
+	_, deferred := s.settings[deferForeignKeys]
+	if deferred { // SQLite turns this setting off when a transaction ends, including that of the check.
+		c.checkSchema()
 	}
-	return all
-}
-
-// bind binds the positional arguments of q and then its named arguments. It rejects surplus and missing
-// arguments.
-func (s stmt) bind(q *hrana.Stmt) error {
-	count := int(C.sqlite3_bind_parameter_count(s.s))
-	if len(q.Args) > count {
-		return fmt.Errorf("%d arguments for %d parameters", len(q.Args), count)
-	}
-	bound := make([]bool, count+1)
-	set := func(at int, v hrana.Value) error {
-		bound[at] = true
-		return s.bindValue(at, v)
-	}
-	for i, v := range q.Args {
-		if err := set(i+1, v); err != nil {
-			return fmt.Errorf("argument %d: %w", i+1, err)
-		}
-	}
-	for _, named := range q.NamedArgs {
-		at := s.parameter(named.Name)
-		if at == 0 {
-			return fmt.Errorf("argument %q: the statement has no parameter of that name", named.Name)
-		}
-		if err := set(at, named.Value); err != nil {
-			return fmt.Errorf("argument %q: %w", named.Name, err)
-		}
-	}
-	for i := 1; i <= count; i++ {
-		if !bound[i] && (len(q.NamedArgs) == 0 || C.sqlite3_bind_parameter_name(s.s, C.int(i)) != nil) {
-			return fmt.Errorf("parameter %d has no argument", i)
-		}
-	}
-	return nil
-}
-
-// parameter returns the index of a named parameter, or 0 if there is none. The name may omit its ":", "@"
-// or "$" prefix.
-func (s stmt) parameter(name string) int {
-	for _, sign := range []string{"", ":", "@", "$"} {
-		text := C.CString(sign + name)
-		at := C.sqlite3_bind_parameter_index(s.s, text)
-		C.free(unsafe.Pointer(text))
-		if at != 0 {
-			return int(at)
-		}
-	}
-	return 0
-}
-
-func (s stmt) bindValue(at int, v hrana.Value) error {
-	native, err := v.Native()
-	if err != nil {
-		return err
-	}
-	var rc C.int
-	switch native := native.(type) { // nil needs no case: unbound parameters are NULL
-	case int64:
-		rc = C.sqlite3_bind_int64(s.s, C.int(at), C.int64_t(native))
-	case float64:
-		rc = C.sqlite3_bind_double(s.s, C.int(at), C.double(native))
-	case string:
-		text := []byte(native + "\x00")
-		rc = C.statement_bind_text(s.s, C.int(at), (*C.char)(unsafe.Pointer(&text[0])), C.int(len(native)))
-	case []byte:
-		rc = C.statement_bind_blob(s.s, C.int(at), unsafe.Pointer(unsafe.SliceData(native)), C.int(len(native)))
-	}
-	if rc != 0 {
-		return s.c.fail(rc)
-	}
-	return nil
-}
-
-// value returns a column of the current row.
-func (s stmt) value(column int) any {
-	i := C.int(column)
-	switch C.sqlite3_column_type(s.s, i) {
-	case 1:
-		return int64(C.sqlite3_column_int64(s.s, i))
-	case 2:
-		return float64(C.sqlite3_column_double(s.s, i))
-	case 3:
-		text := C.sqlite3_column_text(s.s, i) // must be called before sqlite3_column_bytes
-		return C.GoStringN((*C.char)(unsafe.Pointer(text)), C.sqlite3_column_bytes(s.s, i))
-	case 4:
-		blob := C.sqlite3_column_blob(s.s, i)
-		return C.GoBytes(blob, C.sqlite3_column_bytes(s.s, i))
-	}
-	return nil
-}
-
-// errTooLarge aborts a statement whose rows exceed the response size limit.
-var errTooLarge = errors.New("the rows are more than an answer holds")
-
-// run steps the statement to completion. It passes every row and its approximate encoded size to the
-// callback, or discards the rows if the callback is nil. If ctx is canceled or the callback fails, run
-// interrupts the statement, so that SQLite rolls back its writes.
-func (s stmt) run(ctx context.Context, each func(row []hrana.Value, size int) error) (err error) {
-	defer context.AfterFunc(ctx, s.c.interrupt)()
-	columns := int(C.sqlite3_column_count(s.s))
-	for {
-		switch rc := C.sqlite3_step(s.s); rc {
-		case codeRow:
-		// The statement finished before any interrupt took effect, so it succeeded even if the callback failed.
-		case codeDone:
-			return nil
-		default:
-			return errors.Join(err, s.c.fail(rc))
-		}
-		if err != nil || each == nil {
+	for _, known := range knownSettings {
+		value := s.settings.get(known)
+		if value == c.settings.get(known) && (!deferred || known.name != deferForeignKeys) {
 			continue
 		}
-		row, all := make([]hrana.Value, columns), 0
-		for i := range row {
-			v := s.value(i)
-			row[i] = hrana.ValueOf(v)
-			all += size(v)
+		if known.name == foreignKeys {
+			C.connection_foreign_keys(c.c, cBool(value != "0"))
+			continue
 		}
-		if err = each(row, all); err != nil { // keep stepping until SQLite aborts the statement and rolls it back
-			s.c.interrupt()
+		if err := c.exec("PRAGMA " + known.name + " = '" + value + "'"); err != nil {
+			c.discard.Store(true)
+			return err
+		}
+		if known.name == busyTimeout {
+			c.setBusyTimeout(value)
+		}
+	}
+	c.settings = s.settings
+	return nil
+}
+
+// save returns the client's counters and settings.
+func (c *conn) save() (counters, settings) {
+	if _, set := c.settings[deferForeignKeys]; set { // SQLite turns this setting off when a transaction ends.
+		if on, err := c.queryInt("PRAGMA " + deferForeignKeys); err != nil {
+			c.discard.Store(true)
+		} else if on == 0 {
+			c.settings = c.settings.without(deferForeignKeys)
+		}
+	}
+	return c.counters(), c.settings
+}
+
+// noteSetting records the setting that the statement prepared last has changed, if any. SQLite applies these
+// pragmas when it compiles them.
+func (c *conn) noteSetting() {
+	if c.c.setting < 0 {
+		return
+	}
+	name, value := knownSettings[c.c.setting].name, C.GoString(&c.c.setting_value[0])
+	switch name {
+	case foreignKeys:
+		if !c.autocommit() { // SQLite ignores this pragma in a transaction.
+			return
+		}
+		value = strconv.Itoa(int(C.connection_foreign_keys(c.c, -1)))
+	case busyTimeout:
+		c.setBusyTimeout(value)
+	}
+	c.settings = c.settings.with(name, value)
+}
+
+func (c *conn) setBusyTimeout(value string) {
+	c.c.busy_ms = C.int(parseBusyTimeout(value).Milliseconds())
+}
+
+// limit interrupts statements that are still running after d, until unlimit is called. waited is deducted
+// from the busy timeout.
+func (c *conn) limit(d, waited time.Duration) {
+	C.connection_limit(c.c, C.int64_t(d.Milliseconds()+1), C.int(waited.Milliseconds()))
+}
+
+// unlimit removes the limit and reports whether it was exceeded.
+func (c *conn) unlimit() (expired bool) {
+	c.c.deadline, c.c.waited_ms = 0, 0
+	return c.c.expired != 0
+}
+
+// watch interrupts the statements that run under [conn.limit] once ctx is canceled. After stop has returned,
+// ctx no longer affects the connection, which may then be closed or given to another client.
+func (c *conn) watch(ctx context.Context) (stop func()) {
+	canceled, done := (*int32)(unsafe.Pointer(&c.c.canceled)), make(chan struct{})
+	unwatch := context.AfterFunc(ctx, func() {
+		atomic.StoreInt32(canceled, 1)
+		close(done)
+	})
+	return func() {
+		if !unwatch() {
+			<-done
+			atomic.StoreInt32(canceled, 0)
 		}
 	}
 }
 
-// size estimates the number of bytes that v occupies in a JSON response.
-func size(v any) int {
-	const around = len(`{"type":"integer","value":"1234567890"},`)
-	switch v := v.(type) {
-	case string:
-		n := around + len(v)
-		for i := range len(v) {
-			if c := v[i]; c < ' ' || c == '<' || c == '>' || c == '&' { // JSON escapes these bytes as \uXXXX.
-				n += 5
-			}
-		}
-		return n
-	case []byte:
-		return around + len(v)*4/3
+// releaseMemory frees the connection's page cache.
+func (c *conn) releaseMemory() { C.sqlite3_db_release_memory(c.c.db) }
+
+// heapUsed returns the number of bytes that SQLite has allocated in this process.
+func heapUsed() int64 { return int64(C.sqlite3_memory_used()) }
+
+// setHeapLimit limits SQLite's allocations in this process. Page caches stop growing before the limit is
+// reached, which leaves room for statements.
+func setHeapLimit(bytes int64) {
+	C.sqlite3_hard_heap_limit64(C.int64_t(bytes))
+	C.sqlite3_soft_heap_limit64(C.int64_t(bytes / 2))
+}
+
+// compiledWith reports whether SQLite was built with a compile-time option.
+func compiledWith(option string) bool {
+	text := C.CString(option)
+	defer C.free(unsafe.Pointer(text))
+	return C.sqlite3_compileoption_used(text) != 0
+}
+
+// defaultBusyTimeout is how long a statement waits for a lock unless the client sets busy_timeout.
+const defaultBusyTimeout = C.DEFAULT_BUSY_MS * time.Millisecond
+
+// knownSettings is the table of settings in authorize.c.
+var knownSettings = func() (all []setting) {
+	for s := C.setting_at(0); s.name != nil; s = C.setting_at(C.int(len(all))) {
+		all = append(all, setting{name: C.GoString(s.name), initial: C.GoString(s.initial)})
 	}
-	return around
+	return all
+}()
+
+// validSettingValue reports whether the authorizer accepts value for a setting.
+func validSettingValue(value string) bool {
+	text := C.CString(value)
+	defer C.free(unsafe.Pointer(text))
+	return !strings.Contains(value, "\x00") && C.setting_value_valid(text) != 0
 }

@@ -2,32 +2,48 @@ package engine
 
 import (
 	"bytes"
-	"cmp"
-	"context"
 	"encoding/json"
+	"errors"
 	"io"
-	"math"
-	"net/http"
-	"regexp"
+	"time"
 
-	"github.com/lsnode/lsnode/node/internal/sql/worker"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// cursor writes the results of a batch as one JSON entry per line. Ordinary pipelines have a nil cursor,
-// which writes nothing.
-type cursor struct {
-	to   *json.Encoder
-	step int
+// Cursor receives the response to a cursor request if its rows can be sent as they are produced.
+type Cursor interface {
+	// Stream is called at most once, and returns the destination of the whole response. A Write may block until
+	// the client reads.
+	Stream() io.Writer
 }
 
-func newCursor(w io.Writer) *cursor { return &cursor{to: json.NewEncoder(w)} }
+// flushSize is the number of bytes that a streaming cursor collects before it writes them. It is below
+// freeResponse, so that a cursor with small rows rarely needs a reservation.
+const flushSize = freeResponse * 3 / 4
 
-// write encodes an entry, or does nothing if c is nil. It ignores errors: if the client has disconnected,
-// writing the next row also fails and aborts the statement.
+// cursor encodes the results of a batch as one JSON entry per line. Ordinary pipelines have a nil cursor,
+// which writes nothing.
+type cursor struct {
+	buffer  bytes.Buffer
+	encoder *json.Encoder // writes to buffer
+	step    int
+
+	to  io.Writer // nil if the response is buffered
+	err error     // the first error from writing to the client
+}
+
+func newCursor() *cursor {
+	c := new(cursor)
+	c.encoder = json.NewEncoder(&c.buffer)
+	return c
+}
+
+func (c *cursor) streaming() bool { return c != nil && c.to != nil }
+
+// write encodes an entry, or does nothing if c is nil.
 func (c *cursor) write(e hrana.Entry) {
 	if c != nil {
-		_ = c.to.Encode(e)
+		_ = c.encoder.Encode(e) // Every value that SQLite returns can be encoded.
 	}
 }
 
@@ -38,96 +54,126 @@ func (c *cursor) begin(cols []hrana.Col) {
 	}
 }
 
-// rowHandler returns a callback that appends each row to result, or writes it to the cursor if there is
-// one. The callback enforces the response size limit.
-func (r *request) rowHandler(result *hrana.StmtResult) func(row []hrana.Value, size int) error {
-	return func(row []hrana.Value, size int) error {
-		if r.cursor == nil {
-			result.Rows = append(result.Rows, row)
-		} else if err := r.cursor.to.Encode(hrana.Entry{Type: "row", Row: row}); err != nil {
-			return err
-		}
-		if r.bytesLeft -= size; r.bytesLeft < 0 {
-			return errTooLarge
-		}
+// entries returns the buffered lines, or nil if c is nil.
+func (c *cursor) entries() []byte {
+	if c == nil {
 		return nil
 	}
+	return c.buffer.Bytes()
 }
 
-// usesLastRowid matches SQL that depends on the stream's last inserted rowid.
-var usesLastRowid = regexp.MustCompile(`(?i)last_insert_rowid`)
-
-// streamCursor writes the rows of a cursor request to w as they are produced, with no size limit, and
-// returns true. It does so only outside a transaction, for a batch of read-only queries that do not depend
-// on earlier requests. Otherwise it executes nothing and returns false, and the caller buffers the
-// response.
-//
-// It returns errBusy if maxCursors cursors are already streaming.
-func (s *Server) streamCursor(ctx context.Context, w http.ResponseWriter, t worker.Task, p *hrana.Pipeline) (bool, error) {
-	t.Primary, t.Write, t.Time = false, false, cmp.Or(t.Time, timeoutsFor(t, true, false).total)
-	r := &request{stream: &stream{path: t.Path}, ctx: ctx, task: t, bytesLeft: math.MaxInt, cursor: newCursor(w)}
-	defer r.disconnect()
-	batch := p.Requests[0].Batch
-	if hrana.ParseBaton(p.Baton).Transaction || batch == nil || !r.canStream(batch) {
-		return false, nil
+// flush sends the buffered lines to the client.
+func (c *cursor) flush() error {
+	if c.err == nil {
+		_, c.err = c.to.Write(c.buffer.Bytes())
 	}
-	select {
-	case s.cursors <- struct{}{}:
-		defer func() { <-s.cursors }()
-	default:
-		return false, errBusy
+	if c.buffer.Reset(); c.buffer.Cap() > 4*flushSize {
+		c.buffer = bytes.Buffer{} // Do not retain the memory of a large row.
 	}
-	w.Header().Set(worker.HeaderRows, "true")
-	head := hrana.CursorHead{Baton: &p.Baton}
-	if p.Baton == "" {
-		head.Baton = nil
-	}
-	if err := r.cursor.to.Encode(head); err != nil {
-		return true, nil // the node or its client has disconnected
-	}
-	if _, err := r.batch(batch); err != nil {
-		r.cursor.write(hrana.Entry{Type: "error", Error: r.clientError(err)})
-	}
-	return true, nil
+	return c.err
 }
 
-// canStream reports whether every step of b is a read-only query with result columns that uses neither
-// stored SQL nor last_insert_rowid.
-func (r *request) canStream(b *hrana.Batch) bool {
-	if r.connect(false) != nil {
+// errStalled aborts a statement whose time ran out while the client was not reading its rows.
+var errStalled = &sqliteError{code: codeInterrupt, message: "interrupted while waiting for the client to read"}
+
+// flushRows sends the lines that a streaming cursor has collected, if there are enough. If the client blocks
+// that until the deadline, flushRows ends the transaction of s, which would otherwise block writers or keep the
+// WAL from being reset.
+func (r *request) flushRows(s *stmt, deadline time.Time) error {
+	if !r.cursor.streaming() || r.cursor.buffer.Len() < flushSize {
+		return nil
+	}
+	done := make(chan struct{})
+	timer := time.AfterFunc(time.Until(deadline), func() {
+		defer close(done)
+		s.reset()
+		if !s.c.autocommit() {
+			s.c.unlimit()
+			_ = s.c.exec("ROLLBACK") // If this fails, the pool closes the connection later.
+			r.yieldTurn()
+		}
+	})
+	err := r.cursor.flush()
+	r.memory.release()
+	if !timer.Stop() {
+		<-done
+		return errors.Join(errStalled, err)
+	}
+	return err
+}
+
+// canStream reports whether p is a batch of queries that only read. Such a batch commits nothing and
+// leaves the stream as it is, so its baton can be sent before its rows.
+func (r *request) canStream(p *hrana.Pipeline) bool {
+	if len(p.Requests) != 1 || p.Requests[0].Batch == nil || r.lost != nil {
 		return false
 	}
-	for _, step := range b.Steps {
-		if step.Stmt.SQL == nil || usesLastRowid.MatchString(*step.Stmt.SQL) {
+	if r.conn != nil && !r.inTransaction() { // The connection may be writable, and a function could commit.
+		return false
+	}
+	for _, step := range p.Requests[0].Batch.Steps {
+		sql, err := r.text(step.Stmt.SQL, step.Stmt.SQLID)
+		if err != nil || kindOf(sql) != kindQuery || r.connect(false) != nil {
 			return false
 		}
-		s, err := r.conn.prepareSingle(*step.Stmt.SQL)
+		s, err := r.conn.prepareCached(sql)
 		if err != nil {
 			return false
 		}
-		is := s.readonly() && len(s.cols()) > 0
-		s.finalize()
-		if !is {
+		s.release()
+		if !s.readonly {
 			return false
 		}
 	}
 	return true
 }
 
-// runBuffered runs a pipeline and returns the complete response body, in the wire format t.Form, and the
-// number of commits made.
-func (s *Server) runBuffered(ctx context.Context, t worker.Task, p *hrana.Pipeline) (body []byte, commits int, err error) {
-	var (
-		entries bytes.Buffer
-		c       *cursor
-	)
-	if t.Form == hrana.FormCursor {
-		c = newCursor(&entries)
+// streamCursor writes the response to a cursor request as its rows are produced, with no size limit, and puts
+// the stream back. It returns errBusy if maxCursors cursors are already streaming.
+func (r *request) streamCursor(p *hrana.Pipeline, rows Cursor) error {
+	s := r.server
+	if !r.trySlot(s.cursors) {
+		r.unwatch()
+		s.putBack(r.stream, r.task)
+		return errBusy
 	}
-	answer, commits, err := s.run(ctx, t, p, c)
-	if err != nil {
-		return nil, 0, err
+	done := s.markStreaming(r.id)
+	if !r.oldTxn { // A long export must not delay a switchover.
+		s.addActive(-1)
+		defer s.addActive(1)
 	}
-	body, err = t.Form.Write(answer, entries.Bytes())
-	return body, commits, err
+	baton := p.Baton
+	if baton == "" {
+		baton = r.baton("", false).String()
+	}
+	r.cannotMove, r.cursor.to = true, rows.Stream()
+	_ = r.cursor.encoder.Encode(hrana.CursorHead{Baton: &baton})
+	if _, err := r.batch(p.Requests[0].Batch); err != nil {
+		r.cursor.write(hrana.Entry{Type: "error", Error: r.clientError(err)})
+	}
+	r.unwatch()
+	s.putBack(r.stream, r.task)
+	done()
+	_ = r.cursor.flush() // fails only if the client has disconnected
+	return nil
+}
+
+// markStreaming makes requests for a retained stream wait until done is called. A client that has read the
+// baton may send its next request before the cursor has ended.
+func (s *Server) markStreaming(id string) (done func()) {
+	if id == "" {
+		return func() {}
+	}
+	ended := make(chan struct{})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.streaming[id] = ended
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.streaming[id] == ended {
+			delete(s.streaming, id)
+		}
+		close(ended)
+	}
 }

@@ -78,9 +78,10 @@ func TestStatements(t *testing.T) {
 }
 
 // A cursor response has the same format whether it is streamed or buffered. A batch is buffered if it
-// writes, depends on earlier requests, or cannot be prepared.
+// writes or cannot be prepared.
 func TestCursor(t *testing.T) {
 	c := newClient(t)
+	c.baton = "" // a stream that has inserted nothing
 	const id = `{"type":"step_begin","step":0,"cols":[{"name":"id","decltype":"INTEGER"}]}` + "\n"
 	for _, tt := range []struct {
 		name, want string
@@ -99,7 +100,7 @@ func TestCursor(t *testing.T) {
 		{"what only the stream knows", `{"type":"step_begin","step":0,"cols":[{"name":"x","decltype":null}]}
 {"type":"row","row":[{"type":"integer","value":"7"}]}
 {"type":"step_end","affected_row_count":0,"last_insert_rowid":"7"}
-`, false, []string{"SELECT last_insert_rowid() AS x"}},
+`, true, []string{"SELECT last_insert_rowid() AS x"}},
 		{"an error", `{"type":"step_error","step":0,"error":{"message":"SQLite error: no such table: missing","code":"SQLITE_ERROR"}}
 `, false, []string{"SELECT * FROM missing"}},
 		{"an error after a row", `{"type":"step_begin","step":0,"cols":[{"name":"x","decltype":null}]}
@@ -114,15 +115,20 @@ func TestCursor(t *testing.T) {
 	}
 }
 
-// TestLargeCursor checks that a cursor may exceed the response size limit, except inside a transaction.
+// TestLargeCursor checks that a cursor may exceed the response size limit if it only reads, even in a
+// transaction.
 func TestLargeCursor(t *testing.T) {
 	c := newClient(t)
 	const large = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<20) SELECT zeroblob(1000000) FROM n"
 	if got, streamed := c.cursor(large); len(got) < maxResponse || strings.Count(got, `"row"`) != 40 || !streamed {
 		t.Errorf("%d bytes of %d rows: %v", len(got), strings.Count(got, `"row"`)/2, streamed)
 	}
-	c.want("", "BEGIN")
-	if got, _ := c.cursor(large); len(got) > maxResponse+2<<20 || !strings.Contains(got, hrana.ResponseTooLarge) {
-		t.Errorf("%d bytes within a transaction: …%s", len(got), got[max(0, len(got)-200):])
+	c.want("", "BEGIN", "DELETE FROM t")
+	if got, streamed := c.cursor(large); len(got) < maxResponse || !streamed {
+		t.Errorf("%d bytes within a transaction: %v", len(got), streamed)
+	}
+	c.want("0", "SELECT count(*) FROM t")
+	if got, _ := c.cursor("DELETE FROM t", large); len(got) > maxResponse+2<<20 || !strings.Contains(got, hrana.ResponseTooLarge) {
+		t.Errorf("%d bytes after a write: …%s", len(got), got[max(0, len(got)-200):])
 	}
 }

@@ -1,7 +1,7 @@
 // Package engine executes the SQL that clients send to a node. It runs only in the SQL worker, a separate
 // process that package worker starts and may kill at any time.
 //
-//	node ── POST /run (pipeline) ──▶ Server ──▶ stream ──▶ conn ──▶ SQLite ──▶ database file
+//	node ── pipeline ──▶ Server ──▶ request ──▶ stream ──▶ conn (from the pool) ──▶ SQLite ──▶ database file
 //
 // As far as SQLite's locking is concerned, the worker is just another application using the file. It links
 // the SQLite compiled by mattn/go-sqlite3 but calls the C API directly, because that driver converts values
@@ -10,20 +10,31 @@
 // # Streams
 //
 // The Hrana protocol groups a client's requests into a stream, which behaves like one connection. Each
-// response carries a baton that the client sends with its next pipeline. The server uses the baton to check
-// the stream out, runs the pipeline, and checks the stream back in under a new baton. Between pipelines it
-// keeps an SQLite connection only for an open transaction, with a timer that rolls it back. The baton
-// itself records whether a transaction is open and whether foreign keys are off, so any node can continue a
-// stream or report that its transaction was lost.
+// response carries a baton that the client sends with its next pipeline. The baton holds the stream's session:
+// its pragmas, last rowid and change counts, and whether a transaction is open. So any node can continue a
+// stream or report that its transaction was lost. The server retains a stream between pipelines only for an
+// open transaction, a lost one, stored SQL or temporary objects.
+//
+// # Connections
+//
+// A request borrows a connection from the pool, which also keeps prepared statements, and loads the session
+// into it. The pool compares the identity of the database's files each time, so it needs no notice when they are
+// replaced. Followers and clients without write permission get connections that were opened read-only.
+//
+// # Scheduling and memory
+//
+// Readers share maxRunning slots. Writers wait in a queue per database and hold no slot (queue.go). Responses
+// reserve memory from one budget until they have been sent (budget.go).
 //
 // # Invariants
 //
-//   - A connection lives only as long as a request, or the transaction that the request left open. No
-//     connection has to be refreshed when a file is replaced or the node becomes primary.
+//   - A client sees nothing that another client has left in a connection. A connection with temporary objects
+//     is never pooled.
+//   - An idle pooled connection has no transaction, and is closed after maxIdleTime.
 //   - A follower never writes. If a statement would write or cannot be prepared there, the pipeline is
 //     abandoned and the node runs all of it on the primary.
-//   - If a timeout or SQLite ends a transaction, the stream rejects statements until the client sends
-//     ROLLBACK. Otherwise the remaining statements would be committed one by one.
+//   - If a timeout or SQLite ends a transaction, the stream rejects writes and COMMIT until the client
+//     acknowledges that. Otherwise the remaining statements would be committed one by one.
 //   - Actions, pragmas and virtual table modules are checked against allowlists, so that an SQLite upgrade
 //     exposes no new ones. Functions use a denylist, which a test guards.
 //

@@ -205,14 +205,24 @@ func TestTransactionLost(t *testing.T) {
 	c.want("0", "SELECT count(*) FROM t WHERE name IN ('x', 'y')")
 }
 
-// After SQLite itself rolls a transaction back, statements fail with TRANSACTION_LOST until the client
-// sends ROLLBACK.
+// After SQLite itself rolls a transaction back, writes fail with TRANSACTION_LOST until the client sends
+// ROLLBACK or BEGIN.
 func TestRolledBackBySQLite(t *testing.T) {
 	c := newClient(t)
 	c.want("", "BEGIN", "INSERT INTO t(name) VALUES('x')")
 	c.fails("SQLITE_CONSTRAINT", "UNIQUE", "INSERT OR ROLLBACK INTO t(name) VALUES('one')")
-	c.fails(hrana.TransactionLost, "SQLite has rolled the transaction back", "INSERT INTO t(name) VALUES('y')")
-	c.want("2", "ROLLBACK", "SELECT count(*) FROM t")
+	if results, err := c.pipeline(hrana.Request{Type: "get_autocommit"}); err != nil || !*results[0].Response.IsAutocommit {
+		t.Errorf("get_autocommit: %+v, %v", results, err)
+	}
+	for _, sql := range []string{"INSERT INTO t(name) VALUES('y')", "WITH x AS (SELECT 1) DELETE FROM t", "SAVEPOINT s", "COMMIT"} {
+		c.fails(hrana.TransactionLost, "SQLite has rolled the transaction back", sql)
+	}
+	c.want("2", "SELECT count(*) FROM t")
+	script := "/* done */ rollback transaction; INSERT INTO t(name) VALUES('z'); BEGIN; INSERT OR ROLLBACK INTO t(name) VALUES('z')"
+	if results, err := c.pipeline(hrana.Request{Type: "sequence", SQL: &script}); err != nil || results[0].Error.Code != "SQLITE_CONSTRAINT" {
+		t.Errorf("a script that starts with ROLLBACK: %+v, %v", results, err)
+	}
+	c.want("4", "BEGIN", "INSERT INTO t(name) VALUES('y')", "COMMIT", "SELECT count(*) FROM t")
 }
 
 // TestSilentClient checks that an idle transaction times out and releases the write lock.

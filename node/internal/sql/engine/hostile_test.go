@@ -22,6 +22,7 @@ func TestPragmas(t *testing.T) {
 	c := newClient(t)
 	readable, set := []string{}, []string{}
 	for _, name := range c.names("SELECT name FROM pragma_pragma_list") {
+		c.baton = ""
 		if got := c.run("PRAGMA " + name); !strings.HasPrefix(got, "SQLITE_AUTH") {
 			readable = append(readable, name)
 		}
@@ -30,10 +31,11 @@ func TestPragmas(t *testing.T) {
 		}
 	}
 	informational := strings.Fields(`collation_list compile_options data_version database_list foreign_key_check foreign_key_list freelist_count function_list
-		index_info index_list index_xinfo integrity_check module_list page_count pragma_list quick_check table_info table_list table_xinfo`)
-	reads := strings.Fields(`application_id auto_vacuum busy_timeout cache_size defer_foreign_keys encoding foreign_keys journal_mode page_size
-		query_only recursive_triggers schema_version synchronous user_version`)
-	sets := strings.Fields("application_id defer_foreign_keys foreign_keys user_version")
+		index_info index_list index_xinfo integrity_check module_list page_count pragma_list quick_check shrink_memory table_info table_list table_xinfo`)
+	sets := strings.Fields(`analysis_limit application_id automatic_index busy_timeout cache_size cache_spill case_sensitive_like cell_size_check
+		checkpoint_fullfsync defer_foreign_keys foreign_keys fullfsync ignore_check_constraints journal_size_limit legacy_alter_table mmap_size query_only
+		read_uncommitted recursive_triggers reverse_unordered_selects secure_delete synchronous temp_store threads trusted_schema user_version`)
+	reads := append(strings.Fields("auto_vacuum encoding journal_mode max_page_count page_size schema_version"), sets...)
 	for _, tt := range []struct {
 		what      string
 		got, want []string
@@ -60,7 +62,7 @@ func TestFunctions(t *testing.T) {
 	c := newClient(t)
 	for _, name := range c.names("SELECT name FROM pragma_function_list") {
 		if !slices.Contains(known, name) {
-			t.Errorf("SQLite has a function %s: if it only computes add it here, else to the functions with effects in sqlite.c", name)
+			t.Errorf("SQLite has a function %s: if it only computes add it here, else to the functions with effects in authorize.c", name)
 		}
 	}
 }
@@ -75,7 +77,7 @@ func TestOtherFiles(t *testing.T) {
 		"SELECT load_extension('" + other + "')", "PRAGMA temp_store_directory = '" + dir + "'", "PRAGMA journal_mode = DELETE", "PRAGMA locking_mode = EXCLUSIVE",
 		"PRAGMA writable_schema = ON", "UPDATE sqlite_schema SET sql = 'x'", "CREATE TEMP TABLE x(y)", "PRAGMA wal_checkpoint(TRUNCATE)", "PRAGMA wal_autocheckpoint = 1",
 		"CREATE VIRTUAL TABLE x USING csv(filename='/etc/passwd')", "SELECT fts3_tokenizer('simple', x'00')", "SELECT writefile('" + other + "', 'x')", "SELECT readfile('/etc/passwd')",
-		"PRAGMA data_store_directory", "PRAGMA mmap_size = 1000000000", "PRAGMA hard_heap_limit = 1", "SELECT * FROM pragma_wal_checkpoint",
+		"PRAGMA data_store_directory", "PRAGMA hard_heap_limit = 1", "SELECT * FROM pragma_wal_checkpoint",
 	} {
 		if got := c.run(sql); !strings.HasPrefix(got, "SQLITE_") {
 			t.Errorf("%s: %q", sql, got)

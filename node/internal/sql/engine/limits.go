@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"math"
 	"time"
 
 	"github.com/lsnode/lsnode/node/internal/sql/worker"
@@ -9,17 +10,48 @@ import (
 // Limits on the resources that clients can hold in the worker. Responses are limited by size, not by row
 // count.
 const (
-	maxResponse = 16 << 20
+	maxResponse = 16 << 20 // bytes of columns, rows and long error messages in one response
 	maxValue    = 16 << 20
 	maxTexts    = 100 // SQL texts that one client stream may save with store_sql
 	maxText     = 64 << 10
-	maxRunning  = 16  // requests running concurrently
-	maxWaiting  = 256 // requests waiting to run
-	maxOpen     = 100 // transactions open between requests
-	maxCursors  = 16  // cursor requests that are streaming rows concurrently
+	maxRunning  = 16   // reading requests that run concurrently
+	maxWaiting  = 256  // reading requests that wait to run, and writing requests per database
+	maxWriters  = 1024 // writing requests in all databases
+	maxLarge    = 16   // requests that have had to wait for memory and do not count as running
+	maxOpen     = 100  // connections that streams hold between requests without the write lock
+	maxCursors  = 16   // cursor requests that are streaming rows concurrently
 	maxStreams  = 1000
 	streamTTL   = 10 * time.Minute // how long an idle stream without a transaction is retained
 )
+
+// Limits on pooled connections and their statements.
+const (
+	maxIdle       = 64          // idle connections, in all databases
+	maxIdleTime   = time.Second // short, so that the worker does not keep unused files open
+	maxCached     = 100         // prepared statements per connection
+	maxCachedText = 4 << 10
+)
+
+// Parameters of the memory budget for responses.
+const (
+	// budgetShare divides Limits.Memory to give the budget. A response is counted by its encoded size, but is also
+	// in memory as values, and as garbage for a while afterwards.
+	budgetShare = 4
+	// freeResponse is the size up to which a response needs no reservation, so that small requests never wait.
+	freeResponse = 16 << 10
+	// resultSize is the size of a result without columns and rows, or of a short error.
+	resultSize = 256
+	// memoryWait is how long a request waits for other responses to be sent.
+	memoryWait = 10 * time.Second
+)
+
+// budgetFor returns the size of the budget for responses. Stored SQL gets the same amount.
+func budgetFor(t worker.Task) int {
+	if t.Limits.Memory <= 0 {
+		return math.MaxInt / budgetShare
+	}
+	return int(min(t.Limits.Memory, math.MaxInt) / budgetShare)
+}
 
 // timeouts limits a transaction: idle is the longest pause between two of its requests, and total is its
 // longest duration.

@@ -1,0 +1,198 @@
+#include "connection.h"
+#include <stdlib.h>
+#include <time.h>
+#include <unistd.h>
+
+enum {
+	OK = 0, NOMEM = 7, ROW = 100,
+	INTEGER = 1, FLOAT = 2, TEXT = 3, BLOB = 4,
+	OPEN_READONLY = 1, OPEN_READWRITE = 2, OPEN_NOMUTEX = 0x8000, OPEN_PRIVATECACHE = 0x40000,
+	FCNTL_PERSIST_WAL = 10,
+	CONFIG_FOREIGN_KEYS = 1002, CONFIG_LOAD_EXTENSION = 1005, CONFIG_NO_CHECKPOINT = 1006, CONFIG_DEFENSIVE = 1010,
+	LIMIT_LENGTH = 0, LIMIT_ATTACHED = 7, LIMIT_THREADS = 11,
+	STMTSTATUS_REPREPARE = 5, TXN_WRITE = 2,
+	PROGRESS_INTERVAL = 64, /* virtual machine instructions between checks of the limits */
+};
+
+static int64_t now_ms(void) {
+	struct timespec t;
+	clock_gettime(CLOCK_MONOTONIC, &t);
+	return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
+}
+
+/* must_stop reports whether the client's statement was canceled or has run out of time. */
+static int must_stop(struct connection *c) {
+	if (!c->deadline) return 0;
+	if (now_ms() >= c->deadline) c->expired = 1;
+	return c->expired || __atomic_load_n(&c->canceled, __ATOMIC_RELAXED);
+}
+
+/* progress is the progress handler. It interrupts instead of returning nonzero, because SQLite also calls it
+** after a statement has committed, and would then report that statement as failed. */
+static int progress(void *arg) {
+	struct connection *c = arg;
+	if (must_stop(c)) sqlite3_interrupt(c->db);
+	return 0;
+}
+
+/* busy is the busy handler. The worker's own writers wait in a queue, so it runs only when another process holds
+** a lock. Such locks are usually brief, so it starts with shorter pauses than SQLite's handler. */
+static int busy(void *arg, int attempt) {
+	struct connection *c = arg;
+	if (attempt == 0) c->busy_since = now_ms();
+	if (must_stop(c) || now_ms() - c->busy_since + c->waited_ms >= c->busy_ms) return 0;
+	usleep(attempt < 6 ? 50 << attempt : 3000);
+	return 1;
+}
+
+/* committed is the WAL hook, which counts commits. Installing it also disables SQLite's automatic
+** checkpoints, which are the node's job. */
+static int committed(void *arg, sqlite3 *db, const char *schema, int frames) {
+	struct connection *c = arg;
+	(void)db, (void)schema, (void)frames;
+	c->commits++;
+	return OK;
+}
+
+/* observe copies SQLite's state to c. It also reinstalls the busy handler, which PRAGMA busy_timeout replaces. */
+static void observe(struct connection *c) {
+	c->autocommit = sqlite3_get_autocommit(c->db);
+	c->writing = sqlite3_txn_state(c->db, "main") == TXN_WRITE;
+	c->rowid = sqlite3_last_insert_rowid(c->db);
+	c->changes = sqlite3_changes64(c->db);
+	c->total = sqlite3_total_changes64(c->db);
+	sqlite3_busy_handler(c->db, busy, c);
+}
+
+int connection_open(struct connection *c, const char *path, int write, int max_value) {
+	int flags = (write ? OPEN_READWRITE : OPEN_READONLY) | OPEN_PRIVATECACHE | OPEN_NOMUTEX;
+	int on = 1, rc = sqlite3_open_v2(path, &c->db, flags, "unix");
+	if (rc != OK) return rc;
+	c->busy_ms = DEFAULT_BUSY_MS;
+	sqlite3_db_config(c->db, CONFIG_FOREIGN_KEYS, 1, (int *)0);
+	sqlite3_db_config(c->db, CONFIG_LOAD_EXTENSION, 0, (int *)0);
+	sqlite3_db_config(c->db, CONFIG_NO_CHECKPOINT, 1, (int *)0);
+	sqlite3_db_config(c->db, CONFIG_DEFENSIVE, 1, (int *)0);
+	sqlite3_file_control(c->db, "main", FCNTL_PERSIST_WAL, &on);
+	sqlite3_limit(c->db, LIMIT_LENGTH, max_value);
+	sqlite3_limit(c->db, LIMIT_ATTACHED, 0);
+	sqlite3_limit(c->db, LIMIT_THREADS, 0);
+	sqlite3_progress_handler(c->db, PROGRESS_INTERVAL, progress, c);
+	sqlite3_wal_hook(c->db, committed, c);
+	sqlite3_set_authorizer(c->db, authorize, c);
+	if ((rc = register_functions(c)) != OK) return rc;
+	/* Keep temporary data in memory, so that a large sort cannot fill the disk. Commits do not sync, because
+	** go-sqlite3 compiles SQLite with synchronous=NORMAL for WAL mode; the node makes them durable. */
+	return connection_exec(c, "PRAGMA temp_store = MEMORY");
+}
+
+static void clear_observations(struct connection *c) {
+	sqlite3_free(c->dropped);
+	sqlite3_free(c->also_writes);
+	c->dropped = c->also_writes = 0;
+	c->setting = -1;
+}
+
+/* connection_close closes the database and frees c. */
+void connection_close(struct connection *c) {
+	sqlite3_close_v2(c->db);
+	clear_observations(c);
+	free(c->cells);
+	free(c);
+}
+
+/* connection_exec runs the engine's own SQL, bypassing the authorizer. */
+int connection_exec(struct connection *c, const char *sql) {
+	c->internal = 1;
+	int rc = sqlite3_exec(c->db, sql, 0, 0, 0);
+	c->internal = 0;
+	observe(c);
+	return rc;
+}
+
+/* connection_prepare compiles the first statement in sql and stores its length in *used. */
+int connection_prepare(struct connection *c, const char *sql, int length, sqlite3_stmt **s, int *used) {
+	const char *rest = sql;
+	clear_observations(c);
+	int rc = sqlite3_prepare_v3(c->db, sql, length, 0, s, &rest);
+	*used = (int)(rest - sql);
+	observe(c);
+	return rc;
+}
+
+/* connection_begin_client makes last_insert_rowid(), changes() and total_changes() return a client's values. */
+void connection_begin_client(struct connection *c, int64_t rowid, int64_t changes, int64_t total) {
+	sqlite3_set_last_insert_rowid(c->db, rowid);
+	c->rowid = rowid;
+	c->inherit_changes = 1;
+	c->client_changes = changes;
+	c->total_at_start = c->total;
+	c->total_offset = total - c->total;
+}
+
+/* connection_limit interrupts statements that are still running after ms milliseconds. */
+void connection_limit(struct connection *c, int64_t ms, int waited_ms) {
+	c->deadline = now_ms() + ms;
+	c->expired = 0;
+	c->waited_ms = waited_ms;
+}
+
+/* connection_foreign_keys turns foreign key enforcement on or off, unless on is -1, and returns the setting. */
+int connection_foreign_keys(struct connection *c, int on) {
+	sqlite3_db_config(c->db, CONFIG_FOREIGN_KEYS, on, &on);
+	return on;
+}
+
+/* connection_read_only reports whether SQLite refuses to write the file through this connection. */
+int connection_read_only(struct connection *c) { return sqlite3_db_readonly(c->db, "main") != 0; }
+
+int statement_bind_text(sqlite3_stmt *s, int at, const char *text, int length) {
+	return sqlite3_bind_text(s, at, length ? text : "", length, TRANSIENT);
+}
+
+int statement_bind_blob(sqlite3_stmt *s, int at, const void *bytes, int length) {
+	return length ? sqlite3_bind_blob(s, at, bytes, length, TRANSIENT) : sqlite3_bind_zeroblob(s, at, 0);
+}
+
+/* read_row copies the current row to c->cells. */
+static int read_row(struct connection *c, sqlite3_stmt *s) {
+	c->columns = sqlite3_column_count(s);
+	if (c->columns > c->capacity) {
+		struct cell *cells = realloc(c->cells, c->columns * sizeof *cells);
+		if (!cells) return ROW_UNREADABLE;
+		c->cells = cells, c->capacity = c->columns;
+	}
+	for (int i = 0; i < c->columns; i++) {
+		struct cell *cell = &c->cells[i];
+		switch (cell->kind = sqlite3_column_type(s, i)) {
+		case INTEGER:
+			cell->integer = sqlite3_column_int64(s, i);
+			break;
+		case FLOAT:
+			cell->real = sqlite3_column_double(s, i);
+			break;
+		case TEXT:
+		case BLOB:
+			cell->bytes = cell->kind == TEXT ? (const void *)sqlite3_column_text(s, i) : sqlite3_column_blob(s, i);
+			/* A null pointer is an empty blob, unless SQLite ran out of memory. */
+			if (!cell->bytes && (cell->kind == TEXT || sqlite3_extended_errcode(c->db) == NOMEM)) return ROW_UNREADABLE;
+			cell->length = sqlite3_column_bytes(s, i);
+			break;
+		}
+	}
+	return ROW;
+}
+
+/* statement_step advances s by one row, which it reads if want_row is set, and returns SQLite's result code. */
+int statement_step(struct connection *c, sqlite3_stmt *s, int want_row) {
+	int rc = sqlite3_step(s);
+	c->version = sqlite3_stmt_status(s, STMTSTATUS_REPREPARE, 0);
+	return rc == ROW && want_row ? read_row(c, s) : rc;
+}
+
+/* statement_reset ends the execution of s and releases its arguments. */
+void statement_reset(struct connection *c, sqlite3_stmt *s) {
+	sqlite3_reset(s);
+	sqlite3_clear_bindings(s);
+	observe(c);
+}

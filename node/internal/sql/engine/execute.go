@@ -1,0 +1,271 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"github.com/lsnode/lsnode/node/sql/hrana"
+)
+
+// output says how much of a statement's result the response includes.
+type output int
+
+const (
+	discardResult output = iota
+	discardRows
+	keepRows
+)
+
+// execute runs one statement.
+func (r *request) execute(q *hrana.Stmt) (*hrana.StmtResult, error) {
+	sql, err := r.text(q.SQL, q.SQLID)
+	if err != nil {
+		return nil, err
+	}
+	c := notControl
+	if kindOf(sql) == kindTransaction {
+		var rest string
+		if c, rest = controlOf(sql); c != notControl && skipSeparators(rest) != "" {
+			return nil, errManyStatements
+		}
+	}
+	if r.endsLostTransaction(c) {
+		result := &hrana.StmtResult{Cols: []hrana.Col{}, Rows: [][]hrana.Value{}}
+		r.cursor.begin(result.Cols)
+		return result, nil
+	}
+	if c == beginReadonly {
+		sql, r.readOnlyTxn = "BEGIN", r.readOnlyTxn || r.isAutocommit()
+	}
+	if err := r.beforeStatement(sql); err != nil {
+		r.readOnlyTxn = r.readOnlyTxn && (r.inTransaction() || r.lost != nil)
+		return nil, err
+	}
+	s, err := r.conn.prepareCached(sql)
+	if err != nil {
+		return nil, r.prepareError(err)
+	}
+	cached, out := s.key != "", keepRows
+	if q.WantRows != nil && !*q.WantRows {
+		out = discardRows
+	}
+	result, err := r.run(s, q, out)
+	if isCode(err, codeError) && cached && r.conn != nil && !r.task.Primary && r.canMove() {
+		// SQLite recompiles a cached statement after a schema change. If that is what failed, the primary may have a
+		// newer schema.
+		again, err := r.conn.prepareSingle(sql)
+		if err != nil {
+			return nil, errNeedsPrimary
+		}
+		again.finalize()
+	}
+	return result, err
+}
+
+// endsLostTransaction handles a statement that acknowledges the loss of the stream's transaction. It reports
+// whether nothing is left to do for the statement.
+func (r *request) endsLostTransaction(c control) bool {
+	switch {
+	case r.lost == nil:
+		return false
+	case c == rollback, c == commit && r.readOnlyTxn: // A read-only transaction had nothing to commit.
+		r.lost, r.rolledBack, r.readOnlyTxn = nil, false, false
+		return true
+	case r.rolledBack && (c == beginDeferred || c == beginWrite || c == beginReadonly):
+		r.lost, r.rolledBack, r.readOnlyTxn = nil, false, false
+	}
+	return false
+}
+
+// beforeStatement gives the stream a connection for the first statement in sql. If the keywords show that the
+// statement writes, it is forwarded or queued first, so that a waiting writer need not hold a connection.
+func (r *request) beforeStatement(sql string) error {
+	r.waited = 0
+	r.yieldTurn()
+	if r.ctx.Err() != nil {
+		return errInterrupted
+	}
+	if r.lost != nil && (!r.rolledBack || kindOf(sql) != kindQuery) {
+		return r.lost
+	}
+	if startsWithWrite(sql) {
+		if err := r.beforeWrite(); err != nil {
+			return err
+		}
+	}
+	return r.connect(!r.readOnlyTxn && !r.cursor.streaming())
+}
+
+// beforeWrite returns nil when a statement that writes may run.
+func (r *request) beforeWrite() error {
+	switch {
+	case r.lost != nil:
+		return r.lost
+	case r.readOnlyTxn:
+		return errReadonly
+	case r.mustForwardWrites():
+		return errNeedsPrimary
+	case !r.task.Write:
+		return nil // The connection is read-only, so SQLite rejects the statement.
+	case !r.task.Primary && !r.inTransaction():
+		return fmt.Errorf("%w: this request has read in a transaction on a follower; send the write in a new request", errReadonly)
+	}
+	return r.awaitTurn()
+}
+
+// run binds the arguments of q, executes a prepared statement within its time limit or that of its
+// transaction, and releases the statement.
+func (r *request) run(s *stmt, q *hrana.Stmt, out output) (*hrana.StmtResult, error) {
+	c, open, write := r.conn, r.inTransaction(), !s.readonly && !s.explain
+	if r.oldTxn && s.kind != kindTransaction {
+		r.cannotMove = true // The statement uses this node's snapshot.
+	}
+	if err := r.ready(s, q, write, out); err != nil {
+		s.reset()
+		s.release()
+		return nil, err
+	}
+	start, before := time.Now(), c.total()
+	if !open || write && !c.writing() {
+		r.begun = start
+	}
+	limit := timeoutsFor(r.task, open || r.cursor.streaming(), write || c.writing()).total
+	deadline := r.begun.Add(limit)
+	result := &hrana.StmtResult{Rows: [][]hrana.Value{}, Index: hrana.Unset}
+	err, expired := error(errInterrupted), true
+	if start.Before(deadline) {
+		c.limit(deadline.Sub(start), r.waited)
+		err = r.guardDrop(s, func() error { return r.readRows(s, result, out, deadline) })
+		expired = c.unlimit() || errors.Is(err, errStalled)
+	} else {
+		s.reset()
+	}
+	r.commits += c.takeCommits()
+	if write && (s.kind == kindChange || s.kind == kindQuery) {
+		c.ownChanges()
+	}
+	s.release() // before handleFailure, which may give the connection to another client
+	if err != nil {
+		err = r.handleFailure(err, open, expired, limit)
+	}
+	if !r.inTransaction() {
+		r.oldTxn, r.readOnlyTxn = false, r.readOnlyTxn && r.lost != nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	rowID := strconv.FormatInt(c.rowID(), 10)
+	result.RowID, result.RowsWritten = &rowID, c.total()-before
+	result.DurationMS = float64(time.Since(start).Microseconds()) / 1000
+	if write && result.RowsWritten > 0 {
+		result.Affected = c.changes()
+	}
+	return result, nil
+}
+
+// ready does everything that must succeed before s may take effect.
+func (r *request) ready(s *stmt, q *hrana.Stmt, write bool, out output) error {
+	if write {
+		if err := r.beforeWrite(); err != nil {
+			return err
+		}
+	}
+	if err := s.bind(q); err != nil {
+		return &sqliteError{code: codeError, message: err.Error()}
+	}
+	if out == discardResult {
+		return nil
+	}
+	return r.charge(colsSize(s.cols))
+}
+
+// readRows steps s to completion and adds its columns and rows to result, or writes them to the cursor. If a
+// row cannot be returned, the statement's writes are rolled back.
+func (r *request) readRows(s *stmt, result *hrana.StmtResult, out output, deadline time.Time) error {
+	defer s.reset()
+	more, err := s.step(out == keepRows)
+	if err == nil {
+		result.Cols = s.cols // only now, because the first step may recompile the statement
+		r.cursor.begin(s.cols)
+		err = r.flushRows(s, deadline)
+	}
+	for more && err == nil {
+		result.RowsRead++
+		if out == keepRows {
+			err = r.addRow(s, result, deadline)
+		}
+		if err == nil {
+			more, err = s.step(out == keepRows)
+		} else {
+			s.abort()
+		}
+	}
+	return err
+}
+
+// addRow adds the current row of s to result, or writes it to the cursor.
+func (r *request) addRow(s *stmt, result *hrana.StmtResult, deadline time.Time) error {
+	cells, size := s.row(), 0
+	for i := range cells {
+		if cells[i].isText() && !utf8.Valid(cells[i].data()) {
+			return &sqliteError{code: codeMismatch, message: fmt.Sprintf("column %.100q of row %d is text that is not valid UTF-8, "+
+				"which the protocol cannot carry; select it with CAST(... AS BLOB)", s.cols[i].Name, result.RowsRead)}
+		}
+		size += cells[i].size()
+	}
+	if r.cursor.streaming() {
+		if !r.reserve(size) {
+			return errNoMemory
+		}
+	} else if err := r.charge(size); err != nil {
+		return err
+	}
+	row := make([]hrana.Value, len(cells))
+	for i := range cells {
+		row[i] = hrana.ValueOf(cells[i].native())
+	}
+	if r.cursor == nil {
+		result.Rows = append(result.Rows, row)
+		return nil
+	}
+	r.cursor.write(hrana.Entry{Type: "row", Row: row})
+	return r.flushRows(s, deadline)
+}
+
+// colsSize estimates the number of bytes that cols occupy in a JSON response.
+func colsSize(cols []hrana.Col) (n int) {
+	for _, col := range cols {
+		n += len(`{"name":"","decltype":null},`) + escapedLen(col.Name)
+		if col.DeclType != nil {
+			n += escapedLen(*col.DeclType)
+		}
+	}
+	return n
+}
+
+// handleFailure returns the error to report for a failed statement. open is true if a transaction was open
+// before the statement. That transaction is marked as lost if it timed out or SQLite rolled it back.
+func (r *request) handleFailure(err error, open, timedOut bool, limit time.Duration) error {
+	if isCode(err, codeNoMem) {
+		r.server.pool.closeIdle(func(*conn) bool { return true }) // Free memory for a retry.
+	}
+	switch {
+	case isCode(err, codeReadonly) && r.conn.fenced() && r.canMove():
+		return errNeedsPrimary // The file is fenced (closed to writes): this node is no longer, or not yet, the primary.
+	case open && timedOut:
+		r.disconnect()
+		r.markLost(hrana.TransactionTimeout,
+			fmt.Sprintf("the transaction took more than %s and was rolled back: send ROLLBACK, and retry in smaller parts", limit))
+		return r.lost
+	case open && r.conn.autocommit():
+		r.markLost(hrana.TransactionLost,
+			fmt.Sprintf("SQLite has rolled the transaction back: %.150s: send ROLLBACK, and retry the whole transaction", err))
+		r.rolledBack = true
+	case timedOut:
+		return fmt.Errorf("%w: it took more than %s", err, limit)
+	}
+	return err
+}

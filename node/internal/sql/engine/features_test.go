@@ -1,0 +1,133 @@
+package engine
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/sql/hrana"
+)
+
+func TestDropTable(t *testing.T) {
+	const parent, child = "CREATE TABLE p(id INTEGER PRIMARY KEY, up REFERENCES p ON DELETE CASCADE)", "SELECT count(id) FROM c"
+	setup := func(action string) *client {
+		c := newClient(t)
+		c.want("", parent, "CREATE TABLE c(k PRIMARY KEY, id REFERENCES p ON DELETE "+action+") WITHOUT ROWID",
+			"INSERT INTO p VALUES(1, NULL), (2, 1)", "INSERT INTO c VALUES(1, 2)")
+		return c
+	}
+	for _, action := range []string{"CASCADE", "SET NULL", "SET DEFAULT"} {
+		c := setup(action)
+		if c.fails("SQLITE_CONSTRAINT", "PRAGMA foreign_keys=OFF", "DROP TABLE p"); c.commits != 0 {
+			t.Errorf("%s: the refused statement committed", action)
+		}
+		c.want("", "BEGIN", "PRAGMA foreign_keys = OFF", "DELETE FROM t") // The pragma has no effect in a transaction.
+		c.fails("SQLITE_CONSTRAINT", "such as c", "DROP TABLE IF EXISTS main.P")
+		c.want("0 2 1", "COMMIT", "SELECT count(*), (SELECT count(*) FROM p), ("+child+") FROM t")
+		c.want("0", "DELETE FROM p WHERE id = 2", child) // Other statements cascade.
+		c.want("", "INSERT INTO p VALUES(2, 1)", "DROP TABLE p")
+		if c.commits != 1 {
+			t.Errorf("%s: %d commits for dropping a table to which only its own rows refer", action, c.commits)
+		}
+		c.another().want("0", "SELECT count(*) FROM sqlite_schema WHERE name = 'p'")
+	}
+	for choice, left := range map[string]string{"ON": "0", "OFF": "1"} {
+		c := setup("CASCADE")
+		c.want("", "PRAGMA foreign_keys = "+choice)
+		c.another().fails("SQLITE_CONSTRAINT", "foreign_keys", "DROP TABLE p")
+		c.want(left, "DROP TABLE p", child)
+	}
+}
+
+func TestTextThatIsNotUTF8(t *testing.T) {
+	c := newClient(t)
+	c.fails("SQLITE_MISMATCH", "CAST(... AS BLOB)", "SELECT CAST(x'e9' AS TEXT)")
+	c.fails("SQLITE_MISMATCH", "not valid UTF-8", "UPDATE t SET at = CAST(x'e9' AS TEXT) RETURNING at")
+	c.want("soon", "SELECT at FROM t WHERE id = 1")
+	c.want("E9 text", "SELECT hex('\xe9'), typeof('\xe9') AS t")
+}
+
+// After a read-only transaction on a follower, a write in the same pipeline runs on the primary, unless the
+// pipeline has read from the follower's snapshot.
+func TestWriteAfterReadOnly(t *testing.T) {
+	c := newClient(t)
+	c.task.Primary = false
+	c.want("2", "BEGIN TRANSACTION READONLY", "SELECT count(*) FROM t")
+	results, err := c.pipeline(executeAll("SELECT 1", "COMMIT", "DELETE FROM t").Requests...)
+	if err != nil || results[1].Error != nil || results[2].Error == nil || !strings.Contains(results[2].Error.Message, "new request") {
+		t.Errorf("after a read: %+v, %v", results, err)
+	}
+	c.want("2", "BEGIN READONLY", "SELECT count(*) FROM t")
+	requests := executeAll("COMMIT", "DELETE FROM t").Requests
+	if _, err := c.pipeline(requests...); err != errNeedsPrimary {
+		t.Fatalf("on the follower: %v", err)
+	}
+	c.server, c.task.Primary = NewServer(), true
+	if results, err := c.pipeline(requests...); err != nil || results[0].Error != nil || c.commits != 1 {
+		t.Errorf("on the primary: %+v, %v, %d commits", results, err, c.commits)
+	}
+}
+
+func TestFeatures(t *testing.T) {
+	for option, tt := range map[string]struct {
+		want       string
+		statements []string
+	}{
+		"ENABLE_FTS5": {"[red] 1 2", []string{
+			"CREATE VIRTUAL TABLE f USING fts5(name)", "CREATE VIRTUAL TABLE words USING fts5vocab(f, row)",
+			"CREATE TRIGGER i AFTER INSERT ON t BEGIN INSERT INTO f VALUES(new.name); END", "INSERT INTO t(name) VALUES('red'), ('blue')",
+			"CREATE VIEW v AS SELECT highlight(f, 0, '[', ']'), bm25(f) <= 0, (SELECT count(*) FROM words) FROM f WHERE f MATCH 'red'", "SELECT * FROM v"}},
+		"ENABLE_FTS3": {"red", []string{
+			"CREATE VIRTUAL TABLE f USING fts4(name)", "CREATE VIRTUAL TABLE words USING fts4aux(f)", "INSERT INTO f VALUES('red')", "SELECT DISTINCT term FROM words"}},
+		"ENABLE_RTREE":          {"1", []string{"CREATE VIRTUAL TABLE r USING rtree(id, a, b)", "INSERT INTO r VALUES(1, 2, 3)", "SELECT id FROM r WHERE a < 5"}},
+		"ENABLE_DBSTAT_VTAB":    {"1", []string{"SELECT count(*) FROM dbstat WHERE name = 't'"}},
+		"ENABLE_MATH_FUNCTIONS": {"3", []string{"SELECT sqrt(9)"}},
+		"THREADSAFE": {"R163 A226 T522 P236 ?000 ?000 O600", []string{
+			"SELECT soundex('Robert'), soundex('Ashcraft'), soundex(' tymczak'), soundex('Pfister'), soundex(''), soundex(NULL), soundex('O''Hara')"}},
+	} {
+		t.Run(option, func(t *testing.T) {
+			if !compiledWith(option) {
+				t.Skip("needs -tags " + buildTags)
+			}
+			newClient(t).want(tt.want, tt.statements...)
+		})
+	}
+}
+
+func TestBuildHint(t *testing.T) {
+	for message, want := range map[string]bool{
+		"no such module: fts5": true, "no such function: SQRT": true, "no such table: dbstat": true, "unknown function: ln()": true,
+		"no such function: sqrt2": false, "no such module: csv": false,
+	} {
+		if got := buildHint(message, func(string) bool { return false }); strings.Contains(got, buildTags) != want {
+			t.Errorf("%s, without the tags: %q", message, got)
+		}
+		if got := buildHint(message, func(string) bool { return true }); got != "" {
+			t.Errorf("%s, with the tags: %q", message, got)
+		}
+	}
+}
+
+func TestControlOf(t *testing.T) {
+	for sql, want := range map[string]control{
+		"begin": beginDeferred, "; -- x\n BEGIN /* y */ IMMEDIATE TRANSACTION; SELECT 1": beginWrite, "BEGIN TRANSACTION READONLY": beginReadonly,
+		"END TRANSACTION;": commit, "rollback -- all": rollback, "ROLLBACK TO s": notControl, "ROLLBACK TRANSACTION TO SAVEPOINT s": notControl,
+		"COMMIT1": notControl, "-- ROLLBACK": notControl, "": notControl,
+	} {
+		if got, _ := controlOf(sql); got != want {
+			t.Errorf("%q: %d, want %d", sql, got, want)
+		}
+	}
+}
+
+// A script may end with white space, a comment or semicolons.
+func TestScriptEndings(t *testing.T) {
+	c := newClient(t)
+	for _, end := range []string{"", ";;", "; -- x", "; /* x", ";\n\v ", "; \ufeff", " -- x"} {
+		for _, last := range []string{"COMMIT", "COMMIT; SELECT 1"} {
+			script := "BEGIN; SELECT 1; " + last + end
+			if results, err := c.pipeline(hrana.Request{Type: "sequence", SQL: &script}); err != nil || results[0].Error != nil {
+				t.Errorf("%q: %+v, %v", script, results[0].Error, err)
+			}
+		}
+	}
+}

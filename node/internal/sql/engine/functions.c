@@ -1,0 +1,53 @@
+/* SQL functions that the engine adds or replaces. */
+#include "connection.h"
+
+enum { UTF8 = 1, DETERMINISTIC = 0x800, INNOCUOUS = 0x200000 };
+
+/* client_changes returns the client's value of changes(). SQLite has no way to set its counters, so until the client
+** has run a statement that sets them, they still hold the values of the connection's previous client. */
+int64_t client_changes(struct connection *c) {
+	if (c->inherit_changes && sqlite3_total_changes64(c->db) == c->total_at_start) return c->client_changes;
+	return sqlite3_changes64(c->db);
+}
+
+static void changes(sqlite3_context *context, int argc, sqlite3_value **argv) {
+	(void)argc, (void)argv;
+	sqlite3_result_int64(context, client_changes(sqlite3_user_data(context)));
+}
+
+static void total_changes(sqlite3_context *context, int argc, sqlite3_value **argv) {
+	struct connection *c = sqlite3_user_data(context);
+	(void)argc, (void)argv;
+	sqlite3_result_int64(context, sqlite3_total_changes64(c->db) + c->total_offset);
+}
+
+static int is_letter(unsigned char ch) { return (ch | 0x20) >= 'a' && (ch | 0x20) <= 'z'; }
+
+/* soundex_digit returns the digit for a byte, or '0' if it has none. Like SQLite, it ignores the high bit. */
+static char soundex_digit(unsigned char ch) {
+	ch &= 0x7f;
+	return is_letter(ch) ? "01230120022455012623010202"[(ch | 0x20) - 'a'] : '0';
+}
+
+/* soundex implements SQLite's optional function of that name, which Debian enables and go-sqlite3 cannot. */
+static void soundex(sqlite3_context *context, int argc, sqlite3_value **argv) {
+	const unsigned char *text = sqlite3_value_text(argv[0]);
+	char code[] = "?000";
+	(void)argc;
+	while (text && *text && !is_letter(*text)) text++;
+	if (text && *text) {
+		code[0] = *text & ~0x20;
+		for (int n = 1; n < 4 && text[1]; text++) {
+			char digit = soundex_digit(text[1]);
+			if (digit != '0' && digit != soundex_digit(text[0])) code[n++] = digit;
+		}
+	}
+	sqlite3_result_text(context, code, 4, TRANSIENT);
+}
+
+int register_functions(struct connection *c) {
+	int rc = sqlite3_create_function(c->db, "changes", 0, UTF8 | INNOCUOUS, c, changes, 0, 0);
+	if (!rc) rc = sqlite3_create_function(c->db, "total_changes", 0, UTF8 | INNOCUOUS, c, total_changes, 0, 0);
+	if (!rc) rc = sqlite3_create_function(c->db, "soundex", 1, UTF8 | INNOCUOUS | DETERMINISTIC, 0, soundex, 0, 0);
+	return rc;
+}

@@ -1,0 +1,191 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/sql/hrana"
+)
+
+func (c *client) queuedWriters() int {
+	c.server.mu.Lock()
+	defer c.server.mu.Unlock()
+	return c.server.writers
+}
+
+// Writers that wait for the lock block neither readers nor the writers of other databases.
+func TestWaitingWriters(t *testing.T) {
+	c, elsewhere := newClient(t), newClient(t)
+	c.task.Time, elsewhere.server = time.Minute, c.server
+	app := c.application("BEGIN IMMEDIATE")
+	var writers sync.WaitGroup
+	const n = 3 * maxRunning
+	for i := range n {
+		sql := []string{"INSERT INTO t(at) VALUES(1)", "WITH x AS (SELECT 1) INSERT INTO t(at) SELECT * FROM x"}[i%2]
+		writers.Go(func() { c.another().want("", "PRAGMA busy_timeout = 60000", sql) })
+	}
+	waitFor(t, "all writers are queued", func() bool { return c.queuedWriters() == n })
+	c.want("2", "SELECT count(*) FROM t")
+	elsewhere.want("", "DELETE FROM t")
+	c.want("0", "PRAGMA busy_timeout = 0")
+	c.fails("SQLITE_BUSY", "database is locked", "DELETE FROM t")
+	if _, err := app.Exec("COMMIT"); err != nil {
+		t.Fatal(err)
+	}
+	writers.Wait()
+	c.want("50", "SELECT count(*) FROM t")
+	if len(c.server.queues) != 0 {
+		t.Errorf("queues are left: %v", c.server.queues)
+	}
+}
+
+// A drain lets the open transaction finish, and leaves queued writers to the next primary.
+func TestDrainWithQueuedWriter(t *testing.T) {
+	c := newClient(t)
+	c.task.Time = time.Minute
+	queued, result := c.another(), make(chan string)
+	queued.want("60000", "PRAGMA busy_timeout = 60000")
+	c.want("", "BEGIN IMMEDIATE")
+	go func() { result <- queued.run("DELETE FROM t") }()
+	waitFor(t, "the writer is queued", func() bool { return c.queuedWriters() == 1 })
+	go func() {
+		c.server.drain(t.Context())
+		close(result)
+	}()
+	if got := <-result; got != errNeedsPrimary.Error() {
+		t.Errorf("the queued writer got %q", got)
+	}
+	c.want("", "DELETE FROM t WHERE id = 1", "COMMIT")
+	<-result
+}
+
+// When too many transactions are open, the longest idle reader loses its own, and writers are not affected.
+func TestIdleReaders(t *testing.T) {
+	c := newClient(t)
+	var readers []*client
+	for range maxOpen {
+		reader := c.another()
+		reader.want("2", "BEGIN", "SELECT count(*) FROM t")
+		readers = append(readers, reader)
+	}
+	c.want("0", "BEGIN", "DELETE FROM t", "COMMIT", "SELECT count(*) FROM t")
+	readers[0].fails(hrana.TransactionLost, "were open", "SELECT 1")
+	readers[1].want("2", "SELECT count(*) FROM t")
+}
+
+// A stream keeps its state when one of its requests is refused.
+func TestRefusalKeepsStream(t *testing.T) {
+	c := newClient(t)
+	id, sql := int32(1), "SELECT last_insert_rowid()"
+	store := hrana.Request{Type: "store_sql", SQLID: &id, SQL: &sql}
+	if results, err := c.pipeline(store, store); err != nil || results[0].Error != nil || results[1].Error == nil {
+		t.Fatalf("storing an ID twice: %+v, %v", results, err)
+	}
+	for range maxWaiting {
+		c.server.waiting <- struct{}{}
+	}
+	for range maxRunning {
+		c.server.running <- struct{}{}
+	}
+	if got := c.run("SELECT 1"); got != errBusy.Error() {
+		t.Errorf("a full server: %q", got)
+	}
+	<-c.server.running
+	c.task.Primary = false
+	if _, err := c.pipeline(hrana.Request{Type: "close_sql", SQLID: &id}, executeAll("DELETE FROM t").Requests[0]); !errors.Is(err, errNeedsPrimary) {
+		t.Errorf("a write on a follower: %v", err)
+	}
+	c.task.Primary = true
+	results, err := c.pipeline(hrana.Request{Type: "execute", Stmt: &hrana.Stmt{SQLID: &id}})
+	if err != nil || results[0].Error != nil || results[0].Response.Result.(*hrana.StmtResult).Rows[0][0].Value != "2" {
+		t.Errorf("%+v, %v", results, err)
+	}
+}
+
+// Responses that have not been sent count against the budget, and only one may exceed it.
+func TestMemoryBudget(t *testing.T) {
+	c := newClient(t)
+	c.task.Limits.Memory = 32 << 20
+	large := executeAll("SELECT zeroblob(1000000) FROM (VALUES (1), (2), (3), (4), (5), (6), (7))")
+	first, err := c.server.Execute(t.Context(), c.task, large, nil)
+	if err != nil || first.Answer.Results[0].Error != nil {
+		t.Fatal(err, first)
+	}
+	second := make(chan *Outcome)
+	go func() {
+		out, _ := c.server.Execute(t.Context(), c.task, large, nil)
+		second <- out
+	}()
+	waitFor(t, "the second response waits", func() bool { return len(c.server.large) == 1 })
+	c.want("2", "SELECT count(*) FROM t")
+	first.Release()
+	out := <-second
+	if out == nil || out.Answer.Results[0].Error != nil {
+		t.Fatalf("the second response: %+v", out)
+	}
+	if out.Release(); c.server.budget.used != 0 {
+		t.Errorf("%d bytes are still reserved", c.server.budget.used)
+	}
+}
+
+// Empty results, column names and errors count as well.
+func TestResponseWithoutRows(t *testing.T) {
+	c := newClient(t)
+	c.task.Limits.Memory = 32 << 20
+	if _, err := c.pipeline(make([]hrana.Request, 100_000)...); !errors.Is(err, errTooLong) {
+		t.Errorf("100,000 requests: %v", err)
+	}
+	name := strings.Repeat("n", 60_000)
+	for _, sql := range []string{"SELECT 1 AS " + name + " WHERE 0", "SELECT " + name} {
+		results, err := c.pipeline(executeAll(slices.Repeat([]string{sql}, 400)...).Requests...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, err := hrana.FormPipeline.Write(&hrana.Answer{Results: results}, nil)
+		if err != nil || len(body) > maxResponse+len(results)*resultSize {
+			t.Errorf("%.20s: a response of %d bytes, %v", sql, len(body), err)
+		}
+	}
+}
+
+// stalledClient is a Cursor whose client reads nothing until resume is closed.
+type stalledClient struct{ blocked, resume chan struct{} }
+
+func (s stalledClient) Stream() io.Writer { return s }
+
+func (s stalledClient) Write([]byte) (int, error) {
+	close(s.blocked)
+	<-s.resume
+	return 0, io.ErrClosedPipe
+}
+
+// A client that stops reading a cursor loses its write lock at the time limit. If it abandons the cursor earlier,
+// its transaction continues.
+func TestStalledCursor(t *testing.T) {
+	for _, limit := range []time.Duration{time.Second, time.Hour} {
+		c := newClient(t)
+		other := c.another()
+		c.task.Time = limit
+		c.want("", "BEGIN", "DELETE FROM t")
+		task, sql := c.task, "SELECT zeroblob(100000) FROM (VALUES (1), (2))"
+		task.Form = hrana.FormCursor
+		p := &hrana.Pipeline{Baton: c.baton, Requests: []hrana.Request{{Type: "batch", Batch: &hrana.Batch{Steps: []hrana.Step{{Stmt: hrana.Stmt{SQL: &sql}}}}}}}
+		client := stalledClient{make(chan struct{}), make(chan struct{})}
+		go c.server.Execute(context.Background(), task, p, client)
+		<-client.blocked
+		if limit == time.Second {
+			other.want("3", "INSERT INTO t(at) VALUES(1)", "SELECT count(*) FROM t")
+			close(client.resume)
+			c.fails(hrana.TransactionTimeout, "rolled back", "COMMIT")
+			continue
+		}
+		close(client.resume)
+		c.want("0", "COMMIT", "SELECT count(*) FROM t")
+	}
+}

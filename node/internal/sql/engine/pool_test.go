@@ -1,0 +1,243 @@
+package engine
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/internal/sql/worker"
+	"github.com/lsnode/lsnode/node/sql/hrana"
+)
+
+// another returns a client with a new stream on the same server and database.
+func (c *client) another() *client { return &client{t: c.t, server: c.server, task: c.task} }
+
+// application runs SQL through a connection of its own.
+func (c *client) application(statements string) *sql.DB {
+	c.t.Helper()
+	db, err := sql.Open("sqlite3", c.task.Path)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	db.SetMaxOpenConns(1)
+	c.t.Cleanup(func() { db.Close() })
+	if _, err := db.Exec(statements); err != nil {
+		c.t.Fatal(err)
+	}
+	return db
+}
+
+func (c *client) openConns() int {
+	c.server.pool.mu.Lock()
+	defer c.server.pool.mu.Unlock()
+	return len(c.server.pool.open)
+}
+
+func waitFor(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(30 * time.Second); !done(); time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
+
+// Two streams that share a pooled connection each see only their own state, also after moving to another node.
+func TestSessionsAreSeparate(t *testing.T) {
+	a := newClient(t)
+	b := a.another()
+	const counters = "SELECT last_insert_rowid(), changes(), total_changes()"
+	for range 2 {
+		b.want("0 0 0", counters)
+		a.want("2 2 2", counters)
+		a.server = NewServer()
+	}
+	a.server = b.server
+	a.want("2 0 2", "DELETE FROM t WHERE id = 9", counters)
+	for _, known := range knownSettings {
+		read, value := "PRAGMA "+known.name, map[bool]string{true: "0", false: "1"}[known.initial == "1"]
+		if known.name == "case_sensitive_like" {
+			read = "SELECT 'a' NOT LIKE 'A'"
+		}
+		a.baton = ""
+		a.want(known.initial, read)
+		a.run("PRAGMA " + known.name + " = " + value)
+		b.want(known.initial, read)
+		a.want(value, read)
+		moved := &client{t: t, server: NewServer(), task: a.task, baton: a.baton}
+		moved.want(value, read)
+	}
+	a.want("1", "PRAGMA synchronous = OFF", "PRAGMA synchronous")
+	a.want("wal", "PRAGMA journal_mode = WAL")
+	a.want("", "PRAGMA query_only = ON")
+	a.fails("SQLITE_READONLY", "readonly", "DELETE FROM t")
+	b.want("1", "PRAGMA defer_foreign_keys = ON", "BEGIN", "DELETE FROM t", "PRAGMA defer_foreign_keys")
+	b.want("0", "ROLLBACK", "PRAGMA defer_foreign_keys")
+	b.baton = "s..x.journal_mode=delete,cache_size=1';DELETE FROM t;--,t=-1"
+	b.want("2 -2000 wal", "SELECT count(*), (SELECT * FROM pragma_cache_size), (SELECT * FROM pragma_journal_mode) FROM t")
+}
+
+// Temporary objects last as long as their stream, and no other stream sees them.
+func TestTemporaryObjects(t *testing.T) {
+	for _, create := range []string{
+		"CREATE TABLE temp.x(v)", "CREATE VIEW temp.x AS SELECT 1", "CREATE TRIGGER temp.x AFTER DELETE ON t BEGIN SELECT 1; END",
+	} {
+		a := newClient(t)
+		const count = "SELECT count(*) FROM temp.sqlite_schema"
+		a.want("1", create, count)
+		a.another().want("0", count)
+		if _, err := a.pipeline(hrana.Request{Type: "close"}); err != nil {
+			t.Fatal(err)
+		}
+		a.want("0", count)
+	}
+}
+
+// A pooled connection and its cached statements follow schema changes made by other connections.
+func TestSchemaChanges(t *testing.T) {
+	c := newClient(t)
+	c.want("1", "CREATE TABLE u(a)", "INSERT INTO u VALUES(1)", "SELECT * FROM u", "BEGIN", "COMMIT", "SELECT * FROM u")
+	c.application("ALTER TABLE u ADD b DEFAULT 2")
+	query := "SELECT * FROM u"
+	results, err := c.pipeline(hrana.Request{Type: "execute", Stmt: &hrana.Stmt{SQL: &query}})
+	if err != nil || len(results[0].Response.Result.(*hrana.StmtResult).Cols) != 2 {
+		t.Errorf("the columns of a cached statement: %+v, %v", results, err)
+	}
+	c.application("ALTER TABLE u ADD c")
+	c.want("", "BEGIN", "INSERT INTO u VALUES(1, 2, 3)", "COMMIT")
+	c.application("DROP TABLE u")
+	c.want("", "CREATE TABLE u(a)")
+	c.task.Primary = false
+	c.want("", query)
+	c.application("DROP TABLE u")
+	if got := c.run(query); got != errNeedsPrimary.Error() {
+		t.Errorf("a cached statement that no longer compiles on a follower: %q", got)
+	}
+}
+
+func TestReplacedFile(t *testing.T) {
+	c, other := newClient(t), newClient(t)
+	other.want("", "DELETE FROM t")
+	other.server.Forget("")
+	c.want("2", "SELECT count(*) FROM t")
+	for _, suffix := range []string{"", "-wal", "-shm"} {
+		if err := os.Rename(other.task.Path+suffix, c.task.Path+suffix); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.want("0", "SELECT count(*) FROM t")
+	if err := os.Remove(c.task.Path); err != nil {
+		t.Fatal(err)
+	}
+	c.fails("SQLITE_CANTOPEN", "unable to open", "SELECT count(*) FROM t")
+}
+
+// A connection that has read while the file was fenced cannot write afterwards, so it must not be reused.
+func TestFencedConnection(t *testing.T) {
+	c := newClient(t)
+	mark := func(version byte) { // A write version above 2 makes SQLite treat the file as read-only.
+		f, err := os.OpenFile(c.task.Path, os.O_WRONLY, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close()
+		if _, err := f.WriteAt([]byte{version}, 18); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.server.Forget("")
+	c.application("PRAGMA wal_checkpoint(TRUNCATE)")
+	mark(3)
+	if got := c.run("DELETE FROM t"); got != errNeedsPrimary.Error() {
+		t.Errorf("a write to a fenced file: %q", got)
+	}
+	c.want("2", "SELECT count(*) FROM t")
+	mark(2)
+	c.want("0", "BEGIN", "DELETE FROM t", "COMMIT", "SELECT count(*) FROM t")
+}
+
+// Idle connections are reused, do not block checkpoints, are bounded in number and are closed after a while.
+func TestIdleConnections(t *testing.T) {
+	c := newClient(t)
+	c.want("1\n2", "SELECT 1", "SELECT id FROM t ORDER BY id")
+	if n := c.openConns(); n > 1 {
+		t.Errorf("%d connections for one client", n)
+	}
+	var busy, frames, done int
+	if err := c.application("SELECT 1").QueryRow("PRAGMA wal_checkpoint(TRUNCATE)").Scan(&busy, &frames, &done); err != nil || busy != 0 {
+		t.Errorf("checkpoint: busy %d, %v", busy, err)
+	}
+	if c.server.Forget(c.task.Path); c.openConns() != 0 {
+		t.Error("Forget left a connection open")
+	}
+	dir := t.TempDir()
+	for i := range maxIdle + 10 {
+		c.task.Path = filepath.Join(dir, fmt.Sprint(i))
+		if err := os.WriteFile(c.task.Path, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		c.want("1", "SELECT 1")
+	}
+	if n := c.openConns(); n > maxIdle {
+		t.Errorf("%d idle connections", n)
+	}
+	waitFor(t, "all connections are closed", func() bool { return c.openConns() == 0 })
+}
+
+// Canceling a request interrupts its statement, but not the connection's next client.
+func TestCancel(t *testing.T) {
+	c := newClient(t)
+	c.task.Time = time.Hour
+	const count = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT %d) SELECT count(*) FROM n"
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+	defer cancel()
+	out, err := c.server.Execute(ctx, c.task, executeAll(fmt.Sprintf(count, -1), "DELETE FROM t"), nil)
+	if err != nil || out.Answer.Results[0].Error == nil || out.Commits != 0 {
+		t.Fatalf("%+v, %v", out, err)
+	}
+	c.want("1000", fmt.Sprintf(count, 1000))
+}
+
+// executeAll returns a pipeline with an execute request for each statement.
+func executeAll(statements ...string) *hrana.Pipeline {
+	p := new(hrana.Pipeline)
+	for _, sql := range statements {
+		p.Requests = append(p.Requests, hrana.Request{Type: "execute", Stmt: &hrana.Stmt{SQL: &sql}})
+	}
+	return p
+}
+
+// BenchmarkExecute measures single statements in a schema of 40 tables and 40 indexes.
+func BenchmarkExecute(b *testing.B) {
+	task := worker.Task{Path: filepath.Join(b.TempDir(), "app.db"), Primary: true, Write: true, Limits: limits}
+	if err := makeWAL(task.Path); err != nil {
+		b.Fatal(err)
+	}
+	s := NewServer()
+	run := func(b *testing.B, p *hrana.Pipeline) {
+		out, err := s.Execute(b.Context(), task, p, nil)
+		if err != nil || out.Answer.Results[0].Error != nil {
+			b.Fatal(err, out)
+		}
+		out.Release()
+	}
+	for i := range 40 {
+		run(b, executeAll(fmt.Sprintf("CREATE TABLE t%d(id INTEGER PRIMARY KEY, v)", i),
+			fmt.Sprintf("CREATE INDEX i%d ON t%[1]d(v)", i), fmt.Sprintf("INSERT INTO t%d VALUES(1, 'one')", i)))
+	}
+	for _, sql := range []string{"SELECT * FROM t7 WHERE id = 1", "INSERT INTO t7(v) VALUES('x')"} {
+		p := executeAll(sql)
+		p.Requests = append(p.Requests, hrana.Request{Type: "close"})
+		b.Run(strings.Fields(sql)[0], func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				run(b, p)
+			}
+		})
+	}
+}

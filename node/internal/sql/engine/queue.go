@@ -1,0 +1,198 @@
+package engine
+
+import (
+	"context"
+	"iter"
+	"time"
+
+	"github.com/lsnode/lsnode/node/sql/hrana"
+)
+
+// writeQueue orders the writers of one database. They take turns in order of arrival, so they do not poll
+// for SQLite's lock against each other, and they occupy none of the readers' slots while they wait.
+type writeQueue struct {
+	path  string
+	turn  chan struct{} // holds a value while a stream has the turn
+	users int           // requests in the queue, plus the stream that has the turn; guarded by Server.mu
+}
+
+// startsAsWriter reports whether the first statement of p that accesses tables is certain to write.
+func (r *request) startsAsWriter(p *hrana.Pipeline) bool {
+	if !r.task.Primary || !r.task.Write {
+		return false
+	}
+	for sql := range statements(p) {
+		if startsWithWrite(sql) {
+			return true
+		}
+		if kindOf(sql) == kindQuery {
+			break
+		}
+	}
+	return false
+}
+
+// schedule blocks until the request may start. It returns errBusy if too many requests are waiting.
+func (r *request) schedule(p *hrana.Pipeline) error {
+	s := r.server
+	switch {
+	case r.inTransaction(): // Other requests may be waiting for this transaction to end.
+		return nil
+	case r.startsAsWriter(p):
+		if !r.joinQueue() {
+			return errBusy
+		}
+		return nil
+	case r.trySlot(s.running):
+		return nil
+	}
+	select {
+	case s.waiting <- struct{}{}:
+		defer func() { <-s.waiting }()
+	default:
+		return errBusy
+	}
+	select {
+	case s.running <- struct{}{}:
+		r.slot = s.running
+		return nil
+	case <-r.ctx.Done():
+		return errBusy
+	}
+}
+
+// trySlot exchanges the request's slot, if any, for a slot of the given semaphore, and reports whether one was
+// free.
+func (r *request) trySlot(semaphore chan struct{}) bool {
+	select {
+	case semaphore <- struct{}{}:
+		r.releaseSlot()
+		r.slot = semaphore
+		return true
+	default:
+		return false
+	}
+}
+
+func (r *request) releaseSlot() {
+	if r.slot != nil {
+		<-r.slot
+		r.slot = nil
+	}
+}
+
+// joinQueue makes the request one of its database's writers instead of a reader, and reports whether there
+// was room. There is always room for a request that continues a transaction.
+func (r *request) joinQueue() bool {
+	if r.queue != nil {
+		return true
+	}
+	s := r.server
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	q := s.queues[r.path]
+	if !r.oldTxn && (s.writers >= maxWriters || q != nil && q.users >= maxWaiting) {
+		return false
+	}
+	if q == nil {
+		q = &writeQueue{path: r.path, turn: make(chan struct{}, 1)}
+		s.queues[r.path] = q
+	}
+	q.users++
+	s.writers++
+	r.queue = q
+	r.releaseSlot()
+	return true
+}
+
+func (s *Server) leaveQueueLocked(q *writeQueue) {
+	if q.users--; q.users == 0 {
+		delete(s.queues, q.path)
+	}
+}
+
+// awaitTurn blocks until the stream has its database's turn to write, for at most the busy timeout. If the
+// server starts draining first, a pipeline that has done nothing yet is left to the next primary.
+func (r *request) awaitTurn() error {
+	if r.turn != nil {
+		return nil
+	}
+	if !r.joinQueue() {
+		return &hrana.Error{Code: hrana.Busy, Message: "too many requests are waiting to write, and nothing was changed: retry"}
+	}
+	select {
+	case r.queue.turn <- struct{}{}:
+	default:
+		if err := r.waitInQueue(); err != nil {
+			return err
+		}
+	}
+	r.server.mu.Lock()
+	defer r.server.mu.Unlock()
+	r.turn = r.queue
+	r.turn.users++
+	return nil
+}
+
+func (r *request) waitInQueue() error {
+	chosen := r.settings
+	if r.conn != nil {
+		chosen = r.conn.settings
+	}
+	var draining <-chan struct{}
+	if r.canMove() {
+		draining = r.server.draining
+	}
+	start := time.Now()
+	// A client's busy timeout can be very long, so the time limit for writes applies as well.
+	ctx, cancel := context.WithTimeout(r.ctx, min(chosen.busyTimeout(), max(defaultBusyTimeout, timeoutsFor(r.task, true, true).total)))
+	defer cancel()
+	select {
+	case r.queue.turn <- struct{}{}:
+		r.waited = time.Since(start)
+		return nil
+	case <-draining:
+		return errNeedsPrimary
+	case <-ctx.Done():
+		return errLocked
+	}
+}
+
+// yieldTurn passes the turn to the next writer unless the stream still holds SQLite's write lock.
+func (r *request) yieldTurn() {
+	if r.conn == nil || !r.conn.writing() {
+		r.server.releaseTurn(r.stream)
+	}
+}
+
+func (s *Server) releaseTurn(st *stream) {
+	if st.turn == nil {
+		return
+	}
+	<-st.turn.turn
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.leaveQueueLocked(st.turn)
+	st.turn = nil
+}
+
+// statements yields the SQL texts that a pipeline sends, in order.
+func statements(p *hrana.Pipeline) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		text := func(sql *string) bool { return sql == nil || yield(*sql) }
+		for i := range p.Requests {
+			q := &p.Requests[i]
+			if !text(q.SQL) || q.Stmt != nil && !text(q.Stmt.SQL) {
+				return
+			}
+			if q.Batch == nil {
+				continue
+			}
+			for j := range q.Batch.Steps {
+				if !text(q.Batch.Steps[j].Stmt.SQL) {
+					return
+				}
+			}
+		}
+	}
+}

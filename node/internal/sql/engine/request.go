@@ -1,0 +1,246 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/node/internal/sql/worker"
+	"github.com/lsnode/lsnode/node/sql/hrana"
+)
+
+// request is the execution of one pipeline on a stream.
+type request struct {
+	*stream
+	server *Server
+	ctx    context.Context
+	task   worker.Task
+	cursor *cursor // nil unless this is a cursor request
+
+	slot       chan struct{} // the semaphore of which the request holds a slot, or nil
+	queue      *writeQueue   // the queue that the request counts against, or nil
+	waited     time.Duration // how long the current statement has waited in the queue
+	stopWatch  func()        // stops ctx from interrupting the connection; nil if there is no connection
+	memory     *reservation
+	bytesLeft  int // bytes left before the response size limit
+	commits    int
+	oldTxn     bool // a transaction that an earlier pipeline started on this node is still open
+	cannotMove bool // the pipeline has used state that only this node has, so it cannot be repeated elsewhere
+}
+
+// do runs the requests of a pipeline in order. A failed request yields an error result and does not stop
+// the others. Only errNeedsPrimary aborts the pipeline.
+func (r *request) do(p *hrana.Pipeline) ([]hrana.Result, error) {
+	results := make([]hrana.Result, 0, len(p.Requests))
+	for i := range p.Requests {
+		response, err := r.dispatch(&p.Requests[i])
+		if errors.Is(err, errNeedsPrimary) {
+			return nil, err
+		}
+		if err != nil {
+			results = append(results, hrana.Result{Type: "error", Error: r.clientError(err)})
+			continue
+		}
+		response.Type = p.Requests[i].Type
+		results = append(results, hrana.Result{Type: "ok", Response: response})
+	}
+	if r.mustForwardWrites() && (r.inTransaction() && !r.readOnlyTxn || len(r.texts) > 0 && !r.closed) {
+		// The pipeline leaves a transaction open or SQL stored. Later requests may use either to write, so the
+		// whole pipeline must run on the primary.
+		return nil, errNeedsPrimary
+	}
+	return results, nil
+}
+
+// dispatch runs one request of a pipeline.
+func (r *request) dispatch(q *hrana.Request) (*hrana.Response, error) {
+	if r.closed {
+		return nil, &hrana.Error{Code: hrana.BadRequest, Message: "the stream is already closed"}
+	}
+	switch q.Type {
+	case "execute":
+		if q.Stmt == nil {
+			break
+		}
+		result, err := r.execute(q.Stmt)
+		return &hrana.Response{Result: result}, err
+	case "batch":
+		if q.Batch == nil {
+			break
+		}
+		result, err := r.batch(q.Batch)
+		return &hrana.Response{Result: result}, err
+	case "sequence":
+		result, err := r.sequence(q)
+		return &hrana.Response{Result: result}, err
+	case "describe":
+		result, err := r.describe(q)
+		return &hrana.Response{Result: result}, err
+	case "store_sql":
+		return &hrana.Response{}, r.store(q)
+	case "close_sql":
+		if q.SQLID != nil {
+			delete(r.texts, *q.SQLID)
+		}
+		return &hrana.Response{}, nil
+	case "get_autocommit":
+		is := r.isAutocommit()
+		return &hrana.Response{IsAutocommit: &is}, nil
+	case "close":
+		r.closed = true
+		r.disconnect()
+		return &hrana.Response{}, nil
+	}
+	return nil, &hrana.Error{Code: hrana.BadRequest,
+		Message: fmt.Sprintf("request of type %.40q: the type is unknown, or a required field is missing", q.Type)}
+}
+
+// isAutocommit reports whether the client is told that no transaction is open. That is so after SQLite has
+// rolled one back. A transaction that was lost in any other way appears open until the client ends it.
+func (r *request) isAutocommit() bool { return (r.lost == nil || r.rolledBack) && !r.inTransaction() }
+
+// canMove reports whether the pipeline can be abandoned and repeated on the primary.
+func (r *request) canMove() bool { return !r.cannotMove && !r.oldTxn && r.commits == 0 }
+
+// mustForwardWrites reports whether a write abandons the pipeline. The writes of a client without write
+// permission are not forwarded; they get SQLite's read-only error here.
+func (r *request) mustForwardWrites() bool { return !r.task.Primary && r.task.Write && r.canMove() }
+
+// prepareError returns the error for a statement that could not be prepared. On a follower that is
+// errNeedsPrimary if possible, because the primary may have a newer schema.
+func (r *request) prepareError(err error) error {
+	if r.task.Primary || !r.canMove() {
+		return err
+	}
+	return errNeedsPrimary
+}
+
+// connect gives the stream a connection if it has none. The connection is writable only if the write argument
+// is true, this node is primary, and the client has write permission. An existing connection of the wrong
+// sort is exchanged unless it holds a transaction or temporary objects.
+func (r *request) connect(write bool) error {
+	write = write && r.task.Primary && r.task.Write
+	if r.conn != nil && r.conn.readonly == write && !r.needsConn() {
+		r.disconnect()
+	}
+	if r.conn != nil {
+		return nil
+	}
+	c, err := r.server.pool.get(r.path, write)
+	if err != nil {
+		return r.prepareError(err)
+	}
+	if err := c.restore(r.session); err != nil {
+		r.server.pool.put(c)
+		return r.prepareError(err)
+	}
+	r.conn = c
+	r.watch()
+	return nil
+}
+
+// watch lets the cancellation of the request interrupt the stream's connection.
+func (r *request) watch() {
+	if r.conn != nil {
+		r.stopWatch = r.conn.watch(r.ctx)
+	}
+}
+
+func (r *request) unwatch() {
+	if r.stopWatch != nil {
+		r.stopWatch()
+		r.stopWatch = nil
+	}
+}
+
+// disconnect returns the stream's connection to the pool, rolling back any open transaction.
+func (r *request) disconnect() {
+	r.unwatch()
+	r.server.disconnect(r.stream)
+	r.oldTxn = false
+}
+
+// charge counts n more bytes of the response against its size limit and the server's memory.
+func (r *request) charge(n int) error {
+	if n > r.bytesLeft {
+		return errTooLarge
+	}
+	if !r.reserve(n) {
+		return errNoMemory
+	}
+	r.bytesLeft -= n
+	return nil
+}
+
+// reserve reserves n bytes of the server's memory, and reports whether they became available in time.
+func (r *request) reserve(n int) bool {
+	if r.memory.add(n) {
+		return true
+	}
+	if r.slot == r.server.running { // Let small reads pass while this one waits.
+		r.trySlot(r.server.large)
+	}
+	wait := memoryWait
+	if r.turn != nil { // Other writers are waiting for this request.
+		wait = min(wait, timeoutsFor(r.task, true, true).idle)
+	}
+	return r.memory.await(r.ctx, n, wait)
+}
+
+// text returns a request's SQL, given either inline or as the ID of a stored text.
+func (r *request) text(sql *string, id *int32) (string, error) {
+	switch {
+	case sql != nil && id == nil:
+		return *sql, nil
+	case id == nil || sql != nil:
+		return "", &hrana.Error{Code: hrana.BadRequest, Message: "want either sql or sql_id"}
+	}
+	stored, ok := r.texts[*id]
+	if !ok {
+		return "", &hrana.Error{Code: hrana.SQLNotStored,
+			Message: fmt.Sprintf("no SQL is stored as sql_id %d, or the stream has expired or moved to another node: store it again", *id)}
+	}
+	return stored, nil
+}
+
+// store saves an SQL text for later requests in the stream.
+func (r *request) store(q *hrana.Request) error {
+	if q.SQL == nil || q.SQLID == nil {
+		return &hrana.Error{Code: hrana.BadRequest, Message: "want sql and sql_id"}
+	}
+	if _, used := r.texts[*q.SQLID]; used {
+		return &hrana.Error{Code: hrana.BadRequest,
+			Message: fmt.Sprintf("sql_id %d is already in use: send close_sql first, or use another ID", *q.SQLID)}
+	}
+	if len(r.texts) >= maxTexts || len(*q.SQL) > maxText {
+		return &hrana.Error{Code: hrana.BadRequest,
+			Message: fmt.Sprintf("a stream can store %d texts of %d bytes each: send the SQL with the statement instead", maxTexts, maxText)}
+	}
+	if r.texts == nil {
+		r.texts = map[int32]string{}
+	}
+	r.texts[*q.SQLID] = strings.Clone(*q.SQL) // The text may point into a large request body.
+	return nil
+}
+
+// describe returns a statement's parameters and columns without running it.
+func (r *request) describe(q *hrana.Request) (*hrana.Description, error) {
+	sql, err := r.text(q.SQL, q.SQLID)
+	if err != nil {
+		return nil, err
+	}
+	r.yieldTurn()
+	if err := r.connect(true); err != nil {
+		return nil, err
+	}
+	s, err := r.conn.prepareSingle(sql)
+	if err != nil {
+		return nil, r.prepareError(err)
+	}
+	defer s.finalize()
+	d := &hrana.Description{Params: s.params(), Cols: s.cols, IsExplain: s.explain, IsReadonly: s.readonly}
+	// The names of the parameters are no longer than the SQL that contains them.
+	return d, r.charge(colsSize(s.cols) + len(d.Params)*len(`{"name":null},`) + len(sql))
+}

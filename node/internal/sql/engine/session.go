@@ -1,0 +1,134 @@
+package engine
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/node/sql/hrana"
+)
+
+// session is the state of a client's connection that travels in its baton. Any pooled connection on any node
+// can therefore continue a stream that has no open transaction.
+type session struct {
+	counters
+	settings    settings
+	readOnlyTxn bool // the open transaction was started with BEGIN READONLY
+}
+
+// counters holds the values of last_insert_rowid(), changes() and total_changes().
+type counters struct{ rowID, changes, total int64 }
+
+// setting is a pragma that affects only the client's connection, and its value on a new connection.
+type setting struct{ name, initial string }
+
+// Settings that need special handling.
+const (
+	busyTimeout      = "busy_timeout"
+	deferForeignKeys = "defer_foreign_keys"
+	foreignKeys      = "foreign_keys" // its value is always "0" or "1"
+)
+
+// settings maps the names of the settings that a client has chosen to their values. Sessions and connections
+// share these maps, so they are never modified.
+type settings map[string]string
+
+func (s settings) get(known setting) string {
+	if value, ok := s[known.name]; ok {
+		return value
+	}
+	return known.initial
+}
+
+func (s settings) with(name, value string) settings {
+	changed := settings{}
+	maps.Copy(changed, s)
+	changed[name] = value
+	return changed
+}
+
+func (s settings) without(name string) settings {
+	changed := maps.Clone(s)
+	delete(changed, name)
+	return changed
+}
+
+// busyTimeout returns how long a statement may wait for the write lock.
+func (s settings) busyTimeout() time.Duration {
+	if value, ok := s[busyTimeout]; ok {
+		return parseBusyTimeout(value)
+	}
+	return defaultBusyTimeout
+}
+
+// parseBusyTimeout parses the value of PRAGMA busy_timeout. As in SQLite, an invalid value means zero.
+func parseBusyTimeout(value string) time.Duration {
+	ms, err := strconv.Atoi(value)
+	if err != nil || ms < 0 || ms > math.MaxInt32 {
+		return 0
+	}
+	return time.Duration(ms) * time.Millisecond
+}
+
+// Keys of [hrana.Baton.State] other than the names of settings.
+const (
+	keyRowID   = "r"
+	keyChanges = "c"
+	keyTotal   = "t"
+)
+
+// baton returns a new baton that carries the session as a list of key=value pairs.
+func (s session) baton(node string, transaction bool) hrana.Baton {
+	b := hrana.NewBaton(node, transaction, s.settings[foreignKeys] == "0")
+	var pairs []string
+	add := func(key string, n int64) {
+		if n != 0 {
+			pairs = append(pairs, key+"="+strconv.FormatInt(n, 10))
+		}
+	}
+	add(keyRowID, s.rowID)
+	add(keyChanges, s.changes)
+	add(keyTotal, s.total)
+	for name, value := range s.settings {
+		pairs = append(pairs, name+"="+value)
+	}
+	b.State, b.ReadOnly = strings.Join(pairs, ","), transaction && s.readOnlyTxn
+	return b
+}
+
+// sessionOf returns the session that a baton carries. A client can alter its baton, so sessionOf drops every
+// setting that a pragma could not have produced.
+func sessionOf(b hrana.Baton) (s session) {
+	for pair := range strings.SplitSeq(b.State, ",") {
+		key, value, _ := strings.Cut(pair, "=")
+		switch key {
+		case keyRowID:
+			s.rowID, _ = strconv.ParseInt(value, 10, 64)
+		case keyChanges:
+			s.changes = parseCount(value)
+		case keyTotal:
+			s.total = parseCount(value)
+		case foreignKeys: // Off is recorded in b.NoKeys, which released versions understand.
+			s.settings = s.settings.with(foreignKeys, "1")
+		default:
+			i := slices.IndexFunc(knownSettings, func(known setting) bool { return known.name == key })
+			if i >= 0 && validSettingValue(value) {
+				s.settings = s.settings.with(knownSettings[i].name, strings.Clone(value))
+			}
+		}
+	}
+	s.readOnlyTxn = b.ReadOnly
+	if b.NoKeys {
+		s.settings = s.settings.with(foreignKeys, "0")
+	}
+	return s
+}
+
+// parseCount parses a number of rows. It limits the result so that adding to it cannot overflow.
+func parseCount(value string) int64 {
+	n, _ := strconv.ParseUint(value, 10, 62)
+	return int64(n)
+}

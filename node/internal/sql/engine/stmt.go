@@ -1,0 +1,335 @@
+package engine
+
+// #include <stdlib.h>
+// #include "connection.h"
+import "C"
+
+import (
+	"fmt"
+	"strings"
+	"unsafe"
+
+	"github.com/lsnode/lsnode/node/sql/hrana"
+)
+
+// SQLite's datatype codes.
+const (
+	typeInteger = 1
+	typeFloat   = 2
+	typeText    = 3
+	typeBlob    = 4
+)
+
+// stmt is a prepared statement.
+type stmt struct {
+	c          *conn
+	s          *C.sqlite3_stmt
+	kind       kind
+	readonly   bool // running the statement does not write to the database
+	explain    bool
+	paramCount int
+
+	cols    []hrana.Col // shared with responses, so it is replaced rather than modified
+	version C.int       // the number of recompilations that cols reflects
+	key     string      // the statement's key in the connection's cache; empty if it is not cached
+
+	// For DROP TABLE: the table, and another table whose rows dropping it may change.
+	dropped, alsoWrites string
+}
+
+// script is SQL text in the form that SQLite reads without copying it: followed by a zero byte.
+type script string
+
+// newScript returns sql as a script. It rejects SQL that contains a zero byte.
+func newScript(sql string) (script, error) {
+	if strings.IndexByte(sql, 0) >= 0 {
+		return "", &sqliteError{code: codeError,
+			message: "the SQL contains a zero byte; pass such text as an argument instead"}
+	}
+	return script(sql + "\x00"), nil
+}
+
+// done reports whether the script contains no more statements.
+func (t script) done() bool { return len(skipSeparators(string(t[:len(t)-1]))) == 0 }
+
+// prepare compiles the first statement of text, which must have one, and returns the remaining text.
+func (c *conn) prepare(text script) (_ *stmt, rest script, err error) {
+	c.checkSchema()
+	var (
+		handle *C.sqlite3_stmt
+		used   C.int
+	)
+	rc := C.connection_prepare(c.c, (*C.char)(unsafe.Pointer(unsafe.StringData(string(text)))), C.int(len(text)), &handle, &used)
+	if rc != 0 {
+		err = c.fail(rc)
+	} else if handle == nil {
+		err = errNoStatement
+	}
+	c.noteSetting()
+	if err != nil {
+		return nil, text, err
+	}
+	s := &stmt{c: c, s: handle, kind: kindOf(string(text)), readonly: C.sqlite3_stmt_readonly(handle) != 0,
+		explain: C.sqlite3_stmt_isexplain(handle) != 0, paramCount: int(C.sqlite3_bind_parameter_count(handle)),
+		dropped: C.GoString(c.c.dropped), alsoWrites: C.GoString(c.c.also_writes)}
+	s.readCols()
+	return s, text[min(int(used), len(text)-1):], nil
+}
+
+// checkSchema reloads the schema if another connection has changed it since this one was last used. SQLite
+// does that itself when it runs a statement, but compiling against an old schema can fail or describe the
+// wrong columns. The check is skipped in a transaction, where it would start the snapshot early.
+func (c *conn) checkSchema() {
+	if !c.schemaChecked && c.autocommit() {
+		// If the schema cannot be read, the client's statement reports the same error.
+		c.schemaChecked = c.exec("SELECT 1 FROM main.sqlite_schema LIMIT 0") == nil
+	}
+}
+
+var (
+	errNoStatement    = &sqliteError{code: codeError, message: "there is no statement"}
+	errManyStatements = &sqliteError{code: codeError, message: "there is more than one statement: send a batch or a sequence"}
+)
+
+// prepareSingle compiles sql, which must contain exactly one statement.
+func (c *conn) prepareSingle(sql string) (*stmt, error) {
+	text, err := newScript(sql)
+	if err != nil {
+		return nil, err
+	}
+	s, rest, err := c.prepare(text)
+	if err == nil && !rest.done() {
+		s.finalize()
+		return nil, errManyStatements
+	}
+	return s, err
+}
+
+// prepareCached is like prepareSingle, but reuses statements. The caller calls [stmt.release].
+func (c *conn) prepareCached(sql string) (*stmt, error) {
+	if s := c.cache[sql]; s != nil {
+		if s.kind == kindTransaction { // This may be the last chance before a transaction.
+			c.checkSchema()
+		}
+		return s, nil
+	}
+	s, err := c.prepareSingle(sql)
+	if err != nil || !s.kind.cacheable() || len(sql) > maxCachedText {
+		return s, err
+	}
+	if len(c.cache) >= maxCached {
+		for _, victim := range c.cache { // Map order is random, which is good enough for eviction.
+			victim.finalize()
+			break
+		}
+	}
+	s.key = strings.Clone(sql) // sql may point into a large request body
+	c.cache[s.key] = s
+	return s, nil
+}
+
+// release finalizes s unless it is cached.
+func (s *stmt) release() {
+	if s.key == "" {
+		s.finalize()
+	}
+}
+
+// finalize frees s and removes it from the cache.
+func (s *stmt) finalize() {
+	delete(s.c.cache, s.key)
+	C.sqlite3_finalize(s.s)
+	s.s, s.key = nil, ""
+}
+
+// reset ends the statement's execution, which releases its locks unless a transaction is open.
+func (s *stmt) reset() {
+	C.statement_reset(s.c.c, s.s)
+}
+
+// params returns the names of a statement's parameters.
+func (s *stmt) params() []hrana.Param {
+	all := make([]hrana.Param, s.paramCount)
+	for i := range all {
+		all[i].Name = optional(C.sqlite3_bind_parameter_name(s.s, C.int(i+1)))
+	}
+	return all
+}
+
+func optional(text *C.char) *string {
+	if text == nil {
+		return nil
+	}
+	s := C.GoString(text)
+	return &s
+}
+
+func (s *stmt) readCols() {
+	s.cols = make([]hrana.Col, C.sqlite3_column_count(s.s))
+	for i := range s.cols {
+		s.cols[i] = hrana.Col{Name: C.GoString(C.sqlite3_column_name(s.s, C.int(i))),
+			DeclType: optional(C.sqlite3_column_decltype(s.s, C.int(i)))}
+	}
+}
+
+// bind binds the positional arguments of q and then its named arguments. It rejects surplus and missing
+// arguments.
+func (s *stmt) bind(q *hrana.Stmt) error {
+	if len(q.Args) > s.paramCount {
+		return fmt.Errorf("%d arguments for %d parameters", len(q.Args), s.paramCount)
+	}
+	for i, v := range q.Args {
+		if err := s.bindValue(i+1, v); err != nil {
+			return fmt.Errorf("argument %d: %w", i+1, err)
+		}
+	}
+	named := make([]bool, s.paramCount+1)
+	for _, arg := range q.NamedArgs {
+		at := s.parameter(arg.Name)
+		if at == 0 {
+			return fmt.Errorf("argument %q: the statement has no parameter of that name", arg.Name)
+		}
+		if err := s.bindValue(at, arg.Value); err != nil {
+			return fmt.Errorf("argument %q: %w", arg.Name, err)
+		}
+		named[at] = true
+	}
+	for i := len(q.Args) + 1; i <= s.paramCount; i++ {
+		if !named[i] && (len(q.NamedArgs) == 0 || C.sqlite3_bind_parameter_name(s.s, C.int(i)) != nil) {
+			return fmt.Errorf("parameter %d has no argument", i)
+		}
+	}
+	return nil
+}
+
+// parameter returns the index of a named parameter, or 0 if there is none. The name may omit its ":", "@"
+// or "$" prefix.
+func (s *stmt) parameter(name string) int {
+	for _, sign := range []string{"", ":", "@", "$"} {
+		text := C.CString(sign + name)
+		at := C.sqlite3_bind_parameter_index(s.s, text)
+		C.free(unsafe.Pointer(text))
+		if at != 0 {
+			return int(at)
+		}
+	}
+	return 0
+}
+
+func (s *stmt) bindValue(at int, v hrana.Value) error {
+	native, err := v.Native()
+	if err != nil {
+		return err
+	}
+	var rc C.int
+	switch native := native.(type) { // nil needs no case: unbound parameters are NULL
+	case int64:
+		rc = C.sqlite3_bind_int64(s.s, C.int(at), C.int64_t(native))
+	case float64:
+		rc = C.sqlite3_bind_double(s.s, C.int(at), C.double(native))
+	case string:
+		rc = C.statement_bind_text(s.s, C.int(at), (*C.char)(unsafe.Pointer(unsafe.StringData(native))), C.int(len(native)))
+	case []byte:
+		rc = C.statement_bind_blob(s.s, C.int(at), unsafe.Pointer(unsafe.SliceData(native)), C.int(len(native)))
+	}
+	if rc != 0 {
+		return s.c.fail(rc)
+	}
+	return nil
+}
+
+// step advances to the next row and reports whether there is one. If want is set, it also reads the row,
+// all in one cgo call.
+func (s *stmt) step(want bool) (bool, error) {
+	switch rc := C.statement_step(s.c.c, s.s, cBool(want)); rc {
+	case codeRow, codeDone:
+		if s.version != s.c.c.version { // SQLite has recompiled the statement, perhaps for a new schema.
+			s.version = s.c.c.version
+			s.readCols()
+		}
+		return rc == codeRow, nil
+	case C.ROW_UNREADABLE:
+		s.abort()
+		return false, s.c.fail(codeNoMem)
+	default:
+		return false, s.c.fail(rc)
+	}
+}
+
+// abort stops a statement that has returned a row, so that SQLite rolls back its writes. Resetting it would
+// commit them instead.
+func (s *stmt) abort() {
+	if !s.readonly {
+		C.sqlite3_interrupt(s.c.c.db)
+		C.sqlite3_step(s.s) // fails with SQLITE_INTERRUPT before it runs any instruction
+	}
+}
+
+// cell is a column of the current row. It is valid until the connection's next step.
+type cell struct{ c C.struct_cell }
+
+// row returns the row that the last step has read.
+func (s *stmt) row() []cell {
+	return unsafe.Slice((*cell)(unsafe.Pointer(s.c.c.cells)), s.c.c.columns)
+}
+
+// data returns the bytes of a text or blob, in SQLite's memory.
+func (v *cell) data() []byte { return unsafe.Slice((*byte)(v.c.bytes), v.c.length) }
+
+func (v *cell) isText() bool { return v.c.kind == typeText }
+
+// native returns the cell as nil, an int64, a float64, a string or a []byte. A []byte is valid only as long
+// as the cell.
+func (v *cell) native() any {
+	switch v.c.kind {
+	case typeInteger:
+		return int64(v.c.integer)
+	case typeFloat:
+		return float64(v.c.real)
+	case typeText:
+		return string(v.data())
+	case typeBlob:
+		return v.data()
+	}
+	return nil
+}
+
+// size estimates the number of bytes that the cell occupies in a JSON response.
+func (v *cell) size() int {
+	const around = len(`{"type":"integer","value":"1234567890"},`)
+	switch v.c.kind {
+	case typeText:
+		return around + escapedLen(v.data())
+	case typeBlob:
+		return around + int(v.c.length)*4/3
+	}
+	return around
+}
+
+// query runs the engine's own query and passes each row to a callback, which may run further queries. Unlike
+// a client's query, it passes on text that is not UTF-8.
+func (c *conn) query(sql string, each func(row []any) error) error {
+	s, err := c.prepareSingle(sql)
+	if err != nil {
+		return err
+	}
+	defer s.finalize()
+	defer s.reset()
+	for {
+		more, err := s.step(true)
+		if !more {
+			return err
+		}
+		cells := s.row()
+		row := make([]any, len(cells))
+		for i := range cells {
+			row[i] = cells[i].native()
+			if blob, ok := row[i].([]byte); ok {
+				row[i] = append([]byte{}, blob...)
+			}
+		}
+		if err := each(row); err != nil {
+			return err
+		}
+	}
+}
