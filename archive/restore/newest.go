@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,85 +21,117 @@ type Place struct {
 // thousands of objects.
 const Patience = 10 * time.Minute
 
-// findResult is the result of searching one destination.
-type findResult struct {
-	index int
-	point *Point
-	err   error
+// ShortPatience is the timeout for commands that an operator is waiting for.
+const ShortPatience = 10 * time.Second
+
+// NoticeAfter is how long a destination may take to respond before the operator is told about the wait.
+const NoticeAfter = 3 * time.Second
+
+// ErrNoResponse means that a destination did not respond in time. It may hold a newer state than the others.
+var ErrNoResponse = errors.New("it does not respond")
+
+// Search queries several destinations concurrently, so that an unresponsive one cannot block the others.
+type Search struct {
+	// Timeout is how long to wait for the other destinations once one has returned a result.
+	Timeout time.Duration
+	// OnWait, if set, is called for each destination that has not responded after [NoticeAfter].
+	OnWait func(url string)
+	// OnTimeout, if set, is called for each destination that the search gives up on.
+	OnTimeout func(url string)
 }
 
-// Newest calls [Find] on several destinations concurrently and returns the newest restore point. Once one
-// destination has returned a point, Newest waits at most timeout for the others. rest holds the errors of
-// the destinations that failed or timed out. If no destination has a point, their errors are returned in
-// err instead.
+// Newest calls [Search.Newest] with the given timeout.
 func Newest(ctx context.Context, places []Place, name string, target Target,
 	timeout time.Duration) (best *Point, rest []error, err error) {
-	if len(places) == 1 {
+	return Search{Timeout: timeout}.Newest(ctx, places, name, target)
+}
+
+// Newest calls [Find] on each destination and returns the newest restore point according to [Head.Compare].
+// On a tie, the destination listed first wins. rest holds the errors of the destinations that failed or timed
+// out. If no destination has a point, their errors are returned in err instead.
+func (s Search) Newest(ctx context.Context, places []Place, name string,
+	target Target) (best *Point, rest []error, err error) {
+	if len(places) == 1 && s.OnWait == nil {
 		best, err = places[0].find(ctx, name, target)
 		return best, nil, err
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	results := make(chan findResult, len(places)) // buffered, so that a search that is given up on can still exit
-	for i, p := range places {
-		go func() {
-			point, err := p.find(ctx, name, target)
-			if err != nil {
-				err = fmt.Errorf("%s: %w", p.URL, err)
-			}
-			results <- findResult{i, point, err}
-		}()
-	}
-	found, rest := gather(ctx, places, results, timeout)
-	if found.point == nil {
-		return nil, nil, errors.Join(rest...)
-	}
-	found.point.target, found.point.others = target, slices.Delete(slices.Clone(places), found.index, found.index+1)
-	return found.point, rest, nil
-}
-
-// gather collects the results and returns the one with the newest point. On a tie, the destination listed
-// first wins.
-func gather(ctx context.Context, places []Place, results <-chan findResult,
-	timeout time.Duration) (best findResult, rest []error) {
-	pending := map[int]bool{}
-	for i := range places {
-		pending[i] = true
-	}
-	var late <-chan time.Time
-	for len(pending) > 0 {
-		select {
-		case a := <-results:
-			delete(pending, a.index)
-			if a.err != nil {
-				rest = append(rest, a.err)
-				continue
-			}
-			if late == nil {
-				late = time.After(timeout)
-			}
-			if best.point == nil || cmp.Or(a.point.Position.Compare(best.point.Position), best.index-a.index) > 0 {
-				best = a
-			}
-		case <-late:
-			return best, append(rest, pendingErrors(places, pending, errNoResponse)...)
-		case <-ctx.Done():
-			return best, append(rest, pendingErrors(places, pending, ctx.Err())...)
+	results := gather(ctx, s, places, func(ctx context.Context, p Place) (*Point, bool, error) {
+		point, err := p.find(ctx, name, target)
+		return point, err == nil, err
+	})
+	var index int
+	for i, r := range results {
+		switch {
+		case r.err != nil && len(places) == 1:
+			return nil, nil, r.err
+		case r.err != nil:
+			rest = append(rest, fmt.Errorf("%s: %w", places[i].URL, r.err))
+		case best == nil || r.value.head(target).Compare(best.head(target)) > 0:
+			best, index = r.value, i
 		}
 	}
-	return best, rest
+	if best == nil {
+		return nil, nil, errors.Join(rest...)
+	}
+	best.target, best.search, best.others = target, s, slices.Delete(slices.Clone(places), index, index+1)
+	return best, rest, nil
 }
 
-func pendingErrors(places []Place, pending map[int]bool, why error) (all []error) {
+// response is the result of querying one destination.
+type response[T any] struct {
+	index int
+	value T
+	found bool
+	err   error
+}
+
+// gather queries all destinations concurrently and returns their responses in the same order. The timeout
+// starts when a query first reports that it has found something.
+func gather[T any](ctx context.Context, s Search, places []Place,
+	query func(context.Context, Place) (value T, found bool, err error)) []response[T] {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	responses := make(chan response[T], len(places)) // buffered, so that an abandoned query can still exit
+	all, pending := make([]response[T], len(places)), map[int]bool{}
 	for i, p := range places {
-		if pending[i] {
-			all = append(all, fmt.Errorf("%s: %w", p.URL, why))
+		pending[i] = true
+		go func() {
+			value, found, err := query(ctx, p)
+			responses <- response[T]{i, value, found, err}
+		}()
+	}
+	report := func(to func(url string)) {
+		for i, p := range places {
+			if pending[i] && to != nil {
+				to(p.URL)
+			}
+		}
+	}
+	fail := func(why error) []response[T] {
+		for i := range pending {
+			all[i].err = why
+		}
+		return all
+	}
+	var late <-chan time.Time
+	for notice := time.After(NoticeAfter); len(pending) > 0; {
+		select {
+		case r := <-responses:
+			delete(pending, r.index)
+			if all[r.index] = r; r.found && late == nil {
+				late = time.After(s.Timeout)
+			}
+		case <-notice:
+			report(s.OnWait)
+		case <-late:
+			report(s.OnTimeout)
+			return fail(ErrNoResponse)
+		case <-ctx.Done():
+			return fail(ctx.Err())
 		}
 	}
 	return all
 }
-
-var errNoResponse = errors.New("it does not answer")
 
 func (p Place) find(ctx context.Context, name string, target Target) (*Point, error) {
 	st, err := p.Open(ctx)
@@ -110,16 +141,23 @@ func (p Place) find(ctx context.Context, name string, target Target) (*Point, er
 	return Find(ctx, st, name, target)
 }
 
-// DatabasesIn returns the sorted names of the databases in any of the destinations. It returns an error
-// only if it found no database and at least one destination could not be read.
+// DatabasesIn calls [Search.Databases] with the timeout [Patience].
 func DatabasesIn(ctx context.Context, places []Place) (names []string, err error) {
+	return Search{Timeout: Patience}.Databases(ctx, places)
+}
+
+// Databases returns the sorted names of the databases in any of the destinations. It returns an error only if
+// it found no database and at least one destination could not be read.
+func (s Search) Databases(ctx context.Context, places []Place) (names []string, err error) {
 	var errs []error
-	for _, p := range places {
+	for _, r := range gather(ctx, s, places, func(ctx context.Context, p Place) ([]string, bool, error) {
 		in, err := p.databases(ctx)
-		if err != nil {
-			errs = append(errs, err)
+		return in, len(in) > 0, err
+	}) {
+		if r.err != nil {
+			errs = append(errs, r.err)
 		}
-		names = append(names, in...)
+		names = append(names, r.value...)
 	}
 	slices.Sort(names)
 	names = slices.Compact(names)

@@ -22,6 +22,7 @@ type Point struct {
 	Time     time.Time // commit time at Position
 
 	target Target
+	search Search  // the search that found the point
 	others []Place // other destinations to fall back to
 }
 
@@ -35,7 +36,7 @@ func (p *Point) Use(ctx context.Context, onFallback func(why error), read func(*
 		if !unserved || len(p.others) == 0 || ctx.Err() != nil {
 			return err
 		}
-		next, rest, none := Newest(ctx, p.others, p.Plan.Database, p.target, Patience)
+		next, rest, none := p.search.Newest(ctx, p.others, p.Plan.Database, p.target)
 		if none != nil {
 			return errors.Join(err, none)
 		}

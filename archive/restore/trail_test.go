@@ -3,6 +3,8 @@ package restore_test
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -71,7 +73,8 @@ func steps(plan *restore.Plan) string {
 	return strings.Join(all, " ")
 }
 
-// A Trail finds new segments, snapshots and epochs, and polling an idle archive takes two list requests.
+// A Trail finds new segments, snapshots and epochs, and polling an idle archive takes two list requests
+// and one request for the last object.
 func TestTrailAtRest(t *testing.T) {
 	requests := map[store.Kind]int{}
 	count := func(r store.Request) { requests[r.Kind]++ }
@@ -112,7 +115,7 @@ func atRest(t *testing.T, st store.Store, requests map[store.Kind]int) {
 				t.Fatalf("after %q, at rest: %q, %v", tt.script, steps(plan), err)
 			}
 		}
-		if len(requests) != 1 || requests[store.KindList] != 2 {
+		if len(requests) != 2 || requests[store.KindList] != 2 || requests[store.KindHead] != 1 {
 			t.Errorf("after %q a look takes %v", tt.script, requests)
 		}
 	}
@@ -137,5 +140,28 @@ func TestTrailOfReplica(t *testing.T) {
 	w.Run("raw 8-8")
 	if plan, _, err := trail.Next(t.Context(), w.Position(0, 7)); steps(plan) != "0:8-8" || err != nil {
 		t.Errorf("%q, %v", steps(plan), err)
+	}
+}
+
+// Neither an archive that ends before the replica nor one that has vanished counts as "up to date".
+func TestTrailNeedsEvidence(t *testing.T) {
+	root := filepath.Join(t.TempDir(), "archive")
+	st, err := dir.New(root, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\nraw 2-3\nepoch 2 parent 1 branch 3\nraw 4-5")
+	trail := restore.NewTrail(restore.NewSource(st, "app"))
+	if plan, _, err := trail.Next(t.Context(), w.Position(2, 5)); plan != nil || err != nil {
+		t.Fatalf("at the end: %q, %v", steps(plan), err)
+	}
+	if _, _, err := trail.Next(t.Context(), w.Position(2, 9)); !errors.Is(err, restore.ErrBehind) {
+		t.Errorf("past the end: %v", err)
+	}
+	if err := errors.Join(os.RemoveAll(root), os.Mkdir(root, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := trail.Next(t.Context(), w.Position(2, 5)); !errors.Is(err, restore.ErrNoDatabase) {
+		t.Errorf("in an empty directory: %v", err)
 	}
 }

@@ -2,8 +2,10 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/lsnode/lsnode/archive/restore"
@@ -84,10 +86,20 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 	if err != nil {
 		return nil, err
 	}
+	var silent []string // URLs of the destinations that timed out; the command waits for each only once
+	search := restore.Search{
+		Timeout: restore.ShortPatience,
+		OnWait:  func(url string) { a.messagef("waiting for archive destination %s\n", url) },
+		OnTimeout: func(url string) {
+			silent = append(silent, url)
+			a.messagef("warning: archive destination %s does not respond and is skipped; it may hold newer commits. "+
+				"To wait for it, pass only that destination\n", url)
+		},
+	}
 	names := []string{named}
 	if named == "" {
 		var err error
-		if names, err = restore.DatabasesIn(a.ctx, places); err != nil {
+		if names, err = search.Databases(a.ctx, places); err != nil {
 			return nil, err
 		}
 		if len(names) == 0 {
@@ -96,11 +108,12 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 	}
 	var all []*archiveLocation
 	for _, name := range names {
+		places = slices.DeleteFunc(places, func(p restore.Place) bool { return slices.Contains(silent, p.URL) })
 		in := places
 		if !inspect {
 			in = held.Places(places, name)
 		}
-		p, err := a.newestLocation(in, name, target)
+		p, err := a.newestLocation(search, in, name, target)
 		if err != nil && inspect {
 			p, err = a.firstWithData(places, name, err)
 		}
@@ -127,13 +140,16 @@ func parseDestinations(urls []string, options open.Options) (places []restore.Pl
 
 // newestLocation returns the destination with the database's newest restore point for target. It prints a
 // message for each destination that could not be used.
-func (a *app) newestLocation(places []restore.Place, name string, target restore.Target) (*archiveLocation, error) {
-	point, rest, err := restore.Newest(a.ctx, places, name, target, restore.Patience)
+func (a *app) newestLocation(search restore.Search, places []restore.Place, name string,
+	target restore.Target) (*archiveLocation, error) {
+	point, rest, err := search.Newest(a.ctx, places, name, target)
 	if err != nil {
 		return nil, err
 	}
 	for _, why := range rest {
-		a.messagef("%s is read from %s, since another place does not serve: %v\n", name, point.Store.URL(), why)
+		if !errors.Is(why, restore.ErrNoResponse) { // search.OnTimeout has reported these
+			a.messagef("%s is read from %s, since another place does not serve: %v\n", name, point.Store.URL(), why)
+		}
 	}
 	return &archiveLocation{url: point.Store.URL(), store: point.Store, name: name, point: point}, nil
 }

@@ -1,0 +1,197 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/layout"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// maxUnobserved is how long a tip without raw segments stays valid between two polls. After a longer pause,
+// segments may have been written, compacted and deleted without a poll seeing them.
+const maxUnobserved = 2 * time.Minute
+
+// tip caches the end of a database's archive, so that the cost of a poll does not depend on the archive's size.
+type tip struct {
+	folder   Folder    // the newest folder, with only its last maxRawSteps raw segments
+	snapshot Object    // the newest object in that folder that holds the entire database; zero if there is none
+	last     Step      // the object with which the history ends, which may be in an older folder
+	head     Head      // the state after last
+	polled   time.Time // wall-clock time of the last poll, so that a suspended host notices the pause
+}
+
+// Head returns the destination's newest state. Every call confirms that the object with that state exists, so
+// an archive that has vanished is an error and never looks idle. An idle archive costs two small list requests
+// and one request for that object. The error wraps [ErrNoDatabase] or [ErrMissing] if nothing is archived.
+func (t *Trail) Head(ctx context.Context) (Head, error) {
+	valid, err := t.refreshTip(ctx)
+	if err == nil && !valid {
+		t.tip, err = t.source.loadTip(ctx)
+	}
+	if err != nil {
+		return Head{}, fmt.Errorf("poll archive: %w", err)
+	}
+	t.tip.polled = time.Now().Round(0)
+	return t.tip.head, nil
+}
+
+// loadTip finds the end of the archive by listing the newest folder, and its ancestors if it is empty.
+func (s *Source) loadTip(ctx context.Context) (*tip, error) {
+	chain, err := s.chain(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	for chain.newest(math.MaxUint64) == 0 {
+		if chain.last().Manifest.Parent == 0 {
+			return nil, chain.tooEarly(0)
+		}
+		if chain, err = s.extend(ctx, chain); err != nil {
+			return nil, err
+		}
+	}
+	t := &tip{folder: *chain[0]}
+	t.folder.Objects = nil
+	for _, o := range chain[0].Objects {
+		if o.Level == layout.LevelRaw {
+			t.folder.Objects = append(t.folder.Objects, o)
+		}
+		if o.Min == 1 && o.Max >= t.snapshot.Max {
+			t.snapshot = o
+		}
+	}
+	t.folder.Objects = lastRawSteps(t.folder.Objects)
+	for _, step := range chain.stepsUntil(math.MaxUint64) {
+		if step.Max > t.last.Max {
+			t.last = step
+		}
+	}
+	folder := *t.last.Folder // a copy without objects, so that the full listing can be freed
+	folder.Objects, t.last.Folder = nil, &folder
+	if t.head, err = s.readHead(ctx, t, t.last); err != nil {
+		return nil, err
+	}
+	if folder.Litestream() && t.snapshot.Max != 0 {
+		snapshot, err := s.fingerprint(ctx, Step{&folder, t.snapshot})
+		if err != nil {
+			return nil, err
+		}
+		t.head.Fingerprints = append(t.head.Fingerprints, snapshot)
+	}
+	return t, nil
+}
+
+// lastRawSteps returns a copy of the last maxRawSteps objects.
+func lastRawSteps(objects []Object) []Object {
+	return slices.Clone(objects[max(0, len(objects)-maxRawSteps):])
+}
+
+// readHead returns the state after the object last. For a Litestream replica it keeps the fingerprint of the
+// tip's snapshot.
+func (s *Source) readHead(ctx context.Context, t *tip, last Step) (Head, error) {
+	h := Head{Manifest: t.folder.Manifest, Position: walstream.Position{Epoch: last.Folder.Manifest.Epoch, TXID: last.Max}}
+	if last.Folder.Litestream() {
+		f, err := s.fingerprint(ctx, last)
+		h.Fingerprints = []Fingerprint{f}
+		if len(t.head.Fingerprints) > 1 {
+			h.Fingerprints = append(h.Fingerprints, t.head.Fingerprints[1])
+		}
+		return h, err
+	}
+	o, err := s.store.Stat(ctx, last.Key())
+	if err != nil {
+		return Head{}, objectError(last, err)
+	}
+	if layout.Lost(o.Meta) {
+		return h, nil
+	}
+	c, err := layout.ParseContents(o.Meta)
+	if err != nil {
+		return Head{}, objectError(last, err)
+	}
+	h.Position.Epoch, h.Position.Checksum, h.Time = c.Epoch, c.Post, c.Time
+	return h, nil
+}
+
+// refreshTip adds the raw segments that were archived since the last poll to t.tip. It returns false if the
+// tip must be loaded again because anything else has changed, or because an object that it knows is gone.
+func (t *Trail) refreshTip(ctx context.Context) (valid bool, err error) {
+	tip := t.tip
+	if tip == nil || len(tip.folder.Objects) == 0 && time.Since(tip.polled) > maxUnobserved {
+		return false, nil
+	}
+	listed, after := tip.folder, ""
+	listed.Objects, listed.Strays = nil, nil
+	prefix, known := listed.Level(layout.LevelRaw), tip.folder.Objects
+	if len(known) > 0 {
+		after = prefix + known[len(known)-1].Min.String() // includes that segment
+	}
+	if err := t.source.list(ctx, &listed, prefix, strings.TrimPrefix(prefix, listed.Prefix+"/"), after); err != nil {
+		return false, err
+	}
+	added := listed.Objects
+	if len(known) > 0 {
+		i := slices.Index(added, known[len(known)-1])
+		if i < 0 {
+			return false, nil
+		}
+		added = added[i+1:]
+	}
+	last := tip.last
+	if n := len(added); n > 0 && added[n-1].Max > last.Max {
+		last = Step{&tip.folder, added[n-1]}
+	}
+	if newer, err := t.source.hasNewSnapshotOrEpoch(ctx, tip, last.Max); err != nil || newer {
+		return false, err
+	}
+	head, err := t.source.readHead(ctx, tip, last)
+	if errors.Is(err, ErrMissing) || errors.Is(err, ErrDamaged) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	// The same key with other content means that the archive was replaced.
+	if last == tip.last && (head.Position != tip.head.Position || !slices.Equal(head.Fingerprints, tip.head.Fingerprints)) {
+		return false, nil
+	}
+	tip.folder.Objects, tip.last, tip.head = lastRawSteps(append(known, added...)), last, head
+	return true, nil
+}
+
+// hasNewSnapshotOrEpoch reports whether the archive has a newer epoch than t, or a snapshot beyond the given
+// TXID. One listing suffices, because snapshots and newer epochs sort after all segments of the newest folder.
+// In a Litestream replica every new snapshot counts, because it needs a fingerprint.
+func (s *Source) hasNewSnapshotOrEpoch(ctx context.Context, t *tip, end walstream.TXID) (bool, error) {
+	prefix, snapshots := s.database+"/", t.folder.Level(layout.LevelSnapshot)
+	if t.folder.Litestream() {
+		prefix = snapshots
+	}
+	after := t.folder.Key(layout.Segment{Level: layout.LevelSnapshot, Min: 1, Max: t.snapshot.Max})
+	for o, err := range s.store.List(ctx, prefix, after, false) {
+		if err != nil {
+			return false, fmt.Errorf("list snapshots and epochs: %w", err)
+		}
+		if name, ok := strings.CutPrefix(o.Key, snapshots); ok {
+			segment, err := layout.ParseName(layout.LevelSnapshot, name)
+			if err != nil {
+				continue
+			}
+			if segment.Max > end || t.folder.Litestream() {
+				return true, nil
+			}
+			t.snapshot = Object{segment, o.Size}
+			continue
+		}
+		folder, name, _ := strings.Cut(strings.TrimPrefix(o.Key, prefix), "/")
+		if epoch, err := walstream.ParseEpoch(folder); name != "" && err == nil && epoch > t.folder.Manifest.Epoch {
+			return true, nil
+		}
+	}
+	return false, nil
+}
