@@ -36,9 +36,14 @@ type Config struct {
 	Logger   *slog.Logger           // Default: slog.Default()
 }
 
-// ErrBehind means that the replica needs a full restore, but the destination has only an older state than
-// the replica.
-var ErrBehind = errors.New("the archive is older than the copy")
+// ErrBehind means that a destination has only an older state than the replica, or an abandoned history.
+var ErrBehind = restore.ErrBehind
+
+// pollTimeout is how long a poll may take before its destination is reported as unresponsive.
+const pollTimeout = 5 * time.Second
+
+// maxInitialPauses replaces [MaxPauses] while there is no replica yet.
+const maxInitialPauses = 5
 
 // MaxPauses is the longest backoff between polls, as a multiple of Config.Interval.
 const MaxPauses = 60
@@ -48,8 +53,10 @@ type Status struct {
 	Path     string
 	Position walstream.Position // position visible to readers; zero if there is no replica yet
 	Time     time.Time          // commit time at Position; zero until this Follower has applied a change
-	// Current is when the last successful poll started. The replica has everything that the polled destination
-	// held at that time. Current is zero until a poll succeeds.
+	// Current is the time up to which the replica is known to have every archived commit. It advances with each
+	// poll in which all destinations respond, one has the replica's state as its newest, and none has a newer
+	// one. While a destination does not respond, it advances only to the commit time of new commits. Current is
+	// zero until there is such evidence.
 	Current time.Time
 	Anew    int // number of times that an existing replica needed a download of the entire database
 	Places  []PlaceStatus
@@ -58,28 +65,22 @@ type Status struct {
 // PlaceStatus reports whether a destination is readable.
 type PlaceStatus struct {
 	URL    string
-	Err    error // error of the last poll, if any
-	Polled bool  // at least one poll of this destination has finished, successfully or not
+	Err    error // why the destination cannot be followed, if so
+	Polled bool  // at least one poll of this destination has succeeded, failed or timed out
 }
 
 // Follower keeps a replica at an archive's newest state. Only one Run or Promote may be active at a time.
 // The other methods are safe for concurrent use.
 type Follower struct {
-	cfg    Config
-	places []*destination // used only by Run and Promote
+	cfg Config
+	// timeout and grace are pollTimeout and [restore.ShortPatience], except in tests.
+	timeout, grace time.Duration
+	// committed is the commit time of the replica's position, if known. Only Run and Promote use it.
+	committed time.Time
 
 	mu      sync.Mutex
 	status  Status          // guarded by mu
 	changed notify.Notifier // notified when status changes
-}
-
-// destination is a Place with its polling state.
-type destination struct {
-	Place
-	trail *restore.Trail // nil until Open succeeds
-	next  time.Time      // time of the next poll
-	pause time.Duration
-	err   error // error of the last poll
 }
 
 // New returns a Follower. Call Run to start it.
@@ -88,9 +89,8 @@ func New(cfg Config) *Follower {
 		cfg.Interval = time.Second
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
-	f := &Follower{cfg: cfg, status: Status{Path: cfg.Path}}
+	f := &Follower{cfg: cfg, timeout: pollTimeout, grace: restore.ShortPatience, status: Status{Path: cfg.Path}}
 	for _, p := range cfg.Places {
-		f.places = append(f.places, &destination{Place: p})
 		f.status.Places = append(f.status.Places, PlaceStatus{URL: p.URL})
 	}
 	return f
@@ -117,10 +117,11 @@ func (f *Follower) update(change func(*Status)) {
 	f.changed.Notify()
 }
 
-// Run follows the archive until ctx is done, and then closes the replica. If there is no replica yet and
-// every destination fails, Run returns their errors. Once a replica exists, failed polls are retried. If
-// the replica's path is unusable, the error may wrap [ErrFollowed], [ErrInTheWay], [ErrReleased] or
-// [ErrReplaced]. The replica stays read-only after Run returns, and the next Run resumes from it.
+// Run follows the archive until ctx is done, and then closes the replica. If the archive has no snapshot of the
+// database yet, Run waits for one. If there is no replica and every destination fails for another reason, Run
+// returns their errors. Once a replica exists, failed polls are retried. If the replica's path is unusable, the
+// error may wrap [ErrFollowed], [ErrInTheWay], [ErrReleased] or [ErrReplaced]. The replica stays read-only
+// after Run returns, and the next Run resumes from it.
 func (f *Follower) Run(ctx context.Context) (err error) {
 	l, err := openLive(ctx, f.cfg.Path, f.cfg.Logger)
 	if err != nil {
@@ -128,59 +129,48 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, l.close(ctx)) }()
 	f.update(func(s *Status) { s.Path, s.Position = l.path, l.position() })
-	for {
-		w := slices.MinFunc(f.places, func(a, b *destination) int { return a.next.Compare(b.next) })
-		select {
-		case <-time.After(time.Until(w.next)):
-		case <-ctx.Done():
-			return nil
-		}
-		if err := l.checkNotReplaced(); err != nil {
+	ctx, cancel := context.WithCancel(ctx) // ends the polls that are still running
+	defer cancel()
+	p := newPoller(f.cfg.Places, f.timeout)
+	for delay := time.Duration(0); ctx.Err() == nil; p.sleep(ctx, delay) {
+		p.start(ctx, l.head())
+		p.await(ctx)
+		if err := l.checkFile(ctx); err != nil && ctx.Err() == nil {
 			return fmt.Errorf("follow to %s: %w", l.path, err)
 		}
-		began := time.Now()
-		moved, err := f.poll(ctx, l, w)
+		moved := f.advance(ctx, l, p)
 		if ctx.Err() != nil {
-			return nil
+			break
 		}
-		prevErr := w.err
-		w.err = err
-		if l.db == nil {
-			if err := f.allFailed(); err != nil {
-				return fmt.Errorf("follow to %s: %w", l.path, err)
-			}
+		s := f.evaluate(l, p)
+		if l.db == nil && !slices.ContainsFunc(s.errs, worthWaiting) {
+			return fmt.Errorf("follow to %s: %w", l.path, errors.Join(s.errs...))
 		}
-		f.recordPoll(l, w, began, prevErr)
-		w.pause = nextDelay(w.pause, f.cfg.Interval, moved)
-		if err != nil { // After a failure, wait at least as long as the failed poll took.
-			w.pause = max(w.pause, time.Since(began))
+		f.publish(l, p, s)
+		if delay = nextDelay(delay, f.cfg.Interval, moved); l.db == nil {
+			delay = min(delay, maxInitialPauses*f.cfg.Interval)
 		}
-		w.next = time.Now().Add(w.pause)
 	}
+	return nil
 }
 
-// Promote brings the replica to the newest state in the destinations and turns it into an ordinary,
-// writable database that is no longer followed. At least one destination must respond. Run must not be
-// active.
-func (f *Follower) Promote(ctx context.Context) (err error) {
+// worthWaiting reports whether a destination with this error may yet provide the first snapshot without the
+// operator's help.
+func worthWaiting(err error) bool {
+	return err == nil || errors.Is(err, restore.ErrNoDatabase) || errors.Is(err, restore.ErrMissing) ||
+		errors.Is(err, restore.ErrNoResponse)
+}
+
+// Promote verifies the replica's checksum, brings it to the newest state in the destinations, and turns it into
+// an ordinary, writable database that is no longer followed. A corrupt replica is repaired from the archive,
+// or else not promoted. At least one destination must be readable; Promote logs a warning for each of the
+// others. Run must not be active.
+func (f *Follower) Promote(ctx context.Context) error {
 	l, err := openLive(ctx, f.cfg.Path, f.cfg.Logger)
 	if err != nil {
 		return err
 	}
-	for _, w := range f.places {
-		for moved := true; moved && w.err == nil; {
-			moved, w.err = f.poll(ctx, l, w)
-		}
-		if w.err != nil {
-			f.cfg.Logger.Warn("the copy is promoted without what this place may have", "path", l.path, "archive", w.URL,
-				"error", w.err)
-		}
-	}
-	f.update(func(s *Status) { s.Position = l.position() })
-	if err = f.allFailed(); err != nil {
-		err = fmt.Errorf("%w; lsnode release makes it an ordinary database as it is", err)
-	}
-	if err = errors.Join(err, ctx.Err(), l.closeReplica(ctx)); err == nil {
+	if err = errors.Join(f.catchUp(ctx, l), l.closeReplica(context.WithoutCancel(ctx))); err == nil {
 		if err = apply.Release(ctx, l.path); err == nil {
 			err = os.RemoveAll(l.dir)
 		}
@@ -191,16 +181,52 @@ func (f *Follower) Promote(ctx context.Context) (err error) {
 	return nil
 }
 
-// allFailed returns the destinations' errors if the last poll of each one failed, and nil otherwise.
-func (f *Follower) allFailed() error {
-	var errs []error
-	for _, w := range f.places {
-		if w.err == nil {
-			return nil
+// catchUp verifies the replica and updates it once. It returns nil if the replica is fit for promotion.
+func (f *Follower) catchUp(ctx context.Context, l *live) error {
+	if l.db != nil && !l.verified {
+		if err := l.verify(ctx); err != nil {
+			return err
 		}
-		errs = append(errs, w.err)
 	}
-	return errors.Join(errs...)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	p := newPoller(f.cfg.Places, f.timeout)
+	p.start(ctx, l.head())
+	p.awaitAll(ctx, f.grace, func(url string) { f.cfg.Logger.Info("waiting for archive destination", "archive", url) })
+	// There is no second round, so a stalled download is abandoned only if another destination can take over.
+	usable := candidates(p.answers(), l.head())
+	for n, i := range usable {
+		if p.all[i].stallMax = f.grace; n == len(usable)-1 {
+			p.all[i].stallMax = restore.Patience
+		}
+	}
+	f.advance(ctx, l, p)
+	f.update(func(s *Status) { s.Position = l.position() })
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	errs := f.evaluate(l, p).errs
+	switch {
+	case l.db == nil:
+		return errors.Join(errs...)
+	case !l.matchesPosition():
+		return errors.Join(append(errs, fmt.Errorf("%w, and no destination could repair it", errContent))...)
+	case len(usable) > 0 && (answer{head: l.head()}).superseded(p.all[usable[0]].answer.head):
+		return fmt.Errorf("the replica's history was replaced by the one in %s, which cannot be read; "+
+			"to make the replica writable as it is, run lsnode release: %w", p.all[usable[0]].URL, errors.Join(errs...))
+	case !slices.ContainsFunc(errs, func(err error) bool { return err == nil || errors.Is(err, ErrBehind) }):
+		return fmt.Errorf("%w; to make the replica writable without the archive, run lsnode release", errors.Join(errs...))
+	}
+	for i, err := range errs {
+		if errors.Is(err, ErrBehind) {
+			f.cfg.Logger.Warn("promoting the replica, which is newer than this destination", "path", l.path,
+				"archive", p.all[i].URL, "position", l.position(), "destination_position", p.all[i].answer.head.Position)
+		} else if err != nil {
+			f.cfg.Logger.Warn("promoting the replica without this destination, which may hold newer commits", "path", l.path,
+				"archive", p.all[i].URL, "error", err)
+		}
+	}
+	return nil
 }
 
 // nextDelay returns the delay before the next poll, given the previous delay and whether the last poll
@@ -212,92 +238,43 @@ func nextDelay(before, interval time.Duration, moved bool) time.Duration {
 	return min(2*before, MaxPauses*interval)
 }
 
-// recordPoll updates the status after a poll that started at began, and logs when a destination fails or
-// recovers. prevErr is the error of the previous poll.
-func (f *Follower) recordPoll(l *live, w *destination, began time.Time, prevErr error) {
-	switch {
-	case w.err != nil && prevErr == nil:
-		f.cfg.Logger.Warn("the copy can't follow the archive; it is tried again", "path", l.path, "archive", w.URL,
-			"error", w.err)
-	case w.err == nil && prevErr != nil:
-		f.cfg.Logger.Info("the copy follows the archive again", "path", l.path, "archive", w.URL)
+// evaluate assesses the replica after a round, including the errors of downloads and the state of its content.
+func (f *Follower) evaluate(l *live, p *poller) assessment {
+	s := assess(p.answers(), l.head(), f.committed)
+	intact := l.matchesPosition()
+	if !intact {
+		s.current = time.Time{}
 	}
-	f.update(func(s *Status) {
-		place := &s.Places[slices.Index(f.places, w)]
-		place.Err, place.Polled = w.err, true
-		if s.Position = l.position(); w.err == nil {
-			s.Current = began
+	for i, d := range p.all {
+		if s.errs[i] = cmp.Or(s.errs[i], d.readErr); s.errs[i] == nil && l.db != nil && !intact {
+			s.errs[i] = errContent
+		}
+	}
+	return s
+}
+
+// publish updates the status after a round, and logs when a destination fails or recovers.
+func (f *Follower) publish(l *live, p *poller, s assessment) {
+	for i, d := range p.all {
+		switch err := s.errs[i]; {
+		case err != nil && !d.logged && l.db == nil:
+			f.cfg.Logger.Warn("waiting for the first snapshot", "path", l.path, "archive", d.URL, "error", err)
+		case err != nil && !d.logged:
+			f.cfg.Logger.Warn("cannot follow this archive destination; retrying", "path", l.path, "archive", d.URL,
+				"error", err)
+		case err == nil && d.logged:
+			f.cfg.Logger.Info("archive destination recovered", "path", l.path, "archive", d.URL)
+		}
+		d.logged = s.errs[i] != nil
+	}
+	f.update(func(status *Status) {
+		status.Position = l.position()
+		for i, d := range p.all {
+			status.Places[i].Err, status.Places[i].Polled = s.errs[i], !d.answer.began.IsZero()
+		}
+		// Evidence from all destinations replaces an estimate from commit times, even if that was later.
+		if !s.current.IsZero() && (s.complete || s.current.After(status.Current)) {
+			status.Current = s.current
 		}
 	})
-}
-
-// poll brings the replica to the newest state in one destination. moved reports whether it applied
-// anything.
-func (f *Follower) poll(ctx context.Context, l *live, w *destination) (moved bool, err error) {
-	if w.trail == nil {
-		source, err := w.Open(ctx)
-		if err != nil {
-			return false, err
-		}
-		w.trail = restore.NewTrail(source)
-	}
-	start := l.position()
-	// The loop repeats if the replica's content does not match the archive. It then plans from the zero
-	// position, which forces a full restore.
-	for at := start; ; at = (walstream.Position{}) {
-		plan, why, err := w.trail.Next(ctx, at)
-		switch {
-		case err != nil:
-			return false, err
-		case plan == nil && l.matchesPosition():
-			return false, nil
-		case plan == nil:
-			f.cfg.Logger.Warn("the copy is not what the archive has at its position", "path", l.path, "position", at)
-			continue
-		// Refuse a full restore that would move the replica back to an earlier transaction.
-		case at != start && plan.TXID < start.TXID:
-			return false, fmt.Errorf("%w: it ends with transaction %d, and the copy had %d", ErrBehind, plan.TXID, start.TXID)
-		}
-		err = f.applyPlan(ctx, l, w.trail, plan, why)
-		if plan.After != 0 && (errors.Is(err, apply.ErrChecksum) || errors.Is(err, apply.ErrPageSize)) {
-			f.cfg.Logger.Warn("what is new in the archive does not fit the copy", "path", l.path, "position", at, "error", err)
-			continue
-		}
-		return err == nil, err
-	}
-}
-
-// applyPlan downloads the pages of a plan and applies them to the replica. If the plan restores the entire
-// database into an existing replica, the argument why is logged as the reason. A nil why means that the
-// full restore is the smaller download.
-func (f *Follower) applyPlan(ctx context.Context, l *live, trail *restore.Trail, plan *restore.Plan, why error) (err error) {
-	if plan.After == 0 && l.db != nil {
-		if why == nil {
-			why = errors.New("that is less than what has changed")
-		}
-		f.cfg.Logger.Warn("the whole database is read from the archive, and the pages that differ become one transaction",
-			"path", l.path, "position", l.position(), "to", plan.TXID, "bytes", plan.Bytes(), "reason", why)
-		f.update(func(s *Status) { s.Anew++ })
-	}
-	var progress func(restore.Progress)
-	if l.db == nil {
-		progress = f.cfg.Progress
-		defer func() {
-			if err == nil {
-				f.cfg.Logger.Info("the copy is there, and follows the archive", "path", l.path, "position", l.position())
-			}
-		}()
-	}
-	got, err := fetch(ctx, trail, plan, l.dir, progress)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, got.close()) }()
-	if err := l.applyFetched(ctx, got); err != nil {
-		return err
-	}
-	f.cfg.Logger.Debug("the copy has moved on", "path", l.path, "position", l.position(), "objects", got.Objects,
-		"bytes", got.Bytes)
-	f.update(func(s *Status) { s.Position, s.Time = l.position(), got.Time })
-	return nil
 }

@@ -284,9 +284,11 @@ func TestFollowRefuses(t *testing.T) {
 		t.Errorf("a write to it: %v", err)
 	}
 	empty := filepath.Join(dir, "empty.db")
-	err := New(Config{Path: empty, Places: []Place{placeOf(store.NewMemory(nil))}}).Run(t.Context())
-	if err == nil || !strings.Contains(err.Error(), "does not hold this database") {
-		t.Errorf("an archive without the database: %v", err)
+	denied := store.NewMemory(nil)
+	denied.Inject(store.Fault{Err: store.ErrDenied})
+	err := New(Config{Path: empty, Places: []Place{placeOf(denied)}}).Run(t.Context())
+	if !errors.Is(err, store.ErrDenied) {
+		t.Errorf("an archive that denies access: %v", err)
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, ".*empty*")); len(left) > 0 {
 		t.Errorf("left: %v", left)

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
-	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
@@ -24,22 +24,22 @@ import (
 // Errors for a path that cannot be used for a replica.
 var (
 	// ErrFollowed means that another process maintains the replica.
-	ErrFollowed = errors.New("another process follows the archive there already")
+	ErrFollowed = errors.New("another process already follows the archive to this file")
 	// ErrInTheWay means that the path holds a file that this package did not create.
-	ErrInTheWay = errors.New("a file is in the way that is no copy made by following: move it away, or name another path")
+	ErrInTheWay = errors.New("the file exists and is not a replica created by --follow; move it away or choose another path")
 	// ErrReleased means that the replica was turned into an ordinary, writable database, so it can no longer
 	// follow the archive.
-	ErrReleased = errors.New("it is an ordinary database by now, to which applications may have written: to follow again move it away, with its -wal and -shm")
+	ErrReleased = errors.New("the file is now an ordinary database that applications may have written to; to follow again, move it away with its -wal and -shm")
 	// ErrReplaced means that the replica's files were removed or replaced while they were open.
-	ErrReplaced = errors.New("the copy's file, its -wal or its -shm was removed or replaced while it was followed: start again, and what is missing is made anew")
+	ErrReplaced = errors.New("the replica's file, -wal or -shm was removed or replaced; start the command again")
 )
 
 // fenceTimeout limits how long to wait for another process's write to finish when making the replica
 // read-only.
 const fenceTimeout = 10 * time.Second
 
-// Folder returns the directory for the state of the replica at path: its position, the checksum table, a
-// lock file, and downloads in progress. It may be removed together with the replica.
+// Folder returns the directory for the state of the replica at path: its position and history, the
+// checksum table, a lock file, and downloads in progress. It may be removed together with the replica.
 func Folder(path string) string {
 	return filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+"-follow")
 }
@@ -55,6 +55,9 @@ type live struct {
 	table   *pagesum.Table // checksums of the replica's pages
 	replica *apply.Replica
 	stop    func() // stops replica.Run and waits for it
+
+	history  history // zero if unknown
+	verified bool    // the entire replica has been read since it was opened
 }
 
 // openLive locks the state directory for path and opens the replica, if it exists.
@@ -135,7 +138,7 @@ func (l *live) open(ctx context.Context) (err error) {
 	}
 	known := true
 	if l.table, err = pagesum.Open(l.file("pages"), l.db.PageSize()); err != nil {
-		l.log.Warn("the table of page checksums is made anew", "path", l.path, "reason", err)
+		l.log.Warn("rebuilding the table of page checksums", "path", l.path, "reason", err)
 		known = false
 		if err := durable.Remove(l.file("pages")); err != nil {
 			return err
@@ -148,46 +151,61 @@ func (l *live) open(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := l.loadHistory(); err != nil {
+		return err
+	}
+	var moved walstream.Position
 	if l.replica.Start() == apply.StartUnknown {
-		return ErrInTheWay
+		if moved, err = l.recognizeMoved(ctx); err != nil {
+			return err
+		}
 	}
 	fencing, cancel := context.WithTimeout(ctx, fenceTimeout)
 	defer cancel()
 	if err := l.replica.Fence(fencing); err != nil {
-		return fmt.Errorf("%w: does an lsnode run on it?", err)
+		return fmt.Errorf("%w; check whether an lsnode node uses this file", err)
 	}
-	if !known || l.replica.Start() != apply.StartClean || l.table.Position() != l.replica.Applied() || !l.matchesPosition() {
-		l.log.Info("reading the copy, since it was not closed in order", "path", l.path, "start", l.replica.Start())
-		if err := l.scan(ctx); err != nil {
+	if !moved.IsZero() {
+		l.log.Info("the replica was moved or remounted", "path", l.path, "position", moved)
+		l.replica.Settle(moved)
+		l.replica.Distrust()
+		if err := l.replica.Sync(ctx); err != nil {
 			return err
 		}
 	}
-	upkeep, stop := context.WithCancel(context.WithoutCancel(ctx))
+	if l.history.Version != 0 {
+		if err := l.saveHistory(l.history); err != nil { // The directory may have been copied.
+			return err
+		}
+	}
+	if !known || l.replica.Start() != apply.StartClean || l.table.Position() != l.replica.Applied() || !l.matchesPosition() {
+		l.log.Info("verifying the replica", "path", l.path, "start", l.replica.Start())
+		return l.verify(ctx)
+	}
+	if _, err := l.db.Touched(); err != nil { // Later changes are detected relative to this call.
+		return err
+	}
+	l.startCheckpoints(ctx)
+	return nil
+}
+
+// startCheckpoints starts checkpointing the replica and recording its position in the background.
+func (l *live) startCheckpoints(ctx context.Context) {
+	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	done := make(chan struct{})
 	l.stop = func() { stop(); <-done }
 	go func() {
 		defer close(done)
-		_ = l.replica.Run(upkeep) // Run returns only when its context is canceled, so its error is of no interest.
+		_ = l.replica.Run(ctx) // Run returns only when its context is canceled, so its error is of no interest.
 	}()
-	return nil
 }
 
-// scan rebuilds the checksum table from the file.
-func (l *live) scan(ctx context.Context) (err error) {
-	snapshot, err := l.db.Snapshot(ctx, true)
-	if err != nil {
-		return err
+// stopCheckpoints stops the background work, if it is running, and waits for it.
+func (l *live) stopCheckpoints() {
+	if l.stop != nil {
+		l.stop()
+		l.stop = nil
 	}
-	defer func() { err = errors.Join(err, snapshot.Close()) }()
-	found, err := capture.Scan(ctx, snapshot, l.table)
-	if err != nil {
-		return fmt.Errorf("read the copy: %w", err)
-	}
-	at := l.replica.Applied()
-	if found.Update().Commit(at); l.matchesPosition() {
-		l.replica.Settle(at)
-	}
-	return nil
 }
 
 // position returns the replica's recorded position, or zero if there is no replica. After a crash the file
@@ -204,21 +222,11 @@ func (l *live) matchesPosition() bool {
 	return l.replica != nil && l.table.Checksum() == l.replica.Applied().Checksum
 }
 
-// checkNotReplaced returns an error if the path no longer refers to the open replica.
-func (l *live) checkNotReplaced() error {
-	if l.db == nil {
-		return nil
-	}
-	if replaced, err := l.db.Replaced(); replaced {
-		return errors.Join(ErrReplaced, err)
-	}
-	return nil
-}
-
-// applyFetched applies fetched pages to the replica atomically, or creates the replica from them.
-func (l *live) applyFetched(ctx context.Context, f *fetched) error {
+// applyFetched applies fetched pages to the replica atomically, or creates the replica from them. head
+// describes the state that they lead to.
+func (l *live) applyFetched(ctx context.Context, f *fetched, head restore.Head) error {
 	if f.allSums != nil && (l.db == nil || l.table.PageSize() != f.PageSize) {
-		return l.replace(ctx, f)
+		return l.replace(ctx, f, head)
 	}
 	txn, err := f.txn(l.position(), l.table)
 	if err != nil {
@@ -233,14 +241,14 @@ func (l *live) applyFetched(ctx context.Context, f *fetched) error {
 
 // replace installs the fetched file as the replica. Connections to an old replica get an error and must
 // reopen the path.
-func (l *live) replace(ctx context.Context, f *fetched) error {
+func (l *live) replace(ctx context.Context, f *fetched, head restore.Head) error {
 	// Close the file before it becomes the replica. Closing it later would release this process's SQLite locks
 	// on it.
 	if err := f.file.Close(); err != nil {
 		return err
 	}
 	if l.db != nil {
-		l.log.Warn("the page size has changed: the copy is made anew", "path", l.path, "was", l.table.PageSize(),
+		l.log.Warn("the page size has changed; replacing the replica's file", "path", l.path, "was", l.table.PageSize(),
 			"now", f.PageSize)
 		if err := l.clear(ctx); err != nil {
 			return err
@@ -256,6 +264,10 @@ func (l *live) replace(ctx context.Context, f *fetched) error {
 		if err := durable.Remove(path); err != nil {
 			return err
 		}
+	}
+	// Record the history first, so that no interruption leaves a replica without it.
+	if err := l.recordHistory(head, true); err != nil {
+		return err
 	}
 	table, err := pagesum.Open(l.file("pages"), f.PageSize)
 	if err != nil {
@@ -292,9 +304,7 @@ func (l *live) clear(ctx context.Context) error {
 
 // closeReplica records the replica's position and closes it. The replica stays read-only.
 func (l *live) closeReplica(ctx context.Context) (err error) {
-	if l.stop != nil {
-		l.stop()
-	}
+	l.stopCheckpoints()
 	if l.replica != nil {
 		err = l.replica.Close(ctx)
 	}
@@ -304,7 +314,7 @@ func (l *live) closeReplica(ctx context.Context) (err error) {
 	if l.db != nil {
 		err = errors.Join(err, l.db.Close())
 	}
-	l.db, l.table, l.replica, l.stop = nil, nil, nil, nil
+	l.db, l.table, l.replica = nil, nil, nil
 	return err
 }
 

@@ -33,6 +33,7 @@ type world struct {
 	path     string
 	rng      *rand.Rand
 	pageSize int
+	cluster  string
 	n        int             // number of commits made so far, including those discarded by begin
 	timeline []commit        // transaction i+1 is timeline[i]
 	epoch    walstream.Epoch // current epoch; 0 makes the world write a Litestream replica
@@ -57,14 +58,14 @@ func newWorld(t testing.TB, st store.Store) *world {
 func newApplication(t testing.TB, st store.Store) *world {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	return &world{t: t, st: st, path: filepath.Join(t.TempDir(), "source.db"), rng: rand.New(rand.NewPCG(seed, 0)), pageSize: 4096}
+	return &world{t: t, st: st, path: filepath.Join(t.TempDir(), "source.db"), rng: rand.New(rand.NewPCG(seed, 0)), pageSize: 4096, cluster: "test"}
 }
 
 // begin starts a new epoch that continues after the transaction numbered branch, and discards later
 // transactions. If branch is 0, the epoch has no parent and nothing is discarded.
 func (w *world) begin(epoch walstream.Epoch, branch int) {
 	w.t.Helper()
-	m := layout.Epoch{Version: layout.Version, Cluster: "test", Database: "app", Epoch: epoch, Node: "n", Created: time.Now(), PageSize: uint32(w.pageSize)}
+	m := layout.Epoch{Version: layout.Version, Cluster: w.cluster, Database: "app", Epoch: epoch, Node: "n", Created: time.Now(), PageSize: uint32(w.pageSize)}
 	if branch > 0 {
 		at := w.timeline[branch-1].Post
 		m.Parent, m.Branch, m.BranchChecksum, m.Start = w.epoch, at.TXID, at.Checksum, at
@@ -211,10 +212,14 @@ type following struct {
 	end  func() error // stops the follower cleanly
 }
 
+// testTimeout replaces the timeouts for unresponsive destinations.
+const testTimeout = 500 * time.Millisecond
+
 // follow starts a follower with its replica at path.
 func follow(t testing.TB, path string, places ...Place) *following {
 	t.Helper()
 	f := New(Config{Path: path, Places: places, Interval: time.Millisecond, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
+	f.timeout = testTimeout
 	ctx, cancel := context.WithCancel(context.Background())
 	done, once := make(chan error, 1), false
 	go func() { done <- f.Run(ctx) }()

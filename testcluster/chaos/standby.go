@@ -23,8 +23,8 @@ type standby struct {
 }
 
 // startStandby starts a replica that follows the archive, and waits until its file exists. "lsnode restore"
-// exits while the archive is empty, so startStandby keeps restarting it. It does nothing unless the cluster
-// archives to an S3 server in the nodes' virtual network.
+// exits if it cannot reach the archive before the first snapshot, so startStandby keeps restarting it. It does
+// nothing unless the cluster archives to an S3 server in the nodes' virtual network.
 func (s *scenario) startStandby(ctx context.Context) (err error) {
 	if s.store == nil || s.store.onLoopback {
 		return nil

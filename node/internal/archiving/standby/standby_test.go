@@ -56,11 +56,11 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// Run returns an error if the archive does not have the database.
+// Run returns an error if the archive denies access.
 func TestRunEnds(t *testing.T) {
 	f := livecopy.New(livecopy.Config{Path: filepath.Join(t.TempDir(), "app.db"), Places: []livecopy.Place{
 		{URL: "memory", Open: func(context.Context) (*restore.Source, error) {
-			return restore.NewSource(store.NewMemory(nil), "app"), nil
+			return nil, store.ErrDenied
 		}},
 	}})
 	ended := make(chan error, 1)
@@ -69,7 +69,7 @@ func TestRunEnds(t *testing.T) {
 	}()
 	select {
 	case err := <-ended:
-		if err == nil || !strings.Contains(err.Error(), restore.ErrNoDatabase.Error()) {
+		if err == nil || !strings.Contains(err.Error(), store.ErrDenied.Error()) {
 			t.Errorf("%v", err)
 		}
 	case <-time.After(30 * time.Second):

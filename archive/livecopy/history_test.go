@@ -1,0 +1,280 @@
+package livecopy
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/layout"
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/archive/store/dir"
+)
+
+// hang makes every request to a store block.
+var hang = store.Fault{Delay: time.Hour}
+
+// waitFor waits until the status satisfies a condition, and returns that status.
+func (f *following) waitFor(what string, holds func(Status) bool) Status {
+	f.t.Helper()
+	for late := time.After(30 * time.Second); ; {
+		changed, s := f.Changed(), f.Status()
+		if holds(s) {
+			return s
+		}
+		select {
+		case <-changed:
+		case <-late:
+			f.t.Fatalf("waiting for %s: %+v", what, s)
+		}
+	}
+}
+
+// waitForError waits until destination i reports the error.
+func (f *following) waitForError(i int, want error) Status {
+	f.t.Helper()
+	return f.waitFor(want.Error(), func(s Status) bool { return errors.Is(s.Places[i].Err, want) })
+}
+
+// waitForCurrent waits until the replica is confirmed to be current as of now.
+func (f *following) waitForCurrent() Status {
+	f.t.Helper()
+	now := time.Now()
+	return f.waitFor("freshness", func(s Status) bool { return s.Current.After(now) })
+}
+
+// afterRounds returns the status after it has been published several more times.
+func (f *following) afterRounds() Status {
+	for range 5 {
+		<-f.Changed()
+	}
+	return f.Status()
+}
+
+// fork returns a world with the same history so far, and its own copy of the database and the archive.
+func (w *world) fork() (*world, *store.Memory) {
+	w.t.Helper()
+	other, st := *w, store.NewMemory(nil)
+	other.st, other.path, other.timeline = st, filepath.Join(w.t.TempDir(), "source.db"), slices.Clone(w.timeline)
+	must(w.t, os.WriteFile(other.path, w.timeline[len(w.timeline)-1].file, 0o600))
+	for o, err := range w.st.List(w.t.Context(), "", "", false) {
+		must(w.t, err)
+		r, o, err := w.st.Get(w.t.Context(), o.Key, 0, -1)
+		must(w.t, err)
+		var b bytes.Buffer
+		_, err = b.ReadFrom(r)
+		must(w.t, errors.Join(err, r.Close(), st.Put(w.t.Context(), o.Key, store.Bytes(b.Bytes()), o.Meta)))
+	}
+	return &other, st
+}
+
+// replicaOf returns the path of a closed replica at the world's newest state.
+func replicaOf(t *testing.T, w *world, places ...Place) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "copy.db")
+	f := follow(t, path, places...)
+	f.waitForNewest(w)
+	f.waitForCurrent()
+	must(t, f.end())
+	return path
+}
+
+// promote promotes the replica at path and returns the log.
+func promote(t *testing.T, path string, places ...Place) (string, error) {
+	var log bytes.Buffer
+	f := New(Config{Path: path, Places: places, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	f.timeout, f.grace = testTimeout, testTimeout
+	err := f.Promote(t.Context())
+	return log.String(), err
+}
+
+// A replica that is pointed at a new cluster's archive follows it, although its epoch and TXID are lower. It
+// does not return to the old cluster while the new archive is unreachable.
+func TestFollowAfterTakeover(t *testing.T) {
+	old := newWorld(t, store.NewMemory(nil))
+	old.begin(3, 1)
+	for range 4 {
+		old.step()
+	}
+	path := replicaOf(t, old, old.places()...)
+	st := store.NewMemory(nil)
+	w := newApplication(t, st)
+	w.cluster, w.n = "new", 100
+	w.begin(1, 0)
+	w.commit(1)
+	w.snapshot()
+	f := follow(t, path, w.places()...)
+	f.waitForNewest(w)
+	f.waitForCurrent()
+	must(t, f.end())
+
+	st.Inject(store.Fault{Err: errors.New("unreachable")})
+	f = follow(t, path, placeOf(old.st), placeOf(st))
+	if s := f.waitForError(0, ErrBehind); s.Position != w.timeline[0].Post || !s.Current.IsZero() {
+		t.Errorf("with only the old cluster's archive: %+v", s)
+	}
+}
+
+// Of two histories, the replica follows the one with the higher epoch. It stays there when only the abandoned
+// one is reachable, even after a restart, and even if the new epoch has no commit yet.
+func TestFollowTwoHistories(t *testing.T) {
+	for _, commits := range []int{0, 1} {
+		abandoned := newWorld(t, store.NewMemory(nil))
+		abandoned.step()
+		w, st := abandoned.fork()
+		for range 4 {
+			abandoned.step()
+		}
+		path, promoted := replicaOf(t, abandoned, abandoned.places()...), replicaOf(t, abandoned, abandoned.places()...)
+		w.n = 100
+		w.begin(5, 2)
+		for range commits {
+			w.step()
+		}
+		places := []Place{placeOf(abandoned.st), placeOf(st)}
+		f := follow(t, path, places...)
+		f.waitForNewest(w)
+		f.waitForCurrent()
+		f.waitForError(0, ErrBehind)
+		if s := f.afterRounds(); s.Anew != 1 {
+			t.Errorf("the entire database was read %d times", s.Anew)
+		}
+		must(t, f.end())
+
+		st.Inject(hang)
+		f = follow(t, path, places...)
+		f.waitForError(1, restore.ErrNoResponse)
+		if s := f.afterRounds(); s.Position != w.timeline[len(w.timeline)-1].Post || !s.Current.IsZero() {
+			t.Errorf("with only the abandoned history: %+v", s)
+		}
+
+		st.Inject(store.Fault{Kind: store.KindGet, Key: "app/*/*/*.ltx", Err: errors.New("unreadable")})
+		if _, err := promote(t, promoted, places...); err == nil {
+			t.Fatal("the replica was promoted on the abandoned history")
+		}
+		st.Inject()
+		_, err := promote(t, promoted, places...)
+		must(t, err)
+		w.equals(promoted)
+	}
+}
+
+// A Litestream replica that was reinitialized and has passed the follower's TXID is restored in full. One that
+// has merely grown is not.
+func TestFollowLitestreamReinitialized(t *testing.T) {
+	st := store.NewMemory(nil)
+	place := Place{URL: "replica", Open: func(context.Context) (*restore.Source, error) { return restore.NewReplica(st), nil }}
+	w := newApplication(t, st)
+	w.commit(1, "INSERT INTO note VALUES('first')")
+	w.snapshot()
+	w.step()
+	path := replicaOf(t, w, place)
+	w.step()
+	w.archive(layout.Level30s, 2)
+	w.remove(0, layout.LevelRaw, 2, 2)
+	f := follow(t, path, place)
+	f.waitForNewest(w)
+	if s := f.waitForCurrent(); s.Anew != 0 {
+		t.Errorf("after compaction: %+v", s)
+	}
+	must(t, f.end())
+
+	must(t, st.Delete(t.Context(), st.Keys()...))
+	w = newApplication(t, st)
+	w.commit(1, "INSERT INTO note VALUES('second')")
+	w.snapshot()
+	for range 3 {
+		w.step()
+	}
+	f = follow(t, path, place)
+	f.waitForNewest(w)
+	must(t, f.end())
+	w.equals(path)
+}
+
+// A stale destination is no evidence of freshness while the other one is silent, and the silent one does not
+// keep new commits from arriving.
+func TestFollowSilentDestination(t *testing.T) {
+	live := store.NewMemory(nil)
+	w := newWorld(t, live)
+	_, stale := w.fork()
+	f := follow(t, filepath.Join(t.TempDir(), "copy.db"), placeOf(stale), placeOf(live))
+	f.waitForNewest(w)
+	f.waitForCurrent()
+
+	live.Inject(store.Fault{Kind: store.KindList, Delay: 3 * testTimeout})
+	silenced := time.Now()
+	f.waitForError(1, restore.ErrNoResponse)
+	if s := f.afterRounds(); s.Places[1].Err != nil && s.Current.After(silenced) {
+		t.Errorf("the stale destination confirmed the replica: %+v", s)
+	}
+	live.Inject()
+	w.step()
+	f.waitForNewest(w)
+	if s := f.waitForCurrent(); s.Places[0].Err != nil {
+		t.Errorf("a destination that only trails the other: %v", s.Places[0].Err)
+	}
+
+	stale.Inject(hang)
+	f.waitForError(0, restore.ErrNoResponse)
+	before := time.Now()
+	w.step()
+	f.waitForNewest(w)
+	f.waitFor("freshness by commit time", func(s Status) bool { return s.Current.After(before.Add(-testTimeout)) })
+	must(t, f.end())
+	w.step()
+	log, err := promote(t, f.path, Place{URL: "silent", Open: placeOf(stale).Open}, placeOf(live))
+	if err != nil || !strings.Contains(log, "may hold newer commits") || !strings.Contains(log, "archive=silent") {
+		t.Errorf("promote: %v\n%s", err, log)
+	}
+	w.equals(f.path)
+}
+
+// If a destination answers polls but its downloads hang, the replica uses the other one.
+func TestFollowStalledDownload(t *testing.T) {
+	w := newWorld(t, store.NewMemory(nil))
+	w.step()
+	_, stalling := w.fork()
+	stalling.Inject(store.Fault{Kind: store.KindGet, Key: "app/*/*/*.ltx", Delay: time.Hour})
+	follow(t, filepath.Join(t.TempDir(), "copy.db"), placeOf(stalling), placeOf(w.st)).waitForNewest(w)
+}
+
+// An archive directory that has become empty is an error, and the lag grows.
+func TestFollowUnmounted(t *testing.T) {
+	root := filepath.Join(t.TempDir(), "archive")
+	st, err := dir.New(root, nil)
+	must(t, err)
+	w := newWorld(t, st)
+	w.begin(2, 1)
+	w.step()
+	f := follow(t, filepath.Join(t.TempDir(), "copy.db"), w.places()...)
+	f.waitForNewest(w)
+	f.waitForCurrent()
+	must(t, errors.Join(os.Rename(root, root+"-away"), os.Mkdir(root, 0o700)))
+	unmounted := time.Now()
+	f.waitForError(0, restore.ErrNoDatabase)
+	if s := f.afterRounds(); s.Current.After(unmounted) {
+		t.Errorf("%+v", s)
+	}
+	must(t, errors.Join(os.Remove(root), os.Rename(root+"-away", root)))
+	f.waitForCurrent()
+}
+
+// A follower that starts before the first snapshot waits for it.
+func TestFollowWaitsForSnapshot(t *testing.T) {
+	w := newApplication(t, store.NewMemory(nil))
+	f := follow(t, filepath.Join(t.TempDir(), "copy.db"), w.places()...)
+	f.waitForError(0, restore.ErrNoDatabase)
+	w.begin(1, 0)
+	f.waitForError(0, restore.ErrMissing)
+	w.commit(1)
+	w.snapshot()
+	f.waitForNewest(w)
+}

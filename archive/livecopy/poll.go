@@ -1,0 +1,177 @@
+package livecopy
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/restore"
+)
+
+// destination is a Place with its polling state.
+type destination struct {
+	Place
+	trail *restore.Trail // nil until Open succeeds; it belongs to the poll's goroutine while one is running
+
+	polling time.Time // start of the running poll; zero if none is running
+	answer  answer    // result of the last poll, or a timeout error while an overdue poll is still running
+	unused  bool      // answer is a success that arrived between two rounds
+	suspect bool      // the last poll failed or was overdue, so a round does not wait for the next one
+
+	readErr  error         // error of the last attempt to update the replica from here
+	retryAt  time.Time     // no further attempt is made before this time
+	stallMax time.Duration // how long a download may make no progress; see [Follower.download]
+	logged   bool          // a problem has been logged, and the recovery has not
+}
+
+// poller polls all destinations concurrently, so that an unresponsive one cannot block the others. Each
+// destination has at most one poll running, which may outlast several rounds. Its methods are not safe for
+// concurrent use.
+type poller struct {
+	all      []*destination
+	timeout  time.Duration // how long a poll may take before its destination is reported as unresponsive
+	finished chan finishedPoll
+}
+
+type finishedPoll struct {
+	from   *destination
+	answer answer
+}
+
+func newPoller(places []Place, timeout time.Duration) *poller {
+	// The channel has room for every poll, so that a poll can finish after the poller is no longer used.
+	p := &poller{timeout: timeout, finished: make(chan finishedPoll, len(places))}
+	for _, place := range places {
+		p.all = append(p.all, &destination{Place: place, stallMax: timeout})
+	}
+	return p
+}
+
+// poll returns the destination's newest state. fingerprints identify the replica's history if that came from a
+// Litestream replica.
+func (d *destination) poll(ctx context.Context, fingerprints []restore.Fingerprint) (a answer) {
+	a.began = time.Now()
+	if d.trail == nil {
+		var source *restore.Source
+		if source, a.err = d.Open(ctx); a.err != nil {
+			return a
+		}
+		d.trail = restore.NewTrail(source)
+	}
+	if a.head, a.err = d.trail.Head(ctx); a.err == nil && len(a.head.Fingerprints) > 0 {
+		if a.continues = len(fingerprints) > 0 && a.head.Fingerprints[0] == fingerprints[0]; !a.continues {
+			a.continues, a.err = d.trail.Continues(ctx, fingerprints)
+		}
+	}
+	return a
+}
+
+// start polls each destination that has neither a running poll nor an unused answer.
+func (p *poller) start(ctx context.Context, replica restore.Head) {
+	for _, d := range p.all {
+		if d.polling.IsZero() && !d.unused {
+			d.polling = time.Now()
+			go func() { p.finished <- finishedPoll{d, d.poll(ctx, replica.Fingerprints)} }()
+		}
+		d.unused = false
+	}
+}
+
+func (p *poller) accept(f finishedPoll) {
+	d := f.from
+	d.suspect = f.answer.err != nil || time.Since(d.polling) > p.timeout
+	d.polling, d.answer = time.Time{}, f.answer
+}
+
+// running returns the destinations that have a poll running.
+func (p *poller) running() []*destination {
+	return slices.DeleteFunc(slices.Clone(p.all), func(d *destination) bool { return d.polling.IsZero() })
+}
+
+// answered reports whether a destination has finished its latest poll successfully.
+func (p *poller) answered() bool {
+	return slices.ContainsFunc(p.all, func(d *destination) bool { return d.polling.IsZero() && d.answer.ok() })
+}
+
+// markOverdue replaces the answer of each destination whose running poll has exceeded the timeout.
+func (p *poller) markOverdue() {
+	for _, d := range p.running() {
+		if waited := time.Since(d.polling); waited >= p.timeout {
+			d.suspect = true
+			d.answer = answer{began: d.polling, err: fmt.Errorf("poll %s: %w (waiting for %s); it may hold newer commits",
+				d.URL, restore.ErrNoResponse, waited.Round(time.Second))}
+		}
+	}
+}
+
+// await waits for the running polls, at most for the timeout. Once one destination has answered, it does not
+// wait for those that are suspect.
+func (p *poller) await(ctx context.Context) {
+	defer p.markOverdue()
+	timeout := time.After(p.timeout)
+	for {
+		running := p.running()
+		if len(running) == 0 || p.answered() && !slices.ContainsFunc(running, func(d *destination) bool { return !d.suspect }) {
+			return
+		}
+		select {
+		case f := <-p.finished:
+			p.accept(f)
+		case <-timeout:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// awaitAll waits for the running polls as a restore does: without a limit until one succeeds, and then at most
+// for grace. It calls onWait once for each destination that is slow to respond.
+func (p *poller) awaitAll(ctx context.Context, grace time.Duration, onWait func(url string)) {
+	defer p.markOverdue()
+	var late <-chan time.Time
+	for notice := time.After(restore.NoticeAfter); len(p.running()) > 0; {
+		select {
+		case f := <-p.finished:
+			if p.accept(f); late == nil && p.answered() {
+				late = time.After(grace)
+			}
+		case <-notice:
+			for _, d := range p.running() {
+				onWait(d.URL)
+			}
+		case <-late:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// sleep pauses between two rounds. It returns early when a poll that outlasted its round succeeds with news:
+// the destination has recovered, or its newest state has changed.
+func (p *poller) sleep(ctx context.Context, delay time.Duration) {
+	for wake := time.After(delay); ; {
+		select {
+		case f := <-p.finished:
+			before := f.from.answer
+			if p.accept(f); f.answer.ok() && (!before.ok() || before.head.Position != f.answer.head.Position) {
+				f.from.unused = true
+				return
+			}
+		case <-wake:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// answers returns the last answer of each destination.
+func (p *poller) answers() (all []answer) {
+	for _, d := range p.all {
+		all = append(all, d.answer)
+	}
+	return all
+}

@@ -1,0 +1,94 @@
+package livecopy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/capture"
+	"github.com/lsnode/lsnode/walstream/durable"
+)
+
+// scan rebuilds the checksum table from the file, and labels it with the position at. Checkpointing must be
+// stopped.
+func (l *live) scan(ctx context.Context, at walstream.Position) (err error) {
+	snapshot, err := l.db.Snapshot(ctx, l.replica.Fenced())
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, snapshot.Close()) }()
+	found, err := capture.Scan(ctx, snapshot, l.table)
+	if err != nil {
+		return fmt.Errorf("read the replica: %w", err)
+	}
+	found.Update().Commit(at)
+	return nil
+}
+
+// verify reads the entire replica and compares it with the checksum of its position. After a mismatch,
+// matchesPosition is false until an update has repaired the replica.
+func (l *live) verify(ctx context.Context) error {
+	l.stopCheckpoints()
+	defer l.startCheckpoints(ctx)
+	if _, err := l.db.Touched(); err != nil { // The scan covers every change up to now.
+		return err
+	}
+	l.replica.Distrust()
+	if l.replica.Overwritten() {
+		return ErrReplaced
+	}
+	at := l.position()
+	if err := l.scan(ctx, at); err != nil {
+		return err
+	}
+	if l.verified = true; l.matchesPosition() {
+		l.replica.Settle(at)
+	} else {
+		l.log.Warn("the replica does not match its recorded checksum and will be repaired from the archive",
+			"path", l.path, "position", at)
+	}
+	return nil
+}
+
+// checkFile returns an error if the path no longer refers to the open replica. It verifies the replica if
+// another process has touched the file, if only by chmod, because checkpoints are suspended until then.
+func (l *live) checkFile(ctx context.Context) error {
+	if l.db == nil {
+		return nil
+	}
+	if replaced, err := l.db.Replaced(); replaced {
+		return errors.Join(ErrReplaced, err)
+	}
+	if touched, err := l.db.StillTouched(); err != nil || !touched {
+		return err
+	}
+	l.log.Info("verifying the replica, because another process changed the file or its attributes", "path", l.path)
+	return l.verify(ctx)
+}
+
+// recognizeMoved returns the recorded position if the open file is the replica that the state directory
+// describes, although its identity has changed. That is the case if it has the recorded checksum, kept its
+// inode number through a remount, or was copied together with the directory. Any other file may belong to
+// someone else, and the error is [ErrInTheWay].
+func (l *live) recognizeMoved(ctx context.Context) (walstream.Position, error) {
+	at, sameInode := l.replica.Previous()
+	if at.IsZero() {
+		return at, ErrInTheWay
+	}
+	dir, err := os.Stat(l.dir)
+	if err != nil {
+		return at, err
+	}
+	if sameInode || l.history.Directory != 0 && l.history.Directory != durable.Inode(dir) {
+		return at, nil
+	}
+	if err := l.scan(ctx, at); err != nil {
+		return at, err
+	}
+	if l.table.Checksum() != at.Checksum {
+		return at, ErrInTheWay
+	}
+	return at, nil
+}

@@ -1,0 +1,100 @@
+package livecopy
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/store"
+)
+
+// copyReplica copies a replica with its state directory, as "cp -a" does, and returns the new path.
+func copyReplica(t *testing.T, path string) string {
+	t.Helper()
+	to := t.TempDir()
+	must(t, os.CopyFS(to, os.DirFS(filepath.Dir(path))))
+	return filepath.Join(to, filepath.Base(path))
+}
+
+// A replica that was copied with its state directory resumes, even if its follower was not stopped first.
+// Another replica that is put in its place is rejected and left unchanged.
+func TestFollowMoved(t *testing.T) {
+	w := newWorld(t, store.NewMemory(nil))
+	path := copyReplica(t, replicaOf(t, w, w.places()...))
+	w.step()
+	f := follow(t, path, w.places()...)
+	f.waitForNewest(w)
+	if s := f.waitForCurrent(); s.Anew != 0 {
+		t.Errorf("%+v", s)
+	}
+	unclean := copyReplica(t, path) // Its content is ahead of its recorded position.
+	must(t, f.end())
+	w.step()
+	follow(t, unclean, w.places()...).waitForNewest(w)
+
+	other := newWorld(t, store.NewMemory(nil))
+	must(t, os.Rename(replicaOf(t, other, other.places()...), path))
+	must(t, errors.Join(os.RemoveAll(path+"-wal"), os.RemoveAll(path+"-shm")))
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	for range 2 {
+		if err := New(Config{Path: path, Places: w.places()}).Run(ctx); !errors.Is(err, ErrInTheWay) {
+			t.Errorf("another replica at the path: %v", err)
+		}
+	}
+	other.equals(path)
+}
+
+// Checkpoints continue after a chmod.
+func TestFollowAfterChmod(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for two idle checkpoints")
+	}
+	w := newWorld(t, store.NewMemory(nil))
+	path := filepath.Join(t.TempDir(), "copy.db")
+	f := follow(t, path, w.places()...)
+	f.waitForNewest(w)
+	for _, text := range []string{"before-chmod", "after-chmod"} {
+		w.commit(1, "INSERT INTO note VALUES('"+text+"')")
+		w.archive(0, len(w.timeline))
+		f.waitForNewest(w)
+		// Read the file in another process, because closing it here would release this process's SQLite locks.
+		for late := time.Now().Add(30 * time.Second); exec.Command("grep", "-q", text, path).Run() != nil; {
+			if time.Now().After(late) {
+				t.Fatalf("%q is not checkpointed", text)
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		must(t, os.Chmod(path, 0o640))
+	}
+}
+
+// Promote detects corruption that changed neither the file's size nor its modification time. It repairs the
+// replica, or fails if the archive is unreachable.
+func TestPromoteVerifies(t *testing.T) {
+	st := store.NewMemory(nil)
+	w := newWorld(t, st)
+	w.commit(1, "INSERT INTO note VALUES('intact')")
+	w.archive(0, 2)
+	path := replicaOf(t, w, w.places()...)
+	before, err := os.Stat(path)
+	must(t, err)
+	content, err := os.ReadFile(path)
+	must(t, err)
+	must(t, os.WriteFile(path, bytes.Replace(content, []byte("intact"), []byte("broken"), 1), 0))
+	must(t, os.Chtimes(path, time.Time{}, before.ModTime()))
+
+	st.Inject(store.Fault{Kind: store.KindGet, Key: "app/*/*/*.ltx", Err: errors.New("unreadable")})
+	if _, err := promote(t, path, w.places()...); !errors.Is(err, errContent) {
+		t.Fatalf("without a way to repair it: %v", err)
+	}
+	st.Inject()
+	_, err = promote(t, path, w.places()...)
+	must(t, err)
+	w.equals(path)
+}
