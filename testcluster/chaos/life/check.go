@@ -56,7 +56,10 @@ func (l *life) checkOnce(ctx context.Context) error {
 			}
 		}
 	}
-	return nil
+	if l.replica == nil {
+		return nil
+	}
+	return l.checkArchiveReplica(ctx)
 }
 
 // awaitWrites waits until an application makes a new commit.

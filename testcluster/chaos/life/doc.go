@@ -12,6 +12,9 @@
 //     stopped host, unless an action such as a rollback may have discarded it;
 //   - the archive, if there is one, restores the latest state and an earlier one (checked a third of the
 //     time);
+//   - a replica that follows the archive through two destinations, which are sometimes stale or silent, has
+//     every commit that was archived before the lag that it reports (sampled continuously), and catches up
+//     whenever it can reach the archive;
 //   - no node keeps logging the same warning or error.
 //
 // A seed reproduces a life's plan, but not process scheduling. A life that fails is printed as text such as

@@ -66,6 +66,7 @@ type life struct {
 	migrations   int                   // number of migrations run so far
 	registered   int                   // number of additional databases created so far
 	paused       bool
+	replica      *replica             // follows the archive; nil without an archive
 	away         *testcluster.Node    // the member that is down, if any
 	logs         map[string]*logWatch // warnings seen in each node's log, by log file path
 	notes        []string             // unexpected events that are not failures
@@ -104,6 +105,11 @@ func Run(ctx context.Context, o Options, p Plan) Result {
 	}
 	if err != nil && l.Cluster != nil {
 		r.Logs = l.Logs(4 << 10)
+	}
+	if l.replica != nil {
+		if violation := l.replica.close(); err == nil {
+			err = violation
+		}
 	}
 	r.Fault = errors.Join(err, l.close())
 	if r.Fault == nil && !o.Keep {
@@ -149,6 +155,11 @@ func (l *life) step(ctx context.Context, a action, s Step) error {
 	l.rng = stepRand(s)
 	part, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
+	if l.replica != nil {
+		if err := l.replica.disturb(s); err != nil {
+			return fmt.Errorf("before %s: %w", s, err)
+		}
+	}
 	if err := a.do(l, part); err != nil {
 		return fmt.Errorf("%s: %w", s, err)
 	}
@@ -183,6 +194,11 @@ func (l *life) setUp(ctx context.Context) (err error) {
 	}
 	l.hostsCreated = len(l.Nodes)
 	l.ledgers = []*ledger{newLedger(testcluster.DatabaseName)}
+	if l.setting == archived {
+		if err := l.startReplica(ctx); err != nil {
+			return err
+		}
+	}
 	if err := l.Start(ctx); err != nil {
 		return err
 	}

@@ -1,0 +1,213 @@
+package life
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/oracle"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// replica is an "lsnode restore --follow" process that follows the first database through two destinations.
+// The main destination is the cluster's archive, or is silent. The mirror may also be a stale copy.
+//
+// A goroutine samples the replica's status during the whole life and checks it with [freshness].
+type replica struct {
+	service      *testcluster.Service
+	client       *api.Client
+	path         string
+	main, mirror *view
+	stopSampling func()
+
+	mu        sync.Mutex
+	freshness freshness
+	violation error // the first violation that sampling has found
+}
+
+// archivedCommit records that the archive had a position at a time.
+type archivedCommit struct {
+	position walstream.Position
+	at       time.Time
+}
+
+// freshness holds the archived commits in chronological order.
+type freshness []archivedCommit
+
+// check verifies the replica's invariant: if it reports a lag, it has every commit that was archived before that
+// lag. This must hold whether or not the archive's state is "ok", because load balancers see only the lag. asked
+// is when the status was requested. check returns the time up to which the replica claims to be complete.
+func (f freshness) check(db api.Database, asked time.Time) (claimed time.Time, err error) {
+	if db.LagUnknown {
+		return time.Time{}, nil
+	}
+	at, err := walstream.ParseBookmark(db.Bookmark)
+	if err != nil {
+		return time.Time{}, err
+	}
+	claimed = asked.Add(-time.Duration(db.LagMS * float64(time.Millisecond)))
+	for _, c := range f {
+		sameContent := at.TXID == c.position.TXID && at.Checksum == c.position.Checksum
+		if c.at.Before(claimed) && at.Compare(c.position) < 0 && !sameContent {
+			return claimed, fmt.Errorf("the archive replica reports a lag of %.0f ms at %s, but %s was archived %s earlier",
+				db.LagMS, at, c.position, asked.Sub(c.at).Round(time.Millisecond))
+		}
+	}
+	return claimed, nil
+}
+
+// startReplica starts the replica. The archive is still empty at that time, so the replica has to wait.
+func (l *life) startReplica(ctx context.Context) (err error) {
+	dir := filepath.Join(l.dir, "replica")
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	r := &replica{client: &api.Client{Address: listener.Addr().String()}, path: filepath.Join(dir, "replica.db"),
+		main:   &view{link: filepath.Join(dir, "main"), archive: l.archive()},
+		mirror: &view{link: filepath.Join(dir, "mirror"), archive: l.archive()}}
+	if err := errors.Join(listener.Close(), os.Mkdir(dir, 0o755), r.main.set(live), r.mirror.set(live)); err != nil {
+		return err
+	}
+	// The mirror is listed first, so that it wins ties.
+	r.service = &testcluster.Service{Name: "archive replica", LogFile: filepath.Join(dir, "replica.log"), Argv: []string{
+		l.opts.Binary, "restore", testcluster.DatabaseName, "--archive", "file://" + r.mirror.link, "--archive",
+		"file://" + r.main.link, "-o", r.path, "--follow", "--follow-interval", "50ms", "--http", r.client.Address}}
+	if err := r.service.Start(); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var sampling sync.WaitGroup
+	sampling.Go(func() {
+		for ; ctx.Err() == nil; time.Sleep(4 * pollInterval) {
+			_, _, _ = r.sample(ctx) // sample records a violation, and the next check reports it
+		}
+	})
+	r.stopSampling = func() { cancel(); sampling.Wait() }
+	l.replica = r
+	return nil
+}
+
+// sample requests the replica's status and checks the invariant. It returns the time up to which the replica
+// claims to be complete.
+func (r *replica) sample(ctx context.Context) (s api.Status, claimed time.Time, err error) {
+	asked := time.Now()
+	if s, err = r.client.Status(ctx); err != nil {
+		return s, claimed, err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if claimed, err = r.freshness.check(s.Databases[0], asked); r.violation == nil {
+		r.violation = err
+	}
+	return s, claimed, err
+}
+
+// await samples the status until the condition holds. It fails as soon as any sample has violated the invariant.
+func (r *replica) await(ctx context.Context, what string, holds func(s api.Status, claimed time.Time) bool) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	for {
+		s, claimed, err := r.sample(ctx)
+		r.mu.Lock()
+		violation := r.violation
+		r.mu.Unlock()
+		if violation != nil || err == nil && holds(s, claimed) {
+			return violation
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("the archive replica (main %s, mirror %s) does not %s: %+v, %v; see %s", r.main.state,
+				r.mirror.state, what, s, err, r.service.LogFile)
+		case <-time.After(pollInterval):
+		}
+	}
+}
+
+// disturb chooses the state of both destinations for a step, and sometimes kills and restarts the replica. It has
+// its own generator, so that it does not change the action's choices.
+func (r *replica) disturb(s Step) error {
+	rng := rand.New(rand.NewPCG(uint64(s.Seed), 2))
+	main := []viewState{live, live, silent}[rng.IntN(3)]
+	mirror := []viewState{live, stale, stale, silent}[rng.IntN(4)]
+	if err := errors.Join(r.main.set(main), r.mirror.set(mirror)); err != nil || rng.IntN(4) != 0 {
+		return err
+	}
+	r.service.Kill()
+	return r.service.Start()
+}
+
+// noteArchived waits until the archive has the primary's commits, and records that for the invariant.
+func (l *life) noteArchived(ctx context.Context) (archivedCommit, error) {
+	primary, err := l.WaitPrimary(ctx)
+	if err != nil {
+		return archivedCommit{}, err
+	}
+	synced, err := client(primary).SyncArchived(ctx, testcluster.DatabaseName, checkTimeout)
+	if err != nil {
+		return archivedCommit{}, fmt.Errorf("wait for the archive: %w", err)
+	}
+	c := archivedCommit{at: time.Now()}
+	if c.position, err = walstream.ParseBookmark(synced.Bookmark); err != nil {
+		return c, err
+	}
+	// Record only a commit that every node has, so that a later recovery from any of them keeps it.
+	for _, n := range l.Nodes {
+		if _, err := client(n).Wait(ctx, testcluster.DatabaseName, synced.Bookmark, checkTimeout); err != nil {
+			return c, fmt.Errorf("wait for commit %s on %s: %w", synced.Bookmark, n, err)
+		}
+	}
+	l.replica.mu.Lock()
+	defer l.replica.mu.Unlock()
+	l.replica.freshness = append(l.replica.freshness, c)
+	return c, nil
+}
+
+// checkArchiveReplica checks that the replica reports a silent main destination. If it can reach the archive, it
+// must catch up and hold the expected rows.
+func (l *life) checkArchiveReplica(ctx context.Context) error {
+	r, b := l.replica, l.ledgers[0]
+	archived, err := l.noteArchived(ctx)
+	if err != nil {
+		return err
+	}
+	if r.main.state == silent {
+		err := r.await(ctx, "report the silent destination", func(s api.Status, _ time.Time) bool {
+			return s.Archive.State == api.ArchiveFailing && s.Archive.Places[1].State == api.ArchiveFailing
+		})
+		if err != nil || r.mirror.state != live {
+			return err
+		}
+	}
+	err = r.await(ctx, "catch up", func(_ api.Status, claimed time.Time) bool { return claimed.After(archived.at) })
+	if err != nil {
+		return err
+	}
+	rows, err := oracle.Rows(ctx, r.path)
+	if err != nil {
+		return err
+	}
+	_, notes, err := l.recordedCommits(b)
+	if err != nil {
+		return err
+	}
+	if err := b.checkReplica(notes, rows, b.moments[len(b.moments)-1].from); err != nil {
+		return fmt.Errorf("the archive replica: %w", err)
+	}
+	return nil
+}
+
+// close stops the replica and returns the violation, if any.
+func (r *replica) close() error {
+	r.stopSampling()
+	r.service.Kill()
+	return r.violation
+}

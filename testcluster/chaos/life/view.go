@@ -1,0 +1,85 @@
+package life
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/lsnode/lsnode/archive/layout"
+	"github.com/lsnode/lsnode/testcluster"
+)
+
+// viewState is what a reader finds at a [view].
+type viewState string
+
+const (
+	live   viewState = "live"   // the cluster's archive
+	stale  viewState = "stale"  // the archive as it was when the view became stale
+	silent viewState = "silent" // a directory in which reading the manifest blocks
+)
+
+// view is an archive destination as the replica sees it: a symbolic link whose target depends on the state.
+type view struct {
+	link, archive string
+	state         viewState
+	target        string
+	changes       int
+}
+
+// silentFolder is the only folder of a silent view. Its epoch is higher than any real one, so every poll
+// reads its manifest, which is a named pipe.
+var silentFolder = layout.EpochFolder(testcluster.DatabaseName, 1<<62, true)
+
+// set changes the view's state atomically. A view that is already stale keeps its content, and so gets older.
+func (v *view) set(state viewState) (err error) {
+	if state == v.state {
+		return nil
+	}
+	v.changes++
+	target := fmt.Sprintf("%s-%d", v.link, v.changes)
+	switch state {
+	case live:
+		target = v.archive
+	case stale:
+		err = linkTree(filepath.Join(v.archive, testcluster.DatabaseName), filepath.Join(target, testcluster.DatabaseName))
+	case silent:
+		folder := filepath.Join(target, silentFolder.Prefix)
+		err = errors.Join(os.MkdirAll(folder, 0o755), os.WriteFile(filepath.Join(folder, "listed"), nil, 0o600),
+			syscall.Mkfifo(filepath.Join(target, silentFolder.Manifest()), 0o600))
+	}
+	if err == nil {
+		err = errors.Join(os.Symlink(target, v.link+".new"), os.Rename(v.link+".new", v.link))
+	}
+	if err == nil && v.state == silent {
+		err = unblock(filepath.Join(v.target, silentFolder.Manifest()))
+	}
+	v.state, v.target = state, target
+	return err
+}
+
+// unblock removes a named pipe and lets the readers that wait for it see the end of the file.
+func unblock(pipe string) error {
+	f, err := os.OpenFile(pipe, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(os.Remove(pipe), f.Close())
+}
+
+// linkTree copies a directory tree with hard links. It skips files that are deleted meanwhile.
+func linkTree(from, to string) error {
+	return filepath.WalkDir(from, func(path string, d fs.DirEntry, err error) error {
+		if target := to + path[len(from):]; err == nil && d.IsDir() {
+			err = os.MkdirAll(target, 0o755)
+		} else if err == nil {
+			err = os.Link(path, target)
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return err
+	})
+}
