@@ -19,8 +19,8 @@ type kind int
 
 const (
 	kindWrite    kind = iota // any statement that may change the database
-	kindQuery                // SELECT, VALUES or EXPLAIN
-	kindSetting              // PRAGMA foreign_keys, with which every dump starts
+	kindQuery                // SELECT or VALUES
+	kindOther                // EXPLAIN, or the PRAGMA foreign_keys that starts every dump: neither a write nor streamed
 	kindBegin                // BEGIN or SAVEPOINT
 	kindCommit               // COMMIT or END
 	kindRollback             // ROLLBACK, but not to a savepoint
@@ -173,14 +173,14 @@ func classify(k kind, text []byte, first bool, token string) kind {
 	case k == kindRollback && token == "TO":
 		return kindRelease // The transaction stays open, as it may after RELEASE.
 	case token == "FOREIGN_KEYS" && startsWith("PRAGMA"):
-		return kindSetting
+		return kindOther
 	}
 	return k
 }
 
 // firstWords maps a statement's first keyword to its kind. Other keywords map to the zero value, kindWrite.
 var firstWords = map[string]kind{
-	"SELECT": kindQuery, "VALUES": kindQuery, "EXPLAIN": kindQuery, "WITH": kindQuery,
+	"SELECT": kindQuery, "VALUES": kindQuery, "EXPLAIN": kindOther, "WITH": kindQuery,
 	"BEGIN": kindBegin, "SAVEPOINT": kindBegin, "COMMIT": kindCommit, "END": kindCommit,
 	"ROLLBACK": kindRollback, "RELEASE": kindRelease,
 }

@@ -49,7 +49,7 @@ func TestScannerLocatesAndClassifies(t *testing.T) {
 	got := scanAll(t, "\ufeff-- caf\xe9\r\nPRAGMA foreign_keys=OFF;;begin;\n.schema a;b\n/* x\n*/ with a as (select 1)\ndelete from t;\n"+
 		"WITH a AS (SELECT replace(1, 2, 3)) SELECT /* \xe9 */ 1;rollback to a;\nROLLBACK")
 	want := []statement{
-		{text: "PRAGMA foreign_keys=OFF;", kind: kindSetting, number: 1, line: 2},
+		{text: "PRAGMA foreign_keys=OFF;", kind: kindOther, number: 1, line: 2},
 		{text: "begin;", kind: kindBegin, number: 2, line: 2},
 		{text: ".schema a;b", kind: kindDot, number: 3, line: 3},
 		{text: "with a as (select 1)\ndelete from t;", kind: kindWrite, number: 4, line: 5},
