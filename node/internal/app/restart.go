@@ -82,6 +82,10 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 	pause := func() error {
 		switch {
 		case backoff.Sleep(ctx, restartPollInterval):
+			// Do not give up while the old process is exiting, because the proxies would resume sending to it.
+			if s, _ := a.child.State(); s.Wanted && s.Applied != s.Restarts {
+				return nil
+			}
 			return interrupted()
 		case a.running.Err() != nil:
 			return errStopping

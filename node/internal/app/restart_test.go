@@ -1,0 +1,106 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/child"
+	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/app/rollout"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
+)
+
+// restartFixture runs an application without a cluster. A test server stands in for its health endpoint.
+type restartFixture struct {
+	*Supervisor
+	next    config.Config // returned by Config.Reread
+	status  atomic.Int32  // status code of the health endpoint
+	drained atomic.Bool
+}
+
+func newRestartFixture(t *testing.T) *restartFixture {
+	f := new(restartFixture)
+	f.status.Store(http.StatusOK)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(int(f.status.Load())) }))
+	t.Cleanup(server.Close)
+	f.next = config.Config{Exec: "exec sleep 1000", ExecOn: config.ExecPrimary, ExecHealth: server.URL}
+	cfg := f.next
+	cfg.Reread = func() (config.Config, error) { return f.next, nil }
+	f.Supervisor = NewSupervisor(&role.Roles{Config: &cfg, Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}}, nil)
+	end := f.Run(func() {})
+	t.Cleanup(func() { _ = end() })
+	f.child.Want(child.Life{Runs: true})
+	for end := time.Now().Add(30 * time.Second); f.Status().State != api.ApplicationRunning; time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("the application is %+v", f.Status())
+		}
+	}
+	return f
+}
+
+func (f *restartFixture) restart(timeout time.Duration, interrupted func() error) rollout.Result {
+	return f.Restart(timeout, func(context.Context) func() {
+		f.drained.Store(true)
+		return func() { f.drained.Store(false) }
+	}, interrupted)
+}
+
+func never() error { return nil }
+
+func TestRestartWaitsForHealth(t *testing.T) {
+	f := newRestartFixture(t)
+	f.status.Store(http.StatusInternalServerError)
+	result := f.restart(time.Minute, func() error {
+		if s := f.Status(); strings.Contains(s.Error, "status 500") {
+			if _, err := f.CheckRestart(); !f.drained.Load() || s.State != api.ApplicationRestarting || err == nil {
+				t.Errorf("while unhealthy: drained %t, %+v, second restart: %v", f.drained.Load(), s, err)
+			}
+			return errors.New("given up")
+		}
+		return nil
+	})
+	if !strings.Contains(result.Error, "given up") || f.drained.Load() {
+		t.Errorf("%+v, drained %t", result, f.drained.Load())
+	}
+	f.status.Store(http.StatusOK)
+	if result := f.restart(time.Minute, never); result.Error != "" || f.drained.Load() {
+		t.Errorf("%+v, drained %t", result, f.drained.Load())
+	}
+}
+
+func TestRestartReportsFailure(t *testing.T) {
+	f := newRestartFixture(t)
+	f.next.Exec = "echo no such table; exit 3"
+	if r := f.restart(time.Minute, never); !strings.Contains(r.Error, "status 3") || r.Output != "no such table\n" || f.drained.Load() {
+		t.Errorf("%+v, drained %t", r, f.drained.Load())
+	}
+}
+
+// A bad configuration or a running migration leaves the application alone.
+func TestRestartKeepsTheApplication(t *testing.T) {
+	f := newRestartFixture(t)
+	pid := f.Status().PID
+	check := func(want string) {
+		t.Helper()
+		if r := f.restart(50*time.Millisecond, never); !strings.Contains(r.Error, want) || f.Status().PID != pid {
+			t.Errorf("%+v, %+v; want %q and the same process", r, f.Status(), want)
+		}
+	}
+	migrating, end := f.BeginOnce()
+	migrating()
+	check("lsnode once")
+	end()
+	f.next.ExecDir = t.TempDir() + "/missing"
+	check("--exec-dir")
+	f.next.Exec = ""
+	check("restart lsnode")
+}
