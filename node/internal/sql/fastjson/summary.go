@@ -1,0 +1,91 @@
+package fastjson
+
+import (
+	"bytes"
+	"encoding/json"
+	"strconv"
+)
+
+// Summary holds the properties of a pipeline that a node needs to route it.
+type Summary struct {
+	Baton string
+	Seen  uint64 // highest replication index, or 0 if there is none
+	// Writes reports that a statement looks like a write. It is only a hint: SQLite decides when the statement
+	// is prepared.
+	Writes bool
+	// Values is the approximate number of JSON values, which determines the memory needed to decode the pipeline.
+	Values int
+}
+
+// Summarize scans a pipeline without building its requests, so its memory use does not depend on their
+// number. It does not validate the JSON; the summary of an invalid pipeline is arbitrary.
+func Summarize(body []byte) (s Summary) {
+	depth := 0
+	var key []byte // name of the field whose value comes next, or nil
+	for i := 0; i < len(body); i++ {
+		switch c := body[i]; {
+		case c == '{' || c == '[':
+			depth, key = depth+1, nil
+		case c == '}' || c == ']':
+			depth--
+		case c == ',':
+			s.Values, key = s.Values+1, nil
+		case c == '"':
+			quoted := body[i:stringEnd(body, i)]
+			if i += len(quoted) - 1; key == nil {
+				key = quoted
+			} else {
+				s.addField(unquote(key), quoted, depth)
+			}
+		case c >= '0' && c <= '9' && key != nil:
+			digits := body[i : len(body)-len(bytes.TrimLeft(body[i:], "0123456789"))]
+			s.addField(unquote(key), digits, depth)
+			i, key = i+len(digits)-1, nil
+		}
+	}
+	return s
+}
+
+// addField records a field whose value is a JSON string or number. Like encoding/json, it ignores the case
+// of field names.
+func (s *Summary) addField(name, value []byte, depth int) {
+	switch {
+	case depth == 1 && bytes.EqualFold(name, []byte("baton")):
+		s.Baton = string(unquote(value))
+	case bytes.EqualFold(name, []byte("replication_index")):
+		index, _ := strconv.ParseUint(string(unquote(value)), 10, 64)
+		s.Seen = max(s.Seen, index)
+	case !s.Writes && bytes.EqualFold(name, []byte("sql")):
+		s.Writes = looksLikeWrite(unquote(value))
+	}
+}
+
+// stringEnd returns the offset after the JSON string that starts at start, or len(b) if it is unterminated.
+func stringEnd(b []byte, start int) int {
+	for i := start + 1; i < len(b); i++ {
+		switch b[i] {
+		case '\\':
+			i++
+		case '"':
+			return i + 1
+		}
+	}
+	return len(b)
+}
+
+// unquote returns the content of a JSON string, or nothing if it is malformed. It returns a number unchanged.
+func unquote(b []byte) []byte {
+	if len(b) < 2 || b[0] != '"' {
+		return b
+	}
+	if bytes.IndexByte(b, '\\') < 0 {
+		return b[1 : len(b)-1]
+	}
+	d := decoder{rest: b}
+	if text := d.text(); !d.failed {
+		return text
+	}
+	var text string
+	_ = json.Unmarshal(b, &text) // The worker reports malformed JSON.
+	return []byte(text)
+}
