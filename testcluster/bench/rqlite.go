@@ -12,8 +12,9 @@ import (
 
 // rqlite is a cluster of three rqlited processes.
 type rqlite struct {
-	url   string // base URL of the first node that accepted a write
-	nodes []*server
+	url       string // base URL of the first node that accepted a write
+	nodes     []*server
+	addresses []string // HTTP address of each node
 }
 
 // startRqlite starts three nodes and returns once the cluster accepts writes.
@@ -22,7 +23,7 @@ func (b *bench) startRqlite(ctx context.Context) (*rqlite, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &rqlite{}
+	r := &rqlite{addresses: addresses[:3]}
 	for i := range 3 {
 		s, err := b.startRqlited(i, addresses)
 		if err != nil {

@@ -21,8 +21,8 @@ import (
 // remoteReaders is the number of remote clients that read while the application writes.
 const remoteReaders = 16
 
-// sql compares writes sent to a follower with writes sent to the primary, and measures how much remote
-// readers slow down the primary's application.
+// sql compares writes sent to a follower with writes sent to the primary, measures how much remote readers
+// slow down the primary's application, and compares read and write rates with rqlite's.
 func (b *bench) sql(ctx context.Context) error {
 	if why := b.lacks("sql", "--csv"); why != "" {
 		return &skipError{why}
@@ -43,7 +43,10 @@ func (b *bench) sql(ctx context.Context) error {
 	if err := b.sqlWrites(ctx, primary, follower); err != nil {
 		return err
 	}
-	return b.withReaders(ctx, primary, firstDB(c))
+	if err := b.withReaders(ctx, primary, firstDB(c)); err != nil {
+		return err
+	}
+	return b.sqlRates(ctx, lsnodeSystem(c, token))
 }
 
 // sqlWrites compares the latency of quorum-durable writes sent to the primary and to a follower.
@@ -95,7 +98,11 @@ func (b *bench) withReaders(ctx context.Context, node *api.Client, db string) er
 	}
 	for i := 1; i < len(kinds); i++ {
 		name := fmt.Sprintf("%d remote readers %s", remoteReaders, kinds[i].name)
-		b.add(ratioFigure("commits beside "+name+" ÷ without", commits[i], commits[0]))
+		var aims []aim
+		if kinds[i].pause > 0 {
+			aims = append(aims, atLeast("ratio", 0.9))
+		}
+		b.add(ratioFigure("commits beside "+name+" ÷ without", commits[i], commits[0], aims...))
 		b.add(medianFigure("reads of "+name, "/s", reads[i]))
 	}
 	return nil
