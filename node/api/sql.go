@@ -34,12 +34,15 @@ type SQLRequest struct {
 	Seen     walstream.Position // newest position that the client has seen; zero if not given
 	Time     time.Duration      // time limit for a transaction; 0 selects the default
 	Visible  time.Duration      // how long to wait for the local replica to catch up; default 1 s
+	// Stream permits a large response in any format to be returned in [SQLAnswer.Rows], so that it is not held in
+	// memory.
+	Stream bool
 }
 
 // SQLAnswer is the response to an [SQLRequest].
 type SQLAnswer struct {
 	Body []byte             // JSON or newline-delimited JSON
-	Rows io.ReadCloser      // set instead of Body if result rows are streamed (a Hrana cursor); the caller must close it
+	Rows io.ReadCloser      // set instead of Body for a cursor, or a large response if Stream was set; the caller must close it
 	At   walstream.Position // database position that the response reflects; sent to the client as its bookmark
 
 	// Continued is the baton (Hrana's single-use stream handle) that the request consumed, if any.
@@ -122,7 +125,7 @@ func streamRows(w http.ResponseWriter, rows io.ReadCloser) {
 // still authorizes it.
 func (s *Server) readSQL(w http.ResponseWriter, r *http.Request,
 	form hrana.Form) (q SQLRequest, valid func() bool, err error) {
-	q.Form = form
+	q.Form, q.Stream = form, true
 	if err := q.parseHeaders(r.Header); err != nil {
 		return q, nil, &SQLError{http.StatusBadRequest, "BAD_REQUEST", err.Error()}
 	}
@@ -132,7 +135,7 @@ func (s *Server) readSQL(w http.ResponseWriter, r *http.Request,
 	}
 	reading := http.NewResponseController(w)
 	_ = reading.SetReadDeadline(time.Now().Add(sqlTimeout))
-	if q.Pipeline, err = io.ReadAll(r.Body); err != nil {
+	if q.Pipeline, err = readSQLBody(r); err != nil {
 		status := http.StatusBadRequest
 		if tooLarge := new(http.MaxBytesError); errors.As(err, &tooLarge) {
 			status = http.StatusRequestEntityTooLarge
@@ -148,6 +151,16 @@ func (s *Server) readSQL(w http.ResponseWriter, r *http.Request,
 		return q, nil, &SQLError{http.StatusUnauthorized, "UNAUTHORIZED", ErrRevoked.Error()}
 	}
 	return q, valid, checkText(q.Pipeline)
+}
+
+// readSQLBody reads a request's body. It allocates a small body of known length in one step.
+func readSQLBody(r *http.Request) ([]byte, error) {
+	if r.ContentLength <= 0 || r.ContentLength > maxBody {
+		return io.ReadAll(r.Body)
+	}
+	body := make([]byte, r.ContentLength)
+	_, err := io.ReadFull(r.Body, body)
+	return body, err
 }
 
 // parseHeaders sets the request's options from the Lsnode-* headers.

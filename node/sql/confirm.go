@@ -13,7 +13,7 @@ import (
 // outcomeUnknown returns the error for a request that may or may not have taken effect.
 func outcomeUnknown(why error) *hrana.Error {
 	return &hrana.Error{Code: hrana.OutcomeUnknown,
-		Message: fmt.Sprintf("it isn't known whether this was done: look before you do it again: %v", why)}
+		Message: fmt.Sprintf("the outcome of this request is unknown: %v; check whether it took effect before you retry it", why)}
 }
 
 // awaitDurable returns nil once the request's commit is as durable as q requires. If the node that
@@ -40,10 +40,11 @@ func (s *Service) awaitDurable(ctx context.Context, q api.SQLRequest, out *outco
 	})
 	switch {
 	case askErr != nil:
-		return outcomeUnknown(errors.Join(err, askErr))
+		// Omit askErr: its text says that nothing was done, which is true only of the query about the commit.
+		return outcomeUnknown(fmt.Errorf("it was committed on the primary, but no quorum confirmed the commit: %w", err))
 	case !kept:
 		return &hrana.Error{Code: hrana.TransactionLost,
-			Message: "the primary was lost before another node had this, and nothing of it is left: do all of it again"}
+			Message: "the commit was lost in a failover, and none of its changes remain: retry the whole transaction"}
 	}
 	return nil
 }

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
+	"time"
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/node/api"
@@ -44,33 +46,34 @@ func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*o
 	if d == nil {
 		return nil, fmt.Errorf("%w: this node has no database %s", errRefused, q.Database)
 	}
+	release, err := s.reserve(ctx, q.Pipeline, open)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	mayWrite := term != nil && q.Write
+	if mayWrite {
+		s.writing.Add(1)
+		defer s.writing.Add(-1)
+	}
 	begun, seen := dbfile.Clock(), d.Progress.MaxVisible()
 	task := worker.Task{
-		Node: s.Cluster.Self(), Path: d.Path, Primary: term != nil, Write: q.Write, Form: q.Form, Time: q.Time,
+		Node: s.Cluster.Self(), Path: d.Path, Primary: term != nil, Write: q.Write, Open: open, Form: q.Form, Time: q.Time,
 		Limits: worker.Limits{Idle: s.Config.SQLIdle, Time: s.Config.SQLTime, Memory: s.Config.SQLMemory},
 	}
-	answer, err := s.worker.Run(ctx, task, q.Pipeline, func() bool { return term == nil || s.termActive(term) })
-	switch {
-	case errors.Is(err, worker.ErrUnavailable):
-		return nil, fmt.Errorf("%w: %w", errRefused, err)
-	case err != nil && (term == nil || !q.Write):
-		return nil, &api.SQLError{Status: http.StatusInternalServerError, Code: "READ_FAILED",
-			Message: fmt.Sprintf("the process that was reading has ended, and nothing was changed: did it take too much memory? %v",
-				err)}
-	case err != nil:
-		return nil, err
-	case answer.Status == worker.StatusNeedsPrimary:
-		return nil, fmt.Errorf("%w: this node is not primary", errRefused)
-	case answer.Status == http.StatusServiceUnavailable:
-		return nil, &api.SQLError{Status: answer.Status, Code: hrana.Busy, Message: string(answer.Body)}
-	case answer.Status != http.StatusOK:
-		return nil, &api.SQLError{Status: http.StatusBadRequest, Code: hrana.BadRequest, Message: string(answer.Body)}
-	case answer.Rows != nil:
-		return &outcome{rows: answer.Rows, at: seen}, nil
-	case !answer.Commits:
-		return &outcome{body: answer.Body, at: seen}, nil
+	answer, err := s.worker.Run(ctx, task, q.Pipeline, func() bool { return term == nil || s.writable(open) == term })
+	if err != nil {
+		return nil, workerError(err, mayWrite)
 	}
-	return &outcome{body: answer.Body, at: s.capturedPosition(ctx, d, term), confirm: func(ctx context.Context) error {
+	if answer.Status != http.StatusOK {
+		return nil, rejection(answer)
+	}
+	out := &outcome{body: answer.Body, rows: answer.Rows, length: answer.Length, at: seen}
+	if !answer.Commits {
+		return out, nil
+	}
+	out.at = s.capturedPosition(ctx, d, term)
+	out.confirm = func(ctx context.Context) error {
 		if q.NoWait {
 			return nil
 		}
@@ -78,7 +81,37 @@ func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*o
 			return err
 		}
 		return s.host.Archived(ctx, q.Database)
-	}}, nil
+	}
+	return out, nil
+}
+
+// workerError converts an error of [worker.Worker.Run]. mayWrite says that the pipeline was allowed to
+// write; its outcome is then unknown unless it was never sent.
+func workerError(err error, mayWrite bool) error {
+	switch {
+	case errors.Is(err, worker.ErrUnavailable), !mayWrite && errors.Is(err, worker.ErrKilled):
+		return fmt.Errorf("%w: %w", errRefused, err)
+	case mayWrite:
+		return err
+	}
+	// Do not retry: the query itself may have crashed the worker, and would then crash the primary's too.
+	return &api.SQLError{Status: http.StatusInternalServerError, Code: "READ_FAILED",
+		Message: fmt.Sprintf("%v; nothing was changed; if this repeats, check whether the query exhausts the host's memory", err)}
+}
+
+// rejection returns the error for a pipeline that the worker did not run.
+func rejection(r worker.Response) error {
+	if r.Rows != nil { // The message quotes a very long input.
+		r.Body, _ = io.ReadAll(io.LimitReader(r.Rows, worker.MaxChunk))
+		_ = r.Rows.Close() // never fails
+	}
+	switch r.Status {
+	case worker.StatusNeedsPrimary:
+		return fmt.Errorf("%w: this node is not primary", errRefused)
+	case http.StatusServiceUnavailable:
+		return &api.SQLError{Status: r.Status, Code: hrana.Busy, Message: string(r.Body)}
+	}
+	return &api.SQLError{Status: http.StatusBadRequest, Code: hrana.BadRequest, Message: string(r.Body)}
 }
 
 // capturedPosition makes the node capture the database's latest commits, and returns a position that
@@ -93,12 +126,22 @@ func (s *Service) capturedPosition(ctx context.Context, d *database.Database, te
 }
 
 // Drain prepares for handing the primary role over. It waits until open transactions finish, drainTimeout
-// passes or ctx is canceled, and then kills the worker.
+// passes or ctx is canceled, and then kills the worker. Finally it waits briefly until the positions of the
+// last commits are known, because the next primary can confirm a commit only by its position.
 func (s *Service) Drain(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
+	draining, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
-	s.worker.Drain(ctx)
+	s.worker.Drain(draining)
+	for end := time.Now().Add(captureWait); s.writing.Load() > 0 && ctx.Err() == nil && time.Now().Before(end); {
+		time.Sleep(time.Millisecond)
+	}
 }
+
+// captureWait limits how long Drain waits for the positions of the last commits.
+const captureWait = 250 * time.Millisecond
+
+// Forget makes the SQL worker close its idle connections to the database file at path.
+func (s *Service) Forget(ctx context.Context, path string) error { return s.worker.Forget(ctx, path) }
 
 // Kill kills the SQL worker immediately. It is called before the databases are fenced (closed to writes).
 func (s *Service) Kill() { s.worker.Kill() }

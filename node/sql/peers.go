@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/sql/worker"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -32,6 +33,9 @@ import (
 // The primary sends a pipeline's response body first, then waits for a quorum, and reports a failure in an
 // HTTP trailer. The forwarding node thus knows the commit's position even if the primary dies while
 // waiting.
+//
+// A body longer than [worker.MaxChunk] is not buffered on either node. The primary therefore waits for the
+// quorum first, and says so in a header. Earlier versions neither send nor read that header.
 const Protocol = "lsnode-sql/1"
 
 // HTTP headers used between nodes.
@@ -42,18 +46,19 @@ const (
 	// durable.
 	headerCommitted   = "Lsnode-Committed"
 	headerUnconfirmed = "Lsnode-Unconfirmed" // Trailer with the reason that durability could not be confirmed.
+	headerConfirmed   = "Lsnode-Confirmed"   // The commit is already durable, so the trailer will be empty.
 	headerRows        = "Lsnode-Rows"        // The body is a cursor's rows, streamed as they are produced.
 	headerCode        = "Lsnode-Code"        // error code of a request that had no effect
 )
 
 const (
-	// outcomeRetention is how long the outcome of a forwarded request is retained if it committed or failed, so
-	// that the sender can ask again after a broken connection.
-	outcomeRetention = time.Minute
 	// drainTimeout is how long a handover waits for open transactions.
 	drainTimeout = 2 * time.Second
 	// interruptWait is the timeout for asking another node to cancel a forwarded request.
 	interruptWait = time.Second
+	// stallTimeout is how long another node may stop reading a streamed response. It exceeds the time that the
+	// HTTP API allows its clients.
+	stallTimeout = time.Minute
 	// livenessInterval is how often to check that the target of a forwarded request is still alive.
 	livenessInterval = 100 * time.Millisecond
 )
@@ -61,8 +66,8 @@ const (
 // peerRequest tracks a request forwarded by another node.
 type peerRequest struct {
 	done chan struct{} // closed when the request has finished
-	out  *outcome      // valid once done is closed
-	err  error         // valid once done is closed
+	out  *outcome      // valid once done is closed; guarded by the Service's mu
+	err  error         // valid once done is closed; guarded by the Service's mu
 
 	cancel context.CancelFunc // interrupts the request
 }
@@ -143,26 +148,31 @@ func (s *Service) runOnce(number string, run func(context.Context) (*outcome, er
 	s.mu.Unlock()
 	if known {
 		<-h.done
-		// Streamed rows cannot be sent twice. The query only reads, so let the sender run it again.
-		if h.out != nil && h.out.rows != nil {
-			return nil, errRefused
-		}
-		return h.out, h.err
-	}
-	if run != nil {
-		h.out, h.err = run(ctx)
-	}
-	close(h.done)
-	retention := outcomeRetention
-	if run != nil && h.err == nil && h.out.confirm == nil {
-		retention = 0 // A request that committed nothing is safe to repeat, so forget it immediately.
-	}
-	time.AfterFunc(retention, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+		return h.out, h.err
+	}
+	var out *outcome
+	err := errRefused
+	if run != nil {
+		out, err = run(ctx)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	defer close(h.done)
+	repeatable := err == nil && out.confirm == nil // The request committed nothing, so the sender may run it again.
+	switch {
+	case err != nil || out.rows == nil:
+		h.out, h.err = out, err
+	case !repeatable: // A streamed body cannot be sent twice.
+		h.err = errResponseGone
+	}
+	if repeatable {
 		delete(s.peerRequests, number)
-	})
-	return h.out, h.err
+	} else {
+		s.retainLocked(number, h)
+	}
+	return out, err
 }
 
 // writeOutcome writes the response to a forwarded request.
@@ -184,17 +194,15 @@ func writeOutcome(w http.ResponseWriter, r *http.Request, out *outcome, err erro
 	if !out.at.IsZero() {
 		h.Set(headerAt, out.at.Bookmark())
 	}
+	if out.confirm != nil {
+		h.Set(headerCommitted, "true")
+	}
 	if out.rows != nil {
-		defer out.rows.Close() // The rows are only read, so a Close error is irrelevant.
-		h.Set(headerRows, "true")
-		if _, err := io.Copy(w, out.rows); err != nil {
-			panic(http.ErrAbortHandler) // abort, so that the truncated body does not look complete
-		}
+		writeStreamed(w, r, out)
 		return
 	}
 	h.Set(headerLength, strconv.Itoa(len(out.body)))
 	if out.confirm != nil {
-		h.Set(headerCommitted, "true")
 		h.Set("Trailer", headerUnconfirmed)
 	}
 	if _, err := w.Write(out.body); err != nil || out.confirm == nil {
@@ -205,6 +213,36 @@ func writeOutcome(w http.ResponseWriter, r *http.Request, out *outcome, err erro
 	defer cancel()
 	if err := out.confirm(ctx); err != nil {
 		h.Set(headerUnconfirmed, strings.Join(strings.Fields(err.Error()), " "))
+	}
+}
+
+// writeStreamed writes the response to a forwarded request whose body is still in the worker.
+func writeStreamed(w http.ResponseWriter, r *http.Request, out *outcome) {
+	defer out.discard()
+	if out.confirm != nil {
+		ctx, cancel := context.WithTimeout(r.Context(), primaryTimeout)
+		defer cancel()
+		if err := out.confirm(ctx); err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+			return
+		}
+		w.Header().Set(headerConfirmed, "true")
+	}
+	if out.length < 0 {
+		w.Header().Set(headerRows, "true")
+	} else {
+		w.Header().Set(headerLength, strconv.Itoa(out.length))
+	}
+	conn, chunk := http.NewResponseController(w), make([]byte, worker.MaxChunk)
+	for {
+		n, err := out.rows.Read(chunk)
+		_ = conn.SetWriteDeadline(time.Now().Add(stallTimeout)) // The server clears it after the response.
+		if _, writeErr := w.Write(chunk[:n]); writeErr != nil || err != nil && err != io.EOF {
+			panic(http.ErrAbortHandler) // abort, so that the truncated body does not look complete
+		}
+		if err == io.EOF {
+			return
+		}
 	}
 }
 
@@ -305,7 +343,7 @@ func (c cancelingBody) Close() error {
 // connection to a vanished host would take a long time to fail.
 func (s *Service) whileAlive(ctx context.Context, node string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
-	go func() { // This goroutine exits when ctx is canceled or the node appears dead.
+	watch := func() { // exits when ctx is canceled or the node appears dead
 		tick := time.NewTicker(livenessInterval)
 		defer tick.Stop()
 		for s.Cluster.Alive(node) {
@@ -316,8 +354,15 @@ func (s *Service) whileAlive(ctx context.Context, node string) (context.Context,
 			}
 		}
 		cancel()
-	}()
-	return ctx, cancel
+	}
+	if !s.Cluster.Alive(node) {
+		cancel()
+	}
+	timer := time.AfterFunc(livenessInterval, watch) // Most requests finish before it fires.
+	return ctx, func() {
+		timer.Stop()
+		cancel()
+	}
 }
 
 // roundTrip sends one request and reads the response, except for its trailer.
@@ -359,18 +404,24 @@ func readOutcome(resp *http.Response) (out *outcome, err error) {
 		}
 	}
 	if resp.Header.Get(headerRows) != "" {
-		out.rows = resp.Body
+		out.rows, out.length = resp.Body, -1
 		return out, nil
 	}
-	length, err := strconv.Atoi(resp.Header.Get(headerLength))
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errBroken, err)
+	if out.length, err = strconv.Atoi(resp.Header.Get(headerLength)); err != nil || out.length < 0 {
+		return nil, fmt.Errorf("%w: invalid %s header", errBroken, headerLength)
 	}
-	out.body = make([]byte, length)
+	committed, confirmed := resp.Header.Get(headerCommitted) != "", resp.Header.Get(headerConfirmed) != ""
+	if confirmed || !committed && out.length > worker.MaxChunk {
+		if out.rows = resp.Body; confirmed {
+			out.confirm = func(context.Context) error { return nil }
+		}
+		return out, nil
+	}
+	out.body = make([]byte, out.length)
 	if _, err := io.ReadFull(resp.Body, out.body); err != nil {
 		return nil, fmt.Errorf("%w: %w", errBroken, err)
 	}
-	if resp.Header.Get(headerCommitted) == "" {
+	if !committed {
 		return out, nil
 	}
 	// The context argument is unused, because the HTTP request's context already limits the wait.

@@ -1,23 +1,26 @@
 package sql
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/host/listener"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/node/internal/sql/fastjson"
 	"github.com/lsnode/lsnode/node/internal/sql/worker"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 	"github.com/lsnode/lsnode/walstream"
@@ -38,7 +41,7 @@ const (
 	// pollInterval is how often to check for a primary.
 	pollInterval = 20 * time.Millisecond
 	// maxIdleConns is the number of idle connections retained per peer.
-	maxIdleConns = 16
+	maxIdleConns = 64
 	// maxReadIdle is an upper bound on how long, with default settings, the worker keeps an idle read
 	// transaction open.
 	maxReadIdle = time.Minute
@@ -62,24 +65,20 @@ type Service struct {
 	transport *http.Transport // connects to peers; the host in a URL is a node ID
 	conns     *listener.Inbox // incoming connections from peers
 	began     time.Time
+	counters  map[string]prometheus.Counter // request metric by result
+
+	largeRequests *semaphore.Weighted // limits the memory that the worker needs to decode requests
+	writing       atomic.Int64        // requests that may have committed, and whose position is not known yet
 
 	mu           sync.Mutex
 	peerRequests map[string]*peerRequest // forwarded requests by request number; guarded by mu
+	retained     retained                // finished requests in peerRequests; guarded by mu
 }
 
 var _ api.SQL = (*Service)(nil)
 
-// outcome is the result of running a request on some node.
-type outcome struct {
-	body []byte
-	rows io.ReadCloser      // rows that are streamed as they are produced; if set, body is unused
-	at   walstream.Position // database position that the response reflects; zero if unknown
-	// confirm blocks until the commit is as durable as requested. It is nil if nothing was committed.
-	confirm func(ctx context.Context) error
-}
-
 // errRefused means that a request had no effect and may be retried on another node.
-var errRefused = errors.New("nothing was done")
+var errRefused = errors.New("the request was not run")
 
 // New returns the SQL service of a node. command is the worker's command line; if it is empty, the node
 // cannot run SQL itself.
@@ -89,6 +88,7 @@ func New(r *role.Roles, host Host, command []string) *Service {
 		Roles: r, host: host,
 		worker: worker.Worker{Command: command, Group: r.Shared.Guard.Worker, Output: os.Stderr, Started: m.SQLWorkers.Inc},
 		conns:  listener.NewInbox(), began: time.Now(), peerRequests: map[string]*peerRequest{},
+		counters: map[string]prometheus.Counter{}, largeRequests: semaphore.NewWeighted(decodingBudget),
 	}
 	s.transport = &http.Transport{
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
@@ -98,7 +98,7 @@ func New(r *role.Roles, host Host, command []string) *Service {
 		DisableCompression: true, MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: time.Minute,
 	}
 	for _, result := range results { // Create each counter at zero, so that Prometheus's rate() counts the first request.
-		m.SQLRequests.WithLabelValues(result)
+		s.counters[result] = m.SQLRequests.WithLabelValues(result)
 	}
 	return s
 }
@@ -114,85 +114,108 @@ const (
 
 var results = []string{resultRead, resultWritten, resultRefused, resultLost, resultUnknown}
 
-func (s *Service) count(result string) { s.Metrics.SQLRequests.WithLabelValues(result).Inc() }
+func (s *Service) count(result string) { s.counters[result].Inc() }
 
 // Do runs a client's SQL request on the local replica or on the primary, and waits until any commit is as
 // durable as requested. It implements [api.SQL].
 func (s *Service) Do(ctx context.Context, q api.SQLRequest) (none api.SQLAnswer, err error) {
-	p, err := q.Form.Read(q.Pipeline)
-	if err == nil && q.Form != hrana.FormPipeline {
-		q.Pipeline, err = json.Marshal(p)
+	if q.Form != hrana.FormPipeline {
+		if q.Pipeline, err = toPipeline(q, s.Config.SQLMemory); err != nil {
+			return none, err
+		}
 	}
-	if err != nil {
-		return none, &api.SQLError{Status: http.StatusBadRequest, Code: hrana.BadRequest,
-			Message: fmt.Sprintf("read request: %v", err)}
-	}
-	out, err := s.route(ctx, q, p)
-	refusal, result := new(api.SQLError), resultRead
-	switch {
-	case errors.As(err, &refusal):
+	summary := fastjson.Summarize(q.Pipeline)
+	out, err := s.route(ctx, q, summary)
+	if _, refused := errors.AsType[*api.SQLError](err); refused {
 		s.count(resultRefused)
 		return none, err
-	case err != nil:
-		return s.fail(q, p, outcomeUnknown(err))
-	case out.confirm != nil:
+	}
+	if err != nil {
+		return s.fail(q, outcomeUnknown(err))
+	}
+	result := resultRead
+	if out.confirm != nil {
 		if lost := s.awaitDurable(ctx, q, out); lost != nil {
-			return s.fail(q, p, lost)
+			out.discard()
+			return s.fail(q, lost)
 		}
 		result = resultWritten
 		s.awaitVisible(ctx, q, out.at)
 	}
+	answer, err := out.answer(q.Stream)
+	if err != nil {
+		return s.fail(q, outcomeUnknown(err))
+	}
 	s.count(result)
-	if out.rows != nil {
-		return api.SQLAnswer{Rows: out.rows, At: out.at}, nil
-	}
-	was, is := hrana.IndexText(uint64(out.at.TXID))
-	return api.SQLAnswer{
-		Body: bytes.ReplaceAll(out.body, was, is), At: out.at,
-		Continued: p.Baton, Open: openBaton(out.body), OpenFor: max(q.Time, s.Config.SQLIdle, maxReadIdle),
-	}, nil
+	answer.Continued, answer.OpenFor = summary.Baton, max(q.Time, s.Config.SQLIdle, maxReadIdle)
+	return answer, nil
 }
 
-// openBaton returns the baton (stream handle) of a response if the stream has an open transaction, and ""
-// otherwise. The baton is the first field of the response, so the rows are not parsed.
-func openBaton(body []byte) string {
-	rest, found := bytes.CutPrefix(body, []byte(`{"baton":"`))
-	if !found {
-		return ""
+// toPipeline converts the body of a request in another format to a pipeline. memory is the configured limit
+// for client SQL.
+func toPipeline(q api.SQLRequest, memory int64) (body []byte, err error) {
+	if _, err := decodingCost(q.Pipeline, memory); err != nil {
+		return nil, err
 	}
-	baton, _, _ := bytes.Cut(rest, []byte(`"`))
-	if !hrana.ParseBaton(string(baton)).Transaction {
-		return ""
+	p, err := q.Form.Read(q.Pipeline)
+	if err == nil {
+		body, err = json.Marshal(p)
 	}
-	return string(baton)
+	if err != nil {
+		return nil, badRequest(err)
+	}
+	return body, nil
 }
 
-// fail returns a response in which every request of p failed with e.
-func (s *Service) fail(q api.SQLRequest, p *hrana.Pipeline, e *hrana.Error) (api.SQLAnswer, error) {
+func badRequest(err error) error {
+	return &api.SQLError{Status: http.StatusBadRequest, Code: hrana.BadRequest, Message: fmt.Sprintf("read request: %v", err)}
+}
+
+// fail returns a response in which every request of q's pipeline failed with e.
+func (s *Service) fail(q api.SQLRequest, e *hrana.Error) (none api.SQLAnswer, err error) {
+	p, err := hrana.FormPipeline.Read(q.Pipeline)
+	if err != nil { // No worker can have run a malformed pipeline.
+		s.count(resultRefused)
+		return none, badRequest(err)
+	}
 	s.count(map[bool]string{true: resultUnknown, false: resultLost}[e.Code == hrana.OutcomeUnknown])
 	failed := p.Failed(e)
 	body, err := q.Form.Write(&failed, nil)
 	return api.SQLAnswer{Body: body}, err
 }
 
-// route picks a node and runs the request there. If the client's baton (stream handle) names a live node,
-// route tries that node first. Otherwise it tries the local replica, provided that the replica has every
-// commit that the client has seen. If there is no such node or it refuses, route uses the primary.
+// route picks a node and runs the request there. It tries these in order, until one does not refuse:
+//
+//  1. the node that the client's baton (stream handle) names, if it is alive
+//  2. the primary, if there is no such node and the pipeline looks like a write
+//  3. the local replica, if no other node holds the stream and the replica has every commit that the client
+//     has seen
+//  4. the primary, repeatedly
 //
 // After an error other than [api.SQLError], the request may or may not have taken effect.
-func (s *Service) route(ctx context.Context, q api.SQLRequest, p *hrana.Pipeline) (*outcome, error) {
+func (s *Service) route(ctx context.Context, q api.SQLRequest, p fastjson.Summary) (*outcome, error) {
 	self, baton := s.Cluster.Self(), hrana.ParseBaton(p.Baton)
 	run := func(node string) (*outcome, error) {
 		if node == self {
 			return s.runLocal(ctx, q, baton.Transaction)
 		}
-		return s.forward(ctx, node, q, baton.Transaction)
+		out, err := s.forward(ctx, node, q, baton.Transaction)
+		if _, rejected := errors.AsType[*api.SQLError](err); err != nil && !rejected && !q.Write {
+			err = fmt.Errorf("%w: %w", errRefused, err) // A request that cannot write is always safe to retry.
+		}
+		return out, err
 	}
 	first := self
 	if baton.Node != "" && s.Cluster.Alive(baton.Node) {
 		first = baton.Node
+	} else if p.Writes && q.Write {
+		if primary := s.Primary(); primary != "" && primary != self {
+			if out, err := run(primary); !errors.Is(err, errRefused) {
+				return out, err
+			}
+		}
 	}
-	if first != self || baton.Node == self || s.caughtUp(ctx, q, p.Seen()) {
+	if first != self || baton.Node == self || s.caughtUp(ctx, q, p.Seen) {
 		if out, err := run(first); !errors.Is(err, errRefused) {
 			return out, err
 		}
@@ -236,6 +259,10 @@ func (s *Service) caughtUp(ctx context.Context, q api.SQLRequest, txid uint64) b
 	d := s.Databases.Known(q.Database)
 	if d == nil {
 		return false
+	}
+	if q.Seen.IsZero() && txid == 0 { // Most requests need no timer.
+		shown, _ := d.Progress.Position()
+		return !shown.IsZero()
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()

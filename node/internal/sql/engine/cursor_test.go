@@ -1,13 +1,12 @@
 package engine
 
 import (
+	"bytes"
 	"encoding/json"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
-	"github.com/lsnode/lsnode/node/internal/sql/worker"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
@@ -32,15 +31,28 @@ func (c *client) cursor(statements ...string) (lines string, streamed bool) {
 	if c.baton = ""; head.Baton != nil {
 		c.baton = *head.Baton
 	}
-	return rest, w.Header().Get(worker.HeaderRows) != ""
+	return rest, w.streamed
 }
 
+// recorder implements [worker.Responder] by storing the response.
+type recorder struct {
+	Code     int
+	Body     bytes.Buffer
+	streamed bool
+}
+
+func (r *recorder) Send(status int, _ bool, body []byte) {
+	r.Code, r.Body = status, *bytes.NewBuffer(body)
+}
+func (r *recorder) Write(rows []byte) (int, error) { return r.Body.Write(rows) }
+func (r *recorder) End()                           { r.Code, r.streamed = http.StatusOK, true }
+
 // post sends a pipeline to the server and requests the response in the given form.
-func (c *client) post(form hrana.Form, pipeline string) *httptest.ResponseRecorder {
+func (c *client) post(form hrana.Form, pipeline string) *recorder {
 	task := c.task
 	task.Form = form
-	w := httptest.NewRecorder()
-	c.server.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/run?"+task.Query(), strings.NewReader(pipeline)))
+	w := new(recorder)
+	(&handler{server: c.server}).Run(c.t.Context(), task, []byte(pipeline), w)
 	return w
 }
 

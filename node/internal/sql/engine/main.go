@@ -1,21 +1,27 @@
 package engine
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"io"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"strconv"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lsnode/lsnode/node/internal/host/listener"
+	"github.com/lsnode/lsnode/node/internal/host/maxprocs"
 	"github.com/lsnode/lsnode/node/internal/sql/worker"
 )
 
 // ErrNotStarted is returned by Main if the process was not started by a node.
 var ErrNotStarted = errors.New("the worker for SQL is started by its node, not by hand")
+
+// gcPercent makes collections rare while the heap is small. The handler sets a memory limit for large heaps.
+const gcPercent = 400
 
 // Main is the entry point of the worker process. It serves requests on the inherited socket and exits the
 // process when the node closes it.
@@ -27,19 +33,14 @@ func Main() error {
 	}
 	_ = f.Close() // FileConn duplicated the descriptor
 	lowerPriority()
-	server := &http.Server{
-		Handler: NewServer(), Protocols: new(http.Protocols),
-		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxRunning + maxWaiting + maxOpen + maxCursors},
-		ConnState: func(_ net.Conn, state http.ConnState) {
-			if state == http.StateClosed {
-				os.Exit(0) // Exiting is safe even during a statement: SQLite recovers as after a crash.
-			}
-		},
+	go maxprocs.Adapt(context.Background()) // runs until the process exits
+	debug.SetGCPercent(gcPercent)
+	if err := worker.Serve(socket, &handler{server: NewServer()}); !errors.Is(err, io.EOF) && !errors.Is(err, unix.ECONNRESET) &&
+		!errors.Is(err, net.ErrClosed) {
+		return fmt.Errorf("serve SQL for the node: %w", err)
 	}
-	server.Protocols.SetUnencryptedHTTP2(true)
-	node := listener.NewInbox()
-	go node.Offer(socket) // Offer blocks until Serve accepts the connection.
-	return server.Serve(node)
+	os.Exit(0) // Exiting is safe even during a statement: SQLite recovers as after a crash.
+	return nil
 }
 
 // lowerPriority makes the kernel favor the node process over this worker process for CPU and memory. A

@@ -1,9 +1,8 @@
 package worker
 
 import (
+	"encoding/binary"
 	"net/http"
-	"net/url"
-	"strconv"
 	"time"
 
 	"github.com/lsnode/lsnode/node/sql/hrana"
@@ -16,6 +15,7 @@ type Task struct {
 	// This node is primary. If false, a write by a client with write permission gets [StatusNeedsPrimary].
 	Primary bool
 	Write   bool          // the client has write permission
+	Open    bool          // the pipeline continues an open transaction
 	Form    hrana.Form    // response format
 	Time    time.Duration // overrides the idle and total timeouts in Limits if not zero
 	Limits  Limits
@@ -28,33 +28,44 @@ type Limits struct {
 	Memory int64         // SQLite heap limit for the whole process, in bytes
 }
 
-const (
-	// StatusNeedsPrimary is the HTTP status for a pipeline that had no effect and must run on the primary.
-	StatusNeedsPrimary = http.StatusMisdirectedRequest
-	// HeaderCommits is the response header with the number of commits that a pipeline made.
-	HeaderCommits = "Lsnode-Commits"
-	// HeaderRows is the response header that marks a streamed cursor, whose rows are sent as they are produced.
-	HeaderRows = "Lsnode-Rows"
-)
+// StatusNeedsPrimary is the HTTP status for a pipeline that had no effect and must run on the primary.
+const StatusNeedsPrimary = http.StatusMisdirectedRequest
 
-// Query encodes the task as a URL query string, which [TaskOf] decodes.
-func (t Task) Query() string {
-	return url.Values{
-		"node": {t.Node}, "path": {t.Path}, "primary": {strconv.FormatBool(t.Primary)},
-		"write": {strconv.FormatBool(t.Write)},
-		"form":  {string(t.Form)}, "time": {t.Time.String()},
-		"most-idle": {t.Limits.Idle.String()}, "most-time": {t.Limits.Time.String()},
-		"most-memory": {strconv.FormatInt(t.Limits.Memory, 10)},
-	}.Encode()
+// taskNumbers is the number of integers with which an encoded task starts.
+const taskNumbers = 10
+
+// encode returns the task as taskNumbers variable-length integers, followed by its strings.
+func (t Task) encode() []byte {
+	b := make([]byte, 0, 48+len(t.Node)+len(t.Path)+len(t.Form))
+	for _, n := range [taskNumbers]int64{
+		int64(len(t.Node)), int64(len(t.Path)), int64(len(t.Form)),
+		int64(flag(t.Primary)), int64(flag(t.Write)), int64(flag(t.Open)),
+		int64(t.Time), int64(t.Limits.Idle), int64(t.Limits.Time), t.Limits.Memory,
+	} {
+		b = binary.AppendVarint(b, n)
+	}
+	return append(append(append(b, t.Node...), t.Path...), t.Form...)
 }
 
-// TaskOf decodes a task encoded by [Task.Query].
-func TaskOf(q url.Values) Task {
-	t := Task{Node: q.Get("node"), Path: q.Get("path"), Primary: q.Get("primary") == "true",
-		Write: q.Get("write") == "true", Form: hrana.Form(q.Get("form"))}
-	t.Time, _ = time.ParseDuration(q.Get("time"))
-	t.Limits.Idle, _ = time.ParseDuration(q.Get("most-idle"))
-	t.Limits.Time, _ = time.ParseDuration(q.Get("most-time"))
-	t.Limits.Memory, _ = strconv.ParseInt(q.Get("most-memory"), 10, 64)
-	return t
+// decodeTask decodes the task at the start of b, and returns the remaining bytes.
+func decodeTask(b []byte) (t Task, rest []byte, err error) {
+	var n [taskNumbers]int64
+	for i := range n {
+		var size int
+		if n[i], size = binary.Varint(b); size <= 0 {
+			return t, nil, errMalformed
+		}
+		b = b[size:]
+	}
+	var texts [3]string
+	for i := range texts {
+		if n[i] < 0 || n[i] > int64(len(b)) {
+			return t, nil, errMalformed
+		}
+		texts[i], b = string(b[:n[i]]), b[n[i]:]
+	}
+	return Task{
+		Node: texts[0], Path: texts[1], Form: hrana.Form(texts[2]), Primary: n[3] != 0, Write: n[4] != 0, Open: n[5] != 0,
+		Time: time.Duration(n[6]), Limits: Limits{Idle: time.Duration(n[7]), Time: time.Duration(n[8]), Memory: n[9]},
+	}, b, nil
 }

@@ -1,7 +1,10 @@
 // Package worker manages the child process that runs SQL for a node. It starts the process on demand and
 // can kill it at any time. The process runs package engine.
 //
-//	node ── Worker ── HTTP/2 over a socket pair ──▶ lsnode sql-worker: engine.Server
+//	node ── Worker ── frames over a socket pair ──▶ lsnode sql-worker: Serve ── Handler
+//
+// All calls share the socket, and frames that are ready together are sent in one write. A response longer
+// than [MaxChunk] stays in the worker and is transferred as the node's client reads it.
 //
 // Invariants:
 //   - At most one process exists at a time. If it exits before responding to a pipeline, the outcome is
@@ -11,17 +14,16 @@
 package worker
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -31,9 +33,9 @@ import (
 const (
 	// Socket is the file descriptor on which the process inherits its end of the socket pair.
 	Socket = 3
-	// maxBuffered limits how much of an unread response the node buffers.
-	maxBuffered = 256 << 10
-	// idleTimeout is how long the process may go without a request before it is killed.
+	// drainPollInterval is how often Drain checks whether all responses have been read.
+	drainPollInterval = time.Millisecond
+	// idleTimeout is how often the process is killed if it has had no request since the previous check.
 	idleTimeout = 5 * time.Minute
 )
 
@@ -53,21 +55,32 @@ type Worker struct {
 // child is a running worker process and the connection to it.
 type child struct {
 	process   *os.Process
-	conn      *http.ClientConn
+	conn      *client
 	exited    chan struct{}
 	idleTimer *time.Timer
+	killed    atomic.Bool // the node has killed the process on purpose
+
+	// These fields are guarded by the Worker's mu.
+	used     bool // a pipeline was sent since idleTimer was last set
+	draining bool // only pipelines that continue a transaction are accepted
+	drained  bool // no pipelines are accepted
 }
 
-// ErrUnavailable means that the pipeline was not run, because no process could be started or the callback
-// passed to [Worker.Run] returned false.
-var ErrUnavailable = errors.New("this node can't run SQL")
+// ErrUnavailable means that the pipeline was not run, because no process could be started, the process is
+// being drained, or the callback passed to [Worker.Run] returned false.
+var ErrUnavailable = errors.New("this node cannot run SQL")
+
+// ErrKilled means that [Worker.Kill] or [Worker.Drain] killed the process before it responded. Unlike a
+// crash, this is not the pipeline's fault, so a pipeline that cannot write may be retried.
+var ErrKilled = errors.New("the SQL worker was stopped because the node's role changed")
 
 // Response is the worker's response to a pipeline.
 type Response struct {
-	Status  int // HTTP status. After [StatusNeedsPrimary] or 503, the pipeline had no effect.
-	Body    []byte
-	Rows    io.ReadCloser // replaces Body for a streamed cursor; otherwise nil
-	Commits bool
+	Head
+	Body []byte
+	// Rows replaces Body if Length is negative or exceeds MaxChunk. The caller must close it. Reading fails once
+	// the context passed to [Worker.Run] is canceled.
+	Rows io.ReadCloser
 }
 
 // Run sends a pipeline to the worker process, starting one if necessary. After any error other than
@@ -77,51 +90,49 @@ type Response struct {
 // false, Run returns ErrUnavailable. So once the callback returns false and Kill has returned, the pipeline
 // is not running and cannot start.
 func (w *Worker) Run(ctx context.Context, t Task, pipeline []byte, allowed func() bool) (Response, error) {
-	l, err := w.ensureRunning(ctx, allowed)
+	l, k, err := w.admit(ctx, t, allowed)
 	if err != nil {
 		return Response{}, err
 	}
-	resp, err := l.post(ctx, "/run?"+t.Query(), pipeline)
+	resp, err := k.do(frame{kind: kindRun, prefix: t.encode(), data: pipeline})
+	if errors.Is(err, errDisconnected) && l.killed.Load() {
+		err = ErrKilled
+	}
 	if err != nil {
 		return Response{}, fmt.Errorf("run SQL: %w", err)
 	}
-	if resp.Header.Get(HeaderRows) != "" {
-		return Response{Status: resp.StatusCode, Rows: resp.Body}, nil
-	}
-	defer resp.Body.Close() // The body is only read, so a Close error is irrelevant.
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		return Response{}, fmt.Errorf("run SQL: %w", err)
-	}
-	commits := resp.Header.Get(HeaderCommits)
-	return Response{Status: resp.StatusCode, Body: body, Commits: commits != "" && commits != "0"}, nil
+	return resp, nil
 }
 
-func (l *child) post(ctx context.Context, path string, body []byte) (*http.Response, error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://worker"+path, bytes.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-	r.GetBody = nil // prevent automatic retries
-	return l.conn.RoundTrip(r)
-}
-
-// ensureRunning returns the current process, starting one if necessary.
-func (w *Worker) ensureRunning(ctx context.Context, allowed func() bool) (*child, error) {
+// admit registers a call with the current process. It does so under w.mu, so that Drain either waits for the
+// call or has already rejected it.
+func (w *Worker) admit(ctx context.Context, t Task, allowed func() bool) (*child, *call, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !allowed() { // The caller has withdrawn permission, so do not restart a process that Kill has stopped.
-		return nil, fmt.Errorf("%w any more as primary", ErrUnavailable)
+		return nil, nil, fmt.Errorf("%w: it is no longer the primary", ErrUnavailable)
 	}
-	if l := w.child; l != nil && l.conn.Err() == nil {
-		l.idleTimer.Reset(idleTimeout)
+	l, err := w.ensureRunningLocked()
+	if err != nil {
+		return nil, nil, err
+	}
+	if l.drained || l.draining && !t.Open {
+		return nil, nil, fmt.Errorf("%w: it is handing over the primary role", ErrUnavailable)
+	}
+	l.used = true
+	return l, l.conn.register(ctx), nil
+}
+
+// ensureRunningLocked returns the current process, starting one if necessary.
+func (w *Worker) ensureRunningLocked() (*child, error) {
+	if l := w.child; l != nil && l.conn.connected() {
 		return l, nil
 	}
 	if len(w.Command) == 0 {
-		return nil, fmt.Errorf("%w: its program was started without a way to", ErrUnavailable)
+		return nil, fmt.Errorf("%w: no worker command is configured", ErrUnavailable)
 	}
-	w.killLocked()
-	l, err := w.start(ctx)
+	w.reapLocked()
+	l, err := w.start()
 	if err != nil {
 		return nil, fmt.Errorf("%w: start its worker: %w", ErrUnavailable, err)
 	}
@@ -131,7 +142,7 @@ func (w *Worker) ensureRunning(ctx context.Context, allowed func() bool) (*child
 }
 
 // start launches a process and connects to it.
-func (w *Worker) start(ctx context.Context) (*child, error) {
+func (w *Worker) start() (*child, error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
@@ -152,36 +163,49 @@ func (w *Worker) start(ctx context.Context) (*child, error) {
 	}
 	w.Group(cmd.Process.Pid)
 	w.Started()
-	l := &child{process: cmd.Process, exited: make(chan struct{})}
-	go func() { // This goroutine reaps the process and closes l.exited, which killLocked waits for.
+	l := &child{process: cmd.Process, conn: newClient(socket), exited: make(chan struct{})}
+	go func() { // This goroutine reaps the process and closes l.exited, which reapLocked waits for.
 		defer close(l.exited)
 		_ = unix.Waitid(unix.P_PID, cmd.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
 		w.Group(0) // Report the exit before cmd.Wait reaps the process, after which its ID could be reused.
 		_ = cmd.Wait()
 	}()
-	transport := &http.Transport{
-		DialContext: func(context.Context, string, string) (net.Conn, error) { return socket, nil },
-		Protocols:   new(http.Protocols),
-		HTTP2:       &http.HTTP2Config{MaxReceiveBufferPerStream: maxBuffered},
-	}
-	transport.Protocols.SetUnencryptedHTTP2(true) // multiplex requests over the single socket
-	if l.conn, err = transport.NewClientConn(ctx, "http", "worker:80"); err != nil {
-		_ = cmd.Process.Kill()
-		return nil, errors.Join(err, socket.Close())
-	}
 	return l, nil
 }
 
-// Drain makes the process refuse new transactions as the primary, and waits until the open ones finish or
-// ctx is canceled. It then kills the process and waits for it to exit.
-func (w *Worker) Drain(ctx context.Context) {
+// Forget makes the process close its idle connections to the database at path, or to all databases if path
+// is empty. It does nothing if no process is running.
+func (w *Worker) Forget(ctx context.Context, path string) error {
 	w.mu.Lock()
 	l := w.child
 	w.mu.Unlock()
-	if l != nil && ctx.Err() == nil {
-		if resp, err := l.post(ctx, "/end", nil); err == nil {
-			_ = resp.Body.Close()
-		}
+	if l == nil {
+		return nil
+	}
+	if _, err := l.conn.register(ctx).do(frame{kind: kindForget, data: []byte(path)}); err != nil && l.conn.connected() {
+		return fmt.Errorf("close the SQL worker's connections to %s: %w", path, err)
+	}
+	return nil
+}
+
+// Drain rejects new pipelines except those that continue a transaction. It waits until the open transactions
+// have finished and all responses have been read, or until ctx is canceled. It then kills the process and
+// waits for it to exit.
+func (w *Worker) Drain(ctx context.Context) {
+	w.mu.Lock()
+	l := w.child
+	if l == nil {
+		w.mu.Unlock()
+		return
+	}
+	l.draining = true
+	w.mu.Unlock()
+	_, _ = l.conn.register(ctx).do(frame{kind: kindDrain}) // The process is killed whatever the result.
+	w.mu.Lock()
+	l.drained = true
+	w.mu.Unlock()
+	for l.conn.inFlight() > 0 && ctx.Err() == nil {
+		time.Sleep(drainPollInterval)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -198,23 +222,33 @@ func (w *Worker) Kill() {
 }
 
 func (w *Worker) killLocked() {
+	if w.child != nil && w.child.conn.connected() {
+		w.child.killed.Store(true)
+	}
+	w.reapLocked()
+}
+
+// reapLocked ensures that the current process, if any, has exited.
+func (w *Worker) reapLocked() {
 	if w.child == nil {
 		return
 	}
 	w.child.idleTimer.Stop()
 	_ = w.child.process.Kill() // it may have exited already
 	<-w.child.exited
-	_ = w.child.conn.Close()
+	w.child.conn.close()
 	w.child = nil
 }
 
-// killIfIdle kills l when its idle timer fires, unless a request is still in flight.
+// killIfIdle kills l when its idle timer fires, unless it was used since the timer was set or a call is in
+// flight.
 func (w *Worker) killIfIdle(l *child) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
 	case w.child != l:
-	case l.conn.InFlight() > 0:
+	case l.used || l.conn.inFlight() > 0:
+		l.used = false
 		l.idleTimer.Reset(idleTimeout)
 	default:
 		w.killLocked()

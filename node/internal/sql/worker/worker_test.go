@@ -4,10 +4,12 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -79,7 +81,7 @@ func TestKilledAtAnyInstant(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	b.Kill()
-	if err := <-ended; err == nil || errors.Is(err, worker.ErrUnavailable) {
+	if err := <-ended; !errors.Is(err, worker.ErrKilled) {
 		t.Errorf("the statement has come to %v", err)
 	}
 	if b.group.Load() != 0 {
@@ -139,5 +141,45 @@ func TestEnd(t *testing.T) {
 	}
 	if _, err := b.Run(t.Context(), worker.Task{Path: b.path, Primary: true, Write: true}, nil, func() bool { return false }); !errors.Is(err, worker.ErrUnavailable) {
 		t.Errorf("a process is started for a term that is over: %v", err)
+	}
+}
+
+// No request is in doubt after Drain: each one either completes or is rejected without running.
+func TestDrainLeavesNoRequestInDoubt(t *testing.T) {
+	b := newFixture(t)
+	var (
+		clients   sync.WaitGroup
+		stop      atomic.Bool
+		committed atomic.Int64
+	)
+	for range 8 {
+		clients.Go(func() {
+			for !stop.Load() {
+				a, err := b.Run(t.Context(), worker.Task{Path: b.path, Primary: true, Write: true, Time: time.Minute},
+					[]byte(`{"requests":[{"type":"execute","stmt":{"sql":"INSERT INTO t VALUES(1)"}},{"type":"close"}]}`), always)
+				if err != nil && !errors.Is(err, worker.ErrUnavailable) {
+					t.Error(err)
+				}
+				if a.Commits {
+					committed.Add(1)
+				} else {
+					time.Sleep(100 * time.Microsecond)
+				}
+			}
+		})
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for range 5 {
+		for goal := committed.Load() + 20; committed.Load() < goal && ctx.Err() == nil; {
+			time.Sleep(time.Millisecond)
+		}
+		b.Drain(ctx)
+	}
+	stop.Store(true)
+	clients.Wait()
+	want := fmt.Sprintf(`"value":"%d"`, committed.Load())
+	if got, err := b.run("SELECT count(*) FROM t"); err != nil || ctx.Err() != nil || !strings.Contains(got, want) {
+		t.Errorf("got %s, %v, %v; want %s", got, err, ctx.Err(), want)
 	}
 }

@@ -1,0 +1,119 @@
+package sql
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/iotest"
+	"testing/synctest"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/sql/worker"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// The replacer finds occurrences wherever the reads split them.
+func TestReplacer(t *testing.T) {
+	for _, text := range []string{"", "ab", "abc", "abcabc", "aabcab", strings.Repeat("xabcab", 100) + "abc"} {
+		for _, in := range []io.Reader{strings.NewReader(text), iotest.OneByteReader(strings.NewReader(text))} {
+			r := &replacer{in: bufio.NewReaderSize(in, 16), was: []byte("abc"), is: []byte("12345")}
+			if err := iotest.TestReader(r, []byte(strings.ReplaceAll(text, "abc", "12345"))); err != nil {
+				t.Errorf("%q: %v", text, err)
+			}
+		}
+	}
+	broken := io.MultiReader(strings.NewReader("xxxxab"), iotest.ErrReader(io.ErrUnexpectedEOF))
+	if _, err := io.ReadAll(&replacer{in: bufio.NewReader(broken), was: []byte("abc")}); err == nil {
+		t.Error("a truncated stream looks complete")
+	}
+}
+
+// A large response is streamed through both nodes, and only after its commit is confirmed.
+func TestLargeForwardedResponse(t *testing.T) {
+	body := `{"baton":"t.n1.x","results":"` + strings.Repeat("x", 3*worker.MaxChunk) + `","replication_index":"@"}`
+	forward := func(confirm func(context.Context) error) (*outcome, error) {
+		w := httptest.NewRecorder()
+		writeOutcome(w, httptest.NewRequest(http.MethodPost, "/run", nil), &outcome{rows: io.NopCloser(strings.NewReader(body)),
+			length: len(body), at: walstream.Position{Epoch: 1, TXID: 7}, confirm: confirm}, nil)
+		return readOutcome(w.Result())
+	}
+	for _, confirm := range []func(context.Context) error{nil, func(context.Context) error { return nil }} {
+		for _, stream := range []bool{false, true} {
+			out, err := forward(confirm)
+			if err != nil || out.rows == nil || (out.confirm == nil) != (confirm == nil) {
+				t.Fatalf("got %+v, %v", out, err)
+			}
+			a, err := out.answer(stream)
+			if stream && err == nil {
+				a.Body, err = io.ReadAll(a.Rows)
+			}
+			if err != nil || string(a.Body) != strings.Replace(body, "@", "7", 1) || a.Open != "t.n1.x" {
+				t.Errorf("stream %v: got %d bytes, baton %q, %v", stream, len(a.Body), a.Open, err)
+			}
+		}
+	}
+	if _, err := forward(func(context.Context) error { return errors.New("no quorum") }); !isUnknown(err) {
+		t.Errorf("an unconfirmed commit: got %v", err)
+	}
+}
+
+// isUnknown reports whether Service.Do reports err as OUTCOME_UNKNOWN, without a retry.
+func isUnknown(err error) bool {
+	_, rejected := errors.AsType[*api.SQLError](err)
+	return err != nil && !rejected && !errors.Is(err, errRefused)
+}
+
+// A request is retried after the worker was killed only if it cannot have written.
+func TestWorkerError(t *testing.T) {
+	if !errors.Is(workerError(worker.ErrKilled, false), errRefused) || !errors.Is(workerError(worker.ErrUnavailable, true), errRefused) {
+		t.Error("a request without effect is not retried")
+	}
+	if !isUnknown(workerError(worker.ErrKilled, true)) {
+		t.Error("an interrupted write is not reported as unknown")
+	}
+	if errors.Is(workerError(io.EOF, false), errRefused) {
+		t.Error("a read that crashed the worker is retried")
+	}
+}
+
+// Retained responses have a memory limit, and a commit whose response was dropped is not run again.
+func TestRetainedResponses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Service{peerRequests: map[string]*peerRequest{}}
+		const count = 2 * maxRetainedBytes / worker.MaxChunk
+		for i := range count {
+			_, _ = s.runOnce(strconv.Itoa(i), func(context.Context) (*outcome, error) {
+				return &outcome{body: make([]byte, worker.MaxChunk), confirm: func(context.Context) error { return nil }}, nil
+			})
+			time.Sleep(time.Millisecond)
+		}
+		if _, err := s.runOnce("0", nil); !isUnknown(err) {
+			t.Errorf("the oldest request: got %v", err)
+		}
+		if out, err := s.runOnce(strconv.Itoa(count-1), nil); err != nil || len(out.body) == 0 {
+			t.Errorf("the newest request: got %v", err)
+		}
+		time.Sleep(2 * outcomeRetention)
+		synctest.Wait()
+		if len(s.peerRequests) != 0 || s.retained.bytes != 0 || s.retained.dropped != 0 {
+			t.Errorf("%d requests and %+v remain", len(s.peerRequests), s.retained)
+		}
+	})
+}
+
+func TestDecodingCost(t *testing.T) {
+	body := []byte(`{"requests":[` + strings.Repeat("{},", 2<<20) + "{}]}")
+	if _, err := decodingCost(body, 32<<20); err == nil {
+		t.Error("two million requests are accepted with 32 MB")
+	}
+	if _, err := decodingCost(body, 256<<20); err != nil {
+		t.Error(err)
+	}
+}

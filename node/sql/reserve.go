@@ -1,0 +1,53 @@
+package sql
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/sql/fastjson"
+	"github.com/lsnode/lsnode/node/sql/hrana"
+)
+
+const (
+	// smallRequest is the size up to which the memory for decoding a request is not accounted for.
+	smallRequest = 16 << 10
+	// bytesPerValue is the approximate memory that one JSON value needs once it is decoded.
+	bytesPerValue = 64
+	// decodingBudget limits the total decoding cost of the large requests in the worker. A request that costs
+	// more runs without other large requests.
+	decodingBudget = 64 << 20
+)
+
+// decodingCost estimates the memory needed to decode a request, or returns 0 if the request is small. It
+// rejects a request with so many values that they would exceed both decodingBudget and the configured memory
+// limit.
+func decodingCost(body []byte, memory int64) (int64, error) {
+	if len(body) <= smallRequest {
+		return 0, nil
+	}
+	values, limit := int64(fastjson.Summarize(body).Values), max(memory, decodingBudget)/bytesPerValue
+	if values > limit {
+		return 0, &api.SQLError{Status: http.StatusRequestEntityTooLarge, Code: hrana.BadRequest,
+			Message: fmt.Sprintf("the request has more than %d JSON values: send it in parts, or raise --sql-memory", limit)}
+	}
+	return 2*int64(len(body)) + values*bytesPerValue, nil
+}
+
+// reserve blocks until the worker has room to decode a pipeline. A pipeline that continues a transaction (open)
+// does not wait, because the others may be waiting for that transaction's lock.
+func (s *Service) reserve(ctx context.Context, pipeline []byte, open bool) (release func(), err error) {
+	cost, err := decodingCost(pipeline, s.Config.SQLMemory)
+	if cost == 0 || open {
+		return func() {}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, primaryTimeout)
+	defer cancel()
+	cost = min(cost, decodingBudget)
+	if s.largeRequests.Acquire(ctx, cost) != nil {
+		return nil, &api.SQLError{Status: http.StatusServiceUnavailable, Code: hrana.Busy,
+			Message: "too many large requests are in progress, and this one was not run: retry it"}
+	}
+	return func() { s.largeRequests.Release(cost) }, nil
+}

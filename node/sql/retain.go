@@ -1,0 +1,77 @@
+package sql
+
+import (
+	"errors"
+	"time"
+)
+
+const (
+	// outcomeRetention is the minimum time for which a forwarded request is remembered if it committed or failed,
+	// so that the sender can ask again after a broken connection. A sender asks for at most primaryTimeout.
+	outcomeRetention = time.Minute
+	// maxRetainedBytes limits the memory of the retained responses. Beyond it, the oldest requests are remembered
+	// only by their numbers.
+	maxRetainedBytes = 8 << 20
+	// outcomeOverhead is the approximate memory of a retained response, apart from its body.
+	outcomeOverhead = 1 << 10
+)
+
+// errResponseGone is the result of asking again for a request whose response was not retained. The sender
+// reports the outcome as unknown, and does not repeat the request.
+var errResponseGone = errors.New("the connection to the primary broke, and the primary no longer has the response")
+
+// responseGone replaces each request whose response was dropped.
+var responseGone = func() *peerRequest {
+	h := &peerRequest{done: make(chan struct{}), err: errResponseGone, cancel: func() {}}
+	close(h.done)
+	return h
+}()
+
+// retained lists the finished requests that the Service remembers, oldest first.
+type retained struct {
+	requests []retainedRequest
+	dropped  int // The responses of requests[:dropped] have been dropped.
+	bytes    int // memory of the other responses
+}
+
+type retainedRequest struct {
+	number  string
+	expires time.Time
+	bytes   int
+}
+
+// retainLocked remembers the finished request h for at least outcomeRetention.
+func (s *Service) retainLocked(number string, h *peerRequest) {
+	r, size := &s.retained, outcomeOverhead
+	if h.out != nil {
+		size += len(h.out.body)
+	}
+	if len(r.requests) == 0 {
+		time.AfterFunc(outcomeRetention, s.expireRetained)
+	}
+	r.requests = append(r.requests, retainedRequest{number, time.Now().Add(outcomeRetention), size})
+	for r.bytes += size; r.bytes > maxRetainedBytes; r.dropped++ {
+		oldest := r.requests[r.dropped]
+		s.peerRequests[oldest.number], r.bytes = responseGone, r.bytes-oldest.bytes
+	}
+}
+
+// expireRetained forgets the requests whose retention has passed, and schedules itself again if any remain.
+func (s *Service) expireRetained() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r, now := &s.retained, time.Now()
+	for ; len(r.requests) > 0 && !r.requests[0].expires.After(now); r.requests = r.requests[1:] {
+		delete(s.peerRequests, r.requests[0].number)
+		if r.dropped > 0 {
+			r.dropped--
+		} else {
+			r.bytes -= r.requests[0].bytes
+		}
+	}
+	if len(r.requests) == 0 {
+		r.requests = nil // release the array
+		return
+	}
+	time.AfterFunc(max(r.requests[0].expires.Sub(now), time.Second), s.expireRetained)
+}

@@ -1,0 +1,102 @@
+package testcluster_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/testcluster"
+)
+
+// TestSwitchoverFailsNoSQL reads and writes through every node during planned switchovers. Every request must
+// succeed, and every write must be applied exactly once.
+func TestSwitchoverFailsNoSQL(t *testing.T) {
+	t.Parallel()
+	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: calm})
+	w.checkSQL(w.primary(), "", "CREATE TABLE notes(n)")
+	running, stop := context.WithCancel(w.ctx)
+	var (
+		clients sync.WaitGroup
+		written atomic.Int64
+	)
+	defer clients.Wait()
+	defer stop()
+	for _, n := range w.Nodes {
+		for _, sql := range []string{"SELECT count(*) FROM notes", "INSERT INTO notes VALUES(1)"} {
+			clients.Go(func() {
+				for running.Err() == nil {
+					if got := (&sqlStream{w: w}).run(n, sql); got != done {
+						t.Errorf("%s: %s: %s", n.Name, sql, got)
+						stop()
+					} else if strings.HasPrefix(sql, "INSERT") {
+						written.Add(1)
+					}
+				}
+			})
+		}
+	}
+	for range 4 {
+		goal := written.Load() + 30
+		w.waitUntil("writes between switchovers", func() bool { return written.Load() >= goal || running.Err() != nil })
+		_, err := w.primary().Run(w.ctx, "switchover")
+		w.must(err)
+	}
+	stop()
+	clients.Wait()
+	w.checkSQL(w.primary(), fmt.Sprint("n\n", written.Load()), "SELECT count(*) AS n FROM notes")
+}
+
+// TestLargeSQLResponse checks that a response that the nodes stream arrives whole through every node, also if
+// its request committed.
+func TestLargeSQLResponse(t *testing.T) {
+	t.Parallel()
+	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: calm})
+	w.checkSQL(w.primary(), "", "CREATE TABLE notes(n)")
+	for _, n := range w.Nodes {
+		for _, sql := range []string{"SELECT hex(zeroblob(500000))", "INSERT INTO notes VALUES(1) RETURNING hex(zeroblob(500000))"} {
+			body := w.post(n, "/db/app/v3/pipeline", `{"requests":[{"type":"execute","stmt":{"sql":"`+sql+`"}},{"type":"close"}]}`)
+			got, err := io.ReadAll(body)
+			w.must(err)
+			w.must(body.Close())
+			if text := string(got); !strings.Contains(text, strings.Repeat("0", 1_000_000)) || strings.Contains(text, `"@"`) ||
+				!strings.HasSuffix(text, `{"type":"close"}}]}`) {
+				t.Errorf("%s: %s: got %d bytes: %.200s", n.Name, sql, len(got), got)
+			}
+		}
+	}
+}
+
+// TestUnconfirmedSQLWrite loses one of two data nodes in a cluster with a witness. The primary then commits a
+// write that no quorum can confirm, and must not report that the write had no effect.
+func TestUnconfirmedSQLWrite(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 3, Args: calm})
+	first, second, witness := w.Nodes[0], w.Nodes[1], w.Nodes[2]
+	witness.Databases, witness.Args = nil, append(witness.Args, "--witness")
+	w.must(first.Start())
+	_, err := first.WaitFor(w.ctx, "a primary", testcluster.IsPrimary)
+	w.must(err)
+	w.must(w.StartNode(second))
+	w.must(w.StartNode(witness))
+	w.waitUntil("three voters", func() bool {
+		s, err := first.Status(w.ctx)
+		return err == nil && s.Voters() == 3 && testcluster.IsPrimary(s)
+	})
+	w.checkSQL(first, "", "CREATE TABLE notes(n)")
+	second.Kill()
+	body := w.post(first, "/db/app/v3/pipeline", `{"requests":[{"type":"execute","stmt":{"sql":"INSERT INTO notes VALUES(1)"}}]}`)
+	defer body.Close()
+	got, err := io.ReadAll(body)
+	w.must(err)
+	if text := string(got); !strings.Contains(text, hrana.OutcomeUnknown) || strings.Contains(text, "nothing was done") ||
+		strings.Contains(text, "not run") {
+		t.Errorf("got %s", got)
+	}
+	w.checkSQL(first, "n\n1", "SELECT count(*) AS n FROM notes")
+}
