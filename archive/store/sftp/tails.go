@@ -15,6 +15,8 @@ const (
 	timeStep = 2500 * time.Millisecond
 	// maxTailAge limits how long a listing is reused, in case a tool resets the directory's modification time.
 	maxTailAge = time.Minute
+	// maxSkew is how far a file's time, which the writer sets from its own clock, may be ahead of its directory's.
+	maxSkew = 10 * time.Second
 
 	maxTails       = 256  // number of directories cached per store
 	maxTailEntries = 4096 // number of entries cached per directory
@@ -75,7 +77,7 @@ func (t *tails) read(c dirReader, dir, from string) ([]fs.FileInfo, error) {
 	next := tail{modified: last.modified, seen: last.seen, from: from}
 	// Gateways to object stores do not update a directory's time. A file that is newer than its directory
 	// reveals such a server.
-	if !slices.ContainsFunc(all, func(e fs.FileInfo) bool { return e.ModTime().After(last.modified) }) {
+	if !slices.ContainsFunc(all, func(e fs.FileInfo) bool { return e.ModTime().After(last.modified.Add(maxSkew)) }) {
 		next.read, next.entries = started, entries
 	}
 	t.mu.Lock()
