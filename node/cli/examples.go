@@ -188,8 +188,8 @@ var examples = map[string][]example{
 	},
 	"setup": {
 		{"lsnode setup --user app --db /srv/app/app.db --port 3000",
-			"one host, whose port 80 answers for the application on port 3000"},
-		{"lsnode setup --archive s3://bucket/app --env credentials", "and an archive, later"},
+			"a single host that proxies port 80 to the application on port 3000"},
+		{"lsnode setup --archive s3://bucket/app --env credentials", "add an archive later"},
 	},
 	"completion": {
 		{"lsnode completion bash > /etc/bash_completion.d/lsnode", "for all users of bash"},

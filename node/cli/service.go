@@ -3,20 +3,18 @@
 package cli
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/lsnode/lsnode/archive/store/open"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 )
 
@@ -28,19 +26,27 @@ const (
 	serviceToken  = "/etc/lsnode/cluster.token"
 	serviceUser   = "/etc/systemd/system/lsnode.service.d/user.conf"
 	servicePaths  = "/etc/systemd/system/lsnode.service.d/paths.conf"
+	// servicePrevious holds the previous configuration while a deploy is in progress.
+	servicePrevious = serviceConfig + ".previous"
 )
+
+// packageUser is the user that the package creates.
+const packageUser = "lsnode"
 
 // service is the state of this host's lsnode systemd service, which "lsnode setup" reads and updates.
 type service struct {
 	app         *app
 	text        string               // content of the configuration file
 	values      map[string]fileValue // the settings parsed from text
-	environment []string             // the service's environment, as NAME=VALUE
-	user        string               // the user that the service runs as; empty if not configured
-	fresh       bool                 // True if "lsnode setup" has never run on this host.
-	member      bool                 // True if the node already belongs to a cluster.
-	token       string               // token of the cluster that the node is in or will join; empty if none
-	givenToken  string               // Cluster token passed to this run of "lsnode setup"; empty if none.
+	previous    string               // content of servicePrevious; empty if there is no such file
+	environment systemd.Environment
+	user        string   // the user that the service runs as; empty if not configured
+	writable    []string // the directories of --writable
+	fresh       bool     // True if "lsnode setup" has never run on this host.
+	inherited   bool     // True if the settings were just copied from a member.
+	member      bool     // True if the node already belongs to a cluster.
+	token       string   // token of the cluster that the node is in or will join; empty if none
+	givenToken  string   // Cluster token passed to this run of "lsnode setup"; empty if none.
 }
 
 // openService reads the service's current configuration, environment, user and token.
@@ -53,8 +59,10 @@ func (a *app) openService() (*service, error) {
 		}
 		return string(text)
 	}
-	s := &service{app: a, text: read(serviceConfig), user: systemd.UserOf(read(serviceUser))}
-	s.environment = systemd.Environment(strings.Split(read(serviceEnv), "\n"), nil)
+	s := &service{
+		app: a, text: read(serviceConfig), previous: read(servicePrevious), user: systemd.UserOf(read(serviceUser)),
+		environment: systemd.ReadEnvironment(read(serviceEnv)), writable: systemd.ExtraOf(read(servicePaths)),
+	}
 	cluster, err := node.ClusterOf(serviceData)
 	errs = append(errs, err)
 	from := serviceToken
@@ -63,80 +71,169 @@ func (a *app) openService() (*service, error) {
 		from = filepath.Join(serviceData, api.TokenFile)
 	}
 	s.token = strings.TrimSpace(read(from))
-	parser, err := a.parser(new(cli))
-	if err = errors.Join(append(errs, err)...); err != nil {
-		return nil, err
-	}
-	s.values, err = parseFile(serviceConfig, []byte(s.text), flagNames(parser.Model), s.environment)
-	_, ours := s.values["token-file"]
-	s.fresh = !ours
-	return s, err
+	errs = append(errs, s.parseConfig())
+	s.fresh = s.value("token-file") == ""
+	return s, errors.Join(errs...)
 }
 
-// apply merges the given settings into the configuration, validates it, and installs the service's files.
-// It returns the keys of the changed settings or, if no setting changed, the changed files.
-func (s *service) apply(given []systemd.Setting, user string) (changed []string, err error) {
+// parseConfig sets s.values from s.text.
+func (s *service) parseConfig() error {
+	parser, err := s.app.parser(new(cli))
+	if err == nil {
+		s.values, err = parseFile(serviceConfig, []byte(s.text), flagNames(parser.Model), s.environment.Variables())
+	}
+	return err
+}
+
+// value returns the value of a setting in the configuration file, or "" if it is not set.
+func (s *service) value(key string) string { return strings.Join(s.values[key].values, ",") }
+
+// servicePlan is a validated change to the service.
+type servicePlan struct {
+	config     node.Config
+	account    systemd.User
+	dirs       []string       // directories to create
+	configFile systemd.File   // the new configuration file
+	otherFiles []systemd.File // the token, the environment and the drop-ins
+	changed    []string       // keys of the changed settings, and descriptions of other changes
+}
+
+// plan merges the given settings into the configuration and validates the result. It changes nothing on
+// the host.
+func (s *service) plan(given []systemd.Setting, account systemd.User) (p servicePlan, err error) {
 	switch {
 	case s.givenToken != "" && s.member && s.givenToken != s.token:
-		return nil, fmt.Errorf("its node belongs to a cluster with another token than the one given: "+
-			"\"lsnode leave --data-dir %s\" takes it out of that; with an empty %s it can join this one", serviceData,
-			serviceData)
+		return p, fmt.Errorf("this host belongs to a cluster with a different token; "+
+			"to move it to this cluster, run \"lsnode leave\" and delete %s", serviceData)
 	case s.givenToken != "":
 		s.token = s.givenToken
 	case s.token == "":
 		s.token = node.NewToken()
 	}
-	user = cmp.Or(user, s.user, "lsnode")
-	account, err := systemd.FindUser(user)
+	if given, err = s.changedSettings(s.withDefaults(given)); err != nil {
+		return p, err
+	}
+	p = servicePlan{account: account, configFile: systemd.File{Path: serviceConfig, Mode: 0o644}}
+	if p.configFile.Text, err = systemd.Edit(s.text, given); err != nil {
+		return p, err
+	}
+	checked, err := s.checkConfig(p.configFile.Text)
 	if err != nil {
-		return nil, err
+		return p, err
 	}
-	given = append(given, systemd.Setting{Key: "token-file", Values: []string{serviceToken}})
-	if _, ok := s.values["data-dir"]; !ok {
-		given = append(given, systemd.Setting{Key: "data-dir", Values: []string{serviceData}})
-	}
-	if given, err = s.changedSettings(given); err != nil {
-		return nil, err
-	}
-	next := systemd.File{Path: serviceConfig, Mode: 0o644}
-	if next.Text, err = systemd.Edit(s.text, given); err != nil {
-		return nil, err
-	}
-	token := systemd.File{Path: serviceToken, Text: s.token + "\n", Mode: 0o600, Owner: account, NoRestart: true}
-	cfg, err := s.check(next, token)
-	if err != nil {
-		return nil, err
-	}
-	needs, err := prepareDirs(cfg.config, account)
-	if err != nil {
-		return nil, err
-	}
-	files, err := systemd.Apply([]systemd.File{
-		token, next,
-		{Path: serviceEnv, Text: strings.Join(systemd.Environment(s.environment, []string{"COMMAND=" + cfg.command}), "\n"),
-			Mode: 0o600},
+	p.config = checked.config
+	s.environment.Set("COMMAND=" + checked.command)
+	dirs := writtenDirs(p.config)
+	p.dirs = slices.Concat(dirs, s.writable)
+	needs := systemd.Needs{Writes: append([]string{p.config.DataDir}, dirs...), Extra: s.writable, Program: p.config.Exec != ""}
+	p.otherFiles = []systemd.File{
+		{Path: serviceToken, Text: s.token + "\n", Mode: 0o600, Owner: account, NoRestart: true},
+		{Path: serviceEnv, Text: s.environment.Text(), Mode: 0o600},
 		{Path: serviceUser, Text: systemd.UserDropIn(account.Name, account.Group), Mode: 0o644},
 		{Path: servicePaths, Text: systemd.Sandbox(needs), Mode: 0o644},
-	})
+	}
 	for _, one := range given {
-		changed = append(changed, one.Key)
+		p.changed = append(p.changed, one.Key)
 	}
-	if len(changed) == 0 {
-		changed = files
+	names := map[string]string{serviceEnv: "environment", serviceUser: "user", servicePaths: "sandbox"}
+	for _, f := range p.otherFiles {
+		if !f.NoRestart && f.Differs() {
+			p.changed = append(p.changed, names[f.Path])
+		}
 	}
-	return changed, err
+	return p, s.checkPlan(p)
 }
 
-// changedSettings returns those of the given settings that differ from the configuration file. If the node
-// is already a cluster member, two exceptions apply: "peers" and "bootstrap-expect" are ignored, because
-// they only matter for joining, and "db" extends the existing list instead of replacing it.
+// checkPlan checks that the node could run on this host with the planned configuration.
+func (s *service) checkPlan(p servicePlan) error {
+	errs := []error{s.checkPorts(p.config), checkApplication(p.config, p.account)}
+	for _, dir := range s.writable {
+		errs = append(errs, checkVisible("--writable", dir))
+	}
+	for _, db := range p.config.Databases {
+		errs = append(errs, p.account.CheckWritable(db.Path))
+	}
+	for _, dir := range p.dirs {
+		errs = append(errs, p.account.CheckDir(dir))
+	}
+	// Test the archive only if access to it may have changed, so that its outage does not block a deploy.
+	affectsArchive := func(key string) bool { return key == "archive" || key == "environment" || key == "user" }
+	if err := errors.Join(errs...); err != nil || !s.fresh && !slices.ContainsFunc(p.changed, affectsArchive) {
+		return err
+	}
+	return s.checkArchives(p.config, p.account)
+}
+
+// apply carries out a plan and returns a summary. It restarts only the application if that is sufficient.
+// If nodeOnly is set, it does not complete an interrupted deploy.
+func (s *service) apply(p servicePlan, nodeOnly bool) (summary string, err error) {
+	for _, dir := range p.dirs {
+		if err := p.account.EnsureDir(dir); err != nil {
+			return "", err
+		}
+	}
+	summary = "changed " + strings.Join(p.changed, ", ")
+	switch {
+	case s.inherited:
+		summary = "configured with the cluster's settings"
+	case s.fresh:
+		summary = "configured"
+	case len(p.changed) == 0:
+		summary = "unchanged"
+	}
+	affectsNode := func(key string) bool { return !slices.Contains(config.ApplicationSettings, key) }
+	if (len(p.changed) > 0 || s.previous != "" && !nodeOnly) && !slices.ContainsFunc(p.changed, affectsNode) &&
+		s.value("exec") != "" && p.config.Exec != "" {
+		if name := s.runningNode(p.config.DataDir); name != "" {
+			return summary + "; restarted the application", s.deploy(p.configFile, p.config.DataDir, name)
+		}
+	}
+	restarted, err := systemd.Apply(append(p.otherFiles, p.configFile))
+	if err == nil && len(restarted) > 0 {
+		err = finishDeploy()
+	}
+	return summary, err
+}
+
+// withDefaults adds the settings that setup chooses if neither the caller nor the file specifies them.
+func (s *service) withDefaults(given []systemd.Setting) []systemd.Setting {
+	isGiven := func(key string) bool {
+		return slices.ContainsFunc(given, func(one systemd.Setting) bool { return one.Key == key })
+	}
+	setDefault := func(key, value string) {
+		if _, ok := s.values[key]; !ok && !isGiven(key) {
+			given = append(given, systemd.Setting{Key: key, Values: []string{value}})
+		}
+	}
+	given = append(given, systemd.Setting{Key: "token-file", Values: []string{serviceToken}})
+	setDefault("data-dir", serviceData)
+	if isGiven("exec") && s.value("exec") == "" {
+		// SQLite connections that were opened on a follower stay read-only after a promotion.
+		setDefault("exec-restart", node.RestartPromote)
+	}
+	if isGiven("exec") || s.value("exec") != "" {
+		setDefault("exec-supervise", "true")
+	}
+	if s.fresh && !s.member && !s.inherited && !isGiven("db") && (isGiven("db-dir") || isGiven("witness")) &&
+		s.value("db") == exampleDatabase {
+		given = append(given, systemd.Setting{Key: "db", Remove: true})
+	}
+	return given
+}
+
+// exampleDatabase is the database in the configuration file that the package installs.
+const exampleDatabase = "app=/srv/app/app.db"
+
+// changedSettings returns those of the given settings that differ from the configuration file. A member
+// ignores "peers" and "bootstrap-expect", because they only matter for joining. If the host is a member or
+// has copied a member's settings, "db" extends the existing list instead of replacing it.
 func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Setting, err error) {
 	for _, one := range given {
 		have := s.values[one.Key].values
 		if s.member && (one.Key == "peers" || one.Key == "bootstrap-expect") {
 			continue
 		}
-		if s.member && one.Key == "db" {
+		if (s.member || s.inherited) && one.Key == "db" {
 			if one.Values, err = mergeDatabases(s.replicatedDatabases(), one.Values); err != nil {
 				return nil, err
 			}
@@ -154,7 +251,7 @@ func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Settin
 func (s *service) replicatedDatabases() []string {
 	return slices.DeleteFunc(slices.Clone(s.values["db"].values), func(text string) bool {
 		db, err := node.ParseDatabase(text)
-		if err != nil || !s.fresh {
+		if err != nil || !s.fresh || s.inherited {
 			return false
 		}
 		_, err = os.Stat(node.Config{DataDir: serviceData}.StateDir(db.Name))
@@ -183,58 +280,17 @@ func mergeDatabases(have, want []string) ([]string, error) {
 			paths[db.Name] = filepath.Clean(db.Path)
 		case path != filepath.Clean(db.Path):
 			return nil,
-				fmt.Errorf("database %s is %s on this host, and %s was named: no file is moved here: name the one that there is, or call the other by another name",
+				fmt.Errorf("database %s is at %s, not %s; setup does not move databases, so use the current path or another name",
 					db.Name, path, db.Path)
 		}
 	}
 	return all, nil
 }
 
-// check validates the new configuration, including that its proxy ports are free, before the running node
-// is stopped.
-func (s *service) check(next, token systemd.File) (c checkedFile, err error) {
-	// Validation needs the token file. Writing it now is safe, because a running node does not read it.
-	if err := token.Write(); err != nil {
-		return c, err
-	}
-	next.Path += ".new"
-	if err := next.Write(); err != nil {
-		return c, err
-	}
-	defer os.Remove(next.Path)
-	if c, err = s.app.checkFile(next.Path, s.environment); err != nil {
-		return c, err
-	}
-	running := systemd.Active()
-	for _, route := range c.config.Proxies {
-		if running && slices.ContainsFunc(s.values["proxy"].values,
-			func(one string) bool { return strings.HasPrefix(one, route.Listen+"=") }) {
-			continue // The port is in use by the running node itself, which is no conflict.
-		}
-		listener, err := net.Listen("tcp", route.Listen)
-		if errors.Is(err, syscall.EADDRINUSE) {
-			return c,
-				fmt.Errorf("listen on %s: another program of this host does (\"ss -ltnp\" shows which): stop it for good, or name another port with --port PORT=APP",
-					route.Listen)
-		}
-		if err != nil {
-			return c, fmt.Errorf("listen on %s: %w", route.Listen, err)
-		}
-		if err := listener.Close(); err != nil {
-			return c, err
-		}
-	}
-	return c, nil
-}
-
-// prepareDirs creates the database and archive directories of cfg for the service's user, and returns the
-// access that the systemd sandbox must allow.
-func prepareDirs(cfg node.Config, account systemd.User) (needs systemd.Needs, err error) {
-	needs = systemd.Needs{Writes: []string{cfg.DataDir}, Program: cfg.Exec != ""}
-	var dirs []string
+// writtenDirs returns the database and archive directories of cfg.
+func writtenDirs(cfg node.Config) (dirs []string) {
 	for _, db := range cfg.Databases {
 		dirs = append(dirs, filepath.Dir(db.Path))
-		err = errors.Join(err, account.CheckWritable(db.Path))
 	}
 	if cfg.DBDir != "" {
 		dirs = append(dirs, cfg.DBDir)
@@ -244,9 +300,5 @@ func prepareDirs(cfg node.Config, account systemd.User) (needs systemd.Needs, er
 			dirs = append(dirs, at.Path)
 		}
 	}
-	for _, dir := range dirs {
-		err = errors.Join(err, account.EnsureDir(dir))
-	}
-	needs.Writes = append(needs.Writes, dirs...)
-	return needs, err
+	return dirs
 }

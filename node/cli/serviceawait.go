@@ -4,7 +4,9 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os/exec"
@@ -16,41 +18,63 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 )
 
-// Timing of "lsnode setup --await".
+// Limits of "lsnode setup --await".
 const (
 	serviceTimeout      = 90 * time.Second
 	servicePollInterval = 500 * time.Millisecond
 	archiveTimeout      = 20 * time.Second // Limit for archiving one database.
+	maxRestarts         = 3                // Number of exits after which the node or the application counts as failed.
 )
 
 // await waits up to serviceTimeout until checkService succeeds, and prints its summary. It fails early if
-// the systemd service is no longer active.
-func (s *service) await() error {
-	cfg, err := s.app.checkFile(serviceConfig, s.environment)
+// the service has stopped or keeps exiting. If nodeOnly is set, it does not wait for the application.
+func (s *service) await(nodeOnly bool) error {
+	checked, err := s.app.checkFile(serviceConfig, s.environment.Variables())
 	if err != nil {
 		return err
 	}
+	cfg := checked.config
+	if nodeOnly {
+		cfg.Exec, cfg.Proxies = "", nil
+	}
 	ctx, cancel := context.WithTimeout(s.app.ctx, serviceTimeout)
 	defer cancel()
+	restarts := systemd.Restarts()
+	var cause error
 	for {
-		summary, err := checkService(ctx, cfg.config)
+		summary, err := checkService(ctx, cfg)
 		if err == nil {
 			_, err = fmt.Fprintln(s.app.out, summary)
 			return err
 		}
-		if !systemd.Active() {
-			return fmt.Errorf("wait for this host's node: it has ended by itself: \"journalctl -u lsnode\" says why. "+
-				"One that has left its cluster joins anew once %s is empty", cfg.config.DataDir)
+		if cause == nil || ctx.Err() == nil { // the deadline itself explains nothing
+			cause = err
+		}
+		switch {
+		case errors.Is(err, errApplicationFailing):
+			return withJournal(err)
+		case !systemd.Active():
+			return withJournal(fmt.Errorf("the node has stopped; if it has left its cluster, delete %s so that it can join again",
+				cfg.DataDir))
+		case systemd.Restarts() >= restarts+maxRestarts:
+			return withJournal(errors.New("the node keeps exiting"))
+		case ctx.Err() != nil:
+			return withJournal(fmt.Errorf("the node is not ready after %s: %w", serviceTimeout, cause))
 		}
 		select {
 		case <-time.After(servicePollInterval):
-			continue
 		case <-ctx.Done():
 		}
-		log, _ := exec.Command("journalctl", "--unit=lsnode", "--lines=15", "--output=cat", "--no-pager").Output()
-		return fmt.Errorf("wait for this host's node: it doesn't do all that %s says after %s: %w\nThe end of its log:\n%s",
-			serviceConfig, serviceTimeout, err, bytes.TrimSpace(log))
 	}
+}
+
+// errApplicationFailing means that the supervised application exits each time it is started.
+var errApplicationFailing = errors.New("the application keeps failing")
+
+// withJournal appends the end of the service's log to err.
+func withJournal(err error) error {
+	log, _ := exec.Command("journalctl", "--unit=lsnode", "--lines=20", "--output=cat", "--no-pager").Output()
+	return fmt.Errorf("%w\nLast lines of \"journalctl -u lsnode\":\n%s", err, bytes.TrimSpace(log))
 }
 
 // checkService checks once that the node is ready and, on a primary with an archive, that its databases are
@@ -72,16 +96,24 @@ func checkService(ctx context.Context, cfg node.Config) (summary string, err err
 	if err := checkArchived(ctx, client, st, unmade); err != nil {
 		return "", err
 	}
+	if app := st.Application; app != nil && cfg.Exec != "" {
+		switch {
+		case app.State == api.ApplicationFailing && app.Failures >= maxRestarts:
+			return "", fmt.Errorf("%w: %s", errApplicationFailing, app.Error)
+		case app.State != api.ApplicationRunning && app.State != api.ApplicationStopped:
+			return "", fmt.Errorf("the application is %s: %s", app.State, cmp.Or(app.Error, "it is not healthy yet"))
+		}
+	}
 	for _, route := range cfg.Proxies {
 		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", route.Target)
 		switch {
 		case err == nil:
 			_ = conn.Close()
-			summary += ", answers on " + route.Listen
+			summary += ", serving on " + route.Listen
 		case cfg.Exec != "" && (st.Role == api.RolePrimary || cfg.ExecOn == node.ExecAlways && len(unmade) == 0):
-			return "", fmt.Errorf("the application doesn't answer: %w", err)
+			return "", fmt.Errorf("the application is not listening: %w", err)
 		case cfg.Exec == "":
-			summary += fmt.Sprintf("; %s answers once your application listens on %s", route.Listen, route.Target)
+			summary += fmt.Sprintf("; the proxy on %s is waiting for your application to listen on %s", route.Listen, route.Target)
 		}
 	}
 	return summary, nil
@@ -102,8 +134,21 @@ func checkArchived(ctx context.Context, client *api.Client, st api.Status, unmad
 			continue
 		}
 		if _, err := client.SyncArchived(ctx, db.Name, archiveTimeout); err != nil {
-			return fmt.Errorf("archive %s in %s: %w", db.Name, st.Archive.URL, err)
+			if now, statusErr := client.Status(ctx); statusErr == nil {
+				st = now
+			}
+			return fmt.Errorf("cannot archive %s to %s: %s", db.Name, st.Archive.URL, cmp.Or(archiveFailure(st, db.Name), err.Error()))
 		}
 	}
 	return nil
+}
+
+// archiveFailure returns the reason why a database is not being archived, or "" if the status has none.
+func archiveFailure(st api.Status, name string) string {
+	for _, db := range st.Archive.Databases {
+		if db.Name == name && db.Error != "" {
+			return db.Error
+		}
+	}
+	return st.Archive.Reason
 }

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -13,49 +14,104 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 )
 
 type setupCmd struct {
-	joinCmd `embed:""`
-	User    string   `help:"Run the node as this user, who has to be the application's. Default: as it is, or lsnode." placeholder:"USER" group:"Service:"`
-	Port    []string `help:"Answer on PORT, by default 80, for the application that listens on port APP of this host: short for --proxy. Repeat for more." placeholder:"[PORT=]APP" sep:"none" group:"Service:"`
-	Env     string   `help:"Put the lines of this file, NAME=VALUE, into the service's environment: a store's credentials, say. LSNODE_TOKEN there is the cluster's token. -: standard input." placeholder:"FILE" group:"Service:"`
-	Await   bool     `help:"Change nothing: wait until the node does all that its configuration says, and say what it doesn't." group:"Service:"`
+	joinCmd  `embed:""`
+	User     string   `help:"Run the node as this user, which must be the application's. Default: unchanged, or lsnode." placeholder:"USER" group:"Service:"`
+	Port     []string `help:"Proxy PORT (default 80) to the application on local port APP. Short for --proxy; repeatable." placeholder:"[PORT=]APP" sep:"none" group:"Service:"`
+	Env      string   `help:"Add the variables in this .env file, such as archive credentials, to the service's environment. LSNODE_TOKEN in the file sets the cluster token. Use - for standard input." placeholder:"FILE" group:"Service:"`
+	Writable []string `help:"Let the application write to this directory, which is created if necessary. Repeatable; replaces the previous list. Database directories, /srv and /mnt are always allowed." placeholder:"DIR" sep:"none" group:"Service:"`
+	Check    bool     `help:"Check the settings, the peers and the archive credentials, and change nothing." group:"Service:"`
+	Await    bool     `help:"Wait until the node, the archive and the application are ready, and change nothing." group:"Service:"`
+
+	// The remaining flags are the interface between hosts.sh and setup.
+	NodeOnly     bool   `hidden:"" help:"Neither change nor wait for an application that the node already runs."`
+	Export       bool   `hidden:"" help:"Print the settings that a new host copies, including secrets."`
+	Inherit      string `hidden:"" help:"On a host that was never set up, start from this output of --export." placeholder:"FILE"`
+	ProbeArchive string `hidden:"" help:"Test access to this archive with the caller's credentials." placeholder:"URL"`
+}
+
+// setupFlags lists the flags that setup does not write to the configuration file.
+var setupFlags = []string{
+	"help", "user", "port", "env", "writable", "check", "await", "node-only", "export", "inherit", "probe-archive", "token",
+	"token-file",
 }
 
 // Run implements "lsnode setup".
 func (c *setupCmd) Run(a *app, k *kong.Context) error {
+	if c.ProbeArchive != "" {
+		return probeArchive(a.ctx, c.ProbeArchive)
+	}
 	if os.Getuid() != 0 {
-		return errors.New("set this host up: only root can: say it with sudo")
+		return errors.New("setup requires root; run it with sudo")
 	}
 	s, err := a.openService()
 	if err != nil {
-		return fmt.Errorf("look at this host: %w", err)
+		return fmt.Errorf("read the current setup: %w", err)
 	}
-	if c.Await {
-		return s.await()
+	installed := s.environment.Variables()
+	switch {
+	case c.Export:
+		err = s.export()
+	case c.Await:
+		err = s.await(c.NodeOnly)
+	default:
+		err = c.configure(s, k)
 	}
+	if err == nil {
+		return nil
+	}
+	// Errors quote logs, servers and the application, any of which may repeat a secret.
+	secrets := slices.Concat(installed, s.environment.Variables(), []string{"TOKEN=" + s.token, "TOKEN=" + s.givenToken})
+	if text := systemd.Redact(err.Error(), secrets); text != err.Error() {
+		return errors.New(text)
+	}
+	return err
+}
+
+// configure validates the requested changes and, without --check, applies them.
+func (c *setupCmd) configure(s *service, k *kong.Context) error {
 	given, err := c.explicitSettings(k)
 	if err != nil {
 		return err
 	}
+	if c.Inherit != "" && s.fresh && !s.member && !c.Witness && s.value("witness") != "true" {
+		if err := s.inheritFrom(c.Inherit); err != nil {
+			return fmt.Errorf("copy the settings of a member: %w", err)
+		}
+	}
 	if err := c.loadSecrets(s); err != nil {
 		return err
 	}
-	changed, err := s.apply(given, c.User)
+	if c.NodeOnly && s.value("exec") != "" {
+		given = slices.DeleteFunc(given, func(one systemd.Setting) bool { return slices.Contains(config.ApplicationSettings, one.Key) })
+	}
+	if s.user = cmp.Or(c.User, s.user, packageUser); len(c.Writable) > 0 {
+		s.writable = slices.DeleteFunc(c.Writable, func(dir string) bool { return dir == "" })
+	}
+	account, err := systemd.FindUser(s.user)
+	if err != nil && c.Check && s.user == packageUser { // hosts.sh checks before it installs the package
+		account, err = systemd.FutureUser(s.user), nil
+	}
 	if err != nil {
-		return fmt.Errorf("set this host up: %w", err)
+		return err
 	}
-	summary := "nothing to change"
-	switch {
-	case s.fresh:
-		summary = "set up"
-	case len(changed) > 0:
-		summary = "changed " + strings.Join(changed, ", ")
+	plan, err := s.plan(given, account)
+	if err != nil {
+		return err
 	}
-	_, err = fmt.Fprintln(a.out, summary)
+	summary := "checks passed"
+	if c.Check {
+		err = checkPeers(s.app.ctx, plan.config.Advertise, c.Peers)
+	} else {
+		summary, err = s.apply(plan, c.NodeOnly)
+	}
+	if err == nil {
+		_, err = fmt.Fprintln(s.app.out, summary)
+	}
 	return err
 }
 
@@ -64,29 +120,22 @@ func (c *setupCmd) explicitSettings(k *kong.Context) (all []systemd.Setting, err
 	has := func(key string) bool {
 		return slices.ContainsFunc(all, func(s systemd.Setting) bool { return s.Key == key })
 	}
-	// These flags are not written to the configuration file.
-	own := []string{"help", "user", "port", "env", "await", "token", "token-file"}
 	for _, p := range k.Path {
 		if p.Flag != nil && p.Flag.Name == "config" {
 			if p.Resolved {
 				continue
 			}
-			return nil, usagef("setup does not read --config: pass the settings as flags, or edit %s", serviceConfig)
+			return nil, usagef("setup does not read --config; pass the settings as flags, or edit %s", serviceConfig)
 		}
-		if p.Flag != nil && !p.Resolved && !slices.Contains(own, p.Flag.Name) && !has(p.Flag.Name) {
+		if p.Flag != nil && !p.Resolved && !slices.Contains(setupFlags, p.Flag.Name) && !has(p.Flag.Name) {
 			all = append(all, settingOf(p.Flag))
 		}
 	}
 	if len(c.Port) > 0 {
 		if has("proxy") {
-			return nil, usagef("--port is short for --proxy: give one of them")
+			return nil, usagef("--port is short for --proxy; use only one of them")
 		}
 		all = append(all, systemd.Setting{Key: "proxy", Values: expandPorts(c.Port), List: true})
-	}
-	// SQLite connections opened on a follower stay read-only, so by default restart the application when its
-	// node becomes primary.
-	if has("exec") && !has("exec-restart") {
-		all = append(all, systemd.Setting{Key: "exec-restart", Values: []string{node.RestartPromote}})
 	}
 	return all, nil
 }
@@ -126,6 +175,9 @@ func settingOf(flag *kong.Flag) systemd.Setting {
 // loadSecrets sets s.givenToken from --token or --token-file, and adds the variables of the --env file to
 // s.environment. LSNODE_TOKEN in that file is not added; if it is nonempty, it overrides the token flags.
 func (c *setupCmd) loadSecrets(s *service) (err error) {
+	if c.TokenFile != "" && c.Token == s.app.settings.env(envName("token")) {
+		c.Token = "" // The flag takes precedence over the token that hosts.sh passes in the environment.
+	}
 	if s.givenToken, err = resolveToken(c.Token, c.TokenFile); err != nil || c.Env == "" {
 		return err
 	}
@@ -133,23 +185,28 @@ func (c *setupCmd) loadSecrets(s *service) (err error) {
 	if c.Env != "-" {
 		f, err := os.Open(c.Env)
 		if err != nil {
-			return fmt.Errorf("read the service's environment: %w", err)
+			return fmt.Errorf("read the --env file: %w", err)
 		}
 		defer f.Close() // The file is read-only, so a Close error does not matter.
 		in = f
 	}
-	text, err := io.ReadAll(io.LimitReader(in, maxConfigFile))
+	text, err := io.ReadAll(io.LimitReader(in, maxConfigFile+1))
 	if err != nil {
-		return fmt.Errorf("read the service's environment: %w", err)
+		return fmt.Errorf("read the --env file: %w", err)
 	}
-	var lines []string
-	for line := range strings.Lines(string(text)) {
-		if token, ok := strings.CutPrefix(strings.TrimSpace(line), "LSNODE_TOKEN="); !ok {
-			lines = append(lines, line)
+	if len(text) > maxConfigFile {
+		return fmt.Errorf("read the --env file: it is larger than %d bytes", maxConfigFile)
+	}
+	variables, err := systemd.ParseDotenv(text)
+	if err != nil {
+		return fmt.Errorf("read the --env file: %w", err)
+	}
+	for _, variable := range variables {
+		if token, ok := strings.CutPrefix(variable, "LSNODE_TOKEN="); !ok {
+			s.environment.Set(variable)
 		} else if token != "" {
 			s.givenToken = token
 		}
 	}
-	s.environment = systemd.Environment(s.environment, lines)
 	return nil
 }

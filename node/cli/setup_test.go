@@ -2,6 +2,8 @@ package cli
 
 import (
 	"cmp"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -24,7 +26,7 @@ func TestSetupDatabases(t *testing.T) {
 		{nil, have, ""},
 		{[]string{"/srv/app/./app.db", "log=/srv/log.db"}, have, ""},
 		{[]string{"more=/srv/more.db", "more=/srv/more.db"}, append(slices.Clone(have), "more=/srv/more.db"), ""},
-		{[]string{"log=/data/log.db"}, nil, "database log is /srv/log.db on this host, and /data/log.db was named"},
+		{[]string{"log=/data/log.db"}, nil, "database log is at /srv/log.db, not /data/log.db"},
 		{[]string{""}, nil, "path is missing"},
 	} {
 		all, err := mergeDatabases(have, tt.want)
@@ -71,7 +73,7 @@ func TestSetupDropsNoFlag(t *testing.T) {
 		k, _ := parser.Parse(append([]string{"setup"}, args...))
 		return c, k
 	}
-	handled := []string{"help", "version", "user", "port", "env", "await", "token", "token-file"}
+	handled := append([]string{"version"}, setupFlags...)
 	_, k := parse()
 	for _, flag := range k.Flags() {
 		if slices.Contains(handled, flag.Name) {
@@ -96,5 +98,35 @@ func TestSetupDropsNoFlag(t *testing.T) {
 		if err != nil && flag.Name != "config" {
 			t.Errorf("%s: %v", arg, err)
 		}
+	}
+}
+
+// hosts.sh knows which flags take no value. Otherwise it would mistake a host for a value, or the reverse.
+func TestSetupSwitchesInScript(t *testing.T) {
+	var switches []string
+	for _, flag := range commandNamed(t, parserOf(t).Model, "setup").Flags {
+		if flag.IsBool() && !slices.Contains(setupFlags, flag.Name) {
+			switches = append(switches, flag.Name)
+		}
+	}
+	slices.Sort(switches)
+	script, err := os.ReadFile(filepath.Join(root, "deploy", "hosts.sh"))
+	if want := "switches='" + strings.Join(switches, " ") + "'\n"; err != nil || !strings.Contains(string(script), want) {
+		t.Errorf("deploy/hosts.sh lacks the line %s: %v", want, err)
+	}
+}
+
+// Rejected archive credentials are reported as such.
+func TestSetupProbesArchive(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "<Error><Code>SignatureDoesNotMatch</Code></Error>", http.StatusForbidden)
+	}))
+	defer server.Close()
+	t.Setenv("AWS_ACCESS_KEY_ID", "id")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "wrong")
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	err := probeArchive(t.Context(), "s3://bucket/app?region=r&path-style=true&endpoint="+server.URL)
+	if err == nil || !strings.Contains(err.Error(), "rejected the credentials") || !strings.Contains(err.Error(), "SignatureDoesNotMatch") {
+		t.Errorf("got %v", err)
 	}
 }

@@ -52,7 +52,8 @@ func (s *settings) dependentKeys() (messages []string) {
 	for _, key := range slices.Sorted(maps.Keys(s.file)) {
 		feature, _, _ := strings.Cut(key, "-")
 		_, enabled := s.file[feature]
-		if !enabled && slices.Contains([]string{"archive", "changes", "exec", "nats", "proxy"}, feature) {
+		// The packaged file sets exec-supervise in advance.
+		if !enabled && key != "exec-supervise" && slices.Contains([]string{"archive", "changes", "exec", "nats", "proxy"}, feature) {
 			messages = append(messages, fmt.Sprintf("%s:%d: %q has no effect unless %q is set", s.path, s.file[key].line, key, feature))
 		}
 	}

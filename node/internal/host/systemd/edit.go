@@ -3,6 +3,7 @@ package systemd
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
@@ -13,6 +14,7 @@ type Setting struct {
 	Key    string
 	Values []string // exactly one, unless List is set
 	List   bool
+	Remove bool // delete the key instead of setting it
 }
 
 // Edit applies settings to the text of a configuration file and returns the result. It preserves other
@@ -21,27 +23,65 @@ func Edit(text string, settings []Setting) (string, error) {
 	if len(settings) == 0 {
 		return text, nil
 	}
-	before, root := text, &yaml.Node{Kind: yaml.MappingNode}
-	if HasSettings(text) {
-		var doc yaml.Node
-		if err := yaml.Load([]byte(text), &doc); err != nil {
-			return "", fmt.Errorf("parse the configuration: %w", err)
+	return rewrite(text, func(root *yaml.Node) {
+		for _, s := range settings {
+			if s.Remove {
+				setKey(root, s.Key, nil)
+			} else {
+				setKey(root, s.Key, s.node())
+			}
 		}
-		if before, root = "", &doc; root.Kind == yaml.DocumentNode && len(root.Content) == 1 {
-			root = root.Content[0]
-		}
-		if root.Kind != yaml.MappingNode {
-			return "", errors.New("parse the configuration: want lines of the form KEY: VALUE")
-		}
+	})
+}
+
+// Merge copies all settings of the configuration file other into text. It does not expand variables.
+func Merge(text, other string) (string, error) {
+	from, err := parseMapping(other)
+	if err != nil {
+		return "", err
 	}
-	for _, s := range settings {
-		s.applyTo(root)
+	return rewrite(text, func(root *yaml.Node) {
+		for i := 0; i+1 < len(from.Content); i += 2 {
+			setKey(root, from.Content[i].Value, from.Content[i+1])
+		}
+	})
+}
+
+// rewrite parses a configuration file, calls change on its mapping, and returns the new text.
+func rewrite(text string, change func(root *yaml.Node)) (string, error) {
+	root, err := parseMapping(text)
+	if err != nil {
+		return "", err
+	}
+	comments := ""
+	if !HasSettings(text) {
+		comments = text
+	}
+	if change(root); len(root.Content) == 0 {
+		return comments, nil
 	}
 	out, err := yaml.Dump(root)
 	if err != nil {
 		return "", fmt.Errorf("write the configuration: %w", err)
 	}
-	return before + string(out), nil
+	return comments + string(out), nil
+}
+
+func parseMapping(text string) (*yaml.Node, error) {
+	if !HasSettings(text) {
+		return &yaml.Node{Kind: yaml.MappingNode}, nil
+	}
+	root := new(yaml.Node)
+	if err := yaml.Load([]byte(text), root); err != nil {
+		return nil, fmt.Errorf("parse the configuration: %w", err)
+	}
+	if root.Kind == yaml.DocumentNode && len(root.Content) == 1 {
+		root = root.Content[0]
+	}
+	if root.Kind != yaml.MappingNode {
+		return nil, errors.New("parse the configuration: expected lines of the form KEY: VALUE")
+	}
+	return root, nil
 }
 
 // HasSettings reports whether a configuration file contains more than comments and blank lines.
@@ -54,15 +94,20 @@ func HasSettings(text string) bool {
 	return false
 }
 
-// applyTo replaces or appends the setting in a YAML mapping.
-func (s Setting) applyTo(mapping *yaml.Node) {
+// setKey sets a key in a YAML mapping, or removes it if value is nil.
+func setKey(mapping *yaml.Node, key string, value *yaml.Node) {
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
-		if mapping.Content[i].Value == s.Key {
-			mapping.Content[i+1] = s.node()
-			return
+		if mapping.Content[i].Value != key {
+			continue
 		}
+		if mapping.Content[i+1] = value; value == nil {
+			mapping.Content = slices.Delete(mapping.Content, i, i+2)
+		}
+		return
 	}
-	mapping.Content = append(mapping.Content, plain(s.Key), s.node())
+	if value != nil {
+		mapping.Content = append(mapping.Content, plain(key), value)
+	}
 }
 
 func (s Setting) node() *yaml.Node {

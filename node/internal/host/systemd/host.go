@@ -4,6 +4,7 @@ package systemd
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -33,8 +34,8 @@ func FindUser(name string) (u User, err error) {
 		}
 		var out []byte
 		if out, err = exec.Command("id", flag, "--", name).Output(); err != nil {
-			err = fmt.Errorf("find user %s: this host has none: make the application's user first, or name another with --user",
-				name)
+			err = fmt.Errorf("user %s does not exist on this host; create it (useradd --system %s) or pass another --user",
+				name, name)
 		}
 		return strings.TrimSpace(string(out))
 	}
@@ -59,32 +60,59 @@ func FindUser(name string) (u User, err error) {
 // CanAccess reports whether test(1) succeeds for path when run as the user. The flag selects the check,
 // such as "-w".
 func (u User) CanAccess(flag, path string) bool {
-	cmd := exec.Command("test", flag, path)
+	return u.Command(context.Background(), "test", flag, path).Run() == nil
+}
+
+// Command returns a command that runs as the user, in the root directory.
+func (u User) Command(ctx context.Context, name string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Dir = "/"
 	if u.uid != uint32(os.Getuid()) {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: u.uid, Gid: u.gid, Groups: u.groups}}
 	}
-	return cmd.Run() == nil
+	return cmd
 }
 
-// EnsureDir creates dir, owned by the user, if it does not exist. If it exists, it must be a directory that
-// the user can write to.
-func (u User) EnsureDir(dir string) error {
+// Home returns the user's home directory, or "/" if it is unknown.
+func (u User) Home() string {
+	out, _ := exec.Command("getent", "passwd", "--", u.Name).Output()
+	if fields := strings.Split(string(out), ":"); len(fields) == 7 {
+		return fields[5]
+	}
+	return "/"
+}
+
+// FutureUser returns a stand-in for a user that will be created later. Like a new user, it owns no files.
+func FutureUser(name string) User {
+	const nobody = 65534
+	return User{Name: name, Group: name, uid: nobody, gid: nobody}
+}
+
+// CheckDir returns an error unless dir is missing or is a directory that the user can write to.
+func (u User) CheckDir(dir string) error {
 	st, err := os.Stat(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		if err := os.MkdirAll(dir, 0o755); err != nil {
-			return fmt.Errorf("make folder %s: %w", dir, err)
-		}
-		return os.Chown(dir, int(u.uid), int(u.gid))
+		return nil
 	case err != nil:
-		return fmt.Errorf("look for folder %s: %w", dir, err)
+		return fmt.Errorf("check directory: %w", err)
 	case !st.IsDir():
-		return fmt.Errorf("%s is no folder: name another path", dir)
+		return fmt.Errorf("%s is not a directory; specify another path", dir)
 	case !u.CanAccess("-w", dir):
 		return u.notWritableError(dir)
 	}
 	return nil
+}
+
+// EnsureDir creates dir, owned by the user, if it does not exist. An existing dir must pass [User.CheckDir].
+func (u User) EnsureDir(dir string) error {
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return u.CheckDir(dir)
+	}
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return fmt.Errorf("create directory %s: %w", dir, err)
+	}
+	return os.Chown(dir, int(u.uid), int(u.gid))
 }
 
 // CheckWritable returns an error if the file exists and the user cannot write to it.
@@ -102,8 +130,8 @@ func (u User) notWritableError(path string) error {
 	if out, err := exec.Command("stat", "-c", "%U", "--", path).Output(); err == nil {
 		owner = strings.TrimSpace(string(out))
 	}
-	return fmt.Errorf("%s can't write to %s, which belongs to %s: lsnode has to run as the user of the application: --user %s, or give it to %s with chown",
-		u.Name, path, owner, owner, u.Name)
+	return fmt.Errorf("user %s cannot write to %s, which is owned by %s; pass the application's user as --user, or run: chown %s %s",
+		u.Name, path, owner, u.Name, path)
 }
 
 // File describes the desired state of a file on the host.
@@ -117,8 +145,8 @@ type File struct {
 	NoRestart bool
 }
 
-// differs reports whether the file on disk is missing or differs in content or owner.
-func (f File) differs() bool {
+// Differs reports whether the file on disk is missing or differs in content or owner.
+func (f File) Differs() bool {
 	text, err := os.ReadFile(f.Path)
 	if err != nil || strings.TrimSpace(string(text)) != strings.TrimSpace(f.Text) {
 		return true
@@ -153,7 +181,7 @@ func (f File) Write() (err error) {
 func Apply(files []File) (changed []string, err error) {
 	var write []File
 	for _, f := range files {
-		if !f.differs() {
+		if !f.Differs() {
 			continue
 		}
 		if write = append(write, f); !f.NoRestart {
@@ -181,6 +209,13 @@ func Active() bool {
 	out, _ := exec.Command("systemctl", "show", "--property=ActiveState", "--value", Unit).Output()
 	state := strings.TrimSpace(string(out))
 	return state != "" && state != "inactive" && state != "failed"
+}
+
+// Restarts returns how often systemd has restarted the service after a failure, or 0 if that is unknown.
+func Restarts() int {
+	out, _ := exec.Command("systemctl", "show", "--property=NRestarts", "--value", Unit).Output()
+	n, _ := strconv.Atoi(strings.TrimSpace(string(out)))
+	return n
 }
 
 func systemctl(args ...string) error {

@@ -52,19 +52,12 @@ func TestSandbox(t *testing.T) {
 		{Needs{Writes: []string{"/srv/app", "/mnt/backup", "/var/lib/lsnode"}}, "ProtectHome=yes\n"},
 		{Needs{Writes: []string{"/srvs/app", `/o/100% "my" data`}}, "ProtectHome=yes\nReadWritePaths= \"-/srvs/app\" \"-/o/100%% \\\"my\\\" data\"\n"},
 		{Needs{Writes: []string{"/home/app"}, Program: true}, "ProtectHome=no\nReadWritePaths= \"-/home/app\"\nMemoryDenyWriteExecute=no\n"},
+		{Needs{Extra: []string{"/var/log/my app"}}, "ProtectHome=yes\nReadWritePaths= \"-/var/log/my app\"\nX-Writable=\"/var/log/my app\"\n"},
 		{Needs{Program: true}, "ProtectHome=read-only\nMemoryDenyWriteExecute=no\n"},
 	} {
-		if got := Sandbox(tt.needs); got != "[Service]\n"+tt.want {
+		if got := Sandbox(tt.needs); got != "[Service]\n"+tt.want || !slices.Equal(ExtraOf(got), tt.needs.Extra) {
 			t.Errorf("%+v: %q, want %q", tt.needs, got, tt.want)
 		}
-	}
-}
-
-// An override replaces the line with the same name.
-func TestEnvironment(t *testing.T) {
-	got := Environment([]string{"# keys", "A=1", "", "COMMAND=run"}, []string{"COMMAND=join\n", "B=x=y"})
-	if want := []string{"# keys", "A=1", "COMMAND=join", "B=x=y"}; !slices.Equal(got, want) {
-		t.Errorf("%q, want %q", got, want)
 	}
 }
 
@@ -86,12 +79,15 @@ func TestFolder(t *testing.T) {
 	if err := os.Chmod(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
+	if err := nobody.CheckDir(dir + "/a/b"); err != nil || nobody.CanAccess("-e", dir+"/a") {
+		t.Errorf("CheckDir rejected or created a missing directory: %v", err)
+	}
 	for range 2 {
 		if err := nobody.EnsureDir(dir + "/a/b"); err != nil || !nobody.CanAccess("-w", dir+"/a/b") || nobody.CanAccess("-w", dir+"/a") {
 			t.Errorf("its own folder: %v", err)
 		}
 	}
-	if err := nobody.EnsureDir(dir); err == nil || !strings.Contains(err.Error(), "belongs to root") {
+	if err := nobody.CheckDir(dir); err == nil || !strings.Contains(err.Error(), "is owned by root") {
 		t.Errorf("root's folder: %v", err)
 	}
 	if _, err := FindUser("nobody-is-called-so"); err == nil {

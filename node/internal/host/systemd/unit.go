@@ -2,13 +2,18 @@ package systemd
 
 import (
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 )
 
 // Needs lists what a configuration requires beyond the unit's default sandbox.
 type Needs struct {
-	Writes  []string // absolute paths of directories that lsnode or the application writes to
-	Program bool     // the node runs an application as a child process
+	Writes []string // absolute paths of directories that lsnode or the application writes to
+	// Extra lists further writable directories that the operator named. They are not in the configuration
+	// file, so the drop-in records them for [ExtraOf].
+	Extra   []string
+	Program bool // the node runs an application as a child process
 }
 
 // UserDropIn returns a drop-in that runs the service as the given user and group.
@@ -36,7 +41,7 @@ func Sandbox(needs Needs) string {
 	if needs.Program {
 		home = "read-only" // many applications are installed in a home directory
 	}
-	for _, dir := range needs.Writes {
+	for _, dir := range slices.Concat(needs.Writes, needs.Extra) {
 		if isUnder(dir, "/home/", "/root/") {
 			home = "no"
 		}
@@ -51,7 +56,25 @@ func Sandbox(needs Needs) string {
 	if needs.Program { // JIT compilers need writable executable memory
 		text += "MemoryDenyWriteExecute=no\n"
 	}
+	for _, dir := range needs.Extra {
+		text += extraKey + strconv.Quote(dir) + "\n"
+	}
 	return text
+}
+
+// extraKey starts a line that records one of Needs.Extra. systemd ignores keys that start with "X-".
+const extraKey = "X-Writable="
+
+// ExtraOf returns the Needs.Extra of a drop-in that [Sandbox] created.
+func ExtraOf(dropIn string) (dirs []string) {
+	for line := range strings.Lines(dropIn) {
+		if quoted, ok := strings.CutPrefix(strings.TrimSpace(line), extraKey); ok {
+			if dir, err := strconv.Unquote(quoted); err == nil {
+				dirs = append(dirs, dir)
+			}
+		}
+	}
+	return dirs
 }
 
 func isUnder(dir string, parents ...string) bool {
@@ -61,25 +84,4 @@ func isUnder(dir string, parents ...string) bool {
 		}
 	}
 	return false
-}
-
-// Environment merges two lists of NAME=VALUE lines. A line in overrides replaces the line with the same
-// name, or is appended.
-func Environment(lines, overrides []string) []string {
-	name := func(line string) string { before, _, _ := strings.Cut(line, "="); return strings.TrimSpace(before) }
-	at := map[string]int{}
-	var all []string
-	for _, line := range append(append([]string{}, lines...), overrides...) {
-		line = strings.TrimSpace(line)
-		if line == "" {
-			continue
-		}
-		if i, ok := at[name(line)]; ok && line[0] != '#' {
-			all[i] = line
-			continue
-		}
-		at[name(line)] = len(all)
-		all = append(all, line)
-	}
-	return all
 }

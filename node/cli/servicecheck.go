@@ -1,0 +1,214 @@
+//go:build linux && cgo
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/node/internal/host/systemd"
+)
+
+// Time limits for the checks that use the network.
+const (
+	peerProbeTimeout    = 5 * time.Second
+	archiveProbeTimeout = 15 * time.Second
+)
+
+// checkConfig validates the text of a configuration file without installing the file or the token.
+func (s *service) checkConfig(text string) (c checkedFile, err error) {
+	dir, err := os.MkdirTemp("", "lsnode-setup-")
+	if err != nil {
+		return c, err
+	}
+	defer os.RemoveAll(dir)
+	config, token := filepath.Join(dir, "lsnode.yml"), filepath.Join(dir, "cluster.token")
+	if text, err = systemd.Edit(text, []systemd.Setting{{Key: "token-file", Values: []string{token}}}); err != nil {
+		return c, err
+	}
+	err = errors.Join(os.WriteFile(config, []byte(text), 0o600), os.WriteFile(token, []byte(s.token+"\n"), 0o600))
+	if err != nil {
+		return c, err
+	}
+	if c, err = s.app.checkFile(config, s.environment.Variables()); err != nil {
+		return c, errors.New(strings.NewReplacer(config, serviceConfig, token, serviceToken).Replace(err.Error()))
+	}
+	return c, nil
+}
+
+// checkPorts returns an error if another process is using a port that the node needs.
+func (s *service) checkPorts(cfg node.Config) error {
+	cfg, err := cfg.WithDefaults()
+	if err != nil {
+		return err
+	}
+	running := systemd.Active()
+	flags := map[string]string{}
+	if !running {
+		flags[cfg.Listen], flags[cfg.HTTP] = "--listen", "--http"
+	}
+	for _, route := range cfg.Proxies {
+		ours := func(one string) bool { return strings.HasPrefix(one, route.Listen+"=") }
+		if !running || !slices.ContainsFunc(s.values["proxy"].values, ours) {
+			flags[route.Listen] = "--port PORT=APP"
+		}
+	}
+	for address, flag := range flags {
+		listener, err := net.Listen("tcp", address)
+		if errors.Is(err, syscall.EADDRINUSE) {
+			return fmt.Errorf("%s is in use by another process (see \"ss -ltnp\"); disable it or choose another port with %s",
+				address, flag)
+		}
+		if err != nil {
+			return err
+		}
+		if err := listener.Close(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkApplication finds mistakes that would prevent the application from starting.
+func checkApplication(cfg node.Config, account systemd.User) error {
+	if cfg.Exec == "" {
+		return nil
+	}
+	if out, err := exec.Command("sh", "-n", "-c", cfg.Exec).CombinedOutput(); err != nil {
+		return fmt.Errorf("--exec is not a valid shell command: %s", strings.TrimSpace(string(out)))
+	}
+	if cfg.ExecEnvFile != "" && !account.CanAccess("-r", cfg.ExecEnvFile) {
+		return fmt.Errorf("user %s cannot read --exec-env-file %s", account.Name, cfg.ExecEnvFile)
+	}
+	if cfg.ExecDir == "" {
+		return nil
+	}
+	if !account.CanAccess("-x", cfg.ExecDir) {
+		return fmt.Errorf("user %s cannot access --exec-dir %s", account.Name, cfg.ExecDir)
+	}
+	return checkVisible("--exec-dir", cfg.ExecDir)
+}
+
+// checkVisible returns an error if dir would be a different directory for the service than for the caller.
+func checkVisible(flag, dir string) error {
+	if !filepath.IsAbs(dir) || strings.ContainsAny(dir, "\r\n") {
+		return fmt.Errorf("%s %q is not an absolute path", flag, dir)
+	}
+	for _, private := range []string{"/tmp/", "/var/tmp/"} {
+		if strings.HasPrefix(filepath.Clean(dir)+"/", private) {
+			return fmt.Errorf("%s %s: the service has its own private %s; choose another directory", flag, dir, private)
+		}
+	}
+	return nil
+}
+
+// checkPeers returns an error for each peer other than self that this host cannot reach. A refused
+// connection counts as reachable, because the peer's node may not be installed yet.
+func checkPeers(ctx context.Context, self string, peers []string) error {
+	errs := make([]error, len(peers))
+	var probes sync.WaitGroup
+	for i, peer := range peers {
+		if peer == self || strings.HasPrefix(peer, "dns:") || strings.HasPrefix(peer, "srv:") {
+			continue
+		}
+		probes.Go(func() { errs[i] = checkPeer(ctx, peer) })
+	}
+	probes.Wait()
+	return errors.Join(errs...)
+}
+
+func checkPeer(ctx context.Context, peer string) error {
+	const hint = "to replicate over another address, pass HOST=ADDRESS to hosts.sh"
+	ctx, cancel := context.WithTimeout(ctx, peerProbeTimeout)
+	defer cancel()
+	host, port, err := net.SplitHostPort(peer)
+	if err != nil {
+		return err
+	}
+	ips, err := net.DefaultResolver.LookupIP(ctx, "ip", host)
+	if err != nil {
+		return fmt.Errorf("cannot resolve peer %s on this host; %s", host, hint)
+	}
+	if ips[0].IsLoopback() {
+		return fmt.Errorf("peer %s is a loopback address on this host; %s", host, hint)
+	}
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", peer)
+	if err == nil {
+		return conn.Close()
+	}
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		return nil
+	}
+	return fmt.Errorf("cannot reach peer %s: %w; open port %s (TCP and UDP) between the hosts, or, %s", peer, err, port, hint)
+}
+
+// checkArchives tests access to each remote archive. The test runs in a child process with the service's
+// user and environment, because those determine the credentials.
+func (s *service) checkArchives(cfg node.Config, account systemd.User) error {
+	for _, url := range cfg.Archives() {
+		if at, err := open.Parse(url); err != nil || at.Scheme == "file" {
+			continue
+		}
+		// /proc/self/exe works even if the user cannot access the binary's directory.
+		cmd := account.Command(s.app.ctx, "/proc/self/exe", "setup", "--probe-archive="+url)
+		cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + account.Home(), "USER=" + account.Name}
+		for _, variable := range s.environment.Variables() {
+			if !strings.HasPrefix(variable, envName("")) {
+				cmd.Env = append(cmd.Env, variable)
+			}
+		}
+		if out, err := cmd.CombinedOutput(); err != nil {
+			return subcommandError(out, err)
+		}
+	}
+	return nil
+}
+
+// subcommandError returns the error that a child lsnode process printed, or err if it printed nothing.
+func subcommandError(output []byte, err error) error {
+	if text := strings.TrimSpace(string(output)); text != "" {
+		return errors.New(strings.TrimPrefix(text, "lsnode: "))
+	}
+	return err
+}
+
+// probeArchive tests access to an archive with this process's credentials.
+func probeArchive(ctx context.Context, url string) error {
+	ctx, cancel := context.WithTimeout(ctx, archiveProbeTimeout)
+	defer cancel()
+	st, err := open.Open(ctx, url, open.Options{Attempts: 2})
+	if err != nil {
+		return err
+	}
+	if st.Directory() {
+		// Only read, because a write would create the directory even if its disk is not mounted.
+		for _, err = range st.List(ctx, "", "", true) {
+			break
+		}
+	} else {
+		err = store.Check(ctx, st)
+	}
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, store.ErrDenied):
+		return fmt.Errorf("the archive rejected the credentials; pass valid ones with --env FILE: %w", err)
+	case ctx.Err() != nil:
+		return fmt.Errorf("archive %s did not respond within %s; check its URL, the credentials and the firewall", st.URL(),
+			archiveProbeTimeout)
+	}
+	return fmt.Errorf("cannot use the archive; check its URL: %w", err)
+}

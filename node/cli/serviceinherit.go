@@ -1,0 +1,91 @@
+//go:build linux && cgo
+
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/lsnode/lsnode/node/internal/host/systemd"
+)
+
+// sharedSettings is the part of a member's setup that a new host copies. hosts.sh transfers it from
+// "lsnode setup --export" to "lsnode setup --inherit". It contains secrets.
+type sharedSettings struct {
+	Config      string   `json:"config"`      // text of the configuration file
+	Environment []string `json:"environment"` // as NAME=VALUE
+	User        string   `json:"user"`
+	Writable    []string `json:"writable"`
+}
+
+// unsharedKeys lists the settings that describe one host, or that request a one-time action.
+var unsharedKeys = []string{
+	"name", "advertise", "data-dir", "peers", "bootstrap-expect", "token", "token-file", "witness", "nonvoter",
+	"no-promote", "priority", "take", "replace", "archive-votes",
+}
+
+// shared returns the settings that other hosts can copy from this one.
+func (s *service) shared() (shared sharedSettings, err error) {
+	keys := slices.Clone(unsharedKeys)
+	for _, key := range []string{"listen", "http"} {
+		host, _, _ := net.SplitHostPort(s.value(key))
+		if ip := net.ParseIP(host); host != "" && host != "localhost" && !ip.IsUnspecified() && !ip.IsLoopback() {
+			keys = append(keys, key)
+		}
+	}
+	var remove []systemd.Setting
+	names := []string{"COMMAND"}
+	for _, key := range keys {
+		remove, names = append(remove, systemd.Setting{Key: key, Remove: true}), append(names, envName(key))
+	}
+	shared = sharedSettings{User: s.user, Writable: s.writable}
+	shared.Environment = slices.DeleteFunc(s.environment.Variables(), func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		return slices.Contains(names, name)
+	})
+	shared.Config, err = systemd.Edit(s.text, remove)
+	return shared, err
+}
+
+// export prints the shared settings. A witness prints nothing, because it lacks the settings of a replica.
+func (s *service) export() error {
+	if s.value("witness") == "true" {
+		return nil
+	}
+	shared, err := s.shared()
+	if err != nil {
+		return err
+	}
+	return json.NewEncoder(s.app.out).Encode(shared)
+}
+
+// inheritFrom applies the output of "lsnode setup --export" in a file. An empty file has no effect.
+func (s *service) inheritFrom(path string) error {
+	data, err := os.ReadFile(path)
+	if err != nil || len(data) == 0 {
+		return err
+	}
+	var shared sharedSettings
+	if json.Unmarshal(data, &shared) != nil { // the decoder's error could quote a secret
+		return fmt.Errorf("%s is not the output of \"lsnode setup --export\"", path)
+	}
+	return s.inherit(shared)
+}
+
+// inherit makes a member's settings the basis of this host's. It changes nothing on disk.
+func (s *service) inherit(shared sharedSettings) (err error) {
+	// Drop the example database of the packaged file, in case the member has only --db-dir.
+	if s.text, err = systemd.Edit(s.text, []systemd.Setting{{Key: "db", Remove: true}}); err != nil {
+		return err
+	}
+	if s.text, err = systemd.Merge(s.text, shared.Config); err != nil {
+		return err
+	}
+	s.environment.Set(shared.Environment...)
+	s.user, s.writable, s.inherited = shared.User, shared.Writable, true
+	return s.parseConfig()
+}
