@@ -1,142 +1,338 @@
 #!/bin/sh
-# Installs, reconfigures or upgrades lsnode on all hosts of a cluster, over SSH:
+# Usage: hosts.sh [OPTION]... [USER@]HOST[=ADDRESS]...
 #
-#   hosts.sh [--db [NAME=]PATH]... [--user USER] [--port [PORT=]APP] [--exec COMMAND]
-#            [--archive URL]... [--env FILE] [--SETTING[=VALUE]]... [USER@]HOST...
+# Installs, reconfigures or upgrades lsnode on all hosts of a cluster, over SSH. Put a release's
+# .deb or .rpm next to this script or in the current directory. Each host needs systemd, root or
+# passwordless sudo, and port 7400 (TCP and UDP) open to the other hosts.
 #
-# Put a release's .deb or .rpm next to this script or in the current directory. Each host needs
-# systemd, root or passwordless sudo, and port 7400 (TCP and UDP) open to the other hosts.
+#   HOST                 a name, an IP address, or an alias from ~/.ssh/config
+#   HOST=ADDRESS         connect to HOST with SSH, but replicate over ADDRESS, such as a private IP
+#   --db [NAME=]PATH     a new or existing database; repeatable
+#   --user USER          the application's user, which lsnode also runs as (default: lsnode)
+#   --port [PORT=]APP    proxy port 80, or PORT, to the application's port APP; repeatable
+#   --exec COMMAND       run and supervise the application
+#   --exec-dir DIR       the application's working directory
+#   --writable DIR       another directory that the application may write to; repeatable
+#   --archive URL        back up continuously to this location; repeatable
+#   --env FILE           a .env file with variables for lsnode and the application
+#   --SETTING VALUE      any other flag of "lsnode setup", such as --timing wan
 #
-#   --db       a new or existing database; its directory is created if necessary
-#   --user     the application's user, which lsnode also runs as; default: a dedicated user
-#   --port     proxy port 80, or PORT, on each host to the application's port APP
-#   --exec     let lsnode run the application and restart it when the node becomes primary
-#   --env      file of NAME=VALUE lines for the service, such as archive credentials
-#   --SETTING  any flag listed by "lsnode run --help"
+# All hosts are checked before any is changed. Settings that you omit stay unchanged, and a new or
+# reinstalled host copies them from a member. Nodes restart one at a time, the primary last. A new
+# --exec or --exec-dir restarts only the application, the primary's first, without a failover.
+# After an interruption, run the same command again.
 #
-# Running the script again applies only what is missing: first on the hosts that are down, without
-# waiting between them, then on one host at a time, the primary last. Settings that are not given
-# stay unchanged. The SSH variable overrides the command used to reach a host (default "ssh").
+# The SSH variable overrides the command that connects to a host.
 set -eu
 
+# switches lists the flags of "lsnode setup" that take no value.
+switches='archive-votes db-dir-nested exec-supervise extension no-promote nonvoter proxy-sync replace witness'
+# stage is the directory on each host that holds a package until it is installed.
+stage=/var/cache/lsnode-setup
+ssh=${SSH:-ssh -o ConnectTimeout=10}
+here=$(cd "$(dirname "$0")" && pwd)
+
 usage() {
-	sed -n '4,5s/^# \{0,1\}//p' "$0" >&2
+	printf 'hosts.sh: %s\nRun "sh hosts.sh --help" for usage.\n' "$1" >&2
 	exit 2
 }
 fail() {
-	echo "hosts.sh: $*" >&2
+	printf 'hosts.sh: %s\n' "$1" >&2
 	exit 1
 }
+# report HOST MESSAGE prints a message prefixed with the host's name.
+report() { printf '%s: %s\n' "${1#*@}" "$2"; }
 # quote quotes a string as a single shell word.
-quote() {
-	printf "'%s'" "$(printf %s "$1" | sed "s/'/'\\\\''/g")"
-}
+quote() { printf "'%s'" "$(printf %s "$1" | sed "s/'/'\\\\''/g")"; }
+# encode converts its input, which may be binary, to a printf format that reproduces it.
+encode() { od -An -vto1 | tr -d ' \n' | sed 's/.../\\&/g'; }
 
-here=$(cd "$(dirname "$0")" && pwd)
-settings='' env=/dev/null
+# on HOST SCRIPT runs a shell script as root on a host. SCRIPT must not contain secrets, because
+# sudo logs it.
+on() { $ssh "$1" "sh -c $(quote "[ \$(id -u) = 0 ] || exec sudo -n sh -c $(quote "$2"); $2")"; }
+
+# Hosts are numbered. "store N" saves these variables for host N, and "load N" restores them:
+#
+#   host      the SSH destination
+#   address   HOST:PORT for replication
+#   role      primary, follower, or down if the node is not ready
+#   file      the package to install; empty if there is nothing to install
+#   staged    nonempty if the package is in $stage
+store() { eval "host$1=\$host address$1=\$address role$1=\$role file$1=\$file staged$1=\$staged"; }
+load() { eval "host=\$host$1 address=\$address$1 role=\$role$1 file=\$file$1 staged=\$staged$1"; }
+
+settings='' env='' token='' port=7400 deploying='' per_host='' all='' count=0
 while [ $# -gt 0 ]; do
 	case $1 in
-	--db | --user | --port | --exec | --archive | --env) [ $# -ge 2 ] || usage ;;
-	esac
-	case $1 in
-	--env) env=$2 && shift ;;
-	--db | --user | --port | --exec | --archive) settings="$settings $(quote "$1=$2")" && shift ;;
-	--?*) settings="$settings $(quote "$1")" ;;
-	-*) usage ;;
-	*) break ;;
+	-h | --help) sed -n '2,/^set -eu/s/^# \{0,1\}//p' "$0" && exit ;;
+	--*=*) flag=${1%%=*} value=${1#*=} ;;
+	--?*)
+		flag=$1
+		case " $switches " in
+		*" ${flag#--} "*) value=true ;;
+		*)
+			case ${2---} in --*) usage "$flag requires a value" ;; esac
+			value=$2 && shift
+			;;
+		esac
+		;;
+	-*) usage "unknown option $1" ;;
+	'' | *= | *=*=* | *[!A-Za-z0-9@=:._%\[\]-]*) usage "argument $((count + 1)) of the host list is not [USER@]HOST[=ADDRESS]; quote values that contain spaces" ;;
+	*)
+		count=$((count + 1)) host=${1%%=*} address='' role=down file='' staged=''
+		case $1 in *=*) address=${1#*=} ;; esac
+		all="$all $count"
+		store $count
+		shift
+		continue
+		;;
 	esac
 	shift
+	case $flag in
+	--env)
+		[ -z "$env" ] || usage "--env can be used only once; combine the files"
+		[ "$value" != - ] || value=/dev/stdin
+		if [ ! -r "$value" ] || [ -d "$value" ]; then fail "cannot read the file passed to --env"; fi
+		env=$(encode <"$value")
+		continue
+		;;
+	--token) token=$value && continue ;;
+	--listen) port=${value##*:} ;;
+	--name | --advertise) per_host=$flag ;;
+	--exec | --exec-dir | --exec-health | --exec-env-file) deploying=yes ;;
+	--check | --await | --export) usage "$flag is a flag of \"lsnode setup\" only" ;;
+	esac
+	settings="$settings $(quote "$flag=$value")"
 done
-[ $# -gt 0 ] || usage
-[ -r "$env" ] || fail "$env can't be read"
+[ $count -gt 0 ] || usage "no hosts specified"
+[ $count = 1 ] || [ -z "$per_host" ] || usage "$per_host would be the same on all hosts; to set addresses, use HOST=ADDRESS"
 
-# on HOST SCRIPT runs a shell script as root on a host.
-on() {
-	${SSH:-ssh} "$1" "sh -c $(quote "[ \$(id -u) = 0 ] || exec sudo -n sh -c $(quote "$2"); $2")"
+# inspect sets $role and $facts for the current host. fact NAME then prints one fact.
+# shellcheck disable=SC2016 # the host expands it
+inspect() {
+	facts=$(on "$host" 'data=/var/lib/lsnode config=/etc/lsnode/lsnode.yml
+		[ ! -d /run/systemd/system ] || echo systemd=yes
+		if command -v dpkg >/dev/null; then
+			echo "platform=deb $(uname -m)"
+			dpkg-query -W -f "\${db:Status-Status}=\${Version}\n" lsnode 2>/dev/null
+		elif command -v rpm >/dev/null; then
+			echo "platform=rpm $(uname -m)"
+			rpm -q --qf "installed=%{VERSION}-%{RELEASE}\n" lsnode 2>/dev/null
+		fi
+		! grep -qs "^token-file:" $config || echo configured=yes
+		if grep -qs "\"cluster\"" $data/identity.json; then
+			echo "token=$(cat $data/cluster.token)"
+			address=$(sed -n "s/^advertise: *[\"'\'']*\([][A-Za-z0-9:._%-]*\).*/\1/p" $config 2>/dev/null)
+			echo "address=$address"
+			case ${address%:*} in *[!0-9.]*) ;; *) grep -qswF -- "${address%:*}" /proc/net/fib_trie || echo moved=yes ;; esac
+		fi
+		if ! lsnode health --data-dir $data >/dev/null 2>&1; then echo role=down
+		elif lsnode status --data-dir $data --json | grep -m 1 "\"role\":" | grep -q primary; then echo role=primary
+		else echo role=follower; fi' </dev/null) ||
+		fail "cannot run commands as root on $host; check that \"ssh $host\" works, as root or with passwordless sudo"
+	role=$(fact role)
+}
+fact() { printf '%s\n' "$facts" | sed -n "s/^$1=//p"; }
+
+# choose_address sets $address for the current host. Without an explicit address, a member keeps
+# the one it has, unless it is down and has lost that IP address.
+choose_address() {
+	if [ -z "$address" ] && { [ "$role" != down ] || [ -z "$(fact moved)" ]; }; then address=$(fact address); fi
+	if [ -z "$address" ]; then
+		# Only this machine knows the aliases in its SSH configuration.
+		case ${ssh%% *} in ssh | */ssh) address=$($ssh -G "$host" </dev/null 2>/dev/null | sed -n 's/^hostname //p') ;; esac
+		address=${address:-${host#*@}}
+	fi
+	case $address in
+	\[*\]) address=$address:$port ;;
+	\[*) ;;
+	*:*:*) address="[$address]:$port" ;;
+	*:*) ;;
+	*) address=$address:$port ;;
+	esac
 }
 
-# package sets $file to the package that matches a host's package manager and architecture.
-package() {
-	kind=$(on "$1" 'command -v dpkg || command -v rpm; uname -m' </dev/null) || fail "$1 can't be reached, or not as root"
-	case $(echo "$kind" | tr '\n' ' ') in
-	*dpkg\ x86_64\ ) name='lsnode_*_amd64.deb' ;;
-	*dpkg\ aarch64\ ) name='lsnode_*_arm64.deb' ;;
-	*rpm\ x86_64\ ) name='lsnode-*.x86_64.rpm' ;;
-	*rpm\ aarch64\ ) name='lsnode-*.aarch64.rpm' ;;
-	*) fail "$1 is a machine for which there is no package: $kind" ;;
+# choose_package sets $file to the package for the current host, unless that version is installed.
+choose_package() {
+	case $(fact platform) in
+	'deb x86_64') name='lsnode_*_amd64.deb' ;;
+	'deb aarch64') name='lsnode_*_arm64.deb' ;;
+	'rpm x86_64') name='lsnode-*.x86_64.rpm' ;;
+	'rpm aarch64') name='lsnode-*.aarch64.rpm' ;;
+	*) fail "${host#*@}: packages exist only for dpkg and rpm on x86_64 and aarch64; see docs/install.md for other systems" ;;
 	esac
 	for dir in "$here" .; do
-		file=$(find "$dir" -maxdepth 1 -name "$name")
-		case $(echo "$file" | wc -w) in
-		0) ;;
-		1) return ;;
-		*) fail "there are several packages for $1 in $dir: leave one there" ;;
-		esac
+		for found in "$dir"/$name; do
+			[ -e "$found" ] || continue
+			[ -z "$file" ] || fail "several packages match $name in $dir; keep only the version to install"
+			file=$found
+		done
+		[ -z "$file" ] || break
 	done
-	fail "$1 needs $name: put it beside this script"
-}
-
-# install installs the package unless the host has that version. It retries while the package
-# manager is locked.
-# shellcheck disable=SC2016 # dpkg expands it
-install() {
-	package "$1"
+	if [ -z "$file" ]; then
+		[ -n "$(fact installed)" ] || fail "${host#*@}: no package $name found; put it next to this script"
+		report "$host" "no package $name found; keeping version $(fact installed)"
+		return
+	fi
 	version=${file##*/lsnode?}
 	case $file in
-	*.deb) version=${version%_*} has='dpkg-query -W -f "\${db:Status-Status} \${Version}" lsnode' put='dpkg --force-confold -i' ;;
-	*.rpm) version=${version%.*.rpm} has='rpm -q --qf "installed %{VERSION}-%{RELEASE}" lsnode' put='rpm -U --replacepkgs --oldpackage' ;;
+	*.deb) version=${version%_*} ;;
+	*.rpm) version=${version%.*.rpm} ;;
 	esac
-	[ "$(on "$1" "$has 2>/dev/null || true" </dev/null)" != "installed $version" ] || return 0
-	tell "$1" "installing ${file##*/}"
-	on "$1" "file=\$(mktemp) && cat >\$file && [ \$(wc -c <\$file) = $(wc -c <"$file") ] || exit 1
-		for try in \$(seq 100); do
-			if said=\$(LC_ALL=C $put \$file 2>&1); then rm \$file; exit; fi
-			case \$said in *lock*) [ \$try != 1 ] || echo \"waiting: \$said\"; sleep 3 ;; *) break ;; esac
+	[ "$(fact installed)" != "$version" ] || file=''
+}
+
+# upload N copies the package to host N and extracts its binary, so that the new version can check
+# the host before it is installed. It loads host N and sets $lsnode to the binary to run there.
+upload() {
+	load "$1"
+	lsnode=lsnode
+	[ -n "$file" ] || return 0
+	lsnode=$stage/lsnode
+	[ -z "$staged" ] || return 0
+	staged=yes && store "$1"
+	case $file in
+	*.deb) extract='dpkg-deb --fsys-tarfile package | tar -xO ./usr/bin/lsnode' ;;
+	*.rpm) extract='if command -v cpio >/dev/null; then rpm2cpio package | cpio -i --quiet --to-stdout "*usr/bin/lsnode"
+		else rpm2archive - <package | tar -xzO --wildcards "*usr/bin/lsnode"; fi' ;;
+	esac
+	on "$host" "mkdir -p $stage && cd $stage && rm -f package lsnode && cat >package && [ \$(wc -c <package) = $(wc -c <"$file") ] &&
+		{ $extract; } >lsnode && [ -s lsnode ] && chmod 755 lsnode" <"$file" ||
+		fail "${host#*@}: cannot upload and unpack ${file##*/}; check the file and the free space in $stage"
+}
+
+clean_up() {
+	for n in $all; do
+		load "$n"
+		[ -z "$staged" ] || on "$host" "rm -rf $stage" </dev/null || true
+	done
+}
+trap clean_up EXIT
+trap 'exit 130' INT TERM
+
+# install N installs the uploaded package on host N. It retries while the package manager is locked.
+install() {
+	load "$1"
+	lsnode=lsnode
+	case $file in
+	'') return ;;
+	*.deb) installer='dpkg --force-confold -i' ;;
+	*.rpm) installer='rpm -U --replacepkgs --oldpackage' ;;
+	esac
+	report "$host" "installing ${file##*/}"
+	on "$host" "for try in \$(seq 100); do
+			if output=\$(LC_ALL=C $installer $stage/package 2>&1); then rm -r $stage; exit; fi
+			case \$output in *lock*) [ \$try != 1 ] || echo \"waiting for the package manager: \$output\"; sleep 3 ;; *) break ;; esac
 		done
-		rm \$file; echo \"\$said\"; exit 1" <"$file" >&2 || fail "$1: the package can't be installed: see above; then give the same command again"
+		echo \"\$output\"; exit 1" </dev/null >&2 ||
+		fail "${host#*@}: cannot install the package; fix the error above and run the same command again"
+	file='' staged='' && store "$1"
 }
 
-# tell prints a message prefixed with a host's name.
-tell() { echo "${1#*@}: $2"; }
-
-# make installs and configures lsnode on a host. If $token is still empty, it then reads the
-# cluster token from this host, to pass to the other hosts.
-make() {
-	install "$1"
-	said=$({ echo "LSNODE_TOKEN=$token" && cat "$env"; } | on "$1" "lsnode setup --env=- --advertise=${1#*@}:7400 --peers=$peers --bootstrap-expect=$hosts $settings 2>&1") ||
-		fail "${1#*@}: $said"
-	tell "$1" "$said"
-	[ -n "$token" ] || token=$(on "$1" 'cat /etc/lsnode/cluster.token' </dev/null)
-}
-
-# ready waits until a host's configuration has taken effect, and stores the output in $said.
-ready() {
-	said=$(on "$1" 'lsnode setup --await 2>&1' </dev/null) || fail "${1#*@}: $said"
-}
-
-# Classify each host as down, up or primary, and fetch the token of the existing cluster, if any.
-down='' up='' primary='' token='' peers='' hosts=$#
-for host in "$@"; do
-	peers="$peers${peers:+,}${host#*@}:7400"
-	state=$(on "$host" 'cd /var/lib/lsnode 2>/dev/null && grep -q "\"cluster\"" identity.json && cat cluster.token || echo none
-		if ! lsnode health --data-dir . >/dev/null 2>&1; then echo down
-		elif lsnode status --data-dir . --json | grep -m 1 "\"role\":" | grep -q primary; then echo primary
-		else echo up; fi' </dev/null 2>/dev/null) || fail "$host can't be reached, or not as root"
-	case $state in
-	*down) down="$down $host" ;;
-	*primary) primary=$host ;;
-	*) up="$up $host" ;;
+# setup [FLAG] runs "lsnode setup" on the current host and stores its output in $output. The script
+# is sent on standard input, which keeps its secrets out of sudo's log.
+setup() {
+	output=$(
+		on "$host" sh 2>&1 <<-END
+			{
+			secrets=\$(mktemp -d) || exit
+			trap 'rm -rf "\$secrets"' EXIT
+			trap 'exit 1' HUP INT TERM PIPE
+			printf '$env' >"\$secrets/env"
+			printf %s $(quote "$inherited") >"\$secrets/inherited"
+			LSNODE_TOKEN=$(quote "$token") $lsnode setup ${1:-} --env=- --inherit="\$secrets/inherited" \
+				$(quote "--advertise=$address") $(quote "--peers=$peers") --bootstrap-expect=$count $settings <"\$secrets/env"
+			}
+		END
+	) && return
+	case $output in *'unknown flag --check'* | *'unknown flag --inherit'*)
+		output="this version of lsnode is older than hosts.sh; use the script and the package of one release" ;;
 	esac
-	case $state in none*) ;; *) token=${token:-${state%%[!a-z0-9-]*}} ;; esac
+	[ "${1:-}" != --check ] || output="$output
+No host was changed."
+	fail "${host#*@}: ${output#lsnode: }"
+}
+
+# await [FLAG] waits until the current host's configuration is in effect, and sets $output.
+await() {
+	output=$(on "$host" "lsnode setup --await ${1:-} 2>&1" </dev/null) || fail "${host#*@}: ${output#lsnode: }"
+}
+
+# with_role ROLE prints the numbers of the hosts that have a role.
+with_role() { for n in $all; do load "$n" && if [ "$role" = "$1" ]; then echo "$n"; fi; done; }
+
+# Inspect all hosts.
+peers='' members='' joining='' others='' configured='' inherited='' cluster_token=''
+for i in $all; do
+	load "$i"
+	inspect
+	[ -n "$(fact systemd)" ] || fail "${host#*@}: systemd is not running; see docs/install.md for other ways to run lsnode"
+	choose_address
+	case ,$peers, in *,"$address",*) fail "two hosts have the address $address; list each host once, or use HOST=ADDRESS" ;; esac
+	peers=$peers${peers:+,}$address
+	choose_package
+	store "$i"
+	configured=$configured$(fact configured)
+	if [ -n "$(fact token)" ]; then
+		cluster_token=${cluster_token:-$(fact token)}
+		if [ "$role" = primary ]; then members="$i $members"; else members="$members $i"; fi
+	else
+		joining=yes
+	fi
 done
-for host in $down; do make "$host"; done
-for host in $down; do ready "$host"; done
-for host in $up $primary; do
-	make "$host"
-	ready "$host"
+token=${token:-$cluster_token}
+[ -n "$settings$env$configured$members" ] ||
+	fail "none of these hosts is in a cluster; pass --db to create one, or also list the hosts of the cluster to join"
+
+# Fetch the settings for new hosts. A witness exports none.
+for i in ${joining:+$members}; do
+	upload "$i"
+	inherited=$(on "$host" "$lsnode setup --export" </dev/null) || fail "${host#*@}: cannot read the settings to copy to new hosts"
+	[ -z "$inherited" ] || break
 done
-for host in "$@"; do # the primary may have changed, and only it knows the archive's state
-	ready "$host"
-	tell "$host" "$said"
+
+for i in $all; do
+	upload "$i"
+	setup --check
 done
-on "$1" 'lsnode status --data-dir /var/lib/lsnode' </dev/null
+
+# Start the hosts that are down without waiting between them, because they may need each other
+# for a quorum. Their applications may in turn be waiting for a migration on the primary.
+down=$(with_role down) running="$(with_role follower) $(with_role primary)"
+for i in $down; do
+	install "$i"
+	setup
+	report "$host" "$output"
+	[ -n "$token" ] || token=$(on "$host" 'cat /etc/lsnode/cluster.token' </dev/null)
+done
+for i in $down; do load "$i" && await ${deploying:+--node-only}; done
+
+# Upgrade and reconfigure the running nodes. The primary is last, so that it hands over only once.
+for i in $running; do
+	load "$i"
+	upgrade=$file
+	install "$i"
+	setup --node-only
+	[ "$output$upgrade" != unchanged ] || [ -z "$deploying" ] || continue
+	report "$host" "$output"
+	await
+done
+
+# Restart the applications. The primary's is first, because migrations run there.
+if [ -n "$deploying" ]; then
+	for i in $running; do load "$i" && inspect && store "$i"; done
+	order=$(with_role primary)
+	for i in $running; do [ "$i" = "$order" ] || others="$others $i"; done
+	for i in $order $others; do
+		load "$i"
+		setup
+		report "$host" "$output"
+	done
+fi
+
+for i in $all; do # check all again, because only the current primary knows the archive's state
+	load "$i"
+	await
+	report "$host" "$output"
+done
+on "$host" 'lsnode status --data-dir /var/lib/lsnode' </dev/null

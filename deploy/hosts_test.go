@@ -18,12 +18,13 @@ import (
 // hosts.sh without stubs.
 var stubCommands = map[string]string{
 	"dpkg-query": "cat /etc/installed",
-	"dpkg":       `for file; do :; done; mkdir -p /etc/lsnode; [ -e /etc/lsnode/lsnode.yml ] || cp /mnt/lsnode.yml /etc/lsnode/; echo "installed $(cat "$file")" >/etc/installed`,
+	"dpkg-deb":   `tar -C /mnt -c --transform 's,.*,./usr/bin/lsnode,' lsnode`,
+	"dpkg":       `for file; do :; done; mkdir -p /etc/lsnode; [ -e /etc/lsnode/lsnode.yml ] || cp /mnt/lsnode.yml /etc/lsnode/; echo "installed=$(cat "$file")" >/etc/installed`,
 	"systemctl":  `case $1 in show) cat /etc/state ;; stop) echo inactive >/etc/state ;; enable) echo active >/etc/state ;; esac; [ "$1" = show ] || echo "$*" >>/etc/systemctl.log`,
 	"lsnode": `case "$*" in
-		health*) grep -q active /etc/state ;;
+		health*) grep -qx active /etc/state ;;
 		status*) echo "{\"role\": \"follower\"}" ;;
-		"setup --await")
+		"setup --await"*)
 			mkdir -p /var/lib/lsnode
 			cp /etc/lsnode/cluster.token /var/lib/lsnode/
 			echo "{\"version\": 1, \"node\": \"aaaaaaaaaaaaaaaaaaaaaaaaaa\", \"cluster\": \"bbbbbbbbbbbbbbbbbbbbbbbbbb\"}" >/var/lib/lsnode/identity.json
@@ -153,7 +154,7 @@ func TestHosts(t *testing.T) {
 	}
 	h.verifyUnit(first)
 
-	if output := h.mustRun(h.argv...); strings.Count(output, ": nothing to change\n") != 3 || strings.Contains(output, "installing") || h.stops(names[1]) != 0 {
+	if output := h.mustRun(h.argv...); strings.Count(output, ": unchanged\n") != 3 || strings.Contains(output, "installing") || h.stops(names[1]) != 0 {
 		t.Errorf("the second time %s was stopped %d times, and it says\n%s", names[1], h.stops(names[1]), output)
 	}
 	h.mustRun("--db", "more=/opt/more/more.db", "--port", "8080=3000", names[0], names[1], names[2])
@@ -168,9 +169,101 @@ func TestHosts(t *testing.T) {
 			t.Errorf("%s was stopped %d times, with\n%s", host, h.stops(host), files["lsnode/lsnode.yml"])
 		}
 	}
-	for _, wrong := range [][]string{{"--user", "nobody-is-called-so"}, {"--timing=fast"}, {"--port", "0=x=y"}, {"--no-such-setting"}} {
-		if output, err := h.run("", append(wrong, names[0])...); err == nil || !strings.Contains(output, "hosts.sh: 10.0.0.1: ") || h.stops(names[0]) != 1 {
-			t.Errorf("%q: %v:\n%s", wrong, err, output)
+	if output, err := h.run("", "--timing=fast", names[0]); err == nil || h.stops(names[0]) != 1 {
+		t.Errorf("an invalid setting: %v:\n%s", err, output)
+	}
+}
+
+// hosts.sh accepts SSH aliases, private addresses, flags with separate values and a .env file from Windows.
+// Later runs keep the addresses, and a reinstalled host gets the settings of a member.
+func TestHostsInput(t *testing.T) {
+	h := newHosts(t)
+	h.writeFile("app.env", "\ufeff# keys\r\nexport API_KEY='hunter2 $x' # test\r\n", 0o600)
+	output := h.mustRun("--user", "root", "--db", "/opt/app/app.db", "--timing", "wan", "--proxy-sync", "root@web1",
+		"web2=10.1.0.2", "--port", "3000", "--env", "app.env", "--writable", "/opt/media", "--priority", "5")
+	if commands := read(t, filepath.Join(h.dir, "commands")); strings.Contains(output+commands, "hunter2") ||
+		strings.Contains(output+commands, "lsn1-") {
+		t.Errorf("a secret is in the output or on a command line:\n%s\n%s", output, commands)
+	}
+	output = h.mustRun("web1", "web2", "web3")
+	for i, address := range []string{"10.0.0.1", "10.1.0.2", "10.0.0.3"} {
+		files := h.files(names[i])
+		for file, all := range map[string][]string{
+			"lsnode/lsnode.yml": {"advertise: " + address + ":7400\n", "- 10.1.0.2:7400\n", "timing: wan\n", "proxy-sync: true\n",
+				"db:\n- /opt/app/app.db\n", ":80=127.0.0.1:3000"},
+			"lsnode/environment":                         {`API_KEY="hunter2 \$x"` + "\n"},
+			"systemd/system/lsnode.service.d/paths.conf": {`"-/opt/media"`},
+			"systemd/system/lsnode.service.d/user.conf":  {"User=root\n"},
+		} {
+			for _, want := range all {
+				if !strings.Contains(strings.ReplaceAll(files[file], "  - ", "- "), want) {
+					t.Errorf("%s: no %q in %s:\n%s", names[i], want, file, files[file])
+				}
+			}
+		}
+		if strings.Contains(files["lsnode/lsnode.yml"], "priority") != (i < 2) || h.stops(names[i]) != 0 {
+			t.Errorf("%s was restarted or has another host's priority:\n%s\n%s", names[i], files["lsnode/lsnode.yml"], output)
+		}
+		h.verifyUnit(files)
+	}
+}
+
+// Invalid input is rejected with its cause before anything is installed, even if only the last host is
+// affected.
+func TestHostsChecksFirst(t *testing.T) {
+	h := newHosts(t)
+	h.writeFile("bad.env", "A=1\nhunter2\n", 0o600)
+	h.writeFile("keys.env", "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=hunter2\nAWS_EC2_METADATA_DISABLED=true\n", 0o600)
+	if err := os.MkdirAll(filepath.Join(h.dir, names[1], "opt"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	h.writeFile(names[1]+"/opt/file", "", 0o644)
+	const valid = "--user root --db /opt/app/app.db web1 web2 "
+	for arguments, want := range map[string]string{
+		"web1 web2":                    "none of these hosts is in a cluster",
+		valid + "--timing":             "--timing requires a value",
+		valid + "--timing fast":        "--timing must be one of",
+		valid + "--timming wan":        "--timming",
+		valid + "--port 0=x=y":         "0=",
+		valid + "--name a":             "would be the same on all hosts",
+		valid + "--user nobody-at-all": "user nobody-at-all does not exist",
+		valid + "--env bad.env":        "line 2: expected NAME=VALUE",
+		valid + "--exec echo(":         "not a valid shell command",
+		valid + "--writable media":     "not an absolute path",
+		valid + "--writable /opt/file": "web2: /opt/file is not a directory",
+		valid + "10.0.0.1":             "two hosts have the address 10.0.0.1:7400",
+		valid + "web3=192.0.2.1":       "cannot reach peer 192.0.2.1:7400",
+		valid + "web3=localhost":       "loopback address",
+		valid + "--env keys.env --archive s3://b/p?endpoint=http://127.0.0.1:9&region=r": "connection refused",
+	} {
+		output, err := h.run("", strings.Fields(arguments)...)
+		if err == nil || !strings.Contains(output, want) || strings.Contains(output, "hunter2") {
+			t.Errorf("%s: %v; want %q in:\n%s", arguments, err, want, output)
+		}
+		for _, pattern := range []string{"etc/installed", "etc/lsnode", "opt/app", "cache/*", "tmp/*"} {
+			if left, _ := filepath.Glob(filepath.Join(h.dir, "10.*", pattern)); len(left) > 0 {
+				t.Fatalf("%s: left %q behind", arguments, left)
+			}
+		}
+	}
+}
+
+// Purging the package removes the files that setup created, and keeps the administrator's own drop-ins.
+func TestPurge(t *testing.T) {
+	h := newHosts(t)
+	h.mustRun("--user", "root", "--db", "/opt/app/app.db", names[0])
+	etc := filepath.Join(names[0], "etc")
+	h.writeFile(etc+"/systemd/system/lsnode.service.d/override.conf", "", 0o644)
+	h.writeFile("calls", "", 0o644)
+	for _, tt := range []struct {
+		action string
+		left   int
+	}{{"upgrade", 6}, {"remove", 6}, {"0", 6}, {"purge", 2}} { // dpkg itself removes lsnode.yml
+		runTool(t, ".", read(t, "package/postremove.sh"), "env", "HOSTS="+h.dir, "testdata/ssh", names[0], "sh -s "+tt.action)
+		config, _ := filepath.Glob(filepath.Join(h.dir, etc, "lsnode/*"))
+		dropIns, _ := filepath.Glob(filepath.Join(h.dir, etc, "systemd/system/lsnode.service.d/*"))
+		if len(config)+len(dropIns) != tt.left {
+			t.Errorf("%s left %q and %q, want %d files", tt.action, config, dropIns, tt.left)
 		}
 	}
 }

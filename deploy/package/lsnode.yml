@@ -7,6 +7,13 @@ data-dir: /var/lib/lsnode
 db:
   - app=/srv/app/app.db
 
+# To let lsnode run the application, set exec. With exec-supervise, an application that exits is
+# restarted while the node keeps replicating.
+#exec: exec gunicorn mysite.wsgi
+#exec-dir: /srv/app
+#exec-restart: promote
+exec-supervise: true
+
 # For three hosts, use these settings on each, with a shared token ("lsnode token new") that the
 # user lsnode can read, and set COMMAND=join in /etc/lsnode/environment. The nodes bootstrap the
 # cluster once all three are running.

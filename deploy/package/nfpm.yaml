@@ -11,9 +11,9 @@ vendor: The lsnode project
 homepage: https://github.com/lsnode/lsnode
 license: Apache-2.0
 description: |
-  Replicates ordinary SQLite files between hosts
-  The application writes its database on one host as it always did; live copies on
-  the others follow within milliseconds, and one of them takes over when it dies.
+  SQLite replication with automatic failover
+  lsnode replicates ordinary SQLite files from a primary to read replicas, fails over
+  automatically, and backs them up continuously for point-in-time recovery.
 rpm:
   buildhost: localhost # fixed, so that the package is reproducible on any host
 contents:

@@ -16,5 +16,5 @@ systemctl daemon-reload
 case "$1:$2" in
 # A primary hands over before it stops, so writers wait only milliseconds.
 configure:?* | 2:*) systemctl try-restart lsnode.service ;;
-*) echo "lsnode: edit /etc/lsnode/lsnode.yml, then: systemctl enable --now lsnode" ;;
+*) echo "To start lsnode, run \"lsnode setup --db PATH --user USER\", or edit /etc/lsnode/lsnode.yml and run \"systemctl enable --now lsnode\"." ;;
 esac

@@ -7,9 +7,9 @@ remove | 0) ;;
 esac
 if [ -e /var/lib/lsnode/identity.json ]; then
 	cat <<-'END'
-		lsnode: applications can't write to the copies on this host any more. The cluster's other
-		hosts go on. If there are none, put the package back, and say for each database, on the
-		host that is to keep it: lsnode release /srv/app/app.db
+		lsnode: the replicas on this host stay read-only after removal. Other hosts are unaffected.
+		To make a database writable without lsnode, reinstall the package and run, on the host
+		that keeps the database: lsnode release /path/to/app.db
 	END
 fi
 [ ! -d /run/systemd/system ] || systemctl disable --now lsnode.service
