@@ -74,7 +74,7 @@ func linked(name, version string) cyclonedx.Component {
 func sqliteVersion(program string) (string, error) {
 	out, err := exec.Command(program, "version", "--json").Output()
 	if err != nil {
-		return "", fmt.Errorf("ask for SQLite's version: %w", err)
+		return "", fmt.Errorf("query the SQLite version: %w", err)
 	}
 	var said struct {
 		SQLite string `json:"sqlite"`
@@ -95,7 +95,7 @@ func libcVersion(t target) (string, error) {
 		found[m[1]] = m[2]
 	}
 	if err != nil || len(found) != 2 {
-		return "", fmt.Errorf("ask %s for the C library's version: found %v: %w", t.compiler, found, err)
+		return "", fmt.Errorf("query %s for the C library's version: found %v: %w", t.compiler, found, err)
 	}
 	return found[""] + "." + found["_MINOR"], nil
 }

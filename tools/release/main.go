@@ -54,11 +54,11 @@ var versionForm = regexp.MustCompile(`^v\d+\.\d+\.\d+(-[0-9A-Za-z.-]+)?$`)
 // binary is run to generate the man pages and shell completions.
 func run(args []string, targets ...target) error {
 	if len(args) < 1 || len(args) > 2 || !versionForm.MatchString(args[0]) {
-		return errors.New("which version is to be built, and where to? go run -C tools/release . v1.2.3 [DIR]")
+		return errors.New("usage: go run -C tools/release . v1.2.3 [DIR]")
 	}
 	for _, t := range targets {
 		if _, err := exec.LookPath(t.compiler); err != nil {
-			return fmt.Errorf("build for %s: %w: install Debian's package %s", t.arch, err, t.debian)
+			return fmt.Errorf("build for %s: %w; install the Debian package %s", t.arch, err, t.debian)
 		}
 	}
 	r, err := newRelease(args)
@@ -96,7 +96,7 @@ func newRelease(args []string) (*release, error) {
 		return nil, err
 	}
 	if _, err := os.Stat(filepath.Join(root, "deploy", "build-static.sh")); err != nil {
-		return nil, fmt.Errorf("find the repository: %w: say from its root: go run -C tools/release . %s", err, args[0])
+		return nil, fmt.Errorf("find the repository: %w; run from its root: go run -C tools/release . %s", err, args[0])
 	}
 	r := &release{version: args[0], root: root, dir: filepath.Join(root, "dist")}
 	if len(args) == 2 {
@@ -105,7 +105,7 @@ func newRelease(args []string) (*release, error) {
 		}
 	}
 	if entries, err := os.ReadDir(r.dir); err == nil && len(entries) > 0 && !r.ours() {
-		return nil, fmt.Errorf("%s holds something else than a release: name an empty or a new folder", r.dir)
+		return nil, fmt.Errorf("%s contains files that are not a release; specify an empty or new directory", r.dir)
 	}
 	if err := errors.Join(os.RemoveAll(r.dir), os.MkdirAll(r.dir, 0o755)); err != nil {
 		return nil, err
@@ -132,7 +132,7 @@ func (r *release) date() error {
 	}
 	n, err := strconv.ParseInt(seconds, 10, 64)
 	if err != nil {
-		return fmt.Errorf("find the time of the commit: %w: outside of a git checkout set SOURCE_DATE_EPOCH to seconds since 1970",
+		return fmt.Errorf("find the time of the commit: %w; outside a Git checkout, set SOURCE_DATE_EPOCH to seconds since 1970",
 			errors.Join(gitErr, err))
 	}
 	r.time = time.Unix(n, 0).UTC()

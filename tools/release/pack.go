@@ -38,7 +38,7 @@ func (r *release) pack(t target, program, texts string) error {
 	}
 	for _, format := range []string{"deb", "rpm"} {
 		if err := r.packageAs(format, t.arch, stage); err != nil {
-			return fmt.Errorf("make %s: %w", format, err)
+			return fmt.Errorf("build %s package: %w", format, err)
 		}
 	}
 	return r.components(t, program, name+".cdx.json")

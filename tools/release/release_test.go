@@ -40,6 +40,9 @@ func built(t *testing.T, version string) string {
 // directory.
 func packaged(t *testing.T, version string) string {
 	t.Helper()
+	if binary := os.Getenv(binaryVariable); binary != "" {
+		return prebuilt(t, version, strings.ReplaceAll(binary, "{version}", version))
+	}
 	here := slices.DeleteFunc(slices.Clone(targets), func(one target) bool { return one.arch != runtime.GOARCH })
 	return builtFor(t, version, filepath.Join(releases, version+"-here"), here)
 }
@@ -113,7 +116,7 @@ func TestReproducible(t *testing.T) {
 func TestPackage(t *testing.T) {
 	long(t)
 	if os.Getuid() != 0 {
-		t.Skip("it takes root")
+		t.Skip("requires root")
 	}
 	root := debian(t, "sqlite3,iproute2,procps")
 	t.Cleanup(func() { _ = os.RemoveAll(root) }) // This test modifies the cached Debian system, so remove it afterwards.
@@ -139,6 +142,24 @@ func TestHosts(t *testing.T) { t.Log(runOnHosts(t, filepath.Join("testdata", "up
 // hosts.sh can be rerun after an interruption, with new settings, and after lsnode was removed.
 func TestHostsAgain(t *testing.T) { t.Log(runOnHosts(t, filepath.Join("testdata", "again.sh"))) }
 
+// hosts.sh handles ordinary input and mistakes on real hosts, and a purge leaves nothing behind.
+func TestHostsInput(t *testing.T) {
+	long(t)
+	buildS3Server(t)
+	t.Log(runOnHosts(t, filepath.Join("testdata", "input.sh"), djangoPackages...))
+}
+
+// The commands of docs/deploy.md adopt a Django application and deploy a migration under load.
+func TestDjango(t *testing.T) {
+	long(t)
+	if err := copyFile(filepath.Join("..", "..", "docs", "deploy.md"), filepath.Join(packaged(t, "v1.0.1"), "deploy.md")); err != nil {
+		t.Fatal(err)
+	}
+	t.Log(runOnHosts(t, filepath.Join("testdata", "django.sh"), djangoPackages...))
+}
+
+var djangoPackages = []string{"python3-django", "gunicorn", "sudo"}
+
 // When a host restarts, the outage that a browser user sees is within the expected range for each
 // configuration in docs/address.md. The test also measures the outage when a host vanishes.
 func TestAddress(t *testing.T) {
@@ -162,7 +183,7 @@ func runOnHosts(t *testing.T, script string, packages ...string) string {
 	t.Helper()
 	long(t)
 	if err := exec.CommandContext(t.Context(), "docker", "info").Run(); err != nil || os.Getuid() != 0 {
-		t.Skip("it takes root and a Docker engine")
+		t.Skip("requires root and Docker")
 	}
 	root, next := debian(t, "systemd-sysv,dbus,openssh-server,sqlite3,procps,python3,curl,rpm,iproute2", packages...), packaged(t, "v1.0.1")
 	if err := os.WriteFile(filepath.Join(next, "app.py"), []byte(application(t)), 0o644); err != nil {
@@ -176,17 +197,25 @@ func runOnHosts(t *testing.T, script string, packages ...string) string {
 // cannot resolve complex dependencies such as a browser's.
 func debian(t *testing.T, packages string, later ...string) string {
 	t.Helper()
-	root := filepath.Join(releases, strings.Join(append([]string{packages}, later...), ","))
-	if _, err := os.Stat(filepath.Join(root, "etc", "debian_version")); err == nil {
+	root := filepath.Join(cacheDir(), strings.Join(append([]string{packages}, later...), ","))
+	complete := root + ".complete"
+	_, err := os.Stat(complete)
+	if _, rootErr := os.Stat(root); err == nil && rootErr == nil {
 		return root
 	}
+	if err := errors.Join(os.RemoveAll(complete), os.RemoveAll(root)); err != nil {
+		t.Fatal(err)
+	}
 	if _, err := exec.LookPath("debootstrap"); err != nil {
-		t.Fatalf("make a bare Debian: %v: install it (apt-get install debootstrap)", err)
+		t.Fatalf("create a Debian system: %v; install it (apt-get install debootstrap)", err)
 	}
 	command(t, "debootstrap", "--variant=minbase", "--include="+packages, "stable", root)
 	if len(later) > 0 {
 		install := []string{"chroot", root, "env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "-y", "--no-install-recommends"}
 		command(t, append(install, later...)...)
+	}
+	if err := os.WriteFile(complete, nil, 0o644); err != nil {
+		t.Fatal(err)
 	}
 	return root
 }

@@ -42,7 +42,7 @@ func forPackages(stage string, at time.Time) error {
 	}
 	installed := bytes.ReplaceAll(unit, []byte("ExecStart=/usr/local/bin/"), []byte("ExecStart=/usr/bin/"))
 	if bytes.Equal(unit, installed) {
-		return fmt.Errorf("%s doesn't start /usr/local/bin/lsnode: say here what it starts", path)
+		return fmt.Errorf("%s does not start /usr/local/bin/lsnode; update forPackages", path)
 	}
 	return os.WriteFile(path, installed, 0o644)
 }

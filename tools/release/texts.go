@@ -19,7 +19,7 @@ func (r *release) texts(program string) (string, error) {
 		return "", err
 	}
 	if out, err := exec.Command(program, "man", filepath.Join(dir, "man")).CombinedOutput(); err != nil {
-		return "", fmt.Errorf("make man pages: %w: %s", err, out)
+		return "", fmt.Errorf("generate man pages: %w: %s", err, out)
 	}
 	for shell, name := range map[string]string{"bash": "lsnode.bash", "zsh": "_lsnode", "fish": "lsnode.fish"} {
 		script, err := exec.Command(program, "completion", shell).Output()
@@ -27,7 +27,7 @@ func (r *release) texts(program string) (string, error) {
 			err = os.WriteFile(filepath.Join(dir, "completions", name), script, 0o644)
 		}
 		if err != nil {
-			return "", fmt.Errorf("make completion for %s: %w", shell, err)
+			return "", fmt.Errorf("generate completion for %s: %w", shell, err)
 		}
 	}
 	for name, from := range map[string]string{
@@ -102,7 +102,7 @@ func appendLicences(all *bytes.Buffer, module, dir string) error {
 		found = true
 	}
 	if !found {
-		return fmt.Errorf("%s has no licence in %s: find out whether it may be shipped", module, dir)
+		return fmt.Errorf("%s has no licence in %s; check whether it may be distributed", module, dir)
 	}
 	return nil
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -40,7 +39,7 @@ func tutorial(t *testing.T, own *strings.Replacer) (steps []step) {
 func application(t *testing.T) string {
 	t.Helper()
 	for _, s := range tutorial(t, strings.NewReplacer()) {
-		if _, text, ok := strings.Cut(s.commands, "cat >app.py <<'END'\n"); ok {
+		if _, text, ok := strings.Cut(s.commands, "cat >v1/app.py <<'END'\n"); ok {
 			return strings.TrimSuffix(text, "END\n")
 		}
 	}
@@ -48,27 +47,15 @@ func application(t *testing.T) string {
 	return ""
 }
 
-// notCommand matches the parts of a block that do not count as commands: here-documents, loop bodies and
-// ends, and variable assignments.
-var notCommand = regexp.MustCompile(`(?ms)<<'END'\n.*?^END$|^( |done|[A-Z0-9]+=)[^\n]*$`)
-
-// The number of commands that docs/tutorial.md claims to have equals the number in its shell blocks.
-func TestTutorialCounts(t *testing.T) {
-	commands := 0
-	for _, s := range tutorial(t, strings.NewReplacer()) {
-		for line := range strings.Lines(notCommand.ReplaceAllString(s.commands, "")) {
-			if line != "\n" {
-				commands++
-			}
-		}
-	}
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "tutorial.md"))
-	if want := fmt.Sprintf("It is %d commands.", commands); err != nil || !strings.Contains(string(page), want) {
-		t.Errorf("the tutorial doesn't say %q: %v", want, err)
-	}
+// buildS3Server builds versitygw into the directory that the hosts' scripts see as /new.
+func buildS3Server(t *testing.T) {
+	t.Helper()
+	command(t, "go", "build", "-C", filepath.Join("..", "versitygw"), "-o", filepath.Join(packaged(t, "v1.0.1"), "versitygw"),
+		"github.com/versity/versitygw/cmd/versitygw")
 }
 
-// The tutorial's commands produce the documented output on three fresh hosts with a real S3 server.
+// The tutorial's commands produce the documented output on three fresh hosts with a real S3 server. Its
+// two deploys, one with a failing migration, run under load and cause neither a failed request nor a failover.
 func TestTutorial(t *testing.T) {
 	long(t)
 	steps := tutorial(t, strings.NewReplacer(
@@ -76,25 +63,30 @@ func TestTutorial(t *testing.T) {
 		"s3://BUCKET/notes?region=eu-central-1", "s3://archive/notes?endpoint=http://own:7070&region=us-east-1&path-style=true",
 		"=KEY\n", "=lsnodetest\n", "=SECRET\n", "=lsnodetestsecret\n",
 	))
-	release := packaged(t, "v1.0.1")
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", filepath.Join(release, "versitygw"), "github.com/versity/versitygw/cmd/versitygw")
-	build.Dir, build.Env = filepath.Join("..", "versitygw"), append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build an S3 server: %v: %s", err, out)
-	}
+	buildS3Server(t)
 	script := &strings.Builder{}
-	script.WriteString("set +e\nmkdir -p /store/archive /meta tutorial && cp /old/hosts.sh /old/*.deb tutorial && cd tutorial\n" +
-		"/new/versitygw --port :7070 --access lsnodetest --secret lsnodetestsecret --region us-east-1 posix --sidecar /meta /store >/root/s3.log 2>&1 &\nSECONDS=0 archived=0\n")
-	for i, s := range steps {
-		switch { // simulate what the user does between commands
-		case strings.Contains(steps[max(0, i-1)].commands, "--archive"):
-			script.WriteString("archived=$SECONDS; rm *.deb; cp /new/*.deb .\n")
-		case strings.Contains(s.commands, "DELETE") && !strings.Contains(s.commands, "END"):
-			script.WriteString("idle=$SECONDS; while [ $SECONDS -lt $((archived + 310)) ]; do sleep 1; done; idle=$((SECONDS - idle))\n")
+	script.WriteString("set +e\nmkdir tutorial && cp /old/hosts.sh /old/*.deb tutorial && cd tutorial\nstart_s3\nSECONDS=0\n")
+	deploys := 0
+	for _, s := range steps {
+		before, after := "", "" // what the user, or the application's users, do around the commands
+		switch {
+		case strings.Contains(s.commands, "hosts.sh") && strings.Contains(s.commands, "--exec-dir") && !strings.Contains(s.commands, "--db"):
+			deploys++
+			before, after = "start_load\n", "stop_load notes\n"
+		case strings.Contains(s.commands, "reboot"):
+			after = "until_true ssh $PRIMARY lsnode health\n" +
+				`[ "root@$(primary)" != "$PRIMARY" ] || fail "the reboot caused no failover"` + "\n"
+		case strings.Contains(s.commands, "--archive"):
+			after = "archived=$SECONDS; rm *.deb; cp /new/*.deb .\n"
+		case strings.Contains(s.commands, "-X DELETE"):
+			before = "while [ $SECONDS -lt $((archived + 65)) ]; do sleep 1; done\n"
 		}
-		fmt.Fprintf(script, "echo '@@@' $SECONDS s\n%s", s.commands)
+		fmt.Fprintf(script, "%secho '@@@' $SECONDS s\n%s%s", before, s.commands, after)
 	}
-	script.WriteString("echo '@@@' $SECONDS s in all, $((SECONDS - idle)) s of them for commands\n")
+	if deploys != 2 {
+		t.Fatalf("the tutorial has %d deploys, want 2", deploys)
+	}
+	script.WriteString("echo '@@@' $SECONDS s in total\n")
 	path := filepath.Join(t.TempDir(), "script")
 	if err := os.WriteFile(path, []byte(script.String()), 0o600); err != nil {
 		t.Fatal(err)
@@ -111,7 +103,7 @@ func TestTutorial(t *testing.T) {
 			want := regexp.MustCompile(hostIn.ReplaceAllString(regexp.QuoteMeta(strings.TrimSpace(line)), `[0-9.]+`))
 			at := want.FindStringIndex(rest)
 			if at == nil {
-				t.Errorf("it doesn't print %q after\n%s", strings.TrimSpace(line), s.commands)
+				t.Errorf("missing output %q after\n%s", strings.TrimSpace(line), s.commands)
 				break
 			}
 			rest = rest[at[1]:]

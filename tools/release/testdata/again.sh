@@ -4,8 +4,6 @@ app() { curl -sS --max-time 20 --fail-with-body "$@"; }
 rows() { runs=$1; ssh root@$runs "runuser -u app -- sqlite3 $db 'SELECT count(*) FROM notes'"; }
 has() { [ "$(rows "$1")" = "$2" ]; }
 set_up() { sh /old/hosts.sh --db app=$db --user app --port 3000 --exec 'exec python3 /srv/app/app.py' $hosts; }
-# refused runs a command that must fail with the given message.
-refused() { want=$1; shift; ! said=$("$@" 2>&1) || fail "it says ready: $said"; case $said in *"$want"*) ;; *) fail "no '$want' in: $said" ;; esac; }
 
 each 'useradd --system app; mkdir -p /srv/app && chown app /srv/app'
 for host in $HOST1 $HOST2 $HOST3; do scp -q /new/app.py root@$host:/srv/app/; done
@@ -51,11 +49,11 @@ sh /old/hosts.sh --db more=/data/more/more.db --archive file:///backup/lsnode --
 each 'for _ in $(seq 100); do [ "$(runuser -u app -- sqlite3 /data/more/more.db "SELECT x FROM t")" != 1 ] || exit 0; sleep 0.1; done; exit 1'
 for host in $HOST1 $HOST2 $HOST3; do app http://$host:8080/ >/dev/null; done
 status "$(primary)" | tr -d ' \n' | grep -q '"archive":{"url":"file:///backup/lsnode","state":"ok"' || fail "there is no archive: $(status "$(primary)")"
-refused "no file is moved" sh /old/hosts.sh --db more=/srv/app/other.db $hosts
-refused "belongs to root" sh /old/hosts.sh --db etc=/etc/etc.db $hosts
+refused "does not move databases" sh /old/hosts.sh --db more=/srv/app/other.db $hosts
+refused "is owned by root" sh /old/hosts.sh --db etc=/etc/etc.db $hosts
 python3 -m http.server 7070 >/dev/null 2>&1 & # not an S3 server
 printf 'AWS_ACCESS_KEY_ID=x\nAWS_SECRET_ACCESS_KEY=y\nAWS_EC2_METADATA_DISABLED=true\n' >env
-refused "in s3://none/x" sh /old/hosts.sh --archive 's3://none/x?endpoint=http://own:7070&region=x&path-style=true' --env env $hosts
+refused "s3://none/x" sh /old/hosts.sh --archive 's3://none/x?endpoint=http://own:7070&region=x&path-style=true' --env env $hosts
 sh /old/hosts.sh --archive file:///backup/lsnode $hosts
 
 echo "== the package was removed on one host, and on all"
@@ -79,7 +77,7 @@ for host in $HOST1 $HOST2 $HOST3; do until_true has $host $((sent + 1)); done
 
 echo "== a host leaves, and comes back"
 ssh root@$HOST2 'lsnode leave --data-dir /var/lib/lsnode && dpkg -r lsnode' >/dev/null
-refused "once /var/lib/lsnode is empty" set_up
+refused "delete /var/lib/lsnode" set_up
 ssh root@$HOST2 'rm -r /var/lib/lsnode'
 set_up
 [ "$(rows $HOST2)" = $((sent + 1)) ] || fail "host 2 has $(rows $HOST2) of $((sent + 1))"

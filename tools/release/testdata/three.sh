@@ -60,6 +60,45 @@ docker exec -i $name-own sh -c 'mkdir -p -m 700 /root/.ssh && cat >/root/.ssh/id
 		until_true() { for _ in $(seq 240); do ! "$@" >/dev/null 2>&1 || return 0; sleep 0.5; done; fail "it never succeeds: $*"; }
 		status() { ssh root@$1 lsnode status --data-dir /var/lib/lsnode --json; }
 		primary() { for host in $HOST1 $HOST2 $HOST3; do ! status $host | grep -m 1 '"role":' | grep -q primary || echo $host; done; }
+		# start_s3 starts an S3 server at http://own:7070 with the bucket "archive".
+		start_s3() {
+			mkdir -p /store/archive /meta
+			/new/versitygw --port :7070 --access lsnodetest --secret lsnodetestsecret --region us-east-1 posix --sidecar /meta /store >/root/s3.log 2>&1 &
+			until_true curl -s http://own:7070/
+		}
+		epoch() { status $HOST1 | grep -m 1 '"epoch":'; }
+		# start_load starts a reader and a writer for each host.
+		start_load() {
+			rm -f /root/stop /root/load.*
+			loaders='' load_epoch=$(epoch) load_id=load$RANDOM
+			for target in $HOST1 $HOST2 $HOST3; do
+				for body in '' "-d text=$load_id"; do
+					for _ in $(seq 3000); do
+						[ ! -e /root/stop ] || break
+						curl -s -m 30 -o /dev/null -w "%{http_code} %{method} %{time_total} $target\n" $body http://$target/ || true
+						sleep 0.1
+					done >>/root/load.$target &
+					loaders="$loaders $!"
+				done
+			done
+		}
+		# stop_load TABLE fails unless all requests succeeded, each write is in TABLE once, and there was no failover.
+		stop_load() {
+			touch /root/stop
+			wait $loaders
+			! grep -hv '^200 ' /root/load.* || fail "requests failed"
+			written=$(cat /root/load.* | grep -c POST)
+			stored=$(ssh root@"$(primary)" "runuser -u app -- sqlite3 $db \"SELECT count(*) FROM $1 WHERE text = '$load_id'\"")
+			[ "$written" -gt 0 ] && [ "$written" = "$stored" ] || fail "$written writes were acknowledged, and $stored are stored"
+			[ "$(epoch)" = "$load_epoch" ] || fail "there was a failover"
+			echo "load: $(cat /root/load.* | wc -l) requests, $written writes, none failed; slowest: $(sort -k3 -n /root/load.* | tail -1)"
+		}
+		# refused MESSAGE COMMAND... runs a command that must fail with the message.
+		refused() {
+			want=$1 && shift
+			! output=$("$@" 2>&1) || fail "unexpected success: $output"
+			case $output in *"$want"*) ;; *) fail "no '$want' in: $output" ;; esac
+		}
 		for host in $HOST1 $HOST2 $HOST3; do until_true ssh root@$host true; done
 	END
 	cat "$script"
