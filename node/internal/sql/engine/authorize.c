@@ -30,8 +30,9 @@ static const char *const ignored[] = {
 static const struct setting settings[] = {
 	{"analysis_limit", "0"}, {"automatic_index", "1"}, {"busy_timeout", "5000"}, {"cache_size", "-2000"},
 	{"case_sensitive_like", "0"}, {"cell_size_check", "0"}, {"defer_foreign_keys", "0"}, {"foreign_keys", "1"},
-	{"ignore_check_constraints", "0"}, {"legacy_alter_table", "0"}, {"query_only", "0"}, {"read_uncommitted", "0"},
-	{"recursive_triggers", "0"}, {"reverse_unordered_selects", "0"}, {"secure_delete", "0"}, {"trusted_schema", "1"}, {0, 0},
+	{"full_column_names", "0"}, {"ignore_check_constraints", "0"}, {"legacy_alter_table", "0"}, {"query_only", "0"},
+	{"read_uncommitted", "0"}, {"recursive_triggers", "0"}, {"reverse_unordered_selects", "0"}, {"secure_delete", "0"},
+	{"short_column_names", "1"}, {"trusted_schema", "1"}, {0, 0},
 };
 /* Allowed virtual table modules. They access only the database itself. */
 static const char *const modules[] = {"dbstat", "fts3", "fts3tokenize", "fts4", "fts4aux", "fts5", "fts5vocab", "rtree", "rtree_i32", 0};

@@ -94,7 +94,7 @@ func (r *request) sequence(q *hrana.Request) (any, error) {
 	for !text.done() {
 		var result *hrana.StmtResult
 		if q.WantRows {
-			err = r.charge(resultSize)
+			err = r.addResult()
 		}
 		if err == nil {
 			result, text, err = r.runNext(text, q.WantRows)

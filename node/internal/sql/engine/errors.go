@@ -21,6 +21,7 @@ const (
 	codeProtocol   = 15
 	codeConstraint = 19
 	codeMismatch   = 20
+	codeAuth       = 23
 	codeNotADB     = 26
 	codeRow        = 100
 	codeDone       = 101
@@ -94,6 +95,8 @@ func (r *request) clientError(err error) *hrana.Error {
 		switch {
 		case isCode(err, codeError):
 			text += buildHint(sqlite.message, compiledWith)
+		case isCode(err, codeAuth):
+			text += ": lsnode refuses ATTACH, VACUUM, CREATE TEMP and pragmas that affect other connections; use sqlite3 on the primary"
 		case isCode(err, codeBusy) && r.inTransaction():
 			text += ": another client is writing or has written; send ROLLBACK, and retry with BEGIN IMMEDIATE"
 		}

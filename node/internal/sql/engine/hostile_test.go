@@ -33,8 +33,8 @@ func TestPragmas(t *testing.T) {
 	informational := strings.Fields(`collation_list compile_options data_version database_list foreign_key_check foreign_key_list freelist_count function_list
 		index_info index_list index_xinfo integrity_check module_list page_count pragma_list quick_check shrink_memory table_info table_list table_xinfo`)
 	sets := strings.Fields(`analysis_limit application_id automatic_index busy_timeout cache_size cache_spill case_sensitive_like cell_size_check
-		checkpoint_fullfsync defer_foreign_keys foreign_keys fullfsync ignore_check_constraints journal_size_limit legacy_alter_table mmap_size query_only
-		read_uncommitted recursive_triggers reverse_unordered_selects secure_delete synchronous temp_store threads trusted_schema user_version`)
+		checkpoint_fullfsync defer_foreign_keys foreign_keys full_column_names fullfsync ignore_check_constraints journal_size_limit legacy_alter_table mmap_size query_only
+		read_uncommitted recursive_triggers reverse_unordered_selects secure_delete short_column_names synchronous temp_store threads trusted_schema user_version`)
 	reads := append(strings.Fields("auto_vacuum encoding journal_mode max_page_count page_size schema_version"), sets...)
 	for _, tt := range []struct {
 		what      string

@@ -141,6 +141,14 @@ func TestResponseWithoutRows(t *testing.T) {
 	if _, err := c.pipeline(make([]hrana.Request, 100_000)...); !errors.Is(err, errTooLong) {
 		t.Errorf("100,000 requests: %v", err)
 	}
+	script := strings.Repeat("SELECT 1 WHERE 0;", 40_000)
+	results, err := c.pipeline(hrana.Request{Type: "sequence", SQL: &script, WantRows: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if all := results[0].Response.Result.(*hrana.BatchResult).Errors; len(all) == 40_000 || all[len(all)-1].Code != hrana.ResponseTooLarge {
+		t.Errorf("a script of 40,000 statements has %d results", len(all))
+	}
 	name := strings.Repeat("n", 60_000)
 	for _, sql := range []string{"SELECT 1 AS " + name + " WHERE 0", "SELECT " + name} {
 		results, err := c.pipeline(executeAll(slices.Repeat([]string{sql}, 400)...).Requests...)

@@ -25,6 +25,7 @@ type request struct {
 	stopWatch  func()        // stops ctx from interrupting the connection; nil if there is no connection
 	memory     *reservation
 	bytesLeft  int // bytes left before the response size limit
+	results    int // number of results for which memory is reserved
 	commits    int
 	oldTxn     bool // a transaction that an earlier pipeline started on this node is still open
 	cannotMove bool // the pipeline has used state that only this node has, so it cannot be repeated elsewhere
@@ -171,6 +172,18 @@ func (r *request) charge(n int) error {
 		return errNoMemory
 	}
 	r.bytesLeft -= n
+	return nil
+}
+
+// addResult reserves memory for a result that the pipeline's length did not announce.
+func (r *request) addResult() error {
+	if r.results++; r.results > r.memory.limit/resultSize {
+		return &hrana.Error{Code: hrana.ResponseTooLarge,
+			Message: "the script has too many statements, and this one was not run: split it, or raise --sql-memory"}
+	}
+	if !r.reserve(resultSize) {
+		return errNoMemory
+	}
 	return nil
 }
 

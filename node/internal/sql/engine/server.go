@@ -71,8 +71,8 @@ func (s *Server) Execute(ctx context.Context, t worker.Task, p *hrana.Pipeline, 
 	if most := out.memory.limit / resultSize; results > most {
 		return nil, fmt.Errorf("%w: %d, and at most %d fit in memory; split it, or raise --sql-memory", errTooLong, results, most)
 	}
-	r := &request{server: s, ctx: ctx, task: t, memory: &out.memory, bytesLeft: maxResponse}
-	if err := r.serve(p, rows, results, out); err != nil {
+	r := &request{server: s, ctx: ctx, task: t, memory: &out.memory, bytesLeft: maxResponse, results: results}
+	if err := r.serve(p, rows, out); err != nil {
 		out.Release()
 		return nil, err
 	}
@@ -92,8 +92,8 @@ func (s *Server) Run(ctx context.Context, t worker.Task, p *hrana.Pipeline) (_ *
 	return out.Answer, out.Commits, nil
 }
 
-// serve runs a pipeline that has the given number of results, and stores the response in out.
-func (r *request) serve(p *hrana.Pipeline, rows Cursor, results int, out *Outcome) (err error) {
+// serve runs a pipeline and stores the response in out.
+func (r *request) serve(p *hrana.Pipeline, rows Cursor, out *Outcome) (err error) {
 	s := r.server
 	s.addActive(1) // before the checkout, so that drain always sees an open transaction in one place
 	defer r.finish()
@@ -102,7 +102,7 @@ func (r *request) serve(p *hrana.Pipeline, rows Cursor, results int, out *Outcom
 	}
 	r.oldTxn = r.inTransaction()
 	r.cannotMove = !r.write && len(r.texts) > 0 // The primary would not find the stored SQL.
-	if err := r.admit(p, results); err != nil {
+	if err := r.admit(p); err != nil {
 		s.putBack(r.stream, r.task)
 		return err
 	}
@@ -130,11 +130,11 @@ func (r *request) serve(p *hrana.Pipeline, rows Cursor, results int, out *Outcom
 
 // admit blocks until the request may run, and reserves memory for its results. While the server is draining,
 // a request runs as the primary only if it continues a transaction.
-func (r *request) admit(p *hrana.Pipeline, results int) error {
+func (r *request) admit(p *hrana.Pipeline) error {
 	if err := r.schedule(p); err != nil {
 		return err
 	}
-	if !r.reserve(results * resultSize) {
+	if !r.reserve(r.results * resultSize) {
 		return errBusy
 	}
 	if r.task.Primary && !r.oldTxn && r.server.isDraining() {

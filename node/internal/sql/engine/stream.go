@@ -125,10 +125,10 @@ func (s *Server) checkIn(st *stream, t worker.Task) *string {
 		return nil
 	}
 	retain := st.conn != nil || st.lost != nil || len(st.texts) > 0
-	// A baton without a node can be continued anywhere. A stream that has inserted rows stays on this node, where
+	// A baton without a node can be continued anywhere. A stream that has changed rows stays on this node, where
 	// it is certain to see them.
 	node := ""
-	if retain || st.rowID != 0 {
+	if retain || st.rowID != 0 || st.total != 0 {
 		node = t.Node
 	}
 	baton := st.baton(node, st.inTransaction() || st.lost != nil)
