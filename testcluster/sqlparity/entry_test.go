@@ -1,0 +1,258 @@
+package sqlparity
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"io"
+	"math"
+	"net/http"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/testcluster"
+)
+
+// client sends SQL for one database to one node.
+type client struct {
+	t        *testing.T
+	node     *testcluster.Node
+	database string
+	token    string
+	library  string // path of lsnode.so
+	setup    string // shell commands that set the foreign key mode of the current script
+}
+
+// request sends an HTTP request below the database's URL, and returns the response body. If body is nil,
+// the method is GET.
+func (c client) request(path string, body any) (status int, response []byte) {
+	c.t.Helper()
+	method, text := http.MethodGet, []byte(nil)
+	if body != nil {
+		var err error
+		text, err = json.Marshal(body)
+		must(c.t, err)
+		method = http.MethodPost
+	}
+	r, err := http.NewRequestWithContext(c.t.Context(), method, "http://"+c.node.HTTP+"/db/"+c.database+"/"+path, bytes.NewReader(text))
+	must(c.t, err)
+	r.Header.Set("Authorization", "Bearer "+c.token)
+	resp, err := http.DefaultClient.Do(r)
+	must(c.t, err)
+	defer resp.Body.Close()
+	response, err = io.ReadAll(resp.Body)
+	must(c.t, err)
+	return resp.StatusCode, response
+}
+
+// post sends a request that must get status 200, and returns a decoder for the response.
+func (c client) post(path string, body any) *json.Decoder {
+	c.t.Helper()
+	status, response := c.request(path, body)
+	if status != http.StatusOK {
+		c.t.Fatalf("%s: %d %s", path, status, response)
+	}
+	d := json.NewDecoder(bytes.NewReader(response))
+	d.UseNumber()
+	return d
+}
+
+func (s statement) hrana() *hrana.Stmt {
+	stmt := &hrana.Stmt{SQL: &s.sql}
+	for _, arg := range s.args {
+		stmt.Args = append(stmt.Args, hrana.ValueOf(arg))
+	}
+	return stmt
+}
+
+// batch returns a batch that stops at the first error.
+func (u unit) batch() *hrana.Batch {
+	b := new(hrana.Batch)
+	for i, s := range u {
+		b.Steps = append(b.Steps, hrana.Step{Stmt: *s.hrana()})
+		if i > 0 {
+			b.Steps[i].Condition = &hrana.Condition{Type: "ok", Step: i - 1}
+		}
+	}
+	return b
+}
+
+func (c client) resultOf(r *hrana.StmtResult) result {
+	converted := result{changed: r.Affected}
+	for _, row := range r.Rows {
+		values := make([]any, len(row))
+		for i, v := range row {
+			var err error
+			values[i], err = v.Native()
+			must(c.t, err)
+		}
+		converted.rows = append(converted.rows, values)
+	}
+	return converted
+}
+
+// closeStream closes a Hrana stream, which rolls back its transaction.
+func (c client) closeStream(baton string) {
+	c.post("v3/pipeline", hrana.Pipeline{Baton: baton, Requests: []hrana.Request{{Type: "close"}}})
+}
+
+// pipeline sends each statement in a request of its own, on one stream.
+func (c client) pipeline(u unit) (o outcome) {
+	var response struct {
+		Baton   string
+		Results []struct {
+			Response struct{ Result *hrana.StmtResult }
+			Error    *hrana.Error
+		}
+	}
+	for _, s := range u {
+		p := hrana.Pipeline{Baton: response.Baton, Requests: []hrana.Request{{Type: "execute", Stmt: s.hrana()}}}
+		response.Results = nil
+		must(c.t, c.post("v3/pipeline", p).Decode(&response))
+		if e := response.Results[0].Error; e != nil {
+			o.failure = e.Message
+			break
+		}
+		o.results = append(o.results, c.resultOf(response.Results[0].Response.Result))
+	}
+	c.closeStream(response.Baton)
+	return o
+}
+
+// cursor sends the unit as two cursors on one stream, so that a transaction spans both.
+func (c client) cursor(u unit) (o outcome) {
+	var head struct{ Baton string }
+	for _, part := range []unit{u[:len(u)/2], u[len(u)/2:]} {
+		if len(part) == 0 || o.failure != "" {
+			continue
+		}
+		lines := c.post("v3/cursor", hrana.Cursor{Baton: head.Baton, Batch: part.batch()})
+		head.Baton = ""
+		must(c.t, lines.Decode(&head))
+		var step hrana.StmtResult
+		for lines.More() {
+			var e hrana.Entry
+			must(c.t, lines.Decode(&e))
+			switch e.Type {
+			case "row":
+				step.Rows = append(step.Rows, e.Row)
+			case "step_end":
+				step.Affected = *e.Affected
+				o.results, step.Rows = append(o.results, c.resultOf(&step)), nil
+			case "step_error", "error":
+				o.failure = e.Error.Message
+			}
+		}
+	}
+	c.closeStream(head.Baton)
+	return o
+}
+
+func (c client) v1Execute(u unit) outcome {
+	status, text := c.request("v1/execute", map[string]any{"stmt": u[0].hrana()})
+	var response struct {
+		Result  *hrana.StmtResult
+		Message string
+	}
+	must(c.t, json.Unmarshal(text, &response))
+	if status != http.StatusOK {
+		return outcome{failure: response.Message}
+	}
+	return outcome{results: []result{c.resultOf(response.Result)}}
+}
+
+func (c client) v1Batch(u unit) (o outcome) {
+	var response struct{ Result hrana.BatchResult }
+	must(c.t, c.post("v1/batch", map[string]any{"batch": u.batch()}).Decode(&response))
+	for i, r := range response.Result.Results {
+		if r != nil {
+			o.results = append(o.results, c.resultOf(r))
+		} else if e := response.Result.Errors[i]; e != nil {
+			o.failure = e.Message
+		}
+	}
+	return o
+}
+
+// statements uses POST /db/NAME/, which must stop at the first error by itself.
+func (c client) statements(u unit) (o outcome) {
+	var all []any
+	for _, s := range u {
+		params := []any{}
+		for _, arg := range s.args {
+			params = append(params, plainArgument(arg))
+		}
+		all = append(all, map[string]any{"q": s.sql, "params": params})
+	}
+	var response []struct {
+		Error   string
+		Results *struct {
+			Rows    [][]any
+			Written int64 `json:"rows_written"`
+		}
+	}
+	must(c.t, c.post("", map[string]any{"statements": all}).Decode(&response))
+	for _, r := range response {
+		o.failure += r.Error
+		if r.Results != nil {
+			o.results = append(o.results, result{c.plainRows(r.Results.Rows), r.Results.Written})
+		}
+	}
+	return o
+}
+
+func plainArgument(v any) any {
+	switch v := v.(type) {
+	case []byte:
+		return map[string][]byte{"base64": v}
+	case float64:
+		if math.IsInf(v, 0) {
+			return hrana.ValueOf(v).Value
+		}
+		return json.Number(strconv.FormatFloat(v, 'e', -1, 64))
+	}
+	return v
+}
+
+// plainRows decodes the blobs in rows of plain JSON. Numbers remain json.Number, because their text does
+// not always show whether they are integers.
+func (c client) plainRows(rows [][]any) [][]any {
+	for _, row := range rows {
+		for i, v := range row {
+			if blob, ok := v.(map[string]any); ok {
+				text, _ := blob["base64"].(string)
+				var err error
+				row[i], err = base64.RawStdEncoding.DecodeString(strings.TrimRight(text, "="))
+				must(c.t, err)
+			}
+		}
+	}
+	return rows
+}
+
+// exec calls lsnode_exec in the sqlite3 shell, on the follower's replica.
+func (c client) exec(u unit) outcome {
+	call := statement{"SELECT lsnode_exec(?" + strings.Repeat(", ?", len(u[0].args)) + ")", append([]any{u[0].sql}, u[0].args...)}
+	return runShell(c.t, c.node.DB(c.database), ".load "+c.library+"\n"+c.setup, unit{call})
+}
+
+// asExec converts the expected outcome to that of lsnode_exec, which returns the first value of the first
+// row, NULL for a query without rows, or else the number of changed rows.
+func asExec(u unit, want outcome) outcome {
+	if want.failure != "" {
+		return want
+	}
+	var value any = int64(0)
+	if r := want.results[0]; len(r.rows) > 0 {
+		value = r.rows[0][0]
+	} else if strings.HasPrefix(u[0].sql, "SELECT") {
+		value = nil
+	} else if u[0].changesRows() {
+		value = r.changed
+	} else if strings.HasPrefix(u[0].sql, "CREATE VIRTUAL") {
+		value = anything{} // the module's own inserts may count
+	}
+	return outcome{results: []result{{rows: [][]any{{value}}}}}
+}

@@ -1,0 +1,208 @@
+package sqlparity
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/app"
+)
+
+var onlySeed = flag.Uint64("seed", 0, "run only this seed")
+
+// TestMain lets the test binary act as the application that creates the cluster's databases.
+func TestMain(m *testing.M) {
+	if os.Getenv(app.EnvName) != "" {
+		os.Exit(app.Main(os.Args[1:], os.Stdout, os.Stderr))
+	}
+	os.Exit(m.Run())
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// entryPoint is one way to send SQL to a node. Each has a database of the same name.
+type entryPoint struct {
+	name   string
+	run    func(client, unit) outcome
+	single bool // accepts only one statement at a time
+}
+
+var entryPoints = []entryPoint{
+	{"file", client.file, false},
+	{"terminal", client.terminal, false},
+	{"exec", client.exec, true},
+	{"pipeline", client.pipeline, false},
+	{"cursor", client.cursor, false},
+	{"v1execute", client.v1Execute, true},
+	{"v1batch", client.v1Batch, false},
+	{"statements", client.statements, false},
+}
+
+func seeds() []uint64 {
+	if *onlySeed != 0 {
+		return []uint64{*onlySeed}
+	}
+	all := []uint64{1}
+	for os.Getenv("LSNODE_LONG") == "1" && len(all) < 40 {
+		all = append(all, rand.Uint64())
+	}
+	return all
+}
+
+// startCluster starts a primary and a follower with one database for each entry point.
+func startCluster(t *testing.T) *testcluster.Cluster {
+	if testing.Short() {
+		t.Skip("starts a cluster")
+	}
+	if _, err := exec.LookPath("sqlite3"); err != nil {
+		t.Skip("the sqlite3 shell is not installed")
+	}
+	// The long limits keep a slow machine from aborting transactions.
+	o := testcluster.Options{Size: 2, Dir: t.TempDir(), Accounts: 2,
+		Args: []string{"--extension", "--timing", "wan", "--sql-idle", "1m", "--sql-time", "1m"}}
+	for _, e := range entryPoints {
+		o.Databases = append(o.Databases, e.name)
+	}
+	var err error
+	o.Binary, err = testcluster.Build(t.Context(), "../..")
+	must(t, err)
+	o.Apps, err = app.Self()
+	must(t, err)
+	c, err := testcluster.New(o)
+	must(t, err)
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(c.Logs(2 << 10))
+		}
+		must(t, c.Close())
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	must(t, c.Start(ctx))
+	return c
+}
+
+func TestSameAsSQLite(t *testing.T) {
+	cluster := startCluster(t)
+	primary, follower := cluster.Nodes[0], cluster.Nodes[1]
+	token, err := api.ReadToken(filepath.Join(primary.DataDir, api.TokenFile))
+	must(t, err)
+	library := filepath.Join(cluster.Dir, "lsnode.so")
+	_, err = primary.Exec(t.Context(), "extension", "-o", library)
+	must(t, err)
+	all := seeds()
+	for _, e := range entryPoints {
+		t.Run(e.name, func(t *testing.T) {
+			t.Parallel()
+			for _, seed := range all {
+				t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+					checkScript(client{t: t, node: follower, database: e.name, token: token, library: library}, e, seed)
+				})
+			}
+			if _, err := primary.Run(t.Context(), "verify", e.name); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+// checkScript runs one seed's script in the shell and through an entry point. It compares each unit's
+// outcome, and then the shell's database with the follower's replica and with a dump of that replica.
+func checkScript(c client, e entryPoint, seed uint64) {
+	t := c.t
+	g := generator{rand.New(rand.NewPCG(seed, 0)), fmt.Sprintf("s%x_", seed)}
+	c.setup = "PRAGMA foreign_keys=ON;" // lsnode's default, except in lsnode_exec, which uses its caller's setting
+	if e.name == "exec" && seed%2 == 1 {
+		c.setup = ""
+	}
+	reference := filepath.Join(t.TempDir(), "reference.db")
+	for _, u := range g.script(40, e.single) {
+		want := runShell(t, reference, "PRAGMA synchronous=OFF;"+c.setup, u)
+		switch {
+		case e.name == "exec":
+			want = asExec(u, want)
+		case e.name == "terminal" && want.failure != "":
+			u = u[:len(want.results)+1] // an interactive shell continues after an error, so the user must stop
+		}
+		got := e.run(c, u)
+		if e.name == "terminal" && want.failure == "" && len(got.results) == len(u) {
+			got.failure = "" // the screen holds only prompts and the echo
+		}
+		if difference := compare(u, got, want, e.name != "exec"); difference != "" {
+			t.Fatalf("%.3000s\nin\n%.3000s", difference, u.text())
+		}
+	}
+
+	want := runShell(t, reference, "", g.contents())
+	if want.failure != "" {
+		t.Fatal(want.failure)
+	}
+	_, dump := c.request("dump", nil)
+	loaded := filepath.Join(t.TempDir(), "loaded.db")
+	load := exec.CommandContext(t.Context(), "sqlite3", "-bail", loaded)
+	load.Stdin = bytes.NewReader(dump)
+	if out, err := load.CombinedOutput(); err != nil {
+		t.Fatalf("load the dump: %v: %.2000s", err, out)
+	}
+	for _, path := range []string{c.node.DB(c.database), loaded} {
+		if difference := compare(g.contents(), runShell(t, path, "", g.contents()), want, false); difference != "" {
+			t.Errorf("final state of %s: %.3000s", filepath.Base(path), difference)
+		}
+	}
+}
+
+// compare describes the first difference between two outcomes of u, or returns "". If counts is set, it
+// also compares the numbers of changed rows.
+func compare(u unit, got, want outcome, counts bool) string {
+	if (got.failure == "") != (want.failure == "") || !strings.Contains(got.failure, want.failure) || len(got.results) != len(want.results) {
+		return fmt.Sprintf("got %d results and error %q, want %d and %q", len(got.results), got.failure, len(want.results), want.failure)
+	}
+	for i, w := range want.results {
+		g := got.results[i]
+		if counts && u[i].changesRows() && g.changed != w.changed {
+			return fmt.Sprintf("statement %d changed %d rows, want %d", i+1, g.changed, w.changed)
+		}
+		if len(g.rows) != len(w.rows) {
+			return fmt.Sprintf("statement %d returned %d rows, want %d", i+1, len(g.rows), len(w.rows))
+		}
+		for r, row := range w.rows {
+			for column, v := range row {
+				if len(g.rows[r]) != len(row) || !sameValue(g.rows[r][column], v) {
+					return fmt.Sprintf("statement %d, row %d, column %d: got %#v, want %#v", i+1, r+1, column+1, g.rows[r], row)
+				}
+			}
+		}
+	}
+	return ""
+}
+
+// anything is an expected value that matches every value.
+type anything struct{}
+
+func sameValue(got, want any) bool {
+	if number, ok := got.(json.Number); ok {
+		if _, isReal := want.(float64); isReal {
+			got, _ = number.Float64() // an overflow yields infinity, as intended
+		} else if n, err := number.Int64(); err == nil {
+			got = n
+		}
+	}
+	return want == (anything{}) || reflect.DeepEqual(got, want)
+}
