@@ -66,11 +66,12 @@ set_up
 [ "$(rows "$(primary)")" = $sent ] || fail "$sent writes were answered, and there are $(rows "$(primary)")"
 each 'grep -q /data/more/more.db /etc/lsnode/lsnode.yml && grep -q file:///backup/lsnode /etc/lsnode/lsnode.yml'
 
-echo "== given up, and begun again, as docs/install.md has it"
+echo "== uninstalled as in docs/deploy.md, and set up again"
 [ "$(primary)" = $HOST3 ] || until_true ssh root@$HOST3 lsnode switchover --data-dir /var/lib/lsnode --to host3
 each 'systemctl --quiet disable --now lsnode' # the primary last
-ssh root@$HOST3 "lsnode release $db /data/more/more.db && rpm -e lsnode && rm -r /var/lib/lsnode /etc/lsnode"
-for host in $HOST1 $HOST2; do ssh root@$host "dpkg --purge lsnode && rm -rf /var/lib/lsnode /etc/lsnode $db* /data/more" >/dev/null; done
+ssh root@$HOST3 "lsnode release $db /data/more/more.db && rm -r /var/lib/lsnode && rpm -e lsnode"
+for host in $HOST1 $HOST2; do ssh root@$host "dpkg --purge lsnode && rm -rf /var/lib/lsnode $db* /data/more" >/dev/null; done
+each '! ls -d /etc/lsnode /etc/systemd/system/lsnode* 2>/dev/null | grep .'
 ssh root@$HOST3 "runuser -u app -- sqlite3 $db 'INSERT INTO notes(text) VALUES(1)'" || fail "the released database can't be written to"
 set_up
 for host in $HOST1 $HOST2 $HOST3; do until_true has $host $((sent + 1)); done
