@@ -198,6 +198,7 @@ func (n *Node) assemble(seals *sealed.Keys, execEnv []string) {
 	n.proxies = app.NewProxies(n.roles, n.Sync, n.app.CanWrite)
 	n.deployer = app.NewDeployer(n.app, n.proxies)
 	n.sql = sql.New(n.roles, n, n.cfg.Worker)
+	n.shared.ForgetSQL = n.sql.Forget
 	n.stream = replication.NewLink(&n.cfg, n.cluster, n.log)
 	n.follower = replication.NewFollower(n.roles, n.archives.FindSeed, n.stream)
 	n.verifier = verify.New(n.roles, n.follower)

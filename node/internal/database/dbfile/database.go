@@ -60,6 +60,8 @@ type Shared struct {
 	Replace      bool // Rename a file that is not this cluster's replica, instead of refusing it (--replace).
 	OpenLimiter  Limiter
 	FetchLimiter Limiter // limits concurrent seeds and repairs
+	// ForgetSQL makes the SQL worker close its pooled connections to the file at path. It may be nil.
+	ForgetSQL func(ctx context.Context, path string) error
 
 	openCount atomic.Int64 // number of open databases
 }
@@ -211,7 +213,28 @@ func (d *Database) Close(ctx context.Context) error {
 	if d.unusable != nil {
 		return d.closeUnusable(ctx, d.quarantineOpenFiles(ctx))
 	}
-	return errors.Join(d.closeFiles(ctx), d.releasePath())
+	wasOpen := d.IsOpen()
+	err := errors.Join(d.closeFiles(ctx), d.releasePath())
+	if wasOpen {
+		d.forgetSQL(ctx)
+	}
+	return err
+}
+
+// forgetSQLWait limits the wait for the SQL worker, which must never stall the node.
+const forgetSQLWait = 250 * time.Millisecond
+
+// forgetSQL makes the SQL worker close its pooled connections to the database. They would keep the file open,
+// and keep its old pages cached if it is overwritten in place.
+func (d *Database) forgetSQL(ctx context.Context) {
+	if d.ForgetSQL == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), forgetSQLWait)
+	defer cancel()
+	if err := d.ForgetSQL(ctx, d.Path); err != nil { // The worker closes idle connections soon in any case.
+		d.Logger.Debug("close the SQL worker's connections", "database", d.Name, "error", err)
+	}
 }
 
 // closeFiles closes the parts of the database, if it is open.

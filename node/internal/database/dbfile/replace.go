@@ -63,6 +63,7 @@ func (d *Database) unfenceAside(ctx context.Context, aside string, mark byte) er
 	if d.Embedded { // The application shares this process, and closing any descriptor of the file would drop its locks.
 		return errors.New("the application in this process may have it open")
 	}
+	d.forgetSQL(ctx)
 	if err := checkUnopened(aside); err != nil {
 		return err
 	}
