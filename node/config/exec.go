@@ -7,7 +7,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/lsnode/lsnode/node/internal/host/envfile"
+	"github.com/lsnode/lsnode/node/internal/host/systemd"
 )
 
 // ApplicationSettings lists, by flag name, the settings that "lsnode restart-app" applies to a running node.
@@ -71,5 +71,5 @@ func readEnvFile(path string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return envfile.Parse(string(text))
+	return systemd.ParseDotenv(text)
 }
