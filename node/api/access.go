@@ -39,8 +39,9 @@ type Tokens struct {
 
 // Access holds the currently valid tokens. The zero value holds none. It is safe for concurrent use.
 type Access struct {
-	grants atomic.Pointer[grants]
-	active sync.Map // requests and SQL transactions to recheck when tokens change; keys are *authorization
+	grants   atomic.Pointer[grants]
+	rechecks atomic.Uint64 // number of calls to Recheck
+	active   sync.Map      // requests and SQL transactions to recheck when tokens change; keys are *authorization
 }
 
 type digest [sha256.Size]byte

@@ -32,6 +32,7 @@ func (a *Access) watch(valid func() bool, revoke func()) (release func() bool) {
 //
 // Call Recheck after the result of [Config.Tokens] has changed. [Access.Set] calls it automatically.
 func (a *Access) Recheck() {
+	a.rechecks.Add(1)
 	for auth := range a.active.Range {
 		a.recheck(auth.(*authorization))
 	}

@@ -143,6 +143,7 @@ func (s *Server) routeChanges(next http.Handler) http.Handler {
 func (s *Server) authorizeSQL(r *http.Request, q *SQLRequest) (valid func() bool, err error) {
 	refuse := func(status int, code, text string) (func() bool, error) { return nil, &SQLError{status, code, text} }
 	sum, given := bearer(r)
+	rechecks := s.cfg.Access.rechecks.Load()
 	isClusterToken := func() bool { return given && sum.in(digests(s.cfg.Tokens())) }
 	permissions := func(name string) (read, write bool) {
 		if isClusterToken() {
@@ -182,6 +183,9 @@ func (s *Server) authorizeSQL(r *http.Request, q *SQLRequest) (valid func() bool
 	q.Database, q.Write = database, write && r.Header.Get(headerReadOnly) == ""
 	writes := q.Write
 	return func() bool {
+		if s.cfg.Access.rechecks.Load() == rechecks { // No token has changed since the check above.
+			return true
+		}
 		read, write := permissions(database)
 		return read && (write || !writes)
 	}, nil

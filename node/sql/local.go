@@ -52,16 +52,19 @@ func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*o
 	}
 	defer release()
 	mayWrite := term != nil && q.Write
+	var begun int64
 	if mayWrite {
+		begun = dbfile.Clock()
 		s.writing.Add(1)
 		defer s.writing.Add(-1)
 	}
-	begun, seen := dbfile.Clock(), d.Progress.MaxVisible()
+	seen := d.Progress.MaxVisible()
 	task := worker.Task{
 		Node: s.Cluster.Self(), Path: d.Path, Primary: term != nil, Write: q.Write, Open: open, Form: q.Form, Time: q.Time,
 		Limits: worker.Limits{Idle: s.Config.SQLIdle, Time: s.Config.SQLTime, Memory: s.Config.SQLMemory},
 	}
-	answer, err := s.worker.Run(ctx, task, q.Pipeline, func() bool { return term == nil || s.writable(open) == term })
+	allowed := func() bool { return term == nil || s.termActive(term) && (open || !term.Leaving.Load()) }
+	answer, err := s.worker.Run(ctx, task, q.Pipeline, allowed)
 	if err != nil {
 		return nil, workerError(err, mayWrite)
 	}
@@ -118,7 +121,7 @@ func rejection(r worker.Response) error {
 // includes the commit just made. It returns the zero position if capturing fails or this node's session as
 // primary has ended.
 func (s *Service) capturedPosition(ctx context.Context, d *database.Database, term *role.Session) (none walstream.Position) {
-	pos, err := d.Flush(ctx)
+	pos, err := d.FlushShared(ctx)
 	if err != nil || pos.Epoch != term.Epoch || !s.termActive(term) {
 		return none
 	}

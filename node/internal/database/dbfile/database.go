@@ -94,6 +94,7 @@ type Database struct {
 	// borrowers counts the users of the open file, such as snapshots and rollbacks. Close waits for them.
 	borrowers sync.WaitGroup
 	fsyncs    batch.Group[struct{}] // batches concurrent SyncFiles calls
+	flushes   sharedFlush           // batches concurrent FlushShared calls
 
 	writable atomic.Bool               // this process has unfenced the file and not fenced it since
 	OpenedAt atomic.Pointer[time.Time] // when the file was last unfenced; nil if never

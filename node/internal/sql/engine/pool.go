@@ -33,7 +33,8 @@ func statFiles(path string) fileIDs {
 //
 // A pool is safe for concurrent use.
 type pool struct {
-	memory atomic.Int64 // SQLite's heap limit; zero if there is none
+	memory   atomic.Int64                // SQLite's heap limit; zero if there is none
+	observed atomic.Pointer[observation] // the latest result of observe
 
 	mu       sync.Mutex
 	idle     []*conn            // least recently used first
@@ -49,9 +50,31 @@ func (p *pool) setMemory(bytes int64) {
 	}
 }
 
-// get returns a connection to the files that are at path now, read-only unless write is set.
-func (p *pool) get(path string, write bool) (*conn, error) {
-	files := statFiles(path)
+// observation records which files were at a path after the requests up to an arrival number were received.
+type observation struct {
+	path    string
+	files   fileIDs
+	arrival uint64
+}
+
+// observe returns the files that were at path at some time after a request arrived. Requests that arrived
+// together share one observation, because its three system calls cost almost as much as a point read. An
+// arrival of zero always gets a new observation.
+func (p *pool) observe(path string, arrival uint64) fileIDs {
+	if o := p.observed.Load(); o != nil && arrival != 0 && o.arrival >= arrival && o.path == path {
+		return o.files
+	}
+	o := &observation{path: path, files: statFiles(path), arrival: arrival}
+	if o.files.shm != (fileID{}) { // Otherwise the first connection is about to create the missing files.
+		p.observed.Store(o)
+	}
+	return o.files
+}
+
+// get returns a connection to the files that are at path, read-only unless write is set. arrival is the request's
+// Task.Arrival, or zero to check the files now.
+func (p *pool) get(path string, write bool, arrival uint64) (*conn, error) {
+	files := p.observe(path, arrival)
 	p.mu.Lock()
 	for i, c := range slices.Backward(p.idle) {
 		if c.path == path && c.files == files && c.readonly != write {

@@ -129,7 +129,11 @@ func (r *request) connect(write bool) error {
 	if r.conn != nil {
 		return nil
 	}
-	c, err := r.server.pool.get(r.path, write)
+	arrival := r.task.Arrival
+	if write { // A writer may have waited in the queue since it arrived.
+		arrival = 0
+	}
+	c, err := r.server.pool.get(r.path, write, arrival)
 	if err != nil {
 		return r.prepareError(err)
 	}

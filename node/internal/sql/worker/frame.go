@@ -50,23 +50,31 @@ type frame struct {
 	id           uint32
 	kind         byte
 	prefix, data []byte
+	arrival      uint64 // for a received frame, the number of the read that completed it
 }
 
 // link carries frames over the socket between a node and its worker. Any goroutine may send, and one
 // goroutine receives.
 type link struct {
 	socket net.Conn
-	in     *bufio.Reader
+	in     *bufio.Reader // reads through the link's Read method
+	reads  uint64        // number of reads from the socket
 	queue  chan frame    // frames to send; their payloads must not be modified afterwards
 	closed chan struct{} // closed by close
 	once   sync.Once
 }
 
 func newLink(socket net.Conn) *link {
-	l := &link{socket: socket, in: bufio.NewReaderSize(socket, socketBuffer),
-		queue: make(chan frame, maxQueued), closed: make(chan struct{})}
+	l := &link{socket: socket, queue: make(chan frame, maxQueued), closed: make(chan struct{})}
+	l.in = bufio.NewReaderSize(l, socketBuffer)
 	go l.writeFrames() // exits when the link is closed
 	return l
+}
+
+// Read implements [io.Reader] for l.in, and counts the reads.
+func (l *link) Read(p []byte) (int, error) {
+	l.reads++
+	return l.socket.Read(p)
 }
 
 func (l *link) close() {
@@ -136,6 +144,7 @@ func (l *link) receive(limit uint32) (frame, error) {
 	f := frame{id: binary.LittleEndian.Uint32(header[4:]), kind: header[8], data: make([]byte, size)}
 	_, _ = l.in.Discard(frameHeader) // Peek has buffered these bytes.
 	_, err = io.ReadFull(l.in, f.data)
+	f.arrival = l.reads
 	return f, err
 }
 

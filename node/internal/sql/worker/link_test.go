@@ -42,7 +42,10 @@ func TestResponsesArriveIntact(t *testing.T) {
 	task := Task{Node: "n", Path: "/p", Primary: true, Open: true, Form: "f", Time: 1, Limits: Limits{Idle: 2, Time: time.Hour, Memory: 4}}
 	c := connect(t, func(_ context.Context, got Task, pipeline []byte, w Responder) {
 		rows := got.Write
-		if got.Write = false; got != task {
+		if got.Arrival == 0 {
+			t.Error("the task has no arrival number")
+		}
+		if got.Write, got.Arrival = false, 0; got != task {
 			t.Errorf("got task %+v", got)
 		}
 		if !rows {

@@ -124,6 +124,7 @@ func (s *server) run(w *reply) {
 		if t, pipeline, err := decodeTask(payload); err != nil {
 			w.Send(http.StatusBadRequest, false, []byte(err.Error()))
 		} else {
+			t.Arrival = w.request.arrival
 			s.handler.Run(w.ctx, t, pipeline, w)
 		}
 	}

@@ -19,6 +19,10 @@ type Task struct {
 	Form    hrana.Form    // response format
 	Time    time.Duration // overrides the idle and total timeouts in Limits if not zero
 	Limits  Limits
+	// Arrival is set by [Serve] to the number of the socket read that delivered the task. Whatever the worker
+	// observes on behalf of a task is therefore recent enough for all tasks with the same or a lower Arrival.
+	// Zero means unknown.
+	Arrival uint64
 }
 
 // Limits are the node's configured resource limits for client SQL.
