@@ -55,8 +55,8 @@ var examples = map[string][]example{
 		{"lsnode sync app", "on the primary's host: no failover loses what was committed so far"},
 	},
 	"sql": {
-		{"lsnode sql app", "one statement after the other, by hand, or those of standard input"},
-		{"lsnode sql --csv app", "rows for a spreadsheet"},
+		{"lsnode sql app", "start an interactive shell, or run the script on standard input"},
+		{"lsnode sql --spreadsheet app", "print rows as CSV for a spreadsheet"},
 	},
 	"extension": {
 		{"lsnode extension -o /usr/local/lib/lsnode.so", "for all applications of this host"},
