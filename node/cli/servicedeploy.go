@@ -40,7 +40,7 @@ func (s *service) runningNode(dataDir string) string {
 func (s *service) deploy(next systemd.File, dataDir, name string) error {
 	restart := func() error {
 		local := &localFlags{DataDir: dataDir}
-		client, err := api.LocalClient(dataDir)
+		client, err := local.adminClient()
 		if err != nil {
 			return err
 		}

@@ -4,7 +4,8 @@
 #   three.sh DEBIAN OLD NEW SCRIPT      DEBIAN is a root file system; OLD and NEW are release directories
 #
 # SCRIPT can use the releases in /old and /new, the variables HOST1, HOST2 and HOST3, and the
-# helpers below.
+# helpers below. LSNODE_TEST_DOCKER_FLAGS adds flags to "docker run", such as a larger CPU share on a
+# busy machine, where starved nodes would fail over.
 set -eu
 debian=$1 old=$2 new=$3 script=$4
 dir=$(mktemp -d)
@@ -34,13 +35,13 @@ first='[ -e /booted ] || { touch /booted; mkdir -p /var/log/journal; for one in 
 boot="$first; $away; $cgroups; mkdir -p /sys/fs/cgroup/$name-\$HOSTNAME && echo 1 >/sys/fs/cgroup/$name-\$HOSTNAME/cgroup.procs && exec unshare --cgroup sh -c '$cgroups && exec /sbin/init'"
 hosts=''
 for i in 1 2 3; do
-	docker run -d --name $name-$i --hostname host$i --network $name --restart always --sysctl net.ipv4.ip_unprivileged_port_start=1024 \
+	docker run -d ${LSNODE_TEST_DOCKER_FLAGS:-} --name $name-$i --hostname host$i --network $name --restart always --sysctl net.ipv4.ip_unprivileged_port_start=1024 \
 		--cap-add SYS_ADMIN --cap-add NET_ADMIN --cap-add SYS_BOOT --security-opt seccomp=unconfined --security-opt apparmor=unconfined --security-opt systempaths=unconfined \
 		--cgroupns private --tmpfs /run --tmpfs /tmp -e container=docker $name sh -c "$boot" >/dev/null
 	docker exec -i $name-$i sh -c 'mkdir -p -m 700 /root/.ssh && cat >/root/.ssh/authorized_keys' <"$dir/key.pub"
 	hosts="$hosts HOST$i=$(docker inspect -f '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' $name-$i)"
 done
-docker run -d --name $name-own --hostname own --network $name --init -v "$old:/old:ro" -v "$new:/new:ro" $name sleep infinity >/dev/null
+docker run -d ${LSNODE_TEST_DOCKER_FLAGS:-} --name $name-own --hostname own --network $name --init -v "$old:/old:ro" -v "$new:/new:ro" $name sleep infinity >/dev/null
 docker exec -i $name-own sh -c 'mkdir -p -m 700 /root/.ssh && cat >/root/.ssh/id_ed25519 && chmod 600 /root/.ssh/id_ed25519
 	printf "StrictHostKeyChecking no\nLogLevel ERROR\nConnectTimeout 5\n" >/root/.ssh/config' <"$dir/key"
 {
