@@ -117,3 +117,25 @@ func TestUse(t *testing.T) {
 		t.Errorf("with no whole place: %v", err)
 	}
 }
+
+// A search names a silent destination while it waits and when it gives up, and lists the other's databases.
+func TestSearchSilentDestination(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		silent, healthy := store.NewMemory(nil), store.NewMemory(nil)
+		archivetest.Build(t, healthy, "app", twoEpochs)
+		silent.Inject(store.Fault{Delay: 1000 * time.Hour})
+		var events []string
+		search := restore.Search{
+			Timeout:   restore.ShortPatience,
+			OnWait:    func(url string) { events = append(events, "wait "+url) },
+			OnTimeout: func(url string) { events = append(events, "timeout "+url) },
+		}
+		names, err := search.Databases(t.Context(), []restore.Place{
+			{URL: "silent", Open: func(context.Context) (store.Store, error) { return silent, nil }},
+			{URL: "healthy", Open: func(context.Context) (store.Store, error) { return healthy, nil }},
+		})
+		if got := strings.Join(append(events, names...), ", "); err != nil || got != "wait silent, timeout silent, app" {
+			t.Errorf("%q, %v", got, err)
+		}
+	})
+}

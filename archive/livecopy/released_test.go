@@ -1,0 +1,26 @@
+package livecopy
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/lsnode/lsnode/archive/store/dir"
+)
+
+// A replica written by commit 2903114, which recorded no history, resumes without a full restore.
+// The fixture's archive is one commit ahead of the replica.
+func TestFollowReleasedState(t *testing.T) {
+	root := t.TempDir()
+	must(t, os.CopyFS(root, os.DirFS("testdata/2903114")))
+	st, err := dir.New(filepath.Join(root, "archive"), nil)
+	must(t, err)
+	path := filepath.Join(root, "replica", "app.db")
+	if n := visibleCommit(t, path); n != 1 {
+		t.Fatalf("the fixture has commit %d", n)
+	}
+	f := follow(t, path, placeOf(st))
+	if s := f.waitForCurrent(); s.Anew != 0 || visibleCommit(t, path) != 2 {
+		t.Errorf("%+v", s)
+	}
+}
