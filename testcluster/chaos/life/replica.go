@@ -17,6 +17,12 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
+// followInterval is the replica's --follow-interval.
+const followInterval = 50 * time.Millisecond
+
+// pollCycle is a little more than the replica's longest pause between polls.
+const pollCycle = 70 * followInterval
+
 // replica is an "lsnode restore --follow" process that follows the first database through two destinations.
 // The main destination is the cluster's archive, or is silent. The mirror may also be a stale copy.
 //
@@ -80,7 +86,8 @@ func (l *life) startReplica(ctx context.Context) (err error) {
 	// The mirror is listed first, so that it wins ties.
 	r.service = &testcluster.Service{Name: "archive replica", LogFile: filepath.Join(dir, "replica.log"), Argv: []string{
 		l.opts.Binary, "restore", testcluster.DatabaseName, "--archive", "file://" + r.mirror.link, "--archive",
-		"file://" + r.main.link, "-o", r.path, "--follow", "--follow-interval", "50ms", "--http", r.client.Address}}
+		"file://" + r.main.link, "-o", r.path, "--follow", "--follow-interval", followInterval.String(),
+		"--http", r.client.Address}}
 	if err := r.service.Start(); err != nil {
 		return err
 	}
@@ -138,7 +145,14 @@ func (r *replica) disturb(s Step) error {
 	rng := rand.New(rand.NewPCG(uint64(s.Seed), 2))
 	main := []viewState{live, live, silent}[rng.IntN(3)]
 	mirror := []viewState{live, stale, stale, silent}[rng.IntN(4)]
-	if err := errors.Join(r.main.set(main), r.mirror.set(mirror)); err != nil || rng.IntN(4) != 0 {
+	restart := rng.IntN(4) == 0
+	err := r.main.set(main)
+	// A stale mirror is most misleading if it ends exactly at the replica's position, so usually copy it again
+	// once the main destination is silent.
+	if main == silent && mirror == stale && rng.IntN(4) != 0 {
+		err = errors.Join(err, r.mirror.set(live))
+	}
+	if err = errors.Join(err, r.mirror.set(mirror)); err != nil || !restart {
 		return err
 	}
 	r.service.Kill()
@@ -180,8 +194,10 @@ func (l *life) checkArchiveReplica(ctx context.Context) error {
 		return err
 	}
 	if r.main.state == silent {
+		// Sample for a full poll cycle, so that the replica has the chance to claim too much.
 		err := r.await(ctx, "report the silent destination", func(s api.Status, _ time.Time) bool {
-			return s.Archive.State == api.ArchiveFailing && s.Archive.Places[1].State == api.ArchiveFailing
+			return s.Archive.Places[1].State == api.ArchiveFailing &&
+				(r.mirror.state != stale || time.Since(archived.at) > pollCycle)
 		})
 		if err != nil || r.mirror.state != live {
 			return err
