@@ -1,0 +1,51 @@
+package database
+
+import (
+	"context"
+	"os"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+)
+
+// holdOpen opens the database file as a pooled connection of the SQL worker does, until the node asks the
+// worker to close it. The result reports whether the file is still open.
+func (s *testNode) holdOpen() (isOpen func() bool) {
+	f, err := os.Open(s.path)
+	dbtest.Must(s.t, err)
+	s.t.Cleanup(func() { f.Close() })
+	s.d.ForgetSQL = func(_ context.Context, path string) error {
+		if path != s.path {
+			return nil
+		}
+		return f.Close()
+	}
+	return func() bool {
+		_, err := f.Stat()
+		return err == nil
+	}
+}
+
+// The SQL worker's pooled connections do not keep a renamed file read-only.
+func TestReplaceClosesPooledConnections(t *testing.T) {
+	t.Parallel()
+	s := newTestNode(t)
+	dbtest.SQLite(t, s.path, "PRAGMA journal_mode=wal; CREATE TABLE t(a)")
+	s.holdOpen()
+	if err := s.d.ReplaceForeign(t.Context()); err != nil || len(s.aside()) != 1 {
+		t.Fatalf("replaced with %v, renamed %v", err, s.aside())
+	}
+	dbtest.SQLite(t, s.aside()[0], "INSERT INTO t VALUES(1)")
+}
+
+func TestCloseClosesPooledConnections(t *testing.T) {
+	t.Parallel()
+	s := newTestNode(t)
+	dbtest.SQLite(t, s.path, "PRAGMA journal_mode=wal; CREATE TABLE t(a)")
+	s.lead(1)()
+	isOpen := s.holdOpen()
+	dbtest.Must(t, s.d.Close(t.Context()))
+	if isOpen() {
+		t.Error("the SQL worker still has the file open")
+	}
+}
