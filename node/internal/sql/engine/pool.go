@@ -119,7 +119,9 @@ func (p *pool) sharesOldIndex(files fileIDs) bool {
 // put takes back a connection and rolls back its transaction, if any. It closes the connection if it has
 // state that the next client must not see, or if SQLite is short of memory.
 func (p *pool) put(c *conn) {
-	reusable := !c.hasTemp() && !c.fenced() && (c.autocommit() || c.exec("ROLLBACK") == nil)
+	// Setting case_sensitive_like replaces the like function, and turning it off does not restore the original.
+	_, replacedLike := c.settings[caseSensitiveLike]
+	reusable := !replacedLike && !c.hasTemp() && !c.fenced() && (c.autocommit() || c.exec("ROLLBACK") == nil)
 	limit := p.memory.Load()
 	short := limit > 0 && heapUsed() > limit/4
 	if short {

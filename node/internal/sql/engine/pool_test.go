@@ -72,6 +72,10 @@ func TestSessionsAreSeparate(t *testing.T) {
 		moved := &client{t: t, server: NewServer(), task: a.task, baton: a.baton}
 		moved.want(value, read)
 	}
+	a.want("", "PRAGMA case_sensitive_like = ON")
+	b.want("", "CREATE INDEX o ON t(name LIKE 'o%')") // Only the built-in like function is deterministic.
+	b.want("", "DROP INDEX o")
+	a.baton = ""
 	a.want("1", "PRAGMA synchronous = OFF", "PRAGMA synchronous")
 	a.want("wal", "PRAGMA journal_mode = WAL")
 	a.want("", "PRAGMA query_only = ON")

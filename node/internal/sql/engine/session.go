@@ -27,9 +27,10 @@ type setting struct{ name, initial string }
 
 // Settings that need special handling.
 const (
-	busyTimeout      = "busy_timeout"
-	deferForeignKeys = "defer_foreign_keys"
-	foreignKeys      = "foreign_keys" // its value is always "0" or "1"
+	busyTimeout       = "busy_timeout"
+	caseSensitiveLike = "case_sensitive_like"
+	deferForeignKeys  = "defer_foreign_keys"
+	foreignKeys       = "foreign_keys" // its value is always "0" or "1"
 )
 
 // settings maps the names of the settings that a client has chosen to their values. Sessions and connections
