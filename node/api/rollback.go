@@ -3,10 +3,12 @@ package api
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
 	"time"
 
+	"github.com/lsnode/lsnode/node/internal/units"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -51,8 +53,12 @@ func parsePoint(query url.Values) (p Point, err error) {
 		}
 		return p, err
 	}
-	if p.Time, err = time.Parse(time.RFC3339Nano, at); err != nil || p.Time.IsZero() {
-		return p, errors.New("timestamp=" + at + ": want RFC 3339, such as 2006-01-02T15:04:05Z")
+	// The node's own time zone is no guide to the caller's, so a time needs an offset.
+	if p.Time, err = units.ParseTime(at, time.Now(), nil); err != nil {
+		return p, fmt.Errorf("timestamp: %w", err)
+	}
+	if p.Time.IsZero() {
+		return p, errors.New("timestamp: the year 1 is not a restore point")
 	}
 	return p, nil
 }

@@ -265,7 +265,7 @@ func TestChanging(t *testing.T) {
 		{"POST", "/v1/databases/app/rollback?txid=0000000000000007&timestamp=2006-01-02T15:04:05Z", auth, 400, `{"error":"rollback: name the point with either ?timestamp=RFC3339 or ?txid= and 16 hex digits"}`},
 		{"POST", "/v1/databases/app/rollback?txid=7", auth, 400, `{"error":"rollback: parse \"7\": want 16 hex digits"}`},
 		{"POST", "/v1/databases/app/rollback?txid=0000000000000000", auth, 400, `{"error":"rollback: txid: the first one is 1"}`},
-		{"POST", "/v1/databases/app/rollback?timestamp=yesterday", auth, 400, `{"error":"rollback: timestamp=yesterday: want RFC 3339, such as 2006-01-02T15:04:05Z"}`},
+		{"POST", "/v1/databases/app/rollback?timestamp=yesterday", auth, 400, `{"error":"rollback: timestamp: invalid time \"yesterday\": the time has no offset; add one, as in 2006-01-02T15:04:05+01:00 or 2006-01-02T15:04:05Z"}`},
 		{"POST", "/v1/remove?node=n3", auth, 200, `{}`},
 		{"POST", "/v1/drill?kind=kill", auth, 200, `{"node":"n1","epoch":3}`},
 		{"POST", "/v1/drill", auth, 400, `{"error":"drill: name it with ?kind=kill; a switchover is POST /v1/switchover"}`},

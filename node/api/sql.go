@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lsnode/lsnode/node/internal/units"
 	"github.com/lsnode/lsnode/node/sql/hrana"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -180,7 +181,7 @@ func (q *SQLRequest) parseHeaders(h http.Header) (err error) {
 		}
 	}
 	if text := h.Get(headerTime); text != "" {
-		if q.Time, err = time.ParseDuration(text); err != nil || q.Time <= 0 || q.Time > maxTimeout {
+		if q.Time, err = units.ParseDuration(text); err != nil || q.Time <= 0 || q.Time > maxTimeout {
 			return fmt.Errorf("%s: %q: want a duration up to %s", headerTime, text, maxTimeout)
 		}
 	}

@@ -66,6 +66,7 @@ type archiveFlags struct {
 // Without inspect, the returned stores also include commits that are not archived yet but were stored by
 // the archive voter (the archive acting as third voter of a two-host cluster).
 func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect bool) ([]*archiveLocation, error) {
+	f.defaultToInstalled(a, named)
 	urls := nonEmptyURLs(f.Archive)
 	keys, err := f.keys()
 	if err != nil {

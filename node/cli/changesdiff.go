@@ -22,14 +22,14 @@ import (
 // temporary files and prints the rows that differ. It needs no running node.
 func (c *changesCmd) diffArchive(a *app) (err error) {
 	now := time.Now()
-	from, err := parseTime(c.From, now)
+	from, err := a.parseTime("--from", c.From, now)
 	if err != nil {
-		return usagef("--from %q: with --to it is a time: %w", c.From, err)
+		return usagef("%w (with --to, --from takes a time)", err)
 	}
 	target := restore.Target{} // the zero target selects the newest state
 	if c.To != "now" {
-		if target.Time, err = parseTime(c.To, now); err != nil {
-			return usagef("--to %q: %w", c.To, err)
+		if target.Time, err = a.parseTime("--to", c.To, now); err != nil {
+			return usageError{err}
 		}
 		target.Before = true
 	}

@@ -30,7 +30,11 @@ type configCheckCmd struct {
 // Run implements "lsnode config check".
 func (c *configCheckCmd) Run(a *app, k *kong.Kong) error {
 	c.File = cmp.Or(c.File, a.settings.path, a.installed.config)
-	checked, err := a.checkFile(c.File, a.settings.environ)
+	environ := a.settings.environ
+	if c.File == a.installed.config {
+		environ = append(a.installedEnvironment(), environ...)
+	}
+	checked, err := a.checkFile(c.File, environ)
 	if checked.settings == nil {
 		return err
 	}

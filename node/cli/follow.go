@@ -24,6 +24,7 @@ func (c *restoreCmd) follow(a *app) error {
 	if c.FollowInterval < 10*time.Millisecond || c.FollowInterval > time.Hour {
 		return usagef("--follow-interval %s: want 10ms to 1h", c.FollowInterval)
 	}
+	c.defaultToInstalled(a, c.URL)
 	keys, err := c.keys()
 	if err != nil {
 		return err

@@ -23,12 +23,12 @@ func TestCommandsFindInstalledNode(t *testing.T) {
 		installed  installation
 		args, want string
 	}{
-		{installation{config, other}, "verify", dir},
-		{installation{filepath.Join(other, "none.yml"), dir}, "verify", dir},
-		{installation{config, other}, "verify --data-dir /d", "/d"},
-		{installation{config, other}, "verify --http n2:7480", ""},
-		{installation{config, other}, "verify --token-file t", ""},
-		{installation{"", other}, "verify", ""},
+		{installation{config: config, dataDir: other}, "verify", dir},
+		{installation{config: filepath.Join(other, "none.yml"), dataDir: dir}, "verify", dir},
+		{installation{config: config, dataDir: other}, "verify --data-dir /d", "/d"},
+		{installation{config: config, dataDir: other}, "verify --http n2:7480", ""},
+		{installation{config: config, dataDir: other}, "verify --token-file t", ""},
+		{installation{config: "", dataDir: other}, "verify", ""},
 	} {
 		a := &app{ctx: t.Context(), out: new(bytes.Buffer), err: new(bytes.Buffer), settings: &settings{}, installed: tt.installed}
 		_, parsed, err := a.parse(strings.Fields(tt.args))
@@ -73,6 +73,21 @@ func TestConfigCheckWarns(t *testing.T) {
 		got := call(t, nil, nil, "config", "check", writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), file))
 		if got.code != 0 || !strings.HasPrefix(got.err, "warning: ") || !strings.Contains(got.err, want) {
 			t.Errorf("%q: %+v, want a warning with %q", file, got, want)
+		}
+	}
+}
+
+// Without a URL, archive commands read the installed node's archive, whose URL may use the service's variables.
+func TestCommandsFindInstalledArchive(t *testing.T) {
+	url, _ := buildArchive(t)
+	dir := t.TempDir()
+	installed := installation{config: writeFile(t, filepath.Join(dir, "lsnode.yml"), "archive: ${BACKUP}\n"),
+		environment: writeFile(t, filepath.Join(dir, "environment"), "BACKUP="+url+"\n")}
+	for _, args := range [][]string{{"archive", "list"}, {"restore", "app", "-o", filepath.Join(dir, "out.db")}} {
+		var out bytes.Buffer
+		a := &app{ctx: t.Context(), out: &out, err: &out, settings: &settings{}, installed: installed}
+		if code := a.main(args); code != 0 || !strings.Contains(out.String(), "app") {
+			t.Errorf("%v: status %d: %s", args, code, &out)
 		}
 	}
 }

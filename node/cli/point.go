@@ -1,25 +1,27 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/lsnode/lsnode/node/internal/units"
 	"github.com/lsnode/lsnode/walstream"
 )
 
 // pointFlags select a point in a database's history, by TXID or by time.
 type pointFlags struct {
 	TXID      string `name:"txid" help:"The commit of this number is the last one: 16 hex digits, or a decimal number." placeholder:"X"`
-	Timestamp string `help:"The newest commit not after this time is the last one: RFC 3339, \"2006-01-02 15:04:05\" in local time, or a time ago, such as 1h30m." placeholder:"T"`
+	Timestamp string `help:"Use the state at this time, such as \"2006-01-02 15:04\" in local time, 2006-01-02T15:04:05Z, \"yesterday 14:00\", or 2d for two days ago." placeholder:"T"`
 	OrBefore  bool   `help:"Where the archive has not got just that moment, take the nearest one before it."`
 	Exact     bool   `help:"Fail instead of warning if --timestamp falls between two restore points, so that earlier commits may be missing."`
 }
 
 // point parses --txid or --timestamp. Both results are zero if neither flag is set.
-func (f *pointFlags) point(now time.Time) (txid walstream.TXID, at time.Time, err error) {
+func (f *pointFlags) point(a *app) (txid walstream.TXID, at time.Time, err error) {
 	switch {
 	case f.TXID != "" && f.Timestamp != "":
 		return 0, at, usagef("--txid and --timestamp are both given: give one of them")
@@ -28,7 +30,7 @@ func (f *pointFlags) point(now time.Time) (txid walstream.TXID, at time.Time, er
 	case f.TXID != "":
 		txid, err = parseTXID(f.TXID)
 	case f.Timestamp != "":
-		at, err = parseTime(f.Timestamp, now)
+		at, err = a.parseTime("--timestamp", f.Timestamp, time.Now())
 	}
 	if err != nil {
 		err = usageError{err}
@@ -51,31 +53,23 @@ func parseTXID(s string) (walstream.TXID, error) {
 	return txid, nil
 }
 
-// parseTime parses an RFC 3339 time, a local date with an optional time, or a duration before now.
-func parseTime(s string, now time.Time) (time.Time, error) {
-	if at, err := time.Parse(time.RFC3339Nano, s); err == nil {
-		return at, nil
+// parseTime parses the value of a time flag. Unless the value is in RFC 3339, which leaves no doubt, it prints
+// how the value was understood.
+func (a *app) parseTime(flag, value string, now time.Time) (time.Time, error) {
+	// If TZ names an unknown zone, Go silently uses UTC, which would misinterpret a local time.
+	local, zone := time.Local, strings.TrimPrefix(os.Getenv("TZ"), ":")
+	if zone != "" && zone != "UTC" && local.String() == "UTC" {
+		local = nil
 	}
-	for _, layout := range []string{"2006-01-02 15:04:05.999999999", "2006-01-02 15:04", time.DateOnly} {
-		if at, err := time.ParseInLocation(layout, s, time.Local); err == nil {
-			return at, checkTimeZone()
-		}
+	at, err := units.ParseTime(value, now, local)
+	if errors.Is(err, units.ErrNoZone) {
+		err = fmt.Errorf("time zone TZ=%s is not known; set TZ to a name such as Europe/Berlin, or add an offset to the time", zone)
 	}
-	if ago, err := time.ParseDuration(strings.TrimPrefix(s, "-")); err == nil && ago >= 0 {
-		return now.Add(-ago), nil
+	if err != nil {
+		return at, fmt.Errorf("%s: %w", flag, err)
 	}
-	return time.Time{},
-		fmt.Errorf("time %q: want RFC 3339 (2006-01-02T15:04:05Z), \"2006-01-02 15:04:05\" in local time, or a time ago such as 1h30m",
-			s)
-}
-
-// checkTimeZone returns an error if TZ names an unknown time zone. Go silently falls back to UTC in that
-// case, which would misinterpret a local time.
-func checkTimeZone() error {
-	zone := strings.TrimPrefix(os.Getenv("TZ"), ":")
-	if zone == "" || zone == "UTC" || time.Local.String() != "UTC" {
-		return nil
+	if _, err := time.Parse(time.RFC3339Nano, value); err != nil {
+		a.messagef("%s %q means %s\n", flag, value, at.Local().Format("2006-01-02 15:04:05.999 -07:00 MST"))
 	}
-	return fmt.Errorf("time zone TZ=%s is not known: set TZ to a name such as Europe/Berlin, or give the time with its offset (2006-01-02T15:04:05+01:00)",
-		zone)
+	return at, nil
 }

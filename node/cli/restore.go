@@ -42,7 +42,7 @@ type restoreResult struct {
 func (c *restoreCmd) Run(a *app) error {
 	var target restore.Target
 	var err error
-	if target.TXID, target.Time, err = c.point(time.Now()); err != nil {
+	if target.TXID, target.Time, err = c.point(a); err != nil {
 		return err
 	}
 	target.Before, target.Epoch = c.OrBefore, walstream.Epoch(c.Epoch)

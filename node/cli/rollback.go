@@ -22,7 +22,7 @@ type rollbackCmd struct {
 func (c *rollbackCmd) Run(a *app) error {
 	var to api.Point
 	var err error
-	if to.TXID, to.Time, err = c.point(time.Now()); err != nil {
+	if to.TXID, to.Time, err = c.point(a); err != nil {
 		return err
 	}
 	if to == (api.Point{}) {
