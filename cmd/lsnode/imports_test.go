@@ -65,7 +65,7 @@ var allowed = []struct {
 // part and includes its subdirectories, except those listed separately. A package may import packages of
 // its own part and of lower layers. Different parts of the same layer must not import each other.
 var nodeLayers = [][]string{
-	{"internal/host", "events", "quarantine", "sql/hrana", "sqldriver", "web", "extension/native",
+	{"internal/host", "internal/units", "events", "quarantine", "sql/hrana", "sqldriver", "web", "extension/native",
 		"internal/cdc/debezium"},
 	{"api", "child", "proxy", "internal/database/dbtest"},
 	// Packages fanout and changelog are in a lower layer than their parent directories, because config imports

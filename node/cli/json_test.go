@@ -63,7 +63,7 @@ func TestResultsAsJSON(t *testing.T) {
 		{"register main=/srv/m.db", `{"database":"main","path":"/srv/m.db"}`},
 		{"unregister app", `{"database":"app","copies":[{"database":"app","path":"/srv/app.db"}]}`},
 		{"leave", `{"node":"n1","copies":[{"database":"app","path":"/srv/app.db"},{"database":"b","path":"/srv/b.db"},{"database":"c","path":"/srv/c.db"},{"database":"d","path":"/srv/d.db"}]}`},
-		{"config check " + config, `{"file":"` + config + `","keys":["data-dir","name"],"missing":["db"]}`},
+		{"config check " + config, `{"file":"` + config + `","keys":["data-dir","name"],"missing":["db"],"warnings":[]}`},
 		{"token rotate --timeout 1m", `{"key_id":"0123456789abcdef"}`},
 		{"token rotate --cancel", `{"key_id":"0123456789abcdef","cancelled":true}`},
 		{"token new -o " + token, `{"path":"` + token + `","made":true}`},

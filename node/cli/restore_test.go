@@ -18,6 +18,7 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store/dir"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/units"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -158,7 +159,7 @@ func TestListedTimesAreExact(t *testing.T) {
 	for _, want := range []time.Time{at, at.Add(time.Minute)} {
 		_, rest, _ := strings.Cut(text.String(), "(")
 		listed, rest, _ := strings.Cut(rest, ")")
-		if got, err := parseTime(listed, at); err != nil || !got.Equal(want) {
+		if got, err := units.ParseTime(listed, at, time.Local); err != nil || !got.Equal(want) {
 			t.Errorf("listed as %s, want %s: %v", listed, want, err)
 		}
 		text.Reset()
