@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lsnode/lsnode/node/internal/host/envfile"
+	"github.com/lsnode/lsnode/node/internal/host/systemd"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -104,6 +104,6 @@ func (a *app) installedEnvironment() []string {
 	if err != nil {
 		return nil
 	}
-	entries, _ := envfile.Parse(string(text)) // an invalid file counts as empty
-	return entries
+	environment := systemd.ReadEnvironment(string(text))
+	return environment.Variables()
 }
