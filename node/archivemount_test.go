@@ -30,7 +30,7 @@ func TestArchiveNotMounted(t *testing.T) {
 	n = start(t, cfg)
 	n.waitFor("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
 	dbtest.SQLite(t, path, "INSERT INTO t VALUES(2)")
-	n.waitFor("word of it", func() bool { return strings.Contains(n.get("/v1/status"), "is its disk mounted?") })
+	n.waitFor("word of it", func() bool { return strings.Contains(n.get("/v1/status"), "check that its disk is mounted") })
 	if left, err := os.ReadDir(k.dir); err != nil || len(left) > 0 {
 		t.Errorf("in the empty directory there is now %v, %v", left, err)
 	}

@@ -178,6 +178,6 @@ func TestRetentionWhileRestoring(t *testing.T) {
 // namesObject reports whether a restore error names a missing object or says that the target is outside the
 // archived range.
 func namesObject(err error) bool {
-	return strings.Contains(err.Error(), "missing in the archive: "+testcluster.DatabaseName+"/") ||
-		strings.Contains(err.Error(), "the archive does not go back so far") || strings.Contains(err.Error(), "the archive does not go so far")
+	return strings.Contains(err.Error(), "missing from the archive: "+testcluster.DatabaseName+"/") ||
+		strings.Contains(err.Error(), "target is older than the archive") || strings.Contains(err.Error(), "beyond the end of the archive")
 }

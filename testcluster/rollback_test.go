@@ -244,7 +244,7 @@ func TestRollbackRefuses(t *testing.T) {
 		{second, []string{"app", "--txid", "5"}, "that is n1"},
 		{first, []string{"other", "--txid", "5"}, "no such database"},
 		{first, []string{"app", "--txid", "5000"}, "it stands at commit"},
-		{first, []string{"app", "--timestamp", "2001-01-01"}, "does not go back so far"},
+		{first, []string{"app", "--timestamp", "2001-01-01"}, "is older than the archive"},
 		{first, []string{"app", "--timestamp", time.Now().Add(time.Hour).Format(time.RFC3339)}, "it stands at commit"},
 	} {
 		if _, err := tt.n.Run(a.ctx, "rollback", append(slices.Clone(tt.args), "--yes")...); err == nil || !strings.Contains(err.Error(), tt.says) {

@@ -245,7 +245,7 @@ func (a *Archiver) run(ctx context.Context, t *task, j job) {
 		t.d.errs[t.lane] = err
 		t.d.snapshotWaiters.notify(err)
 		a.cfg.Observe(Event{Database: t.d.name, Kind: KindError, Time: now})
-		a.cfg.Logger.Warn("archiving goes on later", "database", t.d.name, "error", err,
+		a.cfg.Logger.Warn("archiving failed; retrying", "database", t.d.name, "error", err,
 			"retry_in", t.d.plan.retry[t.lane].Sub(now))
 	}
 	if t.lane == laneUpload {
@@ -268,7 +268,7 @@ func (a *Archiver) do(ctx context.Context, d *Database, j job) error {
 	case jobTest:
 		return a.test(ctx, d)
 	}
-	return fmt.Errorf("archive %s: there is no job %d", d.name, j)
+	return fmt.Errorf("archive %s: unknown job %d", d.name, j)
 }
 
 // maintain runs a job that works on existing objects: compaction, a restorability check, a search for
@@ -329,13 +329,13 @@ func (a *Archiver) publishReport(ctx context.Context, d *Database) error {
 	case d.reporting <- struct{}{}:
 		defer func() { <-d.reporting }()
 	case <-ctx.Done():
-		return fmt.Errorf("tell the cluster what is archived of %s: %w", d.name, ctx.Err())
+		return fmt.Errorf("report archive progress of %s to the cluster: %w", d.name, ctx.Err())
 	}
 	a.mu.Lock()
 	r := d.plan.report()
 	a.mu.Unlock()
 	if err := a.cfg.Node.Tell(ctx, d.name, r); err != nil {
-		return fmt.Errorf("tell the cluster what is archived of %s: %w", d.name, err)
+		return fmt.Errorf("report archive progress of %s to the cluster: %w", d.name, err)
 	}
 	a.update(d, func(p *planner, now time.Time) { p.reported(r, now) })
 	return nil
@@ -439,7 +439,7 @@ func (w *waiters) notify(err error) {
 }
 
 // ErrUnknown is returned for a database that is not registered with the archiver.
-var ErrUnknown = errors.New("it is not archived by this node")
+var ErrUnknown = errors.New("this node does not archive the database")
 
 // queue is a heap of tasks, the earliest first.
 type queue []*task

@@ -39,7 +39,8 @@ func (a *Archiver) storeTime(ctx context.Context, s store.Store) (time.Time, err
 // retryClocks.
 func (a *Archiver) postponeDeletes(d *Database, why error) {
 	// Debug level is enough because the node's status reports the clock problem.
-	a.cfg.Logger.Debug("nothing is deleted from the archive", "database", d.name, "retry_in", retryClocks, "reason", why)
+	a.cfg.Logger.Debug("postponing deletion of expired archive objects", "database", d.name, "retry_in", retryClocks,
+		"reason", why)
 	a.update(d, func(p *planner, now time.Time) {
 		p.noDeletesUntil = now.Add(retryClocks)
 		p.sweepAt = later(p.sweepAt, p.noDeletesUntil)

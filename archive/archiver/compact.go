@@ -31,9 +31,9 @@ func (a *Archiver) compact(ctx context.Context, s store.Store, d *Database) erro
 		case err == nil:
 			return lost
 		case !isHole:
-			return errors.Join(lost, fmt.Errorf("merge segments of %s: %w", d.name, err))
+			return errors.Join(lost, fmt.Errorf("compact segments of %s: %w", d.name, err))
 		}
-		lost, d.heal = fmt.Errorf("merge segments of %s: the archive is damaged, and goes on from a new snapshot: %w", d.name,
+		lost, d.heal = fmt.Errorf("compact segments of %s: the archive is damaged and continues from a new snapshot: %w", d.name,
 			err), true
 		a.update(d, func(p *planner, now time.Time) {
 			p.dropLost(hole.Segment)
@@ -77,7 +77,8 @@ func (a *Archiver) mergeSegments(ctx context.Context, s store.Store, d *Database
 		step := restore.Step{Folder: folder, Object: restore.Object{Segment: in.Segment}}
 		got, err := restore.ReadStep(ctx, s, step, c.AddFile)
 		if err == nil && (got.Sum != in.Sum || got.Post != in.Post) {
-			err = &restore.Hole{Step: step, Err: fmt.Errorf("%w: %s: it is another object than was put", restore.ErrDamaged,
+			err = &restore.Hole{Step: step, Err: fmt.Errorf("%w: %s differs from the object that was uploaded",
+				restore.ErrDamaged,
 				step.Key())}
 		}
 		if err != nil {

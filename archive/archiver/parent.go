@@ -26,7 +26,7 @@ func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) erro
 	lastReport := a.cfg.Node.Report(d.name)
 	for _, epoch := range slices.Backward(epochs) {
 		if epoch > a.cfg.Epoch {
-			a.cfg.Logger.Warn("the archive has a folder of a later epoch than this node's", "database", d.name, "epoch", epoch)
+			a.cfg.Logger.Warn("the archive contains an epoch later than this node's", "database", d.name, "epoch", epoch)
 			continue
 		}
 		if epoch == a.cfg.Epoch {
@@ -35,7 +35,7 @@ func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) erro
 				// upload writes the manifest again.
 				continue
 			} else if err != nil {
-				return fmt.Errorf("look for where the archive of %s ends: %w", d.name, err)
+				return fmt.Errorf("find the last archived position of %s: %w", d.name, err)
 			}
 		}
 		e, err := a.findEndInFolder(ctx, s, d, epoch, lastReport)
@@ -73,7 +73,7 @@ func (a *Archiver) resume(ctx context.Context, s store.Store, d *Database) error
 		return err
 	}
 	if m.Node != a.cfg.Self || m.Cluster != a.cfg.Cluster {
-		return fmt.Errorf("%w: %s is of node %s of cluster %s", ErrForeign, key, m.Node, m.Cluster)
+		return fmt.Errorf("%w: %s was written by node %s of cluster %s", ErrForeign, key, m.Node, m.Cluster)
 	}
 	d.folder.resume(m, text)
 	return nil
@@ -147,7 +147,8 @@ func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Databa
 	// epoch's own folder and reach at least as far as the log, because a restore would choose them over this
 	// node's commits.
 	if n := len(segments); epoch == a.cfg.Epoch && n > 0 && segments[n-1].Max >= a.cfg.Log.Last(d.name).TXID {
-		return archiveEnd{}, fmt.Errorf("look for where the archive of %s ends: %w: %s has other commits up to %d", d.name,
+		return archiveEnd{}, fmt.Errorf("find the last archived position of %s: %w: "+
+			"%s holds another timeline up to transaction %d", d.name,
 			ErrForeign, f.Prefix, segments[n-1].Max)
 	}
 	return archiveEnd{}, nil

@@ -82,7 +82,7 @@ func ParseReport(b json.RawMessage) (Report, error) {
 		return Report{}, fmt.Errorf("decode archive report: %w", err)
 	}
 	if head.Version > reportVersion {
-		return Report{}, fmt.Errorf("decode archive report: %w: version is %d, this program knows %d: upgrade this node",
+		return Report{}, fmt.Errorf("decode archive report: %w: found version %d, this binary supports %d; upgrade this node",
 			layout.ErrVersion, head.Version, reportVersion)
 	}
 	if err := json.Unmarshal(b, &r); err != nil {

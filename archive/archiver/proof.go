@@ -30,8 +30,8 @@ const (
 // because the report may come from an earlier version or from a new archive.
 func (r Report) Expired(p Policy, since, now time.Time) error {
 	return errors.Join(
-		r.Proven.expired("that the archive can be restored was last seen", proveIdle, proofGrace, since, now),
-		r.Tested.expired("the archive was last restored to try it out", p.Test, max(p.Test, proofGrace), since, now))
+		r.Proven.expired("restorability check", proveIdle, proofGrace, since, now),
+		r.Tested.expired("test restore", p.Test, max(p.Test, proofGrace), since, now))
 }
 
 func (p Proof) expired(what string, every, grace time.Duration, since, now time.Time) error {
@@ -39,7 +39,7 @@ func (p Proof) expired(what string, every, grace time.Duration, since, now time.
 	if p.At.IsZero() || every <= 0 || now.Sub(due) <= grace {
 		return nil
 	}
-	return fmt.Errorf("%s at %s, up to transaction %d: the next time has been due since %s", what,
+	return fmt.Errorf("the last successful %s was at %s, up to transaction %d; the next has been due since %s", what,
 		p.At.UTC().Format(time.RFC3339), p.TXID, due.UTC().Format(time.RFC3339))
 }
 

@@ -57,10 +57,10 @@ func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error 
 		d.proven, d.outline, d.heal = nil, nil, true
 		d.folder.invalidateManifest()
 		a.update(d, func(p *planner, now time.Time) { p.broken(now) })
-		return fmt.Errorf("the archive of %s can't be restored, and goes on from a snapshot of the database: %w", d.name, err)
+		return fmt.Errorf("the archive of %s cannot be restored and continues from a new snapshot: %w", d.name, err)
 	}
 	if err != nil {
-		return fmt.Errorf("look whether the archive of %s can be restored: %w", d.name, err)
+		return fmt.Errorf("check that the archive of %s can be restored: %w", d.name, err)
 	}
 	if all {
 		err = a.repairLevelGaps(ctx, s, d, plan)
@@ -146,7 +146,7 @@ func rewrite(ctx context.Context, s store.Store, key string) error {
 		return err
 	}
 	if _, err := s.Replace(ctx, key, o.Version, text, o.Meta); err != nil && !errors.Is(err, store.ErrChanged) {
-		return fmt.Errorf("write %s anew: %w", key, err)
+		return fmt.Errorf("rewrite %s: %w", key, err)
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ import (
 
 // ErrForeign means that the current epoch's folder contains an object that this primary did not write,
 // although only this primary may write there.
-var ErrForeign = errors.New("the archive has an object of this name with other content, which this node has not written")
+var ErrForeign = errors.New("the archive already has an object with this name and different content that this node did not write")
 
 // putFile uploads f to a folder as a segment or snapshot. If the key exists, the object must be identical,
 // as it is after an upload whose response was lost. Otherwise the error wraps [ErrForeign].
@@ -89,10 +89,10 @@ func (a *Archiver) ensureManifest(ctx context.Context, s store.Store, d *Databas
 		err = a.verifyManifest(ctx, s, d, key, f.text)
 	}
 	if err != nil {
-		return fmt.Errorf("begin folder of %s: %w", d.name, err)
+		return fmt.Errorf("create epoch directory for %s: %w", d.name, err)
 	}
 	f.hasManifest = true
-	a.cfg.Logger.Info("archiving into a new folder", "database", d.name, "folder", a.termFolder(d, s).Prefix,
+	a.cfg.Logger.Info("archiving into a new epoch directory", "database", d.name, "folder", a.termFolder(d, s).Prefix,
 		"parent", f.parent.epoch, "branch", f.parent.pos.TXID)
 	return nil
 }

@@ -28,13 +28,13 @@ func (a *Archiver) snapshotForNewRecipients(ctx context.Context, s store.Store, 
 		manifest := step.Folder.Folder.Manifest()
 		current, err := e.Current(ctx, manifest)
 		if err != nil {
-			return fmt.Errorf("look for whom %s is encrypted: %w", manifest, err)
+			return fmt.Errorf("check the encryption recipients of %s: %w", manifest, err)
 		}
 		if current {
 			continue
 		}
 		d.rekeyRequested = true
-		a.cfg.Logger.Info("the archive is to be read by others than before: it goes on from a new snapshot",
+		a.cfg.Logger.Info("the archive's encryption recipients changed; continuing from a new snapshot",
 			"database", d.name, "last", manifest)
 		a.update(d, func(p *planner, now time.Time) { p.wantSnapshot(p.archived.TXID, now) })
 		return nil

@@ -47,7 +47,7 @@ func (a *Archiver) replaceSnapshot(ctx context.Context, s store.Store, d *Databa
 		return object{}, err
 	}
 	if err := s.Delete(ctx, own); errors.Is(err, store.ErrDenied) {
-		a.cfg.Logger.Warn("the archive's credentials may not delete: a snapshot that is to be written anew stays beside the new one",
+		a.cfg.Logger.Warn("the archive credentials do not permit deletion; the old snapshot remains beside its replacement",
 			"database", d.name, "error", err)
 		return o, nil
 	} else if err != nil {
@@ -57,7 +57,7 @@ func (a *Archiver) replaceSnapshot(ctx context.Context, s store.Store, d *Databa
 		return object{}, err
 	}
 	if err := s.Delete(ctx, spare); err != nil {
-		return object{}, fmt.Errorf("delete the second copy of a snapshot: %w", err)
+		return object{}, fmt.Errorf("delete the spare copy of a snapshot: %w", err)
 	}
 	return o, nil
 }

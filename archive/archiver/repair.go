@@ -30,10 +30,10 @@ func (a *Archiver) withRepair(ctx context.Context, s store.Store, d *Database, d
 			return err
 		}
 		if repairErr != nil {
-			return fmt.Errorf("write again what the archive lacks: %w", repairErr)
+			return fmt.Errorf("repair the archive: %w", repairErr)
 		}
 		a.cfg.Observe(Event{Database: d.name, Kind: KindError, Time: time.Now()})
-		a.cfg.Logger.Warn("the archive has lost something, which was written again", "database", d.name, "lost", err)
+		a.cfg.Logger.Warn("rewrote missing or damaged archive objects", "database", d.name, "lost", err)
 	}
 }
 
@@ -43,7 +43,7 @@ func (a *Archiver) withRepair(ctx context.Context, s store.Store, d *Database, d
 func (a *Archiver) repairLevelGaps(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
 	for _, hole := range plan.Holes() {
 		if err := a.repair(ctx, s, d, hole); err != nil && !errors.Is(err, compose.ErrGap) {
-			return fmt.Errorf("write again what the archive lacks: %w", err)
+			return fmt.Errorf("repair the archive: %w", err)
 		}
 	}
 	return nil

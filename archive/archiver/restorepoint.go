@@ -19,7 +19,7 @@ func (a *Archiver) Keep(ctx context.Context, name string, txid walstream.TXID) e
 	}
 	a.mu.Unlock()
 	if d == nil {
-		return fmt.Errorf("keep a point of %s: %w", name, ErrUnknown)
+		return fmt.Errorf("create a restore point for %s: %w", name, ErrUnknown)
 	}
 	return a.publishReport(ctx, d)
 }

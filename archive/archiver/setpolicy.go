@@ -12,7 +12,7 @@ import (
 type Policy = policy.Policy
 
 // ErrLevels is returned for an attempt to change the number of compaction levels within a term.
-var ErrLevels = errors.New("the number of levels to merge into can't change while a node is primary")
+var ErrLevels = errors.New("the number of compaction levels cannot change while the node is primary")
 
 // SetPolicy switches to p, which must be valid and have its defaults applied, and reschedules pending jobs
 // accordingly. If p has a different number of compaction levels, nothing changes and the error wraps

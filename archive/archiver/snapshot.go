@@ -36,7 +36,7 @@ func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 			return err
 		})
 		if Unusable(err) {
-			a.cfg.Logger.Error("the archive can't be restored: it goes on from a snapshot of the database", "database", d.name,
+			a.cfg.Logger.Error("the archive cannot be restored; continuing from a new snapshot", "database", d.name,
 				"error", err)
 			a.cfg.Observe(Event{Database: d.name, Kind: KindError, Time: time.Now()})
 			d.heal = true

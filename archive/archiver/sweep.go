@@ -196,7 +196,7 @@ func (w *sweep) folder(f *epochFolder, based bool) {
 func (a *Archiver) sweep(ctx context.Context, s store.Store, d *Database, now time.Time) error {
 	folders, err := listFolders(ctx, s, d.name)
 	if err != nil {
-		return fmt.Errorf("look for what the archive of %s need not keep: %w", d.name, err)
+		return fmt.Errorf("find expired objects in the archive of %s: %w", d.name, err)
 	}
 	ranges, next := sweepable(a.policy(), folders, now)
 	a.update(d, func(p *planner, here time.Time) {
@@ -225,7 +225,7 @@ func (a *Archiver) remove(ctx context.Context, s store.Store, d *Database, now t
 	}
 	folders, err := listFolders(ctx, s, d.name)
 	if err != nil {
-		return fmt.Errorf("look for what the archive of %s need not keep: %w", d.name, err)
+		return fmt.Errorf("find expired objects in the archive of %s: %w", d.name, err)
 	}
 	still, _ := sweepable(a.policy(), folders, now)
 	deleted := 0
@@ -237,18 +237,19 @@ func (a *Archiver) remove(ctx context.Context, s store.Store, d *Database, now t
 		deleted += n
 		if errors.Is(err, store.ErrDenied) {
 			a.update(d, func(p *planner, now time.Time) { p.deleteDenied(now) })
-			a.cfg.Logger.Warn("the archive's credentials may not delete: what it need not keep stays, and is for a lifecycle rule or somebody else to delete",
+			a.cfg.Logger.Warn("the archive credentials do not permit deletion; "+
+				"remove expired objects with a lifecycle rule or another tool",
 				"database", d.name, "retry_in", retryDenied, "error", err)
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("delete what the archive of %s need not keep: %w", d.name, err)
+			return fmt.Errorf("delete expired objects from the archive of %s: %w", d.name, err)
 		}
 	}
 	a.update(d, done)
 	if deleted > 0 {
 		a.cfg.Observe(Event{Database: d.name, Kind: KindDelete, Objects: deleted, Time: time.Now()})
-		a.cfg.Logger.Info("deleted what the archive need not keep", "database", d.name, "objects", deleted)
+		a.cfg.Logger.Info("deleted expired archive objects", "database", d.name, "objects", deleted)
 	}
 	return nil
 }

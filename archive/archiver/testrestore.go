@@ -84,7 +84,7 @@ func (a *Archiver) test(ctx context.Context, d *Database) error {
 		d.errs[laneTest] = nil
 	})
 	a.cfg.Observe(Event{Database: d.name, Kind: KindTest, TXID: r.Position.TXID, Bytes: r.Bytes, Time: time.Now()})
-	a.cfg.Logger.Info("restored the archive to try it out: it is whole", "database", d.name, "txid", r.Position.TXID,
+	a.cfg.Logger.Info("test restore succeeded", "database", d.name, "txid", r.Position.TXID,
 		"bytes", r.Bytes, "took", time.Since(began))
 	return nil
 }
@@ -97,13 +97,13 @@ func (a *Archiver) recordTestFailure(ctx context.Context, d *Database, err error
 	}
 	a.cfg.Observe(Event{Database: d.name, Kind: KindError, Time: time.Now()})
 	if !Unusable(err) {
-		err = fmt.Errorf("restore the archive of %s to try it out: %w", d.name, err)
+		err = fmt.Errorf("test restore of %s: %w", d.name, err)
 		a.update(d, func(p *planner, now time.Time) { p.tests.failed(now, false) })
-		a.cfg.Logger.Warn("the archive is tried out later", "database", d.name, "error", err)
+		a.cfg.Logger.Warn("test restore did not complete; retrying later", "database", d.name, "error", err)
 		return err
 	}
 	a.cfg.Observe(Event{Database: d.name, Kind: KindDamage, Err: err, Time: time.Now()})
-	err = fmt.Errorf("the archive of %s was restored to try it out, is damaged, and goes on from a snapshot of the database: %w",
+	err = fmt.Errorf("test restore of %s failed; the archive is damaged and continues from a new snapshot: %w",
 		d.name, err)
 	d.folder.invalidateManifest()
 	a.update(d, func(p *planner, now time.Time) {
@@ -132,7 +132,7 @@ func (a *Archiver) compareWithLog(d *Database, pos walstream.Position) error {
 	if !ok || own.TXID != pos.TXID || own.Checksum == pos.Checksum {
 		return nil
 	}
-	return fmt.Errorf("%w: it restores to %s, and the database was at %s", restore.ErrDamaged, pos, own)
+	return fmt.Errorf("%w: the restored position is %s, but the database was at %s", restore.ErrDamaged, pos, own)
 }
 
 // Test restores a database from the archive now, discards the output, and returns the restored TXID and the
@@ -143,7 +143,7 @@ func (a *Archiver) Test(ctx context.Context, name string) (Proof, error) {
 	d := a.databases[name]
 	if d == nil {
 		a.mu.Unlock()
-		return Proof{}, fmt.Errorf("try out the archive of %s: %w", name, ErrUnknown)
+		return Proof{}, fmt.Errorf("test restore of %s: %w", name, ErrUnknown)
 	}
 	ended := make(chan error, 1)
 	d.testWaiters = append(d.testWaiters, ended)
@@ -155,7 +155,7 @@ func (a *Archiver) Test(ctx context.Context, name string) (Proof, error) {
 	select {
 	case err = <-ended:
 	case <-ctx.Done():
-		err = fmt.Errorf("try out the archive of %s: %w", name, ctx.Err())
+		err = fmt.Errorf("test restore of %s: %w", name, ctx.Err())
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()

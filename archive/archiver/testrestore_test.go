@@ -153,9 +153,9 @@ func TestExpired(t *testing.T) {
 		{hour, 24 * hour, 1000 * hour, ""},
 		{0, 0, 1000 * hour, ""},
 		{29 * hour, 300 * hour, 1000 * hour, ""},
-		{31 * hour, 24 * hour, 1000 * hour, "was last seen at 2026-02-28T05:00:00Z, up to transaction 7: the next time has been due since 2026-03-01T05:00:00Z"},
+		{31 * hour, 24 * hour, 1000 * hour, "restorability check was at 2026-02-28T05:00:00Z, up to transaction 7; the next has been due since 2026-03-01T05:00:00Z"},
 		{1000 * hour, 1000 * hour, hour, ""}, // Checks that fell due while the node was stopped are not overdue yet.
-		{hour, 340 * hour, 1000 * hour, "was last restored to try it out at"},
+		{hour, 340 * hour, 1000 * hour, "last successful test restore was at"},
 	} {
 		r := Report{TXID: 9}
 		if c.proven != 0 {

@@ -33,7 +33,7 @@ func (a *Archiver) upload(ctx context.Context, d *Database) error {
 func (a *Archiver) uploadTo(ctx context.Context, d *Database) error {
 	goal, err := a.cfg.Node.Majority(ctx, d.name)
 	if err != nil {
-		return fmt.Errorf("wait until a majority has it on disk: %w", err)
+		return fmt.Errorf("wait for a majority to store the commits on disk: %w", err)
 	}
 	s, err := a.cfg.Node.Store(ctx)
 	if err != nil {
@@ -54,7 +54,8 @@ func (a *Archiver) uploadTo(ctx context.Context, d *Database) error {
 		}
 		if errors.Is(err, compose.ErrGap) {
 			if !at.IsZero() {
-				a.cfg.Logger.Warn("the log has lost commits that were not archived: the archive goes on from a snapshot, and can't restore to what is between",
+				a.cfg.Logger.Warn("unarchived commits are no longer in the log; continuing from a snapshot, "+
+					"with no point-in-time recovery in the gap",
 					"database", d.name, "archived", at, "now", goal, "reason", err)
 			}
 			d.retryEnd = 0
@@ -130,7 +131,7 @@ func (a *Archiver) checkParent(ctx context.Context, s store.Store, d *Database, 
 		return fmt.Errorf("%w: %w", compose.ErrGap, err)
 	}
 	if m.PageSize != pageSize {
-		return fmt.Errorf("%w: the database has pages of %d bytes now, and had %d", compose.ErrGap, pageSize, m.PageSize)
+		return fmt.Errorf("%w: the page size is now %d bytes and was %d", compose.ErrGap, pageSize, m.PageSize)
 	}
 	return nil
 }
@@ -188,12 +189,12 @@ func (a *Archiver) fromDatabase(ctx context.Context, d *Database) (*ltxfile.File
 	}
 	if f.Pages != pos.Checksum {
 		return nil, layout.Contents{},
-			errors.Join(fmt.Errorf("read the database for a snapshot: its pages have checksum %s, not %s as they should at %s",
+			errors.Join(fmt.Errorf("read the database for a snapshot: page checksum is %s, expected %s at %s",
 				f.Pages, pos.Checksum, pos), f.Close())
 	}
 	committed, err := a.cfg.Node.Majority(ctx, d.name)
 	if err == nil && committed.TXID < pos.TXID {
-		err = fmt.Errorf("it is at %s", committed)
+		err = fmt.Errorf("the majority is at %s", committed)
 	}
 	if err != nil {
 		return nil, layout.Contents{}, errors.Join(fmt.Errorf("wait until a majority has %s on disk: %w", pos, err),

@@ -18,7 +18,7 @@ import (
 
 // ErrGap means that the log cannot supply the transactions for the requested segment, usually because they
 // have been trimmed.
-var ErrGap = errors.New("the log no longer has what follows")
+var ErrGap = errors.New("the log lacks the transactions after")
 
 // Log is the part of [txlog.Log] that this package uses.
 type Log interface {
@@ -38,7 +38,7 @@ func Collect(ctx context.Context, c *ltxfile.Collector, log Log, db string, from
 	until walstream.TXID, enough func(*walstream.Txn) bool) (last walstream.Position, at time.Time, err error) {
 	start, ok := log.At(db, from.TXID)
 	if !ok || start.TXID != from.TXID || start.Checksum != from.Checksum {
-		return last, at, fmt.Errorf("%w %s: it stands at %s there", ErrGap, from, start)
+		return last, at, fmt.Errorf("%w %s: its position at that transaction is %s", ErrGap, from, start)
 	}
 	for t, err := range log.Since(db, start) {
 		switch {
@@ -79,7 +79,7 @@ func Segment(ctx context.Context, dir string, log Log, db string,
 	defer func() { err = errors.Join(err, c.Close()) }()
 	last, at, err := Collect(ctx, c, log, db, from, s.Max, func(*walstream.Txn) bool { return false })
 	if err == nil && last.TXID != s.Max {
-		err = fmt.Errorf("%w %s: no transaction of it ends with %s", ErrGap, from, s.Max)
+		err = fmt.Errorf("%w %s: no log entry ends at transaction %s", ErrGap, from, s.Max)
 	}
 	if err != nil {
 		return nil, layout.Contents{}, err

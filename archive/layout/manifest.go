@@ -22,8 +22,8 @@ const MaxManifest = 64 << 10
 
 // Errors for manifests that cannot be decoded.
 var (
-	ErrVersion  = errors.New("written by a version of lsnode that this one does not know")
-	ErrManifest = errors.New("manifest is not what an lsnode wrote")
+	ErrVersion  = errors.New("written by an unsupported version of lsnode")
+	ErrManifest = errors.New("invalid manifest")
 )
 
 // ClusterKey is the key of the object that identifies the archive's owner.
@@ -92,14 +92,14 @@ func DecodeEpoch(b []byte, database string, epoch walstream.Epoch) (Epoch, error
 	}
 	switch {
 	case e.Version > Version:
-		return Epoch{}, fmt.Errorf("decode epoch.json: %w: version is %d, this program knows %d: upgrade this node",
+		return Epoch{}, fmt.Errorf("decode epoch.json: %w: found version %d, this binary supports %d; upgrade this node",
 			ErrVersion, e.Version, Version)
 	case e.Version < 1, e.Database != database, e.Epoch != epoch, e.Parent >= e.Epoch, (e.Parent == 0) != (e.Branch == 0):
-		return Epoch{}, fmt.Errorf("decode epoch.json: %w: it says database %q, epoch %s, parent %s, branch %s", ErrManifest,
+		return Epoch{}, fmt.Errorf("decode epoch.json: %w: database %q, epoch %s, parent %s, branch %s", ErrManifest,
 			e.Database, e.Epoch, e.Parent, e.Branch)
 	}
 	if again, err := e.Encode(); err != nil || !bytes.Equal(again, b) {
-		return Epoch{}, fmt.Errorf("decode epoch.json: %w: it was altered", ErrManifest)
+		return Epoch{}, fmt.Errorf("decode epoch.json: %w: checksum mismatch", ErrManifest)
 	}
 	return e, nil
 }
@@ -180,10 +180,10 @@ func sumMeta(m store.Meta) string {
 // lsnode did not write, such as that of a Litestream replica.
 func ParseContents(m store.Meta) (c Contents, err error) {
 	fail := func(err error) (Contents, error) {
-		return Contents{}, fmt.Errorf("read metadata of segment: %w: %w", ErrManifest, err)
+		return Contents{}, fmt.Errorf("read segment metadata: %w: %w", ErrManifest, err)
 	}
 	if m[metaMeta] != sumMeta(m) {
-		return fail(errors.New("it was altered, or is not of an lsnode"))
+		return fail(errors.New("the metadata was altered or was not written by lsnode"))
 	}
 	if c.Epoch, err = walstream.ParseEpoch(m[metaEpoch]); err != nil {
 		return fail(err)

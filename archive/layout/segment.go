@@ -11,7 +11,7 @@ import (
 )
 
 // ErrName means that a key does not fit the archive layout.
-var ErrName = errors.New("not a name of an archive")
+var ErrName = errors.New("invalid archive object name")
 
 // Level is a compaction level: 0 for raw segments, 1 to 3 for compacted segments by default, and 9 for
 // snapshots.
@@ -79,7 +79,7 @@ func ParseName(l Level, name string) (Segment, error) {
 		return Segment{}, fmt.Errorf("parse %q: %w: %w", name, ErrName, err)
 	}
 	if first == 0 || first > last || l == LevelSnapshot && first != 1 {
-		return Segment{}, fmt.Errorf("parse %q: %w: no such range", name, ErrName)
+		return Segment{}, fmt.Errorf("parse %q: %w: invalid transaction range", name, ErrName)
 	}
 	return Segment{Level: l, Min: first, Max: last}, nil
 }
@@ -106,7 +106,7 @@ func ParseEpochFolder(key string) (database string, epoch walstream.Epoch, err e
 	database, rest, _ := strings.Cut(strings.TrimSuffix(key, "/"), "/")
 	epoch, err = walstream.ParseEpoch(rest)
 	if err != nil || !walstream.ValidName(database) || epoch == 0 {
-		return "", 0, fmt.Errorf("parse folder %q: %w", key, ErrName)
+		return "", 0, fmt.Errorf("parse directory %q: %w", key, ErrName)
 	}
 	return database, epoch, nil
 }

@@ -130,7 +130,8 @@ func assess(answers []answer, replica restore.Head, committed time.Time) assessm
 		}
 		switch r := a.relate(replica); {
 		case r == unrelated, r == behind && a.superseded(replica):
-			s.errs[i] = fmt.Errorf("%w: it holds another or an abandoned history, which ends at %s, and the replica is at %s; %s",
+			s.errs[i] = fmt.Errorf("%w: it holds a different or abandoned timeline, which ends at %s, "+
+				"and the replica is at %s; %s",
 				ErrBehind, a.head.Position, replica.Position, resetHint)
 		case r == behind && !held:
 			s.errs[i] = fmt.Errorf("%w: it ends at %s, and the replica is at %s; %s", ErrBehind, a.head.Position,

@@ -32,7 +32,7 @@ func fetch(ctx context.Context, trail *restore.Trail, plan *restore.Plan, dir st
 	progress func(restore.Progress)) (_ *fetched, err error) {
 	f := &fetched{}
 	if f.file, err = os.CreateTemp(dir, fetchedPrefix+"*"); err != nil {
-		return nil, fmt.Errorf("make room for pages: %w", err)
+		return nil, fmt.Errorf("create temporary file for pages: %w", err)
 	}
 	defer func() {
 		if err != nil {

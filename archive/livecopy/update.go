@@ -14,9 +14,9 @@ import (
 
 // Reasons for a full restore, in addition to those of package restore.
 var (
-	errUnrelated = errors.New("the archive holds another history than the replica")
+	errUnrelated = errors.New("the archive and the replica have different histories")
 	errContent   = errors.New("the replica's content does not match its checksum")
-	errSmaller   = errors.New("it is smaller than the changes")
+	errSmaller   = errors.New("the database is smaller than the changes")
 )
 
 // advance brings the replica to the newest state among the destinations' answers. If the best destination

@@ -18,9 +18,9 @@ var (
 	// ErrNotLTX means that the file does not start with the LTX magic.
 	ErrNotLTX = errors.New("not an LTX file")
 	// ErrVersion means that the file has an unknown format version or unknown flags.
-	ErrVersion = errors.New("LTX file of an unknown version")
+	ErrVersion = errors.New("unsupported LTX file version")
 	// ErrTruncated means that the file ends prematurely.
-	ErrTruncated = errors.New("LTX file is cut off")
+	ErrTruncated = errors.New("LTX file is truncated")
 	// ErrCorrupt means that the file's structure or checksum is invalid.
 	ErrCorrupt = errors.New("LTX file is damaged")
 )
@@ -67,7 +67,7 @@ func ParseHeader(b []byte) (Header, error) {
 	flags := binary.BigEndian.Uint32(b[4:])
 	if string(b[:4]) != magic || flags&^flagNoChecksum != 0 {
 		return Header{},
-			fmt.Errorf("read header: %w: %q, flags %#x; this program knows %q, flags %#x: restore with a later lsnode",
+			fmt.Errorf("read header: %w: %q, flags %#x; this binary supports %q, flags %#x; restore with a newer lsnode",
 				ErrVersion, b[:4], flags, magic, flagNoChecksum)
 	}
 	h := Header{
@@ -101,12 +101,12 @@ func (h Header) maxFrame() int64 {
 // b holds the last [EndSize] bytes of a file of the given size. Errors wrap [ErrTruncated] or [ErrCorrupt].
 func FindEnd(b []byte, size int64) (int64, error) {
 	if len(b) != EndSize || size < minSize {
-		return 0, fmt.Errorf("read end: %w: %d bytes", ErrTruncated, size)
+		return 0, fmt.Errorf("read trailer: %w: %d bytes", ErrTruncated, size)
 	}
 	length := binary.BigEndian.Uint64(b)
 	room := size - HeaderSize - endMarkSize - EndSize
 	if length < 1 || length > uint64(room) {
-		return 0, fmt.Errorf("read end: %w, or damaged: an index of %d bytes in a file of %d", ErrTruncated, length, size)
+		return 0, fmt.Errorf("read trailer: %w or damaged: index of %d bytes in a file of %d bytes", ErrTruncated, length, size)
 	}
 	return HeaderSize + room - int64(length), nil
 }

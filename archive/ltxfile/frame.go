@@ -77,7 +77,7 @@ func (d *unpacker) legacy(r io.Reader, f frame) (frame, error) {
 	)
 	flags := head[4]
 	if binary.LittleEndian.Uint32(head) != magic || flags&dictionary != 0 {
-		return frame{}, fmt.Errorf("read frame of page %d: %w: no LZ4 frame", f.no, ErrCorrupt)
+		return frame{}, fmt.Errorf("read frame of page %d: %w: not an LZ4 frame", f.no, ErrCorrupt)
 	}
 	if flags&contentSize != 0 {
 		_, err = more(8)
@@ -134,10 +134,10 @@ func (d *unpacker) unpack(f frame, dst []byte) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("uncompress page %d: %w: %w", f.no, ErrCorrupt, err)
+		return fmt.Errorf("decompress page %d: %w: %w", f.no, ErrCorrupt, err)
 	}
 	if n != len(dst) {
-		return fmt.Errorf("uncompress page %d: %w: not %d bytes", f.no, ErrCorrupt, len(dst))
+		return fmt.Errorf("decompress page %d: %w: expected %d bytes", f.no, ErrCorrupt, len(dst))
 	}
 	return nil
 }

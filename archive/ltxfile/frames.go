@@ -59,10 +59,10 @@ func (f *Frames) Next() (uint32, error) {
 	}
 	var err error
 	if f.frame, err = f.unpack.next(&f.r); err != nil {
-		return 0, fmt.Errorf("at %d: %w", f.at, err)
+		return 0, fmt.Errorf("at offset %d: %w", f.at, err)
 	}
 	if !f.header.allowsPage(f.frame.no, 0) {
-		return 0, fmt.Errorf("at %d: %w: page %d of %d", f.at, ErrCorrupt, f.frame.no, f.header.Commit)
+		return 0, fmt.Errorf("at offset %d: %w: page %d of %d", f.at, ErrCorrupt, f.frame.no, f.header.Commit)
 	}
 	f.entry = appendEntry(f.entry[:0], f.frame.no, f.at, f.frame.length())
 	f.index = crc32.Update(f.index, castagnoliTable, f.entry)
@@ -78,7 +78,7 @@ func (f *Frames) Next() (uint32, error) {
 func (f *Frames) Page(dst []byte) (walstream.Checksum, error) {
 	f.pending = false
 	if err := f.unpack.unpack(f.frame, dst); err != nil {
-		return 0, fmt.Errorf("at %d: %w", f.at-f.frame.length(), err)
+		return 0, fmt.Errorf("at offset %d: %w", f.at-f.frame.length(), err)
 	}
 	// Hash the page once, and derive both the file checksum and the page checksum from the result.
 	content := pagesum.ISO(0, dst)
@@ -94,7 +94,7 @@ func (f *Frames) Page(dst []byte) (walstream.Checksum, error) {
 // [ErrCorrupt] if the frames do not match the index.
 func (f *Frames) Close() (Sums, error) {
 	if f.r.Len() != 0 || f.pending || f.pages != f.chunk.Pages || f.index != f.chunk.index {
-		return Sums{}, fmt.Errorf("read frames at %d: %w: they are not those of the index", f.chunk.Offset, ErrCorrupt)
+		return Sums{}, fmt.Errorf("read frames at %d: %w: the frames do not match the index", f.chunk.Offset, ErrCorrupt)
 	}
 	return f.sums, nil
 }

@@ -45,7 +45,7 @@ func (x *Index) Verify(header []byte, chunks []Sums) (Sums, error) {
 func (x *Index) verify(before Sums) (Sums, error) {
 	all := before.Then(x.sums)
 	if got := walstream.ChecksumFlag | walstream.Checksum(all.content); got != x.file {
-		return Sums{}, fmt.Errorf("compare file checksum: %w: it has %s and says %s", ErrCorrupt, got, x.file)
+		return Sums{}, fmt.Errorf("%w: file checksum is %s, but the trailer records %s", ErrCorrupt, got, x.file)
 	}
 	return all, nil
 }
@@ -80,7 +80,7 @@ func (x *indexReader) read(from, size int64, page func(int, uint32)) (*Index, er
 		return nil, err
 	}
 	if mark != [endMarkSize]byte{} {
-		return nil, fmt.Errorf("%w: no end mark after the frames", ErrCorrupt)
+		return nil, fmt.Errorf("%w: no end marker after the frames", ErrCorrupt)
 	}
 	for {
 		more, err := x.entry(page)
@@ -92,7 +92,8 @@ func (x *indexReader) read(from, size int64, page func(int, uint32)) (*Index, er
 		}
 	}
 	if x.next != from {
-		return nil, fmt.Errorf("%w: its frames end at %d, the file's at %d", ErrCorrupt, x.next, from)
+		return nil, fmt.Errorf("%w: the frames end at offset %d according to the index, but at %d in the file", ErrCorrupt,
+			x.next, from)
 	}
 	if err := x.trailer(size - from); err != nil {
 		return nil, err
@@ -151,10 +152,10 @@ func (x *indexReader) trailer(room int64) error {
 		return err
 	}
 	if recorded := binary.BigEndian.Uint64(b[:]); recorded != uint64(indexLength) || room != endMarkSize+indexLength+EndSize {
-		return fmt.Errorf("%w: %d bytes long, where %d are said", ErrCorrupt, indexLength, recorded)
+		return fmt.Errorf("%w: length is %d bytes, but %d is recorded", ErrCorrupt, indexLength, recorded)
 	}
 	if post := binary.BigEndian.Uint64(b[indexLengthSize:]); !x.header.Checksums && post != 0 {
-		return fmt.Errorf("%w: a checksum where the header says there is none", ErrCorrupt)
+		return fmt.Errorf("%w: checksum present although the header declares none", ErrCorrupt)
 	}
 	file := b[EndSize-8:]
 	if err := readFull(x.r, file); err != nil {
@@ -163,7 +164,7 @@ func (x *indexReader) trailer(room int64) error {
 	x.index.file = walstream.Checksum(binary.BigEndian.Uint64(file))
 	x.index.sums.addRaw(file)
 	if _, err := x.r.ReadByte(); !errors.Is(err, io.EOF) {
-		return errors.Join(fmt.Errorf("%w: more after the trailer", ErrCorrupt), err)
+		return errors.Join(fmt.Errorf("%w: unexpected data after the trailer", ErrCorrupt), err)
 	}
 	return nil
 }
@@ -192,12 +193,12 @@ func (x *indexReader) uvarint(buf []byte) (uint64, []byte, error) {
 			break
 		}
 		if len(buf)-start == binary.MaxVarintLen64 {
-			return 0, buf, fmt.Errorf("%w: a number without an end", ErrCorrupt)
+			return 0, buf, fmt.Errorf("%w: unterminated varint", ErrCorrupt)
 		}
 	}
 	n, length := binary.Uvarint(buf[start:])
 	if length <= 0 {
-		return 0, buf, fmt.Errorf("%w: a number out of range", ErrCorrupt)
+		return 0, buf, fmt.Errorf("%w: varint out of range", ErrCorrupt)
 	}
 	return n, buf, nil
 }

@@ -65,7 +65,7 @@ func (f *Reader) Next(dst []byte) (uint32, error) {
 func (f *Reader) next(dst []byte) (uint32, error) {
 	fr, err := f.unpack.next(f.r)
 	if err != nil {
-		return 0, fmt.Errorf("at %d: %w", f.at, err)
+		return 0, fmt.Errorf("at offset %d: %w", f.at, err)
 	}
 	if fr.no == 0 {
 		if err := f.finish(); err != nil {
@@ -74,10 +74,10 @@ func (f *Reader) next(dst []byte) (uint32, error) {
 		return 0, io.EOF
 	}
 	if !f.header.allowsPage(fr.no, f.prev) {
-		return 0, fmt.Errorf("at %d: %w: page %d of %d after page %d", f.at, ErrCorrupt, fr.no, f.header.Commit, f.prev)
+		return 0, fmt.Errorf("at offset %d: %w: page %d of %d after page %d", f.at, ErrCorrupt, fr.no, f.header.Commit, f.prev)
 	}
 	if err := f.unpack.unpack(fr, dst); err != nil {
-		return 0, fmt.Errorf("at %d: %w", f.at, err)
+		return 0, fmt.Errorf("at offset %d: %w", f.at, err)
 	}
 	f.sums.add(fr.head)
 	f.sums.addRaw(fr.data)
@@ -103,7 +103,7 @@ func (f *Reader) finish() error {
 		sum = c.index
 	}
 	if index.Pages != f.pages || sum != f.index {
-		return fmt.Errorf("read index: %w: its pages are not those of the file", ErrCorrupt)
+		return fmt.Errorf("read index: %w: the index does not match the file's pages", ErrCorrupt)
 	}
 	f.sums, err = index.verify(f.sums)
 	return err

@@ -41,7 +41,7 @@ func (s *Spool) flush() error {
 	if s.file == nil {
 		f, err := durable.Nameless(s.dir)
 		if err != nil {
-			return fmt.Errorf("make spool: %w", err)
+			return fmt.Errorf("create spool: %w", err)
 		}
 		s.file = f
 	}

@@ -51,7 +51,7 @@ func newWriter(dir string, h Header) (*writer, error) {
 	w.buf = bufio.NewWriterSize(w.sum, 32<<10)
 	enc, err := ltx.NewEncoder(w.buf)
 	if err != nil {
-		return nil, fmt.Errorf("begin LTX file: %w", err)
+		return nil, fmt.Errorf("start LTX file: %w", err)
 	}
 	w.enc = enc
 	enc.SetSpillDir(dir)
@@ -60,7 +60,7 @@ func newWriter(dir string, h Header) (*writer, error) {
 		MinTXID: ltx.TXID(h.Min), MaxTXID: ltx.TXID(h.Max), Timestamp: h.Time.UnixMilli(),
 	})
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("begin LTX file: %w", err), w.abort())
+		return nil, errors.Join(fmt.Errorf("start LTX file: %w", err), w.abort())
 	}
 	return w, nil
 }
@@ -81,7 +81,7 @@ func (w *writer) finish() (*File, error) {
 		err = w.buf.Flush()
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("end LTX file: %w", err), w.abort())
+		return nil, errors.Join(fmt.Errorf("finish LTX file: %w", err), w.abort())
 	}
 	w.file.Sum = w.sum.sum
 	return w.file, nil

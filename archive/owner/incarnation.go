@@ -14,7 +14,7 @@ import (
 // ErrOutlived means that this cluster may no longer write to the archive. Either a new cluster was
 // bootstrapped from the archive, or a recovery from quorum loss split this cluster in two and the other
 // part owns the archive.
-var ErrOutlived = errors.New("this cluster was begun anew from its archive, which goes on with that one")
+var ErrOutlived = errors.New("another instance of this cluster owns the archive")
 
 // Expect holds what a primary already knows or requires when it calls [ClaimForEpoch]. The zero value
 // requires nothing.
@@ -80,12 +80,13 @@ func ClaimForEpoch(ctx context.Context, s store.Store, cluster string, began, ep
 // error wraps [ErrOutlived] if the cluster was bootstrapped again from the archive after that epoch.
 func (o Owner) Check(s store.Store, cluster string, began uint64, keys ...[]byte) error {
 	if o.Cluster == cluster && began > 0 && o.Floor > began {
-		with := "a node that has not said yet where it is"
+		with := "a node that has not yet recorded its address"
 		if len(o.Members) > 0 {
 			with = o.Places()
 		}
-		return fmt.Errorf("archive %s: %w: from epoch %d on, with %s; this one began in epoch %d and has no part in it any more. "+
-			"Stop one of the two; to go on with this one give it an archive of its own", s.URL(), ErrOutlived, o.Floor, with,
+		return fmt.Errorf("archive %s: %w: it was bootstrapped from the archive at epoch %d with %s; "+
+			"this instance started in epoch %d and can no longer write to the archive; "+
+			"stop one of the two, or give this one its own archive", s.URL(), ErrOutlived, o.Floor, with,
 			began)
 	}
 	return o.check(s, cluster, keys...)
@@ -100,7 +101,8 @@ func (o Owner) Known() uint64 { return max(o.Floor, o.Epoch, 1) }
 // cluster that set the current floor may still be running.
 func (o Owner) Renew(ctx context.Context, s store.Store, floor uint64) error {
 	if floor <= o.Floor {
-		return fmt.Errorf("begin anew from archive %s above epoch %d: it goes on above epoch %d already", s.URL(), floor,
+		return fmt.Errorf("bootstrap from archive %s above epoch %d: a cluster was already bootstrapped from it above epoch %d",
+			s.URL(), floor,
 			o.Floor)
 	}
 	next := o

@@ -19,7 +19,7 @@ import (
 // Errors that callers test for.
 var (
 	// ErrNone means that the archive has no owner.
-	ErrNone = errors.New("the archive belongs to no cluster yet")
+	ErrNone = errors.New("the archive does not belong to a cluster yet")
 	// ErrForeign means that the archive belongs to another cluster or that the token does not match. It is
 	// wrapped in a [*ForeignError].
 	ErrForeign = errors.New("the archive belongs to another cluster")
@@ -34,16 +34,16 @@ type ForeignError struct {
 
 // Error names the owner and suggests remedies.
 func (e *ForeignError) Error() string {
-	who := "this node's is another"
+	who := "this node has a different cluster ID"
 	switch e.Self {
 	case "":
-		who = "the token given is not its token, or none was given"
+		who = "the token is missing or is not that cluster's token"
 	case e.Cluster:
-		who = "which is this one's ID, but its proof was made with another token"
+		who = "same cluster ID, but the archive was claimed with a different token"
 	}
-	return fmt.Sprintf("%s: %v: %s (%s): give that cluster's token with --token-file to go on with it, name another archive, "+
-		"or start with an empty data dir and --adopt-archive, which takes the archive and the databases in it over for a new cluster: "+
-		"the old one can't write to it any more", e.URL, ErrForeign, e.Cluster, who)
+	return fmt.Sprintf("%s: %v: %s (%s); pass that cluster's token with --token-file to resume it, use another archive, "+
+		"or start with an empty data directory and --adopt-archive to transfer the archive and its databases to a new cluster "+
+		"(the old cluster can then no longer write to it)", e.URL, ErrForeign, e.Cluster, who)
 }
 
 // Unwrap returns [ErrForeign].
@@ -142,14 +142,14 @@ func Read(ctx context.Context, s store.Store) (Owner, error) {
 // parse is the inverse of encode.
 func parse(text []byte) (Owner, error) {
 	if len(text) > layout.MaxManifest {
-		return Owner{}, fmt.Errorf("%w: it is larger than %d bytes", layout.ErrManifest, layout.MaxManifest)
+		return Owner{}, fmt.Errorf("%w: larger than %d bytes", layout.ErrManifest, layout.MaxManifest)
 	}
 	var f file
 	if err := json.Unmarshal(text, &f); err != nil {
 		return Owner{}, fmt.Errorf("%w: %w", layout.ErrManifest, err)
 	}
 	if f.Version > layout.Version {
-		return Owner{}, fmt.Errorf("%w: version is %d, this program knows %d: upgrade this node", layout.ErrVersion,
+		return Owner{}, fmt.Errorf("%w: found version %d, this binary supports %d; upgrade this node", layout.ErrVersion,
 			f.Version, layout.Version)
 	}
 	proof, err := hex.DecodeString(f.Proof)
@@ -288,7 +288,7 @@ func write(ctx context.Context, s store.Store, old, next Owner) error {
 		err = store.CheckRace(ctx, s)
 	}
 	if err != nil {
-		return fmt.Errorf("take archive %s: %w", s.URL(), err)
+		return fmt.Errorf("claim archive %s: %w", s.URL(), err)
 	}
 	_, err = s.Replace(ctx, layout.ClusterKey, old.version, text, nil)
 	if !errors.Is(err, store.ErrChanged) {

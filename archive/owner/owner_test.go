@@ -35,7 +35,7 @@ func TestClaim(t *testing.T) {
 		cluster string
 		key     []byte
 		says    string
-	}{{"b", keyB, "this node's is another"}, {"b", keyA, "this node's is another"}, {"a", keyB, "made with another token"}, {"a", nil, "made with another token"}} {
+	}{{"b", keyB, "this node has a different cluster ID"}, {"b", keyA, "this node has a different cluster ID"}, {"a", keyB, "claimed with a different token"}, {"a", nil, "claimed with a different token"}} {
 		err := owner.Claim(t.Context(), s, tt.cluster, tt.key)
 		var foreign *owner.ForeignError
 		if !errors.As(err, &foreign) || !errors.Is(err, owner.ErrForeign) || foreign.Cluster != "a" {

@@ -25,7 +25,8 @@ type BeyondError struct{ Epoch uint64 }
 
 // Error implements error.
 func (e *BeyondError) Error() string {
-	return fmt.Sprintf("a node that was recovered alone, while this cluster lived on, has archived up to epoch %d: this one archives in a later epoch",
+	return fmt.Sprintf("a node that was recovered alone while this cluster kept running has archived up to epoch %d; "+
+		"this cluster resumes archiving in a later epoch",
 		e.Epoch)
 }
 
@@ -48,12 +49,14 @@ func (o Owner) arbitrate(r Recovery, epoch uint64) (next Owner, err error) {
 		next.Refused = 0
 	case refused:
 		return o,
-			fmt.Errorf("%w: this node was recovered alone while the others lived on, %s. Once it reaches them it joins them, "+
-				"and keeps in quarantine what only it has. If they are permanently lost, stop all nodes and run "+
+			fmt.Errorf("%w: this node was recovered alone while the rest of the cluster kept running %s; "+
+				"when it reaches the other nodes, it rejoins them and quarantines the commits that only it has; "+
+				"if they are permanently lost, stop all nodes and run "+
 				"lsnode recover on the primary", ErrOutlived, o.describeMembers())
 	case o.Supersedes(r, epoch):
 		return o,
-			fmt.Errorf("%w: a node was recovered alone after this one's cluster had lost its majority, %s. Once that reaches this node it has it join",
+			fmt.Errorf("%w: a node was recovered alone after this cluster lost its majority %s; "+
+				"this node joins the recovered cluster when that node reaches it",
 				ErrOutlived, o.describeMembers())
 	case r.Epoch < o.Recovered:
 		next.Refused = o.Recovered
@@ -93,7 +96,7 @@ func (o Owner) joined(r Recovery, since time.Time) bool {
 // describeMembers returns the part of an error message that names the members using the archive.
 func (o Owner) describeMembers() string {
 	if len(o.Members) == 0 {
-		return "and archives here"
+		return "and now writes to this archive"
 	}
-	return "and archives here: " + o.Places()
+	return "and now writes to this archive (" + o.Places() + ")"
 }

@@ -66,7 +66,7 @@ func (p Policy) Validate() error {
 	var errs []error
 	positive := func(what string, d time.Duration) {
 		if d <= 0 {
-			errs = append(errs, fmt.Errorf("%s %v: want more than 0", what, d))
+			errs = append(errs, fmt.Errorf("%s %v: must be greater than 0", what, d))
 		}
 	}
 	positive("archive interval", p.Segment)
@@ -74,24 +74,24 @@ func (p Policy) Validate() error {
 	positive("archive retention", p.Retention)
 	positive("archive grace", p.Grace)
 	if p.TestRate < 0 {
-		errs = append(errs, fmt.Errorf("archive test rate %d: want more than 0", p.TestRate))
+		errs = append(errs, fmt.Errorf("archive test rate %d: must be greater than 0", p.TestRate))
 	}
 	if len(p.Compaction) >= int(layout.LevelSnapshot) {
-		errs = append(errs, fmt.Errorf("archive compaction: %d levels: want at most %d", len(p.Compaction),
+		errs = append(errs, fmt.Errorf("archive compaction: %d levels exceed the maximum of %d", len(p.Compaction),
 			layout.LevelSnapshot-1))
 	}
 	last := p.Segment
 	for _, d := range p.Compaction {
 		if d < last || d <= 0 {
 			errs = append(errs,
-				fmt.Errorf("archive compaction %v: want intervals that ascend, from the archive interval (%v) on", p.Compaction,
+				fmt.Errorf("archive compaction %v: intervals must ascend, starting from the archive interval (%v)", p.Compaction,
 					p.Segment))
 			break
 		}
 		last = d
 	}
 	if len(p.Detail) > len(p.Compaction) {
-		errs = append(errs, fmt.Errorf("archive detail %v: want no more durations than there are levels to merge into (%d)",
+		errs = append(errs, fmt.Errorf("archive detail %v: must not have more durations than there are compaction levels (%d)",
 			p.Detail, len(p.Compaction)))
 	}
 	for _, d := range p.Detail {

@@ -31,7 +31,7 @@ func (s *Source) checkExact(ctx context.Context, chain Chain, t Target, txid wal
 	}
 	requested := fmt.Sprintf("the state after transaction %d", t.TXID)
 	if t.TXID == 0 {
-		requested = fmt.Sprintf("what was committed from transaction %d until %s", before+1,
+		requested = fmt.Sprintf("the commits from transaction %d until %s", before+1,
 			t.Time.UTC().Format(time.RFC3339Nano))
 	}
 	var near []string
@@ -43,9 +43,9 @@ func (s *Source) checkExact(ctx context.Context, chain Chain, t Target, txid wal
 		if err != nil {
 			return err
 		}
-		near = append(near, fmt.Sprintf("transaction %d, of %s", end, at.UTC().Format(time.RFC3339Nano)))
+		near = append(near, fmt.Sprintf("transaction %d at %s", end, at.UTC().Format(time.RFC3339Nano)))
 	}
-	return fmt.Errorf("%w: %s; the nearest that it has: %s (--or-before takes the earlier one)", ErrBetween, requested,
+	return fmt.Errorf("%w: %s; nearest available: %s (--or-before selects the earlier one)", ErrBetween, requested,
 		strings.Join(near, ", and "))
 }
 

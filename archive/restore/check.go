@@ -61,7 +61,7 @@ func (s *Source) Check(ctx context.Context, parallelism int, progress func(Progr
 	}
 	if len(c.vanished) > 0 {
 		if all, err = s.survey(ctx); err != nil {
-			return nil, fmt.Errorf("check %s: list again what is there, since objects went meanwhile: %w", s.database, err)
+			return nil, fmt.Errorf("check %s: repeat listing after objects were deleted: %w", s.database, err)
 		}
 	}
 	c.checkCompleteness(all)
@@ -195,7 +195,8 @@ func (c *checker) read(ctx context.Context, step Step) (layout.Contents, error) 
 		}
 	})
 	if err == nil && contents.Recorded() && step.Min == 1 && sum != contents.Post {
-		err = objectError(step, fmt.Errorf("%w: its %d pages have checksum %s, in its metadata %s", ltxfile.ErrCorrupt, pages,
+		err = objectError(step, fmt.Errorf("%w: its %d pages have checksum %s, but its metadata records %s", ltxfile.ErrCorrupt,
+			pages,
 			sum, contents.Post))
 	}
 	if err != nil {
@@ -214,7 +215,8 @@ func (c *checker) compare(chain Chain, steps []checkStep) {
 			continue
 		}
 		if other, ok := c.posts[s.Max]; ok && post(other) != post(s.Step) {
-			c.addProblems(false, fmt.Errorf("%w: %s leaves content %s, and %s content %s", ErrDamaged, s.Key(), post(s.Step),
+			c.addProblems(false, fmt.Errorf("%w: %s ends with checksum %s, but %s ends the same transaction with %s", ErrDamaged,
+				s.Key(), post(s.Step),
 				other.Key(), post(other)))
 		}
 		c.posts[s.Max] = s.Step
@@ -230,7 +232,8 @@ func (c *checker) compare(chain Chain, steps []checkStep) {
 	for _, f := range chain {
 		m := f.Manifest
 		if before, ok := c.posts[m.Branch]; ok && m.Parent != 0 && post(before) != m.BranchChecksum {
-			c.addProblems(false, fmt.Errorf("%w: %s branches from content %s, and %s leaves %s", ErrDamaged, f.Folder.Manifest(),
+			c.addProblems(false, fmt.Errorf("%w: %s branches from checksum %s, but %s ends with %s", ErrDamaged,
+				f.Folder.Manifest(),
 				m.BranchChecksum, before.Key(), post(before)))
 		}
 	}

@@ -79,7 +79,7 @@ func (s Step) validate(h ltxfile.Header, o store.Object) (layout.Contents, error
 		return layout.Contents{}, nil
 	}
 	if own := s.Folder.Manifest.PageSize; own != 0 && h.PageSize != own {
-		return layout.Contents{}, fmt.Errorf("%w: its pages have %d bytes, not %d as in %s", ltxfile.ErrCorrupt, h.PageSize,
+		return layout.Contents{}, fmt.Errorf("%w: page size is %d, but %d in %s", ltxfile.ErrCorrupt, h.PageSize,
 			s.Folder.Manifest.PageSize, s.Folder.Folder.Manifest())
 	}
 	if layout.Lost(o.Meta) {
@@ -109,13 +109,13 @@ func (o *opened) fetch(ctx context.Context, st store.Store, offset int64, b []by
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 	if described.Size != o.step.Size {
-		return fmt.Errorf("%w: it has %d bytes, in the list %d", ltxfile.ErrTruncated, described.Size, o.step.Size)
+		return fmt.Errorf("%w: size is %d bytes, but the listing reports %d", ltxfile.ErrTruncated, described.Size, o.step.Size)
 	}
 	if o.attrs.Key == "" {
 		o.attrs = described
 	}
 	if n, err := io.ReadFull(r, b); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w: only %d bytes of %d at %d", ltxfile.ErrTruncated, n, len(b), offset)
+		return fmt.Errorf("%w: read only %d of %d bytes at offset %d", ltxfile.ErrTruncated, n, len(b), offset)
 	} else if err != nil {
 		return err
 	}
@@ -158,7 +158,7 @@ func (o *opened) chunk(ctx context.Context, st store.Store, c ltxfile.Chunk, buf
 func (o *opened) verify(index *ltxfile.Index, sums []ltxfile.Sums) error {
 	all, err := index.Verify(o.head, sums)
 	if err == nil && o.contents.Recorded() && all.Raw() != o.contents.Sum {
-		err = fmt.Errorf("%w: the CRC-32C of its bytes is %08x, in its metadata %08x", ltxfile.ErrCorrupt, all.Raw(),
+		err = fmt.Errorf("%w: CRC-32C is %08x, but its metadata records %08x", ltxfile.ErrCorrupt, all.Raw(),
 			o.contents.Sum)
 	}
 	if err != nil {

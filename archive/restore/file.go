@@ -16,9 +16,9 @@ import (
 
 var (
 	// ErrExists means that a file already exists at the target path.
-	ErrExists = errors.New("a file is in the way")
+	ErrExists = errors.New("a file already exists at the output path")
 	// ErrInUse means that SQLite or lsnode has the database to be replaced open.
-	ErrInUse = errors.New("the database there is open in another process")
+	ErrInUse = errors.New("the database is open in another process")
 )
 
 // FileOptions configures [File].
@@ -166,7 +166,7 @@ func removeLeftovers(path string) error {
 			continue
 		}
 		if err := removeLeftover(filepath.Join(dir, e.Name())); err != nil {
-			return fmt.Errorf("remove leftover: %w", err)
+			return fmt.Errorf("remove leftover file: %w", err)
 		}
 	}
 	return nil

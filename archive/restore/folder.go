@@ -17,18 +17,18 @@ var (
 	// ErrNoDatabase means that the archive has nothing for the database.
 	ErrNoDatabase = errors.New("the archive does not hold this database")
 	// ErrMissing means that a required object is missing.
-	ErrMissing = errors.New("missing in the archive")
+	ErrMissing = errors.New("missing from the archive")
 	// ErrTooEarly means that the target precedes the oldest restore point.
-	ErrTooEarly = errors.New("the archive does not go back so far")
+	ErrTooEarly = errors.New("the restore target is older than the archive")
 	// ErrTooLate means that the archive ends before the target.
-	ErrTooLate = errors.New("the archive does not go so far")
+	ErrTooLate = errors.New("the restore target is beyond the end of the archive")
 	// ErrBetween means that the archive has restore points before and after the target, but not the target
 	// itself.
-	ErrBetween = errors.New("the archive has not got just that moment")
+	ErrBetween = errors.New("the archive cannot restore that exact point in time")
 	// ErrReadFailed means that the store failed to return an object, possibly temporarily.
 	ErrReadFailed = errors.New("read")
 	// ErrDamaged means that an object differs from what was uploaded.
-	ErrDamaged = errors.New("damaged in the archive")
+	ErrDamaged = errors.New("damaged data in the archive")
 )
 
 // Object is a segment or snapshot as it appears in a listing. It is comparable.
@@ -173,6 +173,6 @@ func (c Chain) missingSegment(first, last walstream.TXID) error {
 	}
 	segment := layout.Segment{Level: layout.LevelRaw, Min: first, Max: min(last, c.limit(i))}
 	return &Hole{Step{c[i], Object{Segment: segment}},
-		fmt.Errorf("%w: %s%s-….ltx: transactions %d to %d are in no object", ErrMissing, c[i].Level(layout.LevelRaw), first,
+		fmt.Errorf("%w: %s%s-….ltx: no object contains transactions %d to %d", ErrMissing, c[i].Level(layout.LevelRaw), first,
 			first, last)}
 }

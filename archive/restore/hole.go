@@ -71,7 +71,7 @@ func ReadStep(ctx context.Context, st store.Store, step Step,
 		return layout.Contents{}, err
 	}
 	if contents.Recorded() && f.Raw() != contents.Sum {
-		return layout.Contents{}, fmt.Errorf("%w: the CRC-32C of its bytes is %08x, in its metadata %08x", ltxfile.ErrCorrupt,
+		return layout.Contents{}, fmt.Errorf("%w: CRC-32C is %08x, but its metadata records %08x", ltxfile.ErrCorrupt,
 			f.Raw(), contents.Sum)
 	}
 	return contents, nil

@@ -28,7 +28,7 @@ const ShortPatience = 10 * time.Second
 const NoticeAfter = 3 * time.Second
 
 // ErrNoResponse means that a destination did not respond in time. It may hold a newer state than the others.
-var ErrNoResponse = errors.New("it does not respond")
+var ErrNoResponse = errors.New("the destination does not respond")
 
 // Search queries several destinations concurrently, so that an unresponsive one cannot block the others.
 type Search struct {

@@ -34,7 +34,7 @@ func TestNewest(t *testing.T) {
 		{name: "a new epoch without commits has abandoned the longer history", first: "epoch 1\nsnapshot 1\nraw 2-5 6-9", second: short + "\nepoch 7 parent 1 branch 5", want: "second", txid: 5},
 		{name: "an earlier point, which one has more closely", first: "epoch 1\nsnapshot 1\nraw 2-9", second: "epoch 1\nsnapshot 1\nraw 2-4 5-9", target: 6, want: "second", txid: 4},
 		{name: "the better one is gone", first: twoEpochs, second: short, fault: [2]store.Fault{gone, {}}, want: "second", txid: 5, rest: "first: "},
-		{name: "the better one does not answer", first: short, second: twoEpochs, fault: [2]store.Fault{{}, never}, want: "first", txid: 5, rest: "second: it does not respond"},
+		{name: "the better one does not answer", first: short, second: twoEpochs, fault: [2]store.Fault{{}, never}, want: "first", txid: 5, rest: "second: the destination does not respond"},
 		{name: "one has no such database", first: "", second: short, want: "second", txid: 5, rest: "first: plan restore: "},
 		{name: "both are gone", first: short, second: short, fault: [2]store.Fault{gone, gone}},
 	} {

@@ -148,7 +148,7 @@ func (s *Source) readOutlined(ctx context.Context, x folderOutline) (*Folder, er
 			return nil, ErrMissing
 		}
 		if err != nil {
-			return nil, fmt.Errorf("look for an object: %w", err)
+			return nil, fmt.Errorf("find an object: %w", err)
 		}
 		f.Objects = append(f.Objects, Object{Segment: segment, Size: o.Size})
 	}

@@ -69,7 +69,8 @@ func (c Chain) segmentPath(at, boundary walstream.TXID) (steps []Step, err error
 			if len(rest) > 0 {
 				last = rest[0].Min - 1
 			}
-			return nil, fmt.Errorf("%w; the newest state before it is transaction %d", c.missingSegment(at+1, last), at)
+			return nil, fmt.Errorf("%w; the newest restorable state before the gap is transaction %d", c.missingSegment(at+1,
+				last), at)
 		}
 		steps = append(steps, best)
 		at = best.Max
@@ -101,6 +102,6 @@ func (c Chain) tooEarly(target walstream.TXID) error {
 	if first == 0 {
 		return fmt.Errorf("%w: %s…: there is no snapshot", ErrMissing, where)
 	}
-	return fmt.Errorf("%w: transaction %d; the oldest snapshot (%s…) is of transaction %d", ErrTooEarly, target, where,
+	return fmt.Errorf("%w: transaction %d; the oldest snapshot (%s…) is at transaction %d", ErrTooEarly, target, where,
 		first)
 }

@@ -56,7 +56,7 @@ func Find(ctx context.Context, st store.Store, name string, target Target) (*Poi
 	last := plan.Steps[len(plan.Steps)-1]
 	o, err := st.Stat(ctx, last.Key())
 	if err != nil {
-		return nil, fmt.Errorf("look at %s: %w", last.Key(), err)
+		return nil, fmt.Errorf("inspect %s: %w", last.Key(), err)
 	}
 	// The object was copied without its metadata, which held the database checksum. Compute the checksum by a
 	// restore whose output is discarded.
@@ -69,7 +69,7 @@ func Find(ctx context.Context, st store.Store, name string, target Target) (*Poi
 	}
 	contents, err := layout.ParseContents(o.Meta)
 	if err != nil {
-		return nil, fmt.Errorf("look at %s: %w", last.Key(), err)
+		return nil, fmt.Errorf("inspect %s: %w", last.Key(), err)
 	}
 	position := walstream.Position{Epoch: contents.Epoch, TXID: plan.TXID, Checksum: contents.Post}
 	return &Point{Store: st, Plan: plan, Position: position, Time: contents.Time}, nil
@@ -91,7 +91,7 @@ func (p *Point) Write(ctx context.Context, w io.WriterAt, mark byte,
 		return nil, nil, err
 	}
 	if r.Position != p.Position {
-		return nil, nil, fmt.Errorf("restore %s: %w: it stands at %s, and %s was expected", p.Plan.Database, ErrDamaged,
+		return nil, nil, fmt.Errorf("restore %s: %w: position is %s, expected %s", p.Plan.Database, ErrDamaged,
 			r.Position, p.Position)
 	}
 	return &walstream.Header{

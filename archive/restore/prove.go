@@ -25,7 +25,7 @@ func (s *Source) Prove(ctx context.Context, before *Outline,
 	size := plan.Steps[0].Folder.Manifest.PageSize
 	for _, step := range plan.Steps {
 		if own := step.Folder.Manifest.PageSize; own != size {
-			return nil, nil, nil, fmt.Errorf("%w: pages of %d bytes in %s, and of %d in %s", ErrDamaged, size,
+			return nil, nil, nil, fmt.Errorf("%w: page size is %d in %s, but %d in %s", ErrDamaged, size,
 				plan.Steps[0].Key(), own, step.Key())
 		}
 		if was, ok := seen[step.Key()]; !ok || was != step.Size {

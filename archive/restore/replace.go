@@ -71,7 +71,7 @@ func lock(path string, off, n int64) (*os.File, error) {
 	}
 	ok, err := sqlitefile.TryLock(f, off, n, true)
 	if err == nil && !ok {
-		err = fmt.Errorf("%w: %s is locked; stop what uses it first", ErrInUse, path)
+		err = fmt.Errorf("%w: %s is locked; stop the processes that use it first", ErrInUse, path)
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())

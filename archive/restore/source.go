@@ -26,7 +26,7 @@ func Databases(ctx context.Context, st store.Store) ([]string, error) {
 	var names []string
 	for o, err := range st.List(ctx, "", "", true) {
 		if err != nil {
-			return nil, fmt.Errorf("look for databases: %w", err)
+			return nil, fmt.Errorf("list databases: %w", err)
 		}
 		name, folder := strings.CutSuffix(o.Key, "/")
 		if !folder || !walstream.ValidName(name) {
@@ -57,7 +57,7 @@ func replicaLevels(ctx context.Context, st store.Store) ([]string, error) {
 	var levels []string
 	for o, err := range st.List(ctx, "", "", true) {
 		if err != nil {
-			return nil, fmt.Errorf("look for a Litestream replica: %w", err)
+			return nil, fmt.Errorf("check for a Litestream replica: %w", err)
 		}
 		if level, _, _ := splitLevel(o.Key); level >= 0 || o.Key == "ltx/" {
 			levels = append(levels, o.Key)
@@ -80,7 +80,7 @@ func (s *Source) Epochs(ctx context.Context) ([]walstream.Epoch, error) {
 	var epochs []walstream.Epoch
 	for o, err := range s.store.List(ctx, s.database+"/", "", true) {
 		if err != nil {
-			return nil, fmt.Errorf("look for epochs of %s: %w", s.database, err)
+			return nil, fmt.Errorf("list epochs of %s: %w", s.database, err)
 		}
 		if !strings.HasSuffix(o.Key, "/") {
 			continue

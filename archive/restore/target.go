@@ -79,9 +79,9 @@ func (s *Source) checkNotPastEnd(ctx context.Context, chain Chain, t Target) err
 		if !t.Time.After(at) {
 			return nil
 		}
-		requested = t.Time.UTC().Format(time.RFC3339Nano) + ", which is still to come"
+		requested = t.Time.UTC().Format(time.RFC3339Nano) + " is in the future"
 	}
-	return fmt.Errorf("%w: %s; it ends with transaction %d, of %s", ErrTooLate, requested, end,
+	return fmt.Errorf("%w: %s; the archive ends with transaction %d at %s", ErrTooLate, requested, end,
 		at.UTC().Format(time.RFC3339Nano))
 }
 
@@ -158,6 +158,6 @@ func (s *Source) timeTooEarly(ctx context.Context, chain Chain, t time.Time) err
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("%w: %s; the oldest snapshot, %s, is of %s", ErrTooEarly, t.UTC().Format(time.RFC3339Nano),
+	return fmt.Errorf("%w: %s; the oldest snapshot, %s, is from %s", ErrTooEarly, t.UTC().Format(time.RFC3339Nano),
 		first.Key(), oldest.UTC().Format(time.RFC3339Nano))
 }

@@ -182,7 +182,7 @@ func (r *run) flush() error {
 	}
 	r.buf = r.buf[:0]
 	if err != nil {
-		return fmt.Errorf("write pages from %d on: %w", r.first, err)
+		return fmt.Errorf("write pages starting at %d: %w", r.first, err)
 	}
 	return nil
 }

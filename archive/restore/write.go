@@ -154,12 +154,12 @@ func (e *execution) checkOrder(o, newer *opened) error {
 	if newer == nil {
 		e.newest = o
 		if o.header.Commit == 0 {
-			return objectError(o.step, fmt.Errorf("%w: a database without pages", ltxfile.ErrCorrupt))
+			return objectError(o.step, fmt.Errorf("%w: the database has no pages", ltxfile.ErrCorrupt))
 		}
 		return nil
 	}
 	if o.header.PageSize != newer.header.PageSize {
-		return objectError(o.step, fmt.Errorf("%w: pages of %d bytes, and %d in %s", ltxfile.ErrCorrupt, o.header.PageSize,
+		return objectError(o.step, fmt.Errorf("%w: page size is %d, but %d in %s", ltxfile.ErrCorrupt, o.header.PageSize,
 			newer.header.PageSize, newer.step.Key()))
 	}
 	return adjacent(o.step, o.contents, newer.step, newer.contents)
@@ -172,7 +172,7 @@ func adjacent(a Step, before layout.Contents, b Step, after layout.Contents) err
 	if b.Min != a.Max+1 || !before.Recorded() || !after.Recorded() || before.Post == after.Pre {
 		return nil
 	}
-	return fmt.Errorf("%w: %s leaves content %s, and %s begins with %s", ErrDamaged, a.Key(), before.Post, b.Key(),
+	return fmt.Errorf("%w: %s ends with checksum %s, but %s starts with %s", ErrDamaged, a.Key(), before.Post, b.Key(),
 		after.Pre)
 }
 
@@ -215,7 +215,7 @@ func (e *execution) complete() error {
 	pages, lockByte := e.newest.header.Commit, sqlitefile.LockBytePage(e.newest.header.PageSize)
 	for no := uint32(1); no <= pages && no != 0; no++ {
 		if no != lockByte && !e.claimed.has(no) {
-			return fmt.Errorf("%w: page %d of %d is in none of the objects from %s to %s",
+			return fmt.Errorf("%w: page %d of %d is not in any object from %s to %s",
 				ErrDamaged, no, pages, e.plan.Steps[0].Key(), e.newest.step.Key())
 		}
 	}
@@ -252,7 +252,7 @@ func (e *execution) result() (Result, error) {
 		sum := walstream.ChecksumFlag | walstream.Checksum(e.content.Load())
 		if o.contents.Recorded() && sum != position.Checksum {
 			return Result{},
-				fmt.Errorf("%w: the database made of %s to %s has checksum %s, and %s is recorded with the last one",
+				fmt.Errorf("%w: the database restored from %s to %s has checksum %s, but the last object records %s",
 					ErrDamaged, e.plan.Steps[0].Key(), o.step.Key(), sum, position.Checksum)
 		}
 		position.Checksum = sum

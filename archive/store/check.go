@@ -18,7 +18,7 @@ import (
 // check may have left. If the store denies deletes, the small probe objects remain.
 func Check(ctx context.Context, s Store) (err error) {
 	if err := sweepProbes(ctx, s); err != nil {
-		return fmt.Errorf("try out %s: %w", s.URL(), err)
+		return fmt.Errorf("probe %s: %w", s.URL(), err)
 	}
 	key := probePrefix + time.Now().UTC().Format(probeTime) + "-" + rand.Text()
 	defer func() {
@@ -28,7 +28,7 @@ func Check(ctx context.Context, s Store) (err error) {
 		err = errors.Join(err, deleteIfAllowed(after, s, key))
 	}()
 	if err := probe(ctx, s, key); err != nil {
-		return fmt.Errorf("try out %s: %w", s.URL(), err)
+		return fmt.Errorf("probe %s: %w", s.URL(), err)
 	}
 	return nil
 }
@@ -75,7 +75,7 @@ func probe(ctx context.Context, s Store, key string) error {
 	}
 	meta := Meta{"probe": key}
 	if err := s.Put(ctx, key, Bytes([]byte("first")), meta); err != nil && !errors.Is(err, ErrExists) {
-		return fmt.Errorf("create an object only if there is none%s: %w", create, err)
+		return fmt.Errorf("conditionally create an object%s: %w", create, err)
 	}
 	err := s.Put(ctx, key, Bytes([]byte("second")), nil)
 	if err == nil {
@@ -89,15 +89,15 @@ func probe(ctx context.Context, s Store, key string) error {
 		return err
 	}
 	if o.Meta["probe"] != key {
-		return fmt.Errorf("the store does not keep metadata: put %v, got %v", meta, o.Meta)
+		return fmt.Errorf("the store does not preserve metadata: wrote %v, read %v", meta, o.Meta)
 	}
 	version, err := s.Replace(ctx, key, o.Version, []byte("third"), nil)
 	if err != nil {
-		return fmt.Errorf("replace an object only if it is unchanged%s: %w", replace, err)
+		return fmt.Errorf("conditionally replace an object%s: %w", replace, err)
 	}
 	_, err = s.Replace(ctx, key, o.Version, []byte("fourth"), nil)
 	if err == nil || version == o.Version {
-		return fmt.Errorf("a PUT with If-Match and another ETag replaced the object: %w", ErrUnconditional)
+		return fmt.Errorf("a PUT with If-Match and a different ETag replaced the object: %w", ErrUnconditional)
 	}
 	if !errors.Is(err, ErrChanged) {
 		return err
@@ -117,7 +117,7 @@ func expectContent(ctx context.Context, s Store, key, want string) (Object, erro
 		return Object{}, err
 	}
 	if string(got) != want {
-		return Object{}, fmt.Errorf("a PUT that was refused has replaced the content: %w", ErrUnconditional)
+		return Object{}, fmt.Errorf("a rejected PUT replaced the content: %w", ErrUnconditional)
 	}
 	return o, nil
 }

@@ -19,7 +19,7 @@ const (
 // CheckKey returns an error that wraps [ErrKey] if key is not a valid [Store] key.
 func CheckKey(key string) error {
 	if len(key) > MaxKey {
-		return fmt.Errorf("%w: %d bytes, at most %d", ErrKey, len(key), MaxKey)
+		return fmt.Errorf("%w: key of %d bytes exceeds the limit of %d", ErrKey, len(key), MaxKey)
 	}
 	for segment := range strings.SplitSeq(key, "/") {
 		if segment == "" || segment == "." || segment == ".." || len(segment) > maxSegment ||
@@ -71,7 +71,7 @@ func CheckMeta(m Meta) error {
 		}
 	}
 	if size > maxMeta {
-		return fmt.Errorf("%w: %d bytes of metadata, at most %d", ErrKey, size, maxMeta)
+		return fmt.Errorf("%w: metadata of %d bytes exceeds the limit of %d", ErrKey, size, maxMeta)
 	}
 	return nil
 }
@@ -87,7 +87,7 @@ func CheckRange(offset int64) error {
 // CheckReplace returns an error if content is too large for Replace.
 func CheckReplace(content []byte) error {
 	if len(content) > MaxReplace {
-		return fmt.Errorf("replace by %d bytes, at most %d: %w", len(content), MaxReplace, ErrKey)
+		return fmt.Errorf("replacement of %d bytes exceeds the limit of %d: %w", len(content), MaxReplace, ErrKey)
 	}
 	return nil
 }

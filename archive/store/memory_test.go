@@ -88,7 +88,7 @@ func TestCheck(t *testing.T) {
 		says string
 	}{
 		{"If-None-Match", unconditionalStore{puts: true}, "If-None-Match: * replaced"},
-		{"If-Match", unconditionalStore{replaces: true}, "If-Match and another ETag replaced"},
+		{"If-Match", unconditionalStore{replaces: true}, "If-Match and a different ETag replaced"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.s.Memory = store.NewMemory(nil)

@@ -26,7 +26,7 @@ func Now(ctx context.Context, s Store) (time.Time, error) {
 		o, err = s.Stat(ctx, clockKey)
 	}
 	if err != nil {
-		return time.Time{}, fmt.Errorf("ask %s for the time: %w", s.URL(), err)
+		return time.Time{}, fmt.Errorf("query the time of %s: %w", s.URL(), err)
 	}
 	return o.Modified, nil
 }

@@ -86,7 +86,7 @@ func CheckRace(ctx context.Context, s Store) error {
 	after, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
 	if err := errors.Join(append(errs, deleteIfAllowed(after, s, keys...))...); err != nil {
-		return fmt.Errorf("try out %s with two writers at the same time: %w", s.URL(), err)
+		return fmt.Errorf("probe %s with two concurrent writers: %w", s.URL(), err)
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ func race(ctx context.Context, s Store, key string) error {
 		}
 		all.Wait()
 		if errs[0] == nil && errs[1] == nil {
-			return fmt.Errorf("two PUTs with %s at the same time have both replaced the object; Versity's S3 gateway does that before 1.8.0: %w",
+			return fmt.Errorf("two concurrent PUTs with %s both succeeded (a known bug in Versity S3 Gateway before 1.8.0): %w",
 				condition, ErrUnconditional)
 		}
 		for _, err := range errs {

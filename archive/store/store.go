@@ -17,27 +17,28 @@ var (
 	// ErrNotFound means that the object does not exist.
 	ErrNotFound = errors.New("object does not exist")
 	// ErrExists means that the object to be created already exists.
-	ErrExists = errors.New("object exists already")
+	ErrExists = errors.New("object already exists")
 	// ErrChanged means that the object no longer has the expected version.
-	ErrChanged = errors.New("object was changed meanwhile")
+	ErrChanged = errors.New("object was modified concurrently")
 	// ErrDenied means that the store rejected the credentials or that they lack permission.
 	ErrDenied = errors.New("the store denies access")
 	// ErrNoBucket means that the bucket or container does not exist.
 	ErrNoBucket = errors.New("bucket does not exist")
 	// ErrNotMounted means that the directory is not the one that holds the archive, for example because its disk is
 	// not mounted. Objects that appear to be missing may still exist.
-	ErrNotMounted = errors.New("the archive's directory is empty or not there: is its disk mounted? " +
-		`If the disk was replaced by an empty one, run "lsnode snapshot DB --new-disk" on the primary`)
+	ErrNotMounted = errors.New("the archive directory is empty or missing; check that its disk is mounted; " +
+		`if the disk was replaced by an empty one, run "lsnode snapshot DB --new-disk" on the primary`)
 	// ErrUnconditional means that the store accepts conditional writes but ignores the condition. Such a store
 	// must not be used.
 	ErrUnconditional = errors.New("the store ignores conditions on writes (If-None-Match, If-Match)")
 	// ErrKey means that a key, prefix, metadata, offset or size is invalid. It indicates a bug in the caller;
 	// no request was sent.
-	ErrKey = errors.New("not a key, metadata or range that a store takes")
+	ErrKey = errors.New("invalid object key, metadata or range")
 	// ErrSealed means that the object is encrypted and no available key decrypts it.
-	ErrSealed = errors.New("it is encrypted, and no private key that was given opens it: name the file of one that does with --identity, for a node with --archive-identity")
+	ErrSealed = errors.New("the object is encrypted and none of the provided private keys decrypts it; " +
+		"pass a matching key file with --identity (--archive-identity for a node)")
 	// ErrDamaged means that an encrypted object was corrupted or altered.
-	ErrDamaged = errors.New("it is not what was encrypted")
+	ErrDamaged = errors.New("the encrypted object is damaged or was altered")
 )
 
 // BusyError reports that the store is throttling requests, overall or for one object, and that the caller

@@ -60,7 +60,7 @@ func TestConfigCheck(t *testing.T) {
 		{"value of a flag", "\n\narchive-interval: soon\n", `:3: --archive-interval: `},
 		{"word of a few", "timing: fast\n", `:1: --timing must be one of "auto","lan","wan" but got "fast"`},
 		{"missing variable", "archive: s3://${NO_BUCKET}/x\n", `:1: archive: ${NO_BUCKET}: no such variable is set in the environment`},
-		{"what can't work together", "archive-compaction: [1h, 5m]\n", `archive compaction [1h0m0s 5m0s]: want intervals that ascend`},
+		{"what can't work together", "archive-compaction: [1h, 5m]\n", `archive compaction [1h0m0s 5m0s]: intervals must ascend`},
 		{"address", "listen: somewhere\n", `listen address "somewhere": want HOST:PORT`},
 		{"peer", "peers: [7400]\n", `peer "7400": want HOST:PORT`},
 		{"key of another command", "name: n1\nport: 3000\n", `:2: "lsnode run" ignores "port": to serve an application, use "proxy`},

@@ -44,7 +44,7 @@ func TestEncryptedArchiveCommands(t *testing.T) {
 		says string
 	}{
 		{[]string{"restore", url + "/more", "-o", path}, nil, 1, "with --identity"},
-		{[]string{"restore", url + "/more", "-o", path, "--identity", other}, nil, 1, "no private key that was given opens it"},
+		{[]string{"restore", url + "/more", "-o", path, "--identity", other}, nil, 1, "none of the provided private keys decrypts it"},
 		{[]string{"restore", url + "/more", "-o", path, "--identity", other, "--identity", key}, nil, 0, "after transaction 3"},
 		{[]string{"restore", url + "/more", "-o", path, "--force"}, []string{"LSNODE_IDENTITY=" + key}, 0, "after transaction 3"},
 		{[]string{"restore", url + "/app", "-o", path + "2", "--identity", key}, nil, 0, "is not encrypted, and was read"},

@@ -45,7 +45,7 @@ func TestRestoreCommand(t *testing.T) {
 		says string
 	}{
 		{"latest", []string{url + "/app", "-o", path}, 9, "is the database after transaction 9 of 2026-01-02T03:04:14Z"},
-		{"there is a file", []string{url + "/app", "-o", path}, 0, "a file is in the way: " + path + " (--force replaces it)"},
+		{"there is a file", []string{url + "/app", "-o", path}, 0, "a file already exists at the output path: " + path + " (--force replaces it)"},
 		{"by number", []string{url + "/app", "-o", path, "--force", "--txid", "5"}, 5, "after transaction 5"},
 		{"within a segment", []string{url + "/app", "-o", path, "--force", "--txid", "8"}, 0, "transaction 5, of"},
 		{"the one before", []string{url + "/app", "-o", path, "--force", "--txid", "8", "--or-before"}, 5, "after transaction 5"},
@@ -55,10 +55,10 @@ func TestRestoreCommand(t *testing.T) {
 		{"exact time", []string{url + "/app", "-o", path, "--force", "--exact", "--timestamp", "2026-01-02T04:00:00Z"}, 9, "after transaction 9"},
 		{"since the end", []string{url + "/app", "-o", path, "--force", "--timestamp", "2026-01-02T04:00:00Z"}, 9, "The archive ends with transaction 9, of 2026-01-02T03:04:14Z: "},
 		{"after the end", []string{url + "/app", "-o", path, "--force", "--txid", "10"}, 0, "transaction 10; it ends with transaction 9"},
-		{"too early", []string{url + "/app", "-o", path, "--force", "--timestamp", "2026-01-02T03:04:05Z"}, 0, "the archive does not go back so far"},
+		{"too early", []string{url + "/app", "-o", path, "--force", "--timestamp", "2026-01-02T03:04:05Z"}, 0, "the restore target is older than the archive"},
 		{"no name", []string{url, "-o", path, "--force"}, 0, "name one as the last part of the URL's path: app, b"},
 		{"another name", []string{url + "/c", "-o", path, "--force"}, 0, "neither an archive, nor a database of one, nor a Litestream replica is there"},
-		{"no URL", []string{"/a/b", "-o", path}, 0, "not the URL of an archive"},
+		{"no URL", []string{"/a/b", "-o", path}, 0, "invalid archive URL"},
 		{"two points", []string{url + "/app", "-o", path, "--txid", "1", "--timestamp", "1h"}, 0, "both given"},
 		{"parallelism", []string{url + "/app", "-o", path, "--parallelism", "17"}, 0, "--parallelism 17: want 1 to 16"},
 	} {
@@ -138,7 +138,7 @@ func TestArchiveCommands(t *testing.T) {
 	}
 	for _, at := range []string{url, url + "/app"} {
 		o = call(t, nil, nil, "archive", "check", at)
-		if o.code != 1 || !strings.Contains(o.err, "the archive is not as it should be: damaged in the archive: "+key) {
+		if o.code != 1 || !strings.Contains(o.err, "the archive is not as it should be: damaged data in the archive: "+key) {
 			t.Errorf("check of %s: exit %d, %s%s", at, o.code, o.out, o.err)
 		}
 	}

@@ -61,7 +61,7 @@ func TestValidate(t *testing.T) {
 		{"an identity without recipients", func(c *Config) { c.Archive, c.ArchiveIdentities = "file:///srv/archive", []string{"/etc/key"} }, "--archive-recipient"},
 		{"no recipient", func(c *Config) {
 			c.Archive, c.ArchiveRecipients, c.ArchiveIdentities = "file:///srv/archive", []string{"bob"}, []string{"/etc/key"}
-		}, `archive recipient: not a recipient: "bob": want age1…`},
+		}, `archive recipient: invalid recipient: "bob"; expected age1…`},
 		{"a directory that votes", func(c *Config) { c.Archive, c.ArchiveVotes = "file:///mnt/archive", new(true) }, ""},
 		{"an SFTP server that votes", func(c *Config) { c.Archive, c.ArchiveVotes = "sftp://backup@n4/srv/archive", new(true) }, "this archive can't vote: an SFTP server can't replace a file only if it is unchanged"},
 		{"no archive that votes", func(c *Config) { c.ArchiveVotes = new(true) }, "the archive is to vote and none is named: name it with --archive"},

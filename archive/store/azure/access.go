@@ -50,7 +50,7 @@ func (o Options) access(env func(string) string) (access, error) {
 	a.endpoint = cmp.Or(o.Endpoint, connection["BlobEndpoint"])
 	if a.endpoint == "" {
 		if a.account == "" {
-			return access{}, fmt.Errorf("the storage account is missing: add account=NAME to the URL, or set %s", envAccount)
+			return access{}, fmt.Errorf("the storage account is missing; add account=NAME to the URL, or set %s", envAccount)
 		}
 		a.endpoint = cmp.Or(connection["DefaultEndpointsProtocol"],
 			"https") + "://" + a.account + ".blob." + cmp.Or(connection["EndpointSuffix"], "core.windows.net")
@@ -79,14 +79,14 @@ func (a access) client(name string, o *container.ClientOptions) (*container.Clie
 	at := strings.TrimSuffix(a.endpoint, "/") + "/" + name
 	switch {
 	case a.key != "" && a.account == "":
-		return nil, fmt.Errorf("the storage account is missing, which %s belongs to: add account=NAME to the URL, or set %s",
+		return nil, fmt.Errorf("the storage account for %s is missing; add account=NAME to the URL, or set %s",
 			envKey, envAccount)
 	case a.key != "":
 		key, err := container.NewSharedKeyCredential(a.account, a.key)
 		if err == nil {
 			return container.NewClientWithSharedKeyCredential(at, key, o)
 		}
-		return deniedClient(at, o, errors.New("the account's key is not one: it has to be in base64, as Azure shows it"))
+		return deniedClient(at, o, errors.New("invalid account key; it must be in base64, as Azure displays it"))
 	case a.sas != "":
 		return container.NewClientWithNoCredential(at+"?"+strings.TrimPrefix(a.sas, "?"), o)
 	case a.tokenErr != nil:
@@ -95,7 +95,8 @@ func (a access) client(name string, o *container.ClientOptions) (*container.Clie
 		return container.NewClient(at, a.token, o)
 	}
 	return deniedClient(at, o,
-		fmt.Errorf("no credentials for account %s: set %s and %s or %s, %s, or the variables for Microsoft Entra ID (see docs/stores.md)",
+		fmt.Errorf("no credentials for account %s; set %s and %s or %s, %s, "+
+			"or the variables for Microsoft Entra ID (see docs/stores.md)",
 			a.account, envAccount, envKey, envSAS, envConnection))
 }
 

@@ -57,13 +57,14 @@ func (o Options) Validate() error {
 	invalidChar := func(r rune) bool { return r != '-' && r != '$' && (r < '0' || r > '9') && (r < 'a' || r > 'z') }
 	switch {
 	case o.Container == "" || strings.IndexFunc(o.Container, invalidChar) >= 0:
-		return fmt.Errorf("container %q: lower-case letters, digits and hyphens are possible", o.Container)
+		return fmt.Errorf("invalid container %q; use only lower-case letters, digits and hyphens", o.Container)
 	case strings.IndexFunc(o.Account, invalidChar) >= 0:
-		return fmt.Errorf("account %q: lower-case letters and digits are possible", o.Account)
+		return fmt.Errorf("invalid account %q; use only lower-case letters and digits", o.Account)
 	case o.Prefix != "" && store.CheckKey(o.Prefix) != nil:
-		return fmt.Errorf("prefix %q: letters, digits and . _ - in parts separated by single slashes are possible", o.Prefix)
+		return fmt.Errorf("invalid prefix %q; use only letters, digits and . _ - in segments separated by single slashes",
+			o.Prefix)
 	case o.Attempts < 0 || o.Timeout < 0 || o.MaxBackoff < 0 || o.PartSize < 0:
-		return errors.New("attempts, times and sizes cannot be negative")
+		return errors.New("attempts, durations and sizes cannot be negative")
 	}
 	return nil
 }

@@ -50,9 +50,10 @@ const blobImmutableDueToLegalHold bloberror.Code = "BlobImmutableDueToLegalHold"
 
 // deniedHints maps authentication and authorization error codes to advice for the user.
 var deniedHints = map[bloberror.Code]string{
-	bloberror.AuthenticationFailed:            "the key or the SAS token is wrong or has expired, or this host's clock is wrong",
-	bloberror.AuthorizationPermissionMismatch: "give the identity the role Storage Blob Data Contributor, or the SAS token the permissions racwdl",
-	bloberror.AuthorizationFailure:            "let this host through the network rules of the account",
+	bloberror.AuthenticationFailed: "the key or the SAS token is wrong or has expired, or this host's clock is wrong",
+	bloberror.AuthorizationPermissionMismatch: "grant the identity the role Storage Blob Data Contributor, " +
+		"or the SAS token the permissions racwdl",
+	bloberror.AuthorizationFailure: "allow this host in the account's network rules",
 }
 
 // classify wraps err with the matching error of package store, if there is one.
@@ -60,7 +61,7 @@ func (s *Store) classify(err error) error {
 	var response *azcore.ResponseError
 	if !errors.As(err, &response) {
 		if dns := new(net.DNSError); errors.As(err, &dns) && dns.IsNotFound {
-			return fmt.Errorf("is there a storage account of this name? %w", err)
+			return fmt.Errorf("%w; check that the storage account exists", err)
 		}
 		return err
 	}

@@ -19,7 +19,8 @@ import (
 // errUnsorted reports a listing whose pages are not in key order. An account with a hierarchical namespace
 // lists "a/b" before "a-b". Each page is sorted on arrival, so that matters only if a page ends between two
 // such names. Within a database's directory, the archive has no such names.
-var errUnsorted = errors.New("the service does not list blobs in name order: use a storage account without a hierarchical namespace (Data Lake)")
+var errUnsorted = errors.New("the service does not list blobs in name order; " +
+	"use a storage account without a hierarchical namespace (Data Lake)")
 
 // List implements [store.Store]. Each request returns up to 5000 objects.
 //
@@ -132,7 +133,7 @@ func (s *Store) pages(ctx context.Context, l listing) iter.Seq2[[]store.Object, 
 		for pager := s.client.NewListBlobsHierarchyPager(delimiter, o); pager.More(); {
 			page, err := pager.NextPage(ctx)
 			if err == nil && page.Segment == nil {
-				err = errors.New("the answer is no list: is the endpoint one of Azure Blob Storage?")
+				err = errors.New("the response is not a blob listing; check that the endpoint is an Azure Blob Storage endpoint")
 			}
 			if err != nil {
 				yield(nil, s.classify(err))

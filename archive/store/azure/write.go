@@ -61,7 +61,7 @@ func (s *Store) Replace(ctx context.Context, key, version string, content []byte
 	}
 	now, err := s.write(ctx, key, version, store.Bytes(content), meta)
 	if err = s.classify(err); errors.Is(err, store.ErrNotFound) {
-		err = fmt.Errorf("%w: it does not exist any more", store.ErrChanged)
+		err = fmt.Errorf("%w: it no longer exists", store.ErrChanged)
 	}
 	if err != nil {
 		return "", fmt.Errorf("replace %s: %w", key, err)
@@ -110,11 +110,11 @@ func (s *Store) putBlocks(ctx context.Context, key string, body store.Body, meta
 		// The service no longer has the staged blocks. It discards them if another writer creates the blob, so
 		// check for that.
 		if _, statErr := s.head(ctx, key); statErr == nil {
-			return fmt.Errorf("join blocks: %w", store.ErrExists)
+			return fmt.Errorf("commit block list: %w", store.ErrExists)
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("join blocks: %w", s.classifyCreate(err))
+		return fmt.Errorf("commit block list: %w", s.classifyCreate(err))
 	}
 	return nil
 }

@@ -131,7 +131,7 @@ func (s *Store) open(ctx context.Context, key string) (_ *os.File, _ store.Objec
 			return nil, store.Object{}, err
 		}
 	}
-	return nil, store.Object{}, errors.New("object is replaced again and again while it is read")
+	return nil, store.Object{}, errors.New("object was replaced repeatedly while being read")
 }
 
 func openOnce(root *os.Root, key string) (_ *os.File, _ store.Object, err error) {

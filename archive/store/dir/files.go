@@ -69,7 +69,7 @@ func (w *writeOp) mkdirAll(dir string) error {
 		return nil
 	}
 	if err == nil {
-		return fmt.Errorf("make folder %s: %w", dir, syscall.ENOTDIR)
+		return fmt.Errorf("create directory %s: %w", dir, syscall.ENOTDIR)
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
 		return classify(err)

@@ -50,7 +50,7 @@ type Client struct {
 
 // errStalled is returned for a request that made no progress within Client.Timeout. It replaces the context
 // error, so that a stall is not mistaken for cancellation by the caller.
-var errStalled = errors.New("no byte sent or received for too long")
+var errStalled = errors.New("timed out with no data sent or received")
 
 // stall is a watchdog that cancels a request with errStalled after timeout without progress.
 type stall struct {

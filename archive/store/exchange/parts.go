@@ -32,7 +32,7 @@ func Each(ctx context.Context, n int, do func(ctx context.Context, i int) error)
 func MD5(body io.ReaderAt, from, n int64) ([]byte, error) {
 	h := md5.New()
 	if _, err := io.Copy(h, io.NewSectionReader(body, from, n)); err != nil {
-		return nil, fmt.Errorf("read what is to be put: %w", err)
+		return nil, fmt.Errorf("read upload body: %w", err)
 	}
 	return h.Sum(nil), nil
 }

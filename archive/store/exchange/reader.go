@@ -110,7 +110,7 @@ func (r *Reader) resume(readErr error) error {
 		return errors.Join(err, readErr)
 	}
 	if now := part.Object.Version; now != r.object.Version {
-		err = fmt.Errorf("%w: its version is %s, and was %s", store.ErrChanged, now, r.object.Version)
+		err = fmt.Errorf("%w: version is %s, expected %s", store.ErrChanged, now, r.object.Version)
 		if part.Body != nil {
 			err = errors.Join(err, part.Body.Close())
 		}
@@ -139,7 +139,7 @@ func (r *Reader) Close() error {
 func SizeOf(contentRange string, length, from int64) (int64, error) {
 	if contentRange == "" {
 		if from > 0 {
-			return 0, errors.New("the store ignores ranges")
+			return 0, errors.New("the store ignores range requests")
 		}
 		return length, nil
 	}
@@ -147,7 +147,7 @@ func SizeOf(contentRange string, length, from int64) (int64, error) {
 	_, total, _ := strings.Cut(contentRange, "/")
 	n, err := strconv.ParseInt(total, 10, 64)
 	if err != nil || n < 0 {
-		return 0, fmt.Errorf("answer with range %q: no size", contentRange)
+		return 0, fmt.Errorf("response has no size in Content-Range %q", contentRange)
 	}
 	return n, nil
 }

@@ -55,7 +55,7 @@ type lister struct {
 	yield         func(store.Object, error) bool
 }
 
-var errStopped = errors.New("walk was ended")
+var errStopped = errors.New("walk stopped")
 
 // walk lists one directory. In key order "a-b" precedes "a/b", so directories are sorted as if their names
 // ended in "/".

@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-const azureCredentialsHint = "set AZURE_STORAGE_ACCOUNT and AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN, AZURE_STORAGE_CONNECTION_STRING, or use an identity of Microsoft Entra ID"
+const azureCredentialsHint = "set AZURE_STORAGE_ACCOUNT and AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN, " +
+	"set AZURE_STORAGE_CONNECTION_STRING, or use a Microsoft Entra ID identity"
 
 func parseAzure(u *url.URL) (Location, error) {
 	l, err := parseBucket(u, "container")
@@ -16,7 +17,7 @@ func parseAzure(u *url.URL) (Location, error) {
 	// logged.
 	for _, name := range []string{"sig", "sv", "se", "sp"} {
 		if u.Query().Has(name) {
-			return Location{}, urlError("parameter %s: credentials do not belong in it, where everybody sees them: %s", name,
+			return Location{}, urlError("parameter %s would expose credentials in the URL; %s", name,
 				azureCredentialsHint)
 		}
 	}
@@ -26,7 +27,7 @@ func parseAzure(u *url.URL) (Location, error) {
 	}
 	invalidChar := func(r rune) bool { return (r < '0' || r > '9') && (r < 'a' || r > 'z') }
 	if strings.IndexFunc(l.Account, invalidChar) >= 0 {
-		return Location{}, urlError("account: lower-case letters and digits are possible")
+		return Location{}, urlError("account must contain only lower-case letters and digits")
 	}
 	return l, checkEndpoint(l.Endpoint, u.Scheme, azureCredentialsHint)
 }
@@ -35,7 +36,7 @@ func parseAzure(u *url.URL) (Location, error) {
 // equivalent az:// location.
 func parseLitestreamAzure(u *url.URL) (Location, error) {
 	if _, has := u.User.Password(); has {
-		return Location{}, urlError("credentials do not belong in it, where everybody sees them: %s", azureCredentialsHint)
+		return Location{}, urlError("credentials in the URL would be exposed; %s", azureCredentialsHint)
 	}
 	az := *u
 	az.Scheme, az.User = "az", nil

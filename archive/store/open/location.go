@@ -19,7 +19,7 @@ import (
 )
 
 // ErrURL means that a URL is not a valid store URL.
-var ErrURL = errors.New("not the URL of an archive")
+var ErrURL = errors.New("invalid archive URL")
 
 // Location is a parsed store URL. It is comparable, and the zero value means no location.
 type Location struct {
@@ -51,17 +51,17 @@ type Location struct {
 func Parse(raw string) (Location, error) {
 	u, err := url.Parse(raw)
 	if err != nil {
-		return Location{}, urlError("it cannot be parsed; special characters have to be written as %%XX")
+		return Location{}, urlError("syntax error; encode special characters as %%XX")
 	}
 	if u.User != nil && (u.Scheme == "s3" || u.Scheme == "az" || u.Scheme == "file") {
 		hint := awsCredentialsHint
 		if u.Scheme == "az" {
 			hint = azureCredentialsHint
 		}
-		return Location{}, urlError("credentials do not belong in it, where everybody sees them: %s", hint)
+		return Location{}, urlError("credentials in the URL would be exposed; %s", hint)
 	}
 	if u.Fragment != "" {
-		return Location{}, urlError("a # has to be written as %%23")
+		return Location{}, urlError("# must be encoded as %%23")
 	}
 	switch u.Scheme {
 	case "s3":
@@ -75,9 +75,9 @@ func Parse(raw string) (Location, error) {
 	case "file":
 		return parseFile(u)
 	case "":
-		return Location{}, urlError("it has to begin with az://, sftp://, s3:// or file:///")
+		return Location{}, urlError("it must start with az://, sftp://, s3:// or file:///")
 	}
-	return Location{}, urlError("%s:// is not known, only az://, sftp://, s3:// and file:///", u.Scheme)
+	return Location{}, urlError("unknown scheme %s://; use az://, sftp://, s3:// or file:///", u.Scheme)
 }
 
 const awsCredentialsHint = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use a shared credentials file or a role"
@@ -89,11 +89,11 @@ func urlError(format string, args ...any) error {
 func parseFile(u *url.URL) (Location, error) {
 	switch {
 	case u.Host != "" && u.Host != "localhost" || u.Opaque != "":
-		return Location{}, urlError("a directory is written with three slashes and from the root on: file:///srv/archive")
+		return Location{}, urlError("a directory needs three slashes and an absolute path, as in file:///srv/archive")
 	case u.RawQuery != "":
-		return Location{}, urlError("a directory has no parameters after a ?")
+		return Location{}, urlError("a file:// URL does not accept query parameters")
 	case path.Clean("/"+u.Path) == "/":
-		return Location{}, urlError("the directory is missing: file:///srv/archive")
+		return Location{}, urlError("the directory is missing; use a URL such as file:///srv/archive")
 	}
 	return Location{Scheme: u.Scheme, Path: path.Clean(u.Path)}, nil
 }
@@ -115,7 +115,7 @@ func parseS3(u *url.URL) (Location, error) {
 	l.PathStyle = l.Endpoint != ""
 	if style != "" {
 		if l.PathStyle, err = strconv.ParseBool(style); err != nil {
-			return Location{}, urlError("path-style=%s: true or false are possible", style)
+			return Location{}, urlError("path-style=%s must be true or false", style)
 		}
 	}
 	return l, nil
@@ -125,10 +125,11 @@ func parseS3(u *url.URL) (Location, error) {
 func parseBucket(u *url.URL, noun string) (Location, error) {
 	l := Location{Scheme: u.Scheme, Bucket: u.Host, Path: strings.Trim(u.Path, "/")}
 	if l.Bucket == "" || u.Opaque != "" {
-		return Location{}, urlError("the %s is missing: %s://%s/prefix", noun, u.Scheme, noun)
+		return Location{}, urlError("the %s is missing; use %s://%s/prefix", noun, u.Scheme, noun)
 	}
 	if l.Path != "" && store.CheckKey(l.Path) != nil {
-		return Location{}, urlError("prefix %q: letters, digits and . _ - in parts separated by single slashes are possible",
+		return Location{}, urlError("prefix %q must contain only letters, "+
+			"digits and . _ - in segments separated by single slashes",
 			l.Path)
 	}
 	return l, nil
@@ -141,11 +142,11 @@ func checkEndpoint(endpoint, scheme, hint string) error {
 	u, err := url.Parse(endpoint)
 	switch {
 	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "":
-		return urlError("endpoint has to be a URL as http://HOST:PORT or https://HOST")
+		return urlError("endpoint must be a URL such as http://HOST:PORT or https://HOST")
 	case u.User != nil:
-		return urlError("endpoint: credentials do not belong in it, where everybody sees them: %s", hint)
+		return urlError("credentials in the endpoint would be exposed; %s", hint)
 	case u.RawQuery != "" || u.Fragment != "":
-		return urlError("endpoint: parameters after its ? belong to %s://, joined by an &", scheme)
+		return urlError("endpoint must not have query parameters; append them to the %s:// URL with &", scheme)
 	}
 	return nil
 }

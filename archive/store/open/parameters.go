@@ -17,12 +17,12 @@ type parameter struct {
 func parseQuery(u *url.URL, hint string, known ...parameter) error {
 	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
-		return urlError("its parameters cannot be parsed; special characters have to be written as %%XX")
+		return urlError("cannot parse the parameters; encode special characters as %%XX")
 	}
 	names := make([]string, len(known))
 	for i, p := range known {
 		if len(query[p.name]) > 1 {
-			return urlError("parameter %s is there twice", p.name)
+			return urlError("parameter %s is specified twice", p.name)
 		}
 		*p.to, names[i] = query.Get(p.name), p.name
 		delete(query, p.name)
@@ -30,9 +30,10 @@ func parseQuery(u *url.URL, hint string, known ...parameter) error {
 	last := len(names) - 1
 	for name := range query {
 		if looksSecret(name) {
-			return urlError("parameter %s: credentials do not belong in it, where everybody sees them: %s", name, hint)
+			return urlError("parameter %s would expose credentials in the URL; %s", name, hint)
 		}
-		return urlError("parameter %s is not known, only %s and %s", name, strings.Join(names[:last], ", "), names[last])
+		return urlError("unknown parameter %s; the supported parameters are %s and %s", name, strings.Join(names[:last], ", "),
+			names[last])
 	}
 	return nil
 }

@@ -10,30 +10,31 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-const sshKeyHint = "use a key, of the SSH agent, in ~/.ssh, or in a file that ?key=FILE names"
+const sshKeyHint = "use a key from the SSH agent, from ~/.ssh, or from a file specified with ?key=FILE"
 
 func parseSFTP(u *url.URL) (Location, error) {
 	l := Location{Scheme: u.Scheme, Path: path.Clean("/" + u.Path)}
 	if u.User != nil {
 		if _, ok := u.User.Password(); ok {
-			return Location{}, urlError("passwords do not belong in it, where everybody sees them: %s", sshKeyHint)
+			return Location{}, urlError("a password in the URL would be exposed; %s", sshKeyHint)
 		}
 		l.User = u.User.Username()
 	}
 	if u.Opaque != "" || !isHost(u.Hostname()) {
-		return Location{}, urlError("the host is missing, or is not one: sftp://user@host/srv/archive")
+		return Location{}, urlError("the host is missing or invalid; use a URL such as sftp://user@host/srv/archive")
 	}
 	l.Host = strings.TrimSuffix(u.Host, ":")
 	if port := u.Port(); port != "" {
 		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-			return Location{}, urlError("port %s: 1 to 65535 are possible", port)
+			return Location{}, urlError("port %s must be between 1 and 65535", port)
 		} else if n == 22 {
 			l.Host = strings.TrimSuffix(l.Host, ":"+port)
 		}
 	}
 	if l.Path == "/" {
 		return Location{},
-			urlError("the directory is missing: sftp://user@host/srv/archive, or sftp://user@host/~/archive below the user's home")
+			urlError("the directory is missing; use sftp://user@host/srv/archive, " +
+				"or sftp://user@host/~/archive for a path in the user's home directory")
 	}
 	if err := parseQuery(u, sshKeyHint, parameter{"key", &l.Key},
 		parameter{"known-hosts", &l.KnownHosts}); err != nil {
@@ -41,7 +42,7 @@ func parseSFTP(u *url.URL) (Location, error) {
 	}
 	// The error omits the value, which may be the private key itself.
 	if !isFile(l.Key) || !isFile(l.KnownHosts) {
-		return Location{}, urlError("key and known-hosts name files, as /etc/lsnode/id_ed25519 or ~/.ssh/id_ed25519")
+		return Location{}, urlError("key and known-hosts must be file paths, such as /etc/lsnode/id_ed25519 or ~/.ssh/id_ed25519")
 	}
 	return l, nil
 }

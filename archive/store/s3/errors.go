@@ -61,7 +61,7 @@ func (s *Store) classify(err error) error {
 		return fmt.Errorf("%w: %s: %w", store.ErrNoBucket, s.options.Bucket, err)
 	}
 	if unimplemented(err) {
-		return fmt.Errorf("the store can't do this; docs/stores.md names stores that can: %w", err)
+		return fmt.Errorf("the store does not support this operation: %w; see docs/stores.md for supported stores", err)
 	}
 	switch status(err) {
 	case http.StatusUnauthorized, http.StatusForbidden:
@@ -69,7 +69,7 @@ func (s *Store) classify(err error) error {
 	case http.StatusNotFound:
 		return wrap(store.ErrNotFound)
 	case http.StatusMovedPermanently, http.StatusTemporaryRedirect:
-		return fmt.Errorf("bucket %s is in another region: add region=… to the URL: %w", s.options.Bucket, err)
+		return fmt.Errorf("bucket %s is in another region: %w; add region=… to the URL", s.options.Bucket, err)
 	case http.StatusPreconditionFailed:
 		return wrap(store.ErrChanged)
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:

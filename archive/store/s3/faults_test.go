@@ -167,7 +167,7 @@ func TestEmptyAnswer(t *testing.T) {
 	defer nobody.Close()
 	count := 0
 	for _, err := range open(t, options(nobody.URL)).List(t.Context(), "", "", false) {
-		if count++; err == nil || !strings.Contains(err.Error(), "answer is empty") {
+		if count++; err == nil || !strings.Contains(err.Error(), "response is empty") {
 			t.Errorf("got %v", err)
 		}
 	}
@@ -204,7 +204,7 @@ func TestHang(t *testing.T) {
 	p, s := proxied(t, func(o *s3.Options) { o.Timeout, o.Attempts = time.Second, 2 })
 	p.Set(s3server.Faults{Hang: true})
 	_, err := s.Stat(t.Context(), "x")
-	if err == nil || !strings.Contains(err.Error(), "no byte sent or received") || errors.Is(err, store.ErrNotFound) {
+	if err == nil || !strings.Contains(err.Error(), "no data sent or received") || errors.Is(err, store.ErrNotFound) {
 		t.Errorf("stat: %v", err)
 	}
 	if n := p.Counts()[http.MethodHead].Requests; n != 2 {

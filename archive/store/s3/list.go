@@ -18,7 +18,7 @@ import (
 
 // errEmpty reports a response with an empty body. The SDK would parse it as an empty listing, which would
 // make an existing archive look new.
-var errEmpty = errors.New("the server's answer is empty: is the endpoint one of S3?")
+var errEmpty = errors.New("the server's response is empty; check that the endpoint is an S3 endpoint")
 
 // List implements [store.Store]. Each request returns up to 1000 objects.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
@@ -60,7 +60,7 @@ func (s *Store) explainListError(err error) error {
 	if !errors.Is(err, store.ErrNotFound) || !strings.Contains(s.options.Endpoint, "://"+s.options.Bucket+".") {
 		return err
 	}
-	return fmt.Errorf("the endpoint %s has the bucket in it: name it as %s: %w", s.options.Endpoint,
+	return fmt.Errorf("the endpoint %s includes the bucket name (use %s instead): %w", s.options.Endpoint,
 		strings.Replace(s.options.Endpoint, s.options.Bucket+".", "", 1), err)
 }
 
@@ -118,7 +118,7 @@ func (l *listing) nextV1(ctx context.Context) ([]store.Object, error) {
 			last = max(last, aws.ToString(p.Prefix))
 		}
 		if last <= aws.ToString(l.after) {
-			return nil, fmt.Errorf("the server's lists do not go on after %s: lsnode can't use it", last)
+			return nil, fmt.Errorf("the server's listing does not advance past %s; lsnode cannot use this server", last)
 		}
 		l.after = &last
 	}

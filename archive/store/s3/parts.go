@@ -24,7 +24,7 @@ func (s *Store) putParts(ctx context.Context, key string, body store.Body, meta 
 	out, err := s.client.CreateMultipartUpload(ctx,
 		&s3.CreateMultipartUploadInput{Bucket: s.bucket(), Key: s.name(key), Metadata: meta})
 	if err != nil {
-		return fmt.Errorf("begin upload: %w", s.classify(err))
+		return fmt.Errorf("start upload: %w", s.classify(err))
 	}
 	u := upload{store: s, key: key, id: out.UploadId}
 	parts, err := u.send(ctx, body)
@@ -81,7 +81,7 @@ func (u upload) complete(ctx context.Context, parts []types.CompletedPart) error
 		if _, statErr := u.store.head(ctx, u.key); statErr == nil {
 			return fmt.Errorf("complete upload: %w", store.ErrExists)
 		}
-		return fmt.Errorf("complete upload: somebody has aborted it: %w", err)
+		return fmt.Errorf("complete upload: the upload was aborted: %w", err)
 	}
 	if err != nil {
 		return fmt.Errorf("complete upload: %w", u.store.classifyCreate(err))

@@ -149,11 +149,11 @@ func TestBareETag(t *testing.T) {
 
 // The error from Check names the feature that the server lacks.
 func TestCheckSaysWhatIsMissing(t *testing.T) {
-	for header, wantText := range map[string]string{"If-None-Match": "create an object only if there is none", "If-Match": "replace an object only if it is unchanged"} {
+	for header, wantText := range map[string]string{"If-None-Match": "conditionally create an object", "If-Match": "conditionally replace an object"} {
 		s := interceptedStore(t, func(w http.ResponseWriter, r *http.Request) bool {
 			return r.Method == http.MethodPut && r.Header.Get(header) != "" && refuse(t, w, http.StatusBadRequest, "NotImplemented")
 		})
-		if err := store.Check(t.Context(), s); err == nil || !strings.Contains(err.Error(), wantText) || !strings.Contains(err.Error(), "the store can't do this") {
+		if err := store.Check(t.Context(), s); err == nil || !strings.Contains(err.Error(), wantText) || !strings.Contains(err.Error(), "the store does not support this operation") {
 			t.Errorf("without %s: %v", header, err)
 		}
 	}

@@ -74,13 +74,14 @@ func (o Options) withDefaults() Options {
 func (o Options) Validate() error {
 	switch {
 	case o.Bucket == "" || strings.ContainsAny(o.Bucket, "/ "):
-		return fmt.Errorf("bucket %q: not a name of a bucket", o.Bucket)
+		return fmt.Errorf("invalid bucket name %q", o.Bucket)
 	case o.Prefix != "" && store.CheckKey(o.Prefix) != nil:
-		return fmt.Errorf("prefix %q: letters, digits and . _ - in parts separated by single slashes are possible", o.Prefix)
+		return fmt.Errorf("invalid prefix %q; use only letters, digits and . _ - in segments separated by single slashes",
+			o.Prefix)
 	case o.Attempts < 0 || o.Timeout < 0 || o.MaxBackoff < 0:
-		return errors.New("attempts and times cannot be negative")
+		return errors.New("attempts and durations cannot be negative")
 	case o.PartSize != 0 && o.PartSize < minPart:
-		return fmt.Errorf("parts of %d bytes: at least %d", o.PartSize, minPart)
+		return fmt.Errorf("part size of %d bytes is below the minimum of %d", o.PartSize, minPart)
 	}
 	return nil
 }
@@ -113,7 +114,7 @@ func New(ctx context.Context, o Options) (*Store, error) {
 	}
 	cfg, err := load(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("open S3: read configuration of AWS: %w", err)
+		return nil, fmt.Errorf("load AWS configuration: %w", err)
 	}
 	keys := &credentialReloader{load: load, source: cfg.Credentials}
 	cfg.Credentials = keys

@@ -96,7 +96,7 @@ func (s *Store) replace(ctx context.Context, key, etag string, content []byte, m
 	}
 	out, err := s.client.PutObject(ctx, in)
 	if err = s.classify(err); errors.Is(err, store.ErrNotFound) {
-		err = fmt.Errorf("%w: it does not exist any more", store.ErrChanged)
+		err = fmt.Errorf("%w: it no longer exists", store.ErrChanged)
 	}
 	if err != nil {
 		return "", err

@@ -40,7 +40,7 @@ func (b *body) Size() int64 { return int64(len(b.prefix)) + sealedSize(b.plain.S
 // ReadAt implements [io.ReaderAt].
 func (b *body) ReadAt(p []byte, off int64) (n int, err error) {
 	if off < 0 {
-		return 0, fmt.Errorf("read from offset %d", off)
+		return 0, fmt.Errorf("invalid read offset %d", off)
 	}
 	for n < len(p) {
 		at := off + int64(n)
@@ -94,7 +94,7 @@ func (b *body) encryptChunk(dst []byte, i int64) error {
 		if err == nil || errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
 		}
-		return fmt.Errorf("read what is to be encrypted: %w", err)
+		return fmt.Errorf("read plaintext: %w", err)
 	}
 	b.payload.seal(plain, i, i == chunksOf(b.plain.Size())-1)
 	return nil

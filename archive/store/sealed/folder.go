@@ -115,7 +115,7 @@ func (s *Store) fetchHeader(ctx context.Context, key string) (_ *object, attrs s
 func (s *Store) unlock(o *object, key string, f *folder) (*header, error) {
 	if o.raw == nil {
 		if f != nil && f.manifest != nil {
-			return nil, fmt.Errorf("%w: it is not encrypted, and all that was put into its folder is", store.ErrDamaged)
+			return nil, fmt.Errorf("%w: the object is unencrypted, but its directory is encrypted", store.ErrDamaged)
 		}
 		return nil, nil
 	}
@@ -124,7 +124,7 @@ func (s *Store) unlock(o *object, key string, f *folder) (*header, error) {
 		h, err = openHeader(o.raw, key, s.keys.reloadIdentities())
 	}
 	if errors.Is(err, store.ErrSealed) && f != nil && f.manifest != nil && f.manifest.fileKey != nil {
-		err = fmt.Errorf("%w: no key opens it, and one opens its folder's manifest", store.ErrDamaged)
+		err = fmt.Errorf("%w: the keys decrypt the directory's manifest but not this object", store.ErrDamaged)
 	}
 	return h, err
 }

@@ -87,7 +87,7 @@ func newHeader(k *Keys, name string) (*header, error) {
 		return nil, fmt.Errorf("encrypt for recipients: %w", err)
 	}
 	if b.Len() > maxHeader {
-		return nil, fmt.Errorf("encrypt for recipients: %d are too many", len(k.recipients))
+		return nil, fmt.Errorf("encrypt: too many recipients (%d)", len(k.recipients))
 	}
 	return &header{raw: b.Bytes()[:b.Len()-nonceSize], fileKey: own.fileKey, tag: own.tag}, nil
 }
@@ -108,14 +108,14 @@ func readHeader(r *bufio.Reader) ([]byte, error) {
 		raw = append(raw, line...)
 		switch {
 		case errors.Is(err, io.EOF):
-			return nil, fmt.Errorf("%w: it ends within its header", store.ErrDamaged)
+			return nil, fmt.Errorf("%w: truncated header", store.ErrDamaged)
 		case err != nil && !errors.Is(err, bufio.ErrBufferFull):
 			return nil, err
 		case bytes.HasPrefix(line, []byte("---")):
 			return raw, nil
 		}
 	}
-	return nil, fmt.Errorf("%w: its header has no end", store.ErrDamaged)
+	return nil, fmt.Errorf("%w: unterminated header", store.ErrDamaged)
 }
 
 // openHeader decrypts a header. The error wraps [store.ErrSealed] if no identity matches, and
@@ -137,7 +137,7 @@ func openHeader(raw []byte, name string, identities []age.Identity) (*header, er
 			continue
 		}
 		if words[2] != nameSum(name) {
-			return nil, fmt.Errorf("%w: it has the content of another object", store.ErrDamaged)
+			return nil, fmt.Errorf("%w: the content belongs to another object", store.ErrDamaged)
 		}
 		return &header{raw: raw, fileKey: fileKey, tag: words[3]}, nil
 	}

@@ -19,7 +19,7 @@ import (
 func EnsureKey(path string) (recipients []string, made bool, err error) {
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
-		return nil, false, fmt.Errorf("make key: %w", err)
+		return nil, false, fmt.Errorf("generate key: %w", err)
 	}
 	text := fmt.Sprintf("# recipient: %s\n%s\n", key.Recipient(), key)
 	err = create(path, text)
@@ -27,7 +27,7 @@ func EnsureKey(path string) (recipients []string, made bool, err error) {
 		return []string{key.Recipient().String()}, true, nil
 	}
 	if !errors.Is(err, fs.ErrExist) {
-		return nil, false, fmt.Errorf("make key: %w", err)
+		return nil, false, fmt.Errorf("generate key: %w", err)
 	}
 	all, err := readIdentity(path)
 	if err != nil {
@@ -40,7 +40,7 @@ func EnsureKey(path string) (recipients []string, made bool, err error) {
 		case *age.HybridIdentity:
 			recipients = append(recipients, key.Recipient().String())
 		case *agessh.Ed25519Identity, *agessh.RSAIdentity:
-			return nil, false, fmt.Errorf("read identity %s: it is an SSH key, whose recipient is the public key beside it",
+			return nil, false, fmt.Errorf("read identity %s: it is an SSH key; use its public key as the recipient",
 				path)
 		}
 	}

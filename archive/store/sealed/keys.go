@@ -18,11 +18,11 @@ import (
 // Errors for unusable keys.
 var (
 	// ErrRecipient means that a recipient is not a public key that age supports.
-	ErrRecipient = errors.New("not a recipient")
+	ErrRecipient = errors.New("invalid recipient")
 	// ErrIdentity means that a private key file cannot be used.
-	ErrIdentity = errors.New("not a file of private keys that can be used here")
+	ErrIdentity = errors.New("unusable identity file")
 	// ErrKeyMismatch means that none of the private keys can decrypt data encrypted for the recipients.
-	ErrKeyMismatch = errors.New("none of the private keys belongs to a recipient")
+	ErrKeyMismatch = errors.New("none of the private keys matches a recipient")
 )
 
 // KeygenCommand is the command that generates a key, for use in messages.
@@ -71,8 +71,9 @@ func LoadKeys(recipients, files []string) (*Keys, error) {
 	}
 	if _, err := openHeader(h.raw, "", k.identities); err != nil {
 		return nil,
-			fmt.Errorf("%w: %s can't read what this archive gets: name the file with the private key of one of the recipients; "+
-				"%s makes a key and shows its recipient", ErrKeyMismatch, strings.Join(files, ", "), KeygenCommand)
+			fmt.Errorf("%w: %s cannot decrypt new archive objects; "+
+				"specify a file with the private key of one of the recipients; "+
+				"%s generates a key and prints its recipient", ErrKeyMismatch, strings.Join(files, ", "), KeygenCommand)
 	}
 	return k, nil
 }
@@ -106,13 +107,14 @@ func parseRecipients(all []string) (recipients []age.Recipient, names string, er
 func parseRecipient(text string) (age.Recipient, error) {
 	fail := func(why string) (age.Recipient, error) {
 		return nil,
-			fmt.Errorf("%w: %s: want age1… or an SSH public key (ssh-ed25519 …, ssh-rsa …); %s makes a key and shows its recipient",
+			fmt.Errorf("%w: %s; expected age1… or an SSH public key (ssh-ed25519 …, ssh-rsa …); "+
+				"%s generates a key and prints its recipient",
 				ErrRecipient, why, KeygenCommand)
 	}
 	switch {
 	case strings.Contains(strings.ToUpper(text), "SECRET-KEY") || strings.Contains(text, "PRIVATE KEY"):
 		// The error must not quote the text, which is a secret.
-		return fail("this is a private key, which belongs into the identity's file")
+		return fail("this is a private key, which belongs in the identity file")
 	case strings.HasPrefix(text, "ssh-"):
 		r, err := agessh.ParseRecipient(text)
 		if err != nil {
@@ -135,7 +137,7 @@ func readIdentities(files []string) (all []age.Identity, err error) {
 		// The user may have passed a private key instead of its path. Reject it without quoting it, because the
 		// error is logged.
 		if strings.Contains(strings.ToUpper(path), "SECRET-KEY-") || strings.Contains(path, "PRIVATE KEY") {
-			return nil, fmt.Errorf("%w: a private key was given and not the name of its file: put it into one, mode 0600",
+			return nil, fmt.Errorf("%w: got a private key instead of a file name; store the key in a file with mode 0600",
 				ErrIdentity)
 		}
 		found, err := readIdentity(path)
@@ -159,7 +161,8 @@ func readIdentity(path string) (_ []age.Identity, err error) {
 	}
 	if info.Mode().IsRegular() && info.Mode().Perm()&0o007 != 0 {
 		return nil,
-			fmt.Errorf("%w: everybody on this host can use it (mode %04o): set it to 0600, and change the key if it may have been read",
+			fmt.Errorf("%w: it is accessible to all users (mode %04o); set the mode to 0600, "+
+				"and replace the key if it may have been read",
 				ErrIdentity, info.Mode().Perm())
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxIdentityFileSize+1))
@@ -173,7 +176,7 @@ func readIdentity(path string) (_ []age.Identity, err error) {
 }
 
 func parseIdentities(text []byte) ([]age.Identity, error) {
-	const locked = "it is protected by a passphrase, and nobody is there to type that: give a copy without one, mode 0600"
+	const locked = "it is protected by a passphrase, which lsnode cannot prompt for; provide a copy without one, with mode 0600"
 	start := bytes.TrimSpace(text)
 	switch {
 	case bytes.HasPrefix(start, []byte(intro)), bytes.HasPrefix(start, []byte("-----BEGIN AGE ENCRYPTED FILE-----")):
@@ -190,7 +193,7 @@ func parseIdentities(text []byte) ([]age.Identity, error) {
 	}
 	keys, err := age.ParseIdentities(bytes.NewReader(text))
 	if err != nil {
-		return nil, fmt.Errorf("%w: want lines with AGE-SECRET-KEY-1…, or an SSH private key: %w", ErrIdentity, err)
+		return nil, fmt.Errorf("%w: expected lines with AGE-SECRET-KEY-1…, or an SSH private key: %w", ErrIdentity, err)
 	}
 	return keys, nil
 }

@@ -34,7 +34,7 @@ func readPrefix(r *bufio.Reader, o store.Object) (*object, error) {
 	}
 	nonce := make([]byte, nonceSize)
 	if _, err := io.ReadFull(r, nonce); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return nil, fmt.Errorf("%w: it ends behind its header", store.ErrDamaged)
+		return nil, fmt.Errorf("%w: truncated after the header", store.ErrDamaged)
 	} else if err != nil {
 		return nil, err
 	}
@@ -154,7 +154,7 @@ func (s *Store) open(o *object, key string, f *folder) (err error) {
 		return nil
 	}
 	if f != nil && f.manifest.chunkOffset() != o.header.chunkOffset() {
-		return fmt.Errorf("%w: it is encrypted for others than its folder's manifest", store.ErrDamaged)
+		return fmt.Errorf("%w: its recipients differ from those of its directory's manifest", store.ErrDamaged)
 	}
 	o.payload, err = newPayload(o.header.fileKey, o.nonce)
 	return err
@@ -164,7 +164,7 @@ func (s *Store) open(o *object, key string, f *folder) (err error) {
 // invalid.
 func (s *Store) describe(attrs store.Object, f *folder, o *object) (store.Object, error) {
 	if _, ok := plainSize(attrs.Size - o.header.chunkOffset()); !ok {
-		return store.Object{}, fmt.Errorf("%w: it was cut off", store.ErrDamaged)
+		return store.Object{}, fmt.Errorf("%w: truncated", store.ErrDamaged)
 	}
 	return describe(attrs, f, o.header)
 }
@@ -288,7 +288,7 @@ func (r *reader) next() error {
 	}
 	b, err := r.payload.open(b, r.i, r.i == end)
 	if err != nil {
-		return fmt.Errorf("%w: bytes from %d on are not what was put", store.ErrDamaged, r.i*chunkSize)
+		return fmt.Errorf("%w: authentication failed for the data at offset %d", store.ErrDamaged, r.i*chunkSize)
 	}
 	r.i++
 	b = b[min(r.skip, int64(len(b))):]

@@ -59,7 +59,7 @@ func (s *Store) Put(ctx context.Context, key string, content store.Body, meta st
 	metaFrom := h
 	if f != nil {
 		if metaFrom = f.manifest; metaFrom == nil || metaFrom.fileKey == nil || metaFrom.chunkOffset() != h.chunkOffset() {
-			return fail(errors.New("its folder was begun without encryption, or for other recipients"))
+			return fail(errors.New("its directory was created without encryption or for different recipients"))
 		}
 	}
 	if meta, err = sealMeta(meta, key, metaFrom.fileKey, f != nil); err != nil {

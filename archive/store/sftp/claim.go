@@ -39,8 +39,8 @@ type claim struct {
 func (s *Store) newClaim(c *session, key string) (*claim, error) {
 	if _, ok := c.HasExtension("posix-rename@openssh.com"); !ok {
 		return nil,
-			errors.New("the server's SFTP has no posix-rename@openssh.com, without which nothing can be written safely: " +
-				"OpenSSH's has it, unless it is told to let nobody write")
+			errors.New("the SFTP server does not support posix-rename@openssh.com, which safe writes require; " +
+				"OpenSSH supports it unless it is configured as read-only")
 	}
 	k := &claim{store: s, session: c, id: files.TempName()}
 	k.outer = s.path(path.Join(newDir, k.id))
@@ -58,10 +58,10 @@ func (s *Store) newClaim(c *session, key string) (*claim, error) {
 		err = c.Mkdir(k.outer)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("make folder %s: %w", k.outer, err)
+		return nil, fmt.Errorf("create directory %s: %w", k.outer, err)
 	}
 	if err := c.Mkdir(k.dir); err != nil {
-		return nil, fmt.Errorf("make folder %s: %w", k.dir, err)
+		return nil, fmt.Errorf("create directory %s: %w", k.dir, err)
 	}
 	return k, nil
 }
@@ -99,7 +99,8 @@ func (k *claim) acquire(ctx context.Context, key string) error {
 		switch {
 		case current == "":
 			if refused++; refused >= maxRejections {
-				return fmt.Errorf("the server can't rename a folder (%s to %s), by which writers exclude each other: %w", k.outer,
+				return fmt.Errorf("the server cannot rename a directory (%s to %s), which locking between writers requires: %w",
+					k.outer,
 					at, err)
 			}
 			// Nobody holds the lock, so remove the empty lock directory: some servers cannot rename onto an existing
@@ -111,7 +112,7 @@ func (k *claim) acquire(ctx context.Context, key string) error {
 			holder, since, broken = current, time.Now(), 0
 		case time.Since(since) > k.store.options.Patience:
 			if broken == maxBreaks {
-				return fmt.Errorf("remove %s, which a dead writer has left: the server does not do it", path.Join(at, current))
+				return fmt.Errorf("remove stale lock %s: the server did not remove it", path.Join(at, current))
 			}
 			k.session.discard(path.Join(at, current))
 			since = time.Now()
@@ -130,7 +131,7 @@ func (c *session) holder(at string) (string, error) {
 		return "", nil
 	}
 	if err != nil {
-		return "", fmt.Errorf("read folder %s: %w", at, err)
+		return "", fmt.Errorf("read directory %s: %w", at, err)
 	}
 	for _, info := range infos {
 		return info.Name(), nil

@@ -246,8 +246,8 @@ func TestReadOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	for command, why := range map[string]string{
-		"internal-sftp -R":       "let nobody write",
-		"internal-sftp -P mkdir": "permission for it in " + root,
+		"internal-sftp -R":       "configured as read-only",
+		"internal-sftp -P mkdir": "lacks permission in " + root,
 	} {
 		s := open(t, options(serve(t, command), root))
 		if b, _ := readAll(t, s, "a"); string(b) != "x" {

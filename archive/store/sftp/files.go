@@ -32,7 +32,7 @@ func (c *session) exists(name string) (bool, error) {
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("look at %s: %w", name, err)
+		return false, fmt.Errorf("stat %s: %w", name, err)
 	}
 	return true, nil
 }
@@ -133,7 +133,7 @@ func (c *session) explainDiskFull(dir string, needed int64, err error) error {
 	if disk, statErr := c.StatVFS(dir); statErr == nil && disk.Bavail*disk.Frsize <= uint64(max(needed, packetSize)) {
 		return fmt.Errorf("the server's disk is full, with %d bytes left: %w", disk.Bavail*disk.Frsize, err)
 	}
-	return fmt.Errorf("the server does not say why; a quota can be the reason: %w", err)
+	return fmt.Errorf("the server reported no cause (a quota may be exceeded): %w", err)
 }
 
 // sync makes a file durable if the server supports fsync.
@@ -151,10 +151,10 @@ func (c *session) mkdirAll(dir string) error {
 		return nil
 	}
 	if err == nil {
-		return fmt.Errorf("make folder %s: a file has this name", dir)
+		return fmt.Errorf("create directory %s: a file with this name exists", dir)
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("look at %s: %w", dir, err)
+		return fmt.Errorf("stat %s: %w", dir, err)
 	}
 	above := path.Dir(dir)
 	if err := c.mkdirAll(above); err != nil {
@@ -162,7 +162,7 @@ func (c *session) mkdirAll(dir string) error {
 	}
 	if err := c.Mkdir(dir); err != nil {
 		if exists, checkErr := c.exists(dir); checkErr != nil || !exists {
-			return fmt.Errorf("make folder %s: %w", dir, err)
+			return fmt.Errorf("create directory %s: %w", dir, err)
 		}
 		return nil // another writer created it first
 	}
@@ -190,7 +190,7 @@ func (c *session) openDir(name string) (*dirHandle, error) {
 		return &dirHandle{}, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("open folder %s: %w", name, err)
+		return nil, fmt.Errorf("open directory %s: %w", name, err)
 	}
 	return &dirHandle{session: c, file: f, name: name}, nil
 }
@@ -200,7 +200,7 @@ func (f *dirHandle) sync() error {
 		return nil
 	}
 	if err := f.session.sync(f.file); err != nil {
-		return fmt.Errorf("sync folder %s: %w", f.name, err)
+		return fmt.Errorf("sync directory %s: %w", f.name, err)
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // errDirKeepsVanishing reports that other writers repeatedly removed the object's directory.
-var errDirKeepsVanishing = errors.New("its folder is removed again and again")
+var errDirKeepsVanishing = errors.New("its directory was removed repeatedly")
 
 // install renames the staged files to the object's paths. It makes up to 10 attempts if the target
 // directory disappears, because a concurrent Delete removes directories that are empty.

@@ -39,7 +39,7 @@ func (o Options) loadKeys() (*keys, error) {
 			err = k.loadFile(file)
 		}
 		if err != nil {
-			return nil, trustErrorf("read the key that the URL names: %w", err)
+			return nil, trustErrorf("read the key specified in the URL: %w", err)
 		}
 		return k, nil
 	}
@@ -85,7 +85,7 @@ func (k *keys) loadFile(file string) error {
 	}
 	signer, err := ssh.ParsePrivateKey(text)
 	if _, locked := errors.AsType[*ssh.PassphraseMissingError](err); locked {
-		return fmt.Errorf("%s has a passphrase: give it to an agent by ssh-add, and leave it out of the URL", file)
+		return fmt.Errorf("%s has a passphrase; add it to an agent with ssh-add and remove it from the URL", file)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
@@ -96,12 +96,12 @@ func (k *keys) loadFile(file string) error {
 
 func (k *keys) add(s ssh.Signer, from string) {
 	k.signers = append(k.signers, s)
-	k.from = append(k.from, fmt.Sprintf("%s of %s", ssh.FingerprintSHA256(s.PublicKey()), from))
+	k.from = append(k.from, fmt.Sprintf("%s from %s", ssh.FingerprintSHA256(s.PublicKey()), from))
 }
 
 // String describes the keys that were tried, for error messages.
 func (k *keys) String() string {
-	text := "no key was found: make one by ssh-keygen"
+	text := "no key was found (create one with ssh-keygen)"
 	if len(k.from) > 0 {
 		text = "tried " + strings.Join(k.from, ", ")
 	}

@@ -44,7 +44,7 @@ func (s *Store) loadKnownHosts() (*hostVerifier, error) {
 	}
 	var err error
 	if k.check, err = knownhosts.New(exists...); err != nil {
-		return nil, trustErrorf("read the keys of servers: %w", err)
+		return nil, trustErrorf("read known hosts: %w", err)
 	}
 	return k, nil
 }
@@ -101,14 +101,14 @@ func (k *hostVerifier) verify(address string, remote net.Addr, key ssh.PublicKey
 	var found *knownhosts.KeyError
 	switch {
 	case !errors.As(err, &found):
-		return trustErrorf("the server's key %s: %w", shown, err)
+		return trustErrorf("verify host key %s: %w", shown, err)
 	case len(found.Want) == 0:
-		return trustErrorf("the server's key is in none of %s. It is %s: if that is right, run: %s",
+		return trustErrorf("the server's host key is not in %s; if %s is the correct key, run: %s",
 			strings.Join(k.files, ", "), shown, add)
 	}
 	was := found.Want[0]
-	return trustErrorf("the server's key is %s, but another one is in line %d of %s. Somebody may stand in between. "+
-		"If the server has a new key, run: ssh-keygen -R %s -f %s && %s",
+	return trustErrorf("the server's host key %s differs from line %d of %s, which may indicate a man-in-the-middle attack; "+
+		"if the server has a new key, run: ssh-keygen -R %s -f %s && %s",
 		shown, was.Line, was.Filename, quote(knownhosts.Normalize(address)), quote(was.Filename), add)
 }
 

@@ -28,7 +28,7 @@ func (s *Store) readDir(ctx context.Context, dir, from string) ([]fs.DirEntry, e
 			return nil, s.checkAnchor(c, "")
 		}
 		if err != nil {
-			return nil, fmt.Errorf("read folder %s: %w", s.path(dir), err)
+			return nil, fmt.Errorf("read directory %s: %w", s.path(dir), err)
 		}
 		all := make([]fs.DirEntry, len(infos))
 		for i, info := range infos {

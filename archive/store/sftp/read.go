@@ -96,7 +96,7 @@ func (s *Store) open(c *session, key string) (*file, error) {
 			return nil, err
 		}
 	}
-	return nil, errors.New("object is replaced again and again while it is read")
+	return nil, errors.New("object was replaced repeatedly while being read")
 }
 
 // openOnce makes one attempt to open an object, and reports whether the metadata is known to belong to it.
@@ -200,7 +200,7 @@ func readFull(f *sftp.File, b []byte, offset int64) error {
 		return nil
 	}
 	if err == nil || errors.Is(err, io.EOF) {
-		return fmt.Errorf("%d bytes from %d on: %w", len(b), offset, io.ErrUnexpectedEOF)
+		return fmt.Errorf("%d bytes at offset %d: %w", len(b), offset, io.ErrUnexpectedEOF)
 	}
 	return err
 }
@@ -255,7 +255,7 @@ func (r *reader) fill() error {
 			}
 			if p.file = f; f.object.Version != was.object.Version {
 				f.close()
-				return piece{}, fmt.Errorf("%w: its version is %s, and was %s", store.ErrChanged, f.object.Version,
+				return piece{}, fmt.Errorf("%w: version is %s, expected %s", store.ErrChanged, f.object.Version,
 					was.object.Version)
 			}
 		}

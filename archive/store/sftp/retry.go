@@ -77,7 +77,7 @@ func (c *session) explain(err error) error {
 	_ = c.conn.Close()
 	<-c.ended
 	if errors.Is(c.reason, os.ErrDeadlineExceeded) {
-		return fmt.Errorf("the server was silent for too long: %w", err)
+		return fmt.Errorf("timed out waiting for the server: %w", err)
 	}
 	return fmt.Errorf("%w (%v)", err, c.reason)
 }
@@ -95,7 +95,7 @@ type bodyError struct{ error }
 func (b bodyError) Unwrap() error { return b.error }
 
 // errBroken means that another writer presumed this writer dead and removed its lock.
-var errBroken = errors.New("another writer took this one for dead")
+var errBroken = errors.New("another writer removed this writer's lock as stale")
 
 // transient reports whether a retry may succeed.
 func transient(err error) bool { return isConnLost(err) || errors.Is(err, errBroken) }
@@ -129,6 +129,6 @@ func (s *Store) classify(err error) error {
 	if !errors.Is(err, fs.ErrPermission) || isLocalError(err) {
 		return err
 	}
-	return fmt.Errorf("%w: the user %s needs permission for it in %s on the server: %w", store.ErrDenied, s.options.User,
+	return fmt.Errorf("%w: user %s lacks permission in %s on the server: %w", store.ErrDenied, s.options.User,
 		s.root, err)
 }

@@ -91,14 +91,14 @@ func (s *Store) dial(ctx context.Context) (_ *session, err error) {
 		return nil, wrongHost
 	case err != nil && (strings.Contains(err.Error(), "unable to authenticate") ||
 		strings.Contains(err.Error(), "authentication failures")):
-		return nil, trustErrorf("%w: %v. The public key has to be in the user's authorized_keys on the server", store.ErrDenied,
+		return nil, trustErrorf("%w: %v; add the public key to the user's authorized_keys on the server", store.ErrDenied,
 			keys)
 	case err != nil:
 		return nil, err
 	}
 	c := &session{conn: ssh.NewClient(link, channels, requests), ended: make(chan struct{})}
 	if c.Client, err = sftp.NewClient(c.conn); err != nil {
-		return nil, fmt.Errorf("begin SFTP, which the server has to allow (in sshd_config: Subsystem sftp internal-sftp): %w",
+		return nil, fmt.Errorf("start SFTP, which the server must enable (in sshd_config: Subsystem sftp internal-sftp): %w",
 			err)
 	}
 	go c.watch()

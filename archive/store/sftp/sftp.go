@@ -53,7 +53,7 @@ func (o Options) withDefaults() (Options, error) {
 	if o.User == "" {
 		u, err := user.Current()
 		if err != nil {
-			return o, fmt.Errorf("find the user's name, which the URL does not have: %w", err)
+			return o, fmt.Errorf("the URL has no user name, and the current user is unknown: %w", err)
 		}
 		o.User = u.Username
 	}
@@ -70,9 +70,9 @@ func (o Options) Validate() error {
 	case o.Host == "":
 		return errors.New("the host is missing")
 	case !path.IsAbs(o.Path) || path.Clean(o.Path) == "/":
-		return fmt.Errorf("directory %q: it has to be below /", o.Path)
+		return fmt.Errorf("directory %q must be below /", o.Path)
 	case o.Attempts < 0 || o.Timeout < 0 || o.MaxBackoff < 0 || o.Patience < 0:
-		return errors.New("attempts and times cannot be negative")
+		return errors.New("attempts and durations cannot be negative")
 	}
 	return nil
 }

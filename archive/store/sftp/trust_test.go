@@ -61,7 +61,7 @@ func TestHostKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, changed := open(t, o).Stat(t.Context(), "a")
-	wantErrorContains(t, changed, server.Address(), "another one is in line 1 of "+o.KnownHosts)
+	wantErrorContains(t, changed, server.Address(), "differs from line 1 of "+o.KnownHosts)
 	runSuggestion(changed)
 }
 
@@ -150,7 +150,7 @@ func TestServerLacks(t *testing.T) {
 		"/bin/false":                    "Subsystem sftp",
 	} {
 		s := open(t, withAttempts(options(serve(t, command), t.TempDir()), 1))
-		wantErrorContains(t, store.Check(t.Context(), s), "try out "+s.URL(), want)
+		wantErrorContains(t, store.Check(t.Context(), s), "probe "+s.URL(), want)
 	}
 }
 

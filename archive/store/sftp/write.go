@@ -95,7 +95,7 @@ func (s *Store) Replace(ctx context.Context, key, old string, content []byte, me
 			return err
 		}
 		if is != old {
-			return fmt.Errorf("%w: its version is %q, not %q", store.ErrChanged, is, old)
+			return fmt.Errorf("%w: version is %q, expected %q", store.ErrChanged, is, old)
 		}
 		if at.Unix() <= modified.Unix() {
 			at = modified.Add(time.Second)
@@ -110,7 +110,7 @@ func (s *Store) Replace(ctx context.Context, key, old string, content []byte, me
 		return nil
 	})
 	if errors.Is(err, store.ErrExists) {
-		err = fmt.Errorf("%w: it was created", store.ErrChanged)
+		err = fmt.Errorf("%w: another writer created it", store.ErrChanged)
 	}
 	if err != nil {
 		return "", fmt.Errorf("replace %s: %w", key, s.classify(err))

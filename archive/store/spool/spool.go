@@ -106,17 +106,17 @@ type cachingReader struct {
 func newCachingReader(r io.ReadCloser, dir, path string, object store.Object, length int64) (*cachingReader, error) {
 	text, err := json.Marshal(object)
 	if err != nil {
-		return nil, fmt.Errorf("keep %s: %w", object.Key, err)
+		return nil, fmt.Errorf("spool %s: %w", object.Key, err)
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("keep %s: %w", object.Key, err)
+		return nil, fmt.Errorf("spool %s: %w", object.Key, err)
 	}
 	if err := writeIfChanged(filepath.Join(dir, "object.json"), text); err != nil {
-		return nil, fmt.Errorf("keep %s: %w", object.Key, err)
+		return nil, fmt.Errorf("spool %s: %w", object.Key, err)
 	}
 	k := &cachingReader{ReadCloser: r, path: path, left: length}
 	if k.tmp, err = os.CreateTemp(dir, "part-*"); err != nil {
-		return nil, fmt.Errorf("keep %s: %w", object.Key, err)
+		return nil, fmt.Errorf("spool %s: %w", object.Key, err)
 	}
 	return k, nil
 }
