@@ -110,6 +110,9 @@ func (s *service) plan(given []systemd.Setting, account systemd.User) (p service
 	case s.token == "":
 		s.token = node.NewToken()
 	}
+	if err := checkAbsolute(given); err != nil {
+		return p, err
+	}
 	if given, err = s.changedSettings(s.withDefaults(given)); err != nil {
 		return p, err
 	}

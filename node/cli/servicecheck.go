@@ -49,6 +49,23 @@ func (s *service) checkConfig(text string) (c checkedFile, err error) {
 	return c, nil
 }
 
+// checkAbsolute rejects relative database and application paths, because the service would resolve them
+// against a different directory than the caller does.
+func checkAbsolute(given []systemd.Setting) error {
+	for _, one := range given {
+		if !slices.Contains([]string{"db", "db-dir", "exec-dir", "exec-env-file"}, one.Key) {
+			continue
+		}
+		for _, value := range one.Values {
+			_, named, _ := strings.Cut(value, "=")
+			if value != "" && !filepath.IsAbs(value) && !(one.Key == "db" && filepath.IsAbs(named)) {
+				return fmt.Errorf("--%s %s is not an absolute path; specify the full path on the host", one.Key, value)
+			}
+		}
+	}
+	return nil
+}
+
 // checkPorts returns an error if another process is using a port that the node needs.
 func (s *service) checkPorts(cfg node.Config) error {
 	cfg, err := cfg.WithDefaults()
@@ -131,7 +148,7 @@ func checkPeers(ctx context.Context, self string, peers []string) error {
 }
 
 func checkPeer(ctx context.Context, peer string) error {
-	const hint = "to replicate over another address, pass HOST=ADDRESS to hosts.sh"
+	const hint = "pass HOST=ADDRESS to hosts.sh to replicate over another address"
 	ctx, cancel := context.WithTimeout(ctx, peerProbeTimeout)
 	defer cancel()
 	host, port, err := net.SplitHostPort(peer)
@@ -152,7 +169,7 @@ func checkPeer(ctx context.Context, peer string) error {
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return nil
 	}
-	return fmt.Errorf("cannot reach peer %s: %w; open port %s (TCP and UDP) between the hosts, or, %s", peer, err, port, hint)
+	return fmt.Errorf("cannot reach peer %s: %w; open port %s (TCP and UDP) between the hosts, or %s", peer, err, port, hint)
 }
 
 // checkArchives tests access to each remote archive. The test runs in a child process with the service's

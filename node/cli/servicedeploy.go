@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"regexp"
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
@@ -68,9 +69,12 @@ func (s *service) deploy(next systemd.File, dataDir, name string) error {
 	if err != nil {
 		return fmt.Errorf("%w\nRestoring the previous application failed too: %w", failure, err)
 	}
-	return errors.Join(fmt.Errorf("%w\nRestored the previous application on this host. The database was not rolled back",
-		failure), finishDeploy())
+	return errors.Join(fmt.Errorf("%s\nRestored the previous application on this host. The database was not rolled back",
+		retryAdvice.ReplaceAllString(failure.Error(), "")), finishDeploy())
 }
+
+// retryAdvice matches the part of a restart error that no longer holds once the previous application is back.
+var retryAdvice = regexp.MustCompile(`; lsnode keeps retrying.*`)
 
 // finishDeploy records that the application is running with the installed configuration file.
 func finishDeploy() error {
