@@ -314,6 +314,7 @@ for i in $running; do
 	install "$i"
 	setup --node-only
 	[ "$output$upgrade" != unchanged ] || [ -z "$deploying" ] || continue
+	[ "$output" != unchanged ] || [ -z "$upgrade" ] || output='installed; settings unchanged'
 	report "$host" "$output"
 	await
 done

@@ -229,6 +229,7 @@ func TestHostsChecksFirst(t *testing.T) {
 		valid + "--user nobody-at-all": "user nobody-at-all does not exist",
 		valid + "--env bad.env":        "line 2: expected NAME=VALUE",
 		valid + "--exec echo(":         "not a valid shell command",
+		valid + "--db more=~/more.db":  "not an absolute path",
 		valid + "--writable media":     "not an absolute path",
 		valid + "--writable /opt/file": "web2: /opt/file is not a directory",
 		valid + "10.0.0.1":             "two hosts have the address 10.0.0.1:7400",

@@ -44,7 +44,7 @@ echo "== a reload and an application crash cause no failover"
 before=$(epoch)
 ssh root@"$(primary)" systemctl reload lsnode
 until_true curl -fsS -d text=reloaded http://$HOST1/
-ssh root@"$(primary)" 'kill $(ss -ltnpH "sport = 3000" | sed "s/.*pid=\([0-9]*\).*/\1/")'
+until_true ssh root@"$(primary)" 'pid=$(lsnode status | sed -n "s/^application: running, pid \([0-9]*\).*/\1/p") && kill $pid'
 until_true curl -fsS -d text=crashed http://$HOST1/
 [ "$(epoch)" = "$before" ] || fail "there was a failover"
 
