@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -153,7 +154,7 @@ func shellWords(line string) (all []string) {
 // parserOf returns a command-line parser that ignores the environment and configuration files.
 func parserOf(t *testing.T) *kong.Kong {
 	t.Helper()
-	parser, err := kong.New(new(cli), kong.Name("lsnode"), kong.NoDefaultHelp())
+	parser, err := (&app{out: io.Discard, err: io.Discard, settings: &settings{}}).parser(new(cli))
 	if err != nil {
 		t.Fatal(err)
 	}
