@@ -103,7 +103,7 @@ func TestArchiveMoves(t *testing.T) {
 		if p := w.currentPrimary(); p != nil {
 			copyAll(t, p.archive.store, w.others(p)[0].archive.store)
 		}
-		return slices.ContainsFunc(w.nodes, func(n *node) bool { return n.log.Contains("another record of this voter") })
+		return slices.ContainsFunc(w.nodes, func(n *node) bool { return n.log.Contains("different archive voter record") })
 	})
 	w.checkAcked(w.primary())
 	move(w.others(first)[0])
@@ -127,7 +127,7 @@ func TestCopyOfArchiveHasNoVote(t *testing.T) {
 	p.kill()
 	other.moveTo(copy, "second")
 	other.start()
-	w.eventually(other.name+" says why it is not primary", func() bool { return other.log.Contains("another archive") })
+	w.eventually(other.name+" says why it is not primary", func() bool { return other.log.Contains("different archive") })
 	p.start()
 	w.checkAcked(w.primary())
 	other.kill()

@@ -43,7 +43,7 @@ type candidate struct {
 func (c *Cluster) beginCandidacy(ctx context.Context, data Data) (*candidate, error) {
 	// A host that was suspended may still believe that it is the leader.
 	if err := c.Raft.VerifyLeader(ctx); err != nil {
-		return nil, fmt.Errorf("stand for primary: %w", err)
+		return nil, fmt.Errorf("campaign for primary: %w", err)
 	}
 	// The lease is valid only while Raft stays in the term that is read here. Read it before committing the
 	// candidacy, so that it cannot be the term of a later election. If it is already outdated, the lease is
@@ -52,7 +52,7 @@ func (c *Cluster) beginCandidacy(ctx context.Context, data Data) (*candidate, er
 	elected, was := time.Now(), c.State().Primary
 	epoch, err := c.Apply(ctx, state.Command{Candidacy: &state.Candidacy{Node: c.Self(), Floor: c.floor()}})
 	if err != nil {
-		return nil, fmt.Errorf("stand for primary: %w", err)
+		return nil, fmt.Errorf("campaign for primary: %w", err)
 	}
 	c.Confirm(member.Progress{Epoch: epoch})
 	d := &candidate{c: c, data: data, epoch: epoch, raftTerm: term, timeline: c.State().Line(), voters: c.Voters(),
@@ -165,10 +165,10 @@ func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, err
 		case <-grace:
 			return d.awaitLastPrimary(ctx, results, answers)
 		case <-timeout:
-			return nil, fmt.Errorf("ask for positions in epoch %d: %w: %d of %d voters", d.epoch, promote.ErrNoMajority,
+			return nil, fmt.Errorf("request positions in epoch %d: %w: %d of %d voters", d.epoch, promote.ErrNoMajority,
 				len(answers), len(d.voters))
 		case <-ctx.Done():
-			return nil, fmt.Errorf("ask for positions in epoch %d: %w", d.epoch, context.Cause(ctx))
+			return nil, fmt.Errorf("request positions in epoch %d: %w", d.epoch, context.Cause(ctx))
 		}
 		if len(answers) <= len(d.voters)/2 || !slices.ContainsFunc(answers,
 			func(a promote.Answer) bool { return a.Node == d.c.Self() }) {
@@ -241,7 +241,7 @@ func (d *candidate) requestPositions(ctx context.Context, node string) (promote.
 	}
 	if answer.Promised > d.epoch {
 		d.c.raiseFloor(answer.Promised)
-		return promote.Answer{}, fmt.Errorf("ask node %s: %w: %d", d.c.NameOf(node), promise.ErrPromised, answer.Promised)
+		return promote.Answer{}, fmt.Errorf("query node %s: %w: %d", d.c.NameOf(node), promise.ErrPromised, answer.Promised)
 	}
 	answer.Node = node // do not trust the ID in the response
 	return answer.Answer, nil
@@ -273,14 +273,14 @@ type positionResponse struct {
 func (c *Cluster) answerPosition(ctx context.Context, r positionRequest, alone bool) (promote.Answer, error) {
 	data := c.currentData()
 	if data == nil {
-		return promote.Answer{}, fmt.Errorf("answer position in epoch %d: the node is not running yet", r.Epoch)
+		return promote.Answer{}, fmt.Errorf("report positions in epoch %d: the node is not running yet", r.Epoch)
 	}
 	if err := c.voter.Ask(ctx, r.Epoch, r.Line.Newest(), alone); err != nil {
 		return promote.Answer{}, err
 	}
 	positions, err := data.Positions(ctx, r.Epoch, r.Line)
 	if err != nil {
-		return promote.Answer{}, fmt.Errorf("answer position in epoch %d: %w", r.Epoch, err)
+		return promote.Answer{}, fmt.Errorf("report positions in epoch %d: %w", r.Epoch, err)
 	}
 	return promote.Answer{Node: c.Self(), Positions: positions, NoPromote: data.NoPromote(), Priority: c.config.Priority,
 		Full: c.diskFull()}, nil

@@ -60,8 +60,8 @@ func (c *Cluster) RecordQuarantined(ctx context.Context, q state.Quarantined) er
 // already succeeded, or conflicts with another running task. BeginTask also fails if a reachable member
 // runs a version without tasks, because that member would exit on reading the Raft log entry.
 func (c *Cluster) BeginTask(ctx context.Context, t state.Task) error {
-	if err := c.AllKnow(ctx, methodTasks, "can't keep what has run once"); err != nil {
-		return fmt.Errorf("begin task %s: %w", t.ID, err)
+	if err := c.AllKnow(ctx, methodTasks, "does not support run-once tasks"); err != nil {
+		return fmt.Errorf("start task %s: %w", t.ID, err)
 	}
 	t.Node, t.Began = c.Self(), time.Now().UTC()
 	return c.Propose(ctx, state.Command{BeginTask: &state.BeginTask{Task: t}})
@@ -79,14 +79,14 @@ func (c *Cluster) EndTask(ctx context.Context, e state.EndTask) error {
 func (c *Cluster) NoteSent(ctx context.Context, sent state.Sent) error {
 	if len(c.State().Sent) == 0 {
 		if err := c.EachKnows(ctx, methodSent); err != nil {
-			return fmt.Errorf("note how far changed rows were sent: %w", err)
+			return fmt.Errorf("record sink cursors: %w", err)
 		}
 	}
 	if err := c.Propose(ctx, state.Command{Sent: &sent}); err != nil {
 		return err
 	}
 	if err := c.Await(ctx, func(s *state.State) bool { return s.Knows(sent) }); err != nil {
-		return fmt.Errorf("wait until it is known here how far changed rows were sent: %w", err)
+		return fmt.Errorf("wait for sink cursors to replicate to this node: %w", err)
 	}
 	return nil
 }

@@ -116,10 +116,11 @@ func (c Config) withDefaults() Config {
 
 func (c Config) validate() error {
 	if c.DataDir == "" {
-		return errors.New("open cluster: no data dir given")
+		return errors.New("open cluster: no data directory specified")
 	}
 	if !namePattern.MatchString(c.Name) {
-		return fmt.Errorf("open cluster: node name %q: it has 1 to 64 letters, digits, dots, underscores and hyphens", c.Name)
+		return fmt.Errorf("open cluster: node name %q must consist of 1 to 64 letters, digits, dots, underscores and hyphens",
+			c.Name)
 	}
 	if _, _, err := net.SplitHostPort(c.Listen); err != nil {
 		return fmt.Errorf("open cluster: listen address: %w", err)
@@ -133,7 +134,7 @@ func (c Config) validate() error {
 		return fmt.Errorf("open cluster: %w", err)
 	}
 	if c.Timing.Raft <= 0 {
-		return fmt.Errorf("open cluster: Raft timeout %v must be above zero", c.Timing.Raft)
+		return fmt.Errorf("open cluster: Raft timeout %v must be positive", c.Timing.Raft)
 	}
 	return nil
 }

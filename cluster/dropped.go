@@ -55,7 +55,7 @@ func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionRespon
 	}
 	// This candidate was excluded by a recovery but still campaigns after joining.NoticeTime, so its own
 	// cluster is probably alive. Return a plain error, which lets its failover proceed without this voter.
-	return nil, fmt.Errorf("answer position in epoch %d: %w", r.Epoch, member.ErrDropped)
+	return nil, fmt.Errorf("report positions in epoch %d: %w", r.Epoch, member.ErrDropped)
 }
 
 // checkRecovered returns an error if a voter's response comes from a recovered cluster. The error wraps
@@ -74,9 +74,9 @@ func (d *candidate) checkRecovered(ctx context.Context, node string, answer posi
 		return nil
 	}
 	if end {
-		return fmt.Errorf("ask node %s: %w: %w", c.NameOf(node), promise.ErrPromised, errRecoveredVoter)
+		return fmt.Errorf("query node %s: %w: %w", c.NameOf(node), promise.ErrPromised, errRecoveredVoter)
 	}
-	return fmt.Errorf("ask node %s: %w", c.NameOf(node), errRecoveredVoter)
+	return fmt.Errorf("query node %s: %w", c.NameOf(node), errRecoveredVoter)
 }
 
 // delays limits how long an election is delayed because of a node that runs an earlier version. The zero

@@ -150,7 +150,7 @@ func TestFoundNeedsAll(t *testing.T) {
 	}
 	w := &testCluster{t: t}
 	w.eventually("both have met", func() bool {
-		return f.log.Contains("node=n0", "2 of 3 nodes are there") && f.log.Contains("node=n1", "2 of 3 nodes are there")
+		return f.log.Contains("node=n0", "found 2 of 3 nodes") && f.log.Contains("node=n1", "found 2 of 3 nodes")
 	})
 	cancel()
 	wg.Wait()

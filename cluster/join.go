@@ -16,13 +16,13 @@ import (
 // and peers through which they find each other.
 func (c *Cluster) Found(ctx context.Context, peers []string, expect int) (begin bool, err error) {
 	if !c.Fresh() {
-		return false, fmt.Errorf("found cluster: %w: %s", member.ErrNotFresh, c.ID())
+		return false, fmt.Errorf("bootstrap cluster: %w: %s", member.ErrNotFresh, c.ID())
 	}
 	if err := c.founding.Begin(expect); err != nil {
-		return false, fmt.Errorf("found cluster: %w", err)
+		return false, fmt.Errorf("bootstrap cluster: %w", err)
 	}
 	if err := c.start(ctx, false); err != nil {
-		return false, fmt.Errorf("found cluster: %w", err)
+		return false, fmt.Errorf("bootstrap cluster: %w", err)
 	}
 	if c.Raft.HasState() && c.SoleVoter() {
 		return true, nil // this node started bootstrapping before a crash
@@ -41,7 +41,8 @@ func (c *Cluster) Bootstrap(ctx context.Context, from Origin) error {
 		return fmt.Errorf("bootstrap cluster: %w: %s", member.ErrNotFresh, c.ID())
 	}
 	if c.config.Witness {
-		return fmt.Errorf("bootstrap cluster: %w: a witness keeps no databases: begin on a host that does, and have this one join",
+		return fmt.Errorf("bootstrap cluster: %w: a witness stores no databases; bootstrap on a host that does, "+
+			"then join this node to it",
 			member.ErrInvalid)
 	}
 	if err := c.start(ctx, true); err != nil {
@@ -62,13 +63,13 @@ func (c *Cluster) Join(ctx context.Context, peers []string) error {
 		return fmt.Errorf("join cluster: %w: %s", member.ErrNotFresh, c.ID())
 	}
 	if len(peers) == 0 {
-		return fmt.Errorf("join cluster: %w: no peers given", member.ErrInvalid)
+		return fmt.Errorf("join cluster: %w: no peers specified", member.ErrInvalid)
 	}
 	if err := c.start(ctx, false); err != nil {
 		return fmt.Errorf("join cluster: %w", err)
 	}
 	if c.Raft.HasState() && c.SoleVoter() {
-		return fmt.Errorf("join cluster: %w: a new cluster was begun in it and not finished; finish it, or empty %s",
+		return fmt.Errorf("join cluster: %w: the data directory contains an unfinished bootstrap; finish it, or empty %s",
 			member.ErrNotFresh, c.config.DataDir)
 	}
 	return c.joining.Join(ctx, peers)

@@ -35,7 +35,7 @@ func (c *Cluster) stopAwaiting(node string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if a := c.awaited; a != nil && a.node == node {
-		c.logger.Warn("go on without the last primary: it is to be removed", "node", c.NameOf(node))
+		c.logger.Warn("continuing without the last primary because it is being removed", "node", c.NameOf(node))
 		a.cancel()
 	}
 }
@@ -73,7 +73,9 @@ func (d *candidate) awaitLastPrimary(ctx context.Context, results <-chan positio
 		}
 		if name := c.NameOf(last); alone && !warned {
 			warned = true
-			c.logger.Warn("there is no primary until the last one is back: it alone may have its newest commits. Start it, or if it is gone for good: lsnode remove "+name,
+			c.logger.Warn("there is no primary until the last primary returns, "+
+				"because it may be the only node with the newest commits; start it or, if it is permanently lost, "+
+				"run lsnode remove "+name,
 				"primary", name, "epoch", d.previous.Epoch)
 		}
 		c.setAwaited(&lastPrimaryWait{node: last, indefinite: alone, cancel: forgo})

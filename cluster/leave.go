@@ -112,7 +112,7 @@ func (c *Cluster) removeMember(ctx context.Context, r member.IDRequest) (member.
 	notifyCtx, cancel := context.WithTimeout(ctx, c.Timing().Lease)
 	defer cancel()
 	if err := c.CallAddress(notifyCtx, member.At(n), methodRemoved, member.IDRequest{ID: r.ID}, nil); err != nil {
-		c.logger.Debug("tell a node that it was removed", "node", n.Name, "error", err)
+		c.logger.Debug("notify a node that it was removed", "node", n.Name, "error", err)
 	}
 	return member.Empty{}, nil
 }

@@ -32,7 +32,7 @@ func (c *Cluster) setPause(ctx context.Context, p *state.Pause) error {
 		return fmt.Errorf("set pause: %w", err)
 	}
 	if err := c.Await(ctx, func(s *state.State) bool { return (s.Paused != nil) == (p != nil) }); err != nil {
-		return fmt.Errorf("wait for the pause to be known here: %w", err)
+		return fmt.Errorf("wait for the pause to replicate to this node: %w", err)
 	}
 	return nil
 }
@@ -43,7 +43,7 @@ func (c *Cluster) setPause(ctx context.Context, p *state.Pause) error {
 func (c *Cluster) leadWhilePaused(ctx context.Context, epoch uint64) error {
 	s := c.State()
 	c.setRole(RoleFenced, epoch, "paused: only "+c.NameOf(s.Primary.Node)+" may be primary")
-	c.logger.Warn("failover is paused: there is no primary until the last one is back, or lsnode resume",
+	c.logger.Warn("failover is paused; there is no primary until the last primary returns or you run lsnode resume",
 		"primary", c.NameOf(s.Primary.Node), "since", s.Paused.Since)
 	tick := time.NewTicker(pausedTransferInterval)
 	defer tick.Stop()
@@ -60,7 +60,7 @@ func (c *Cluster) leadWhilePaused(ctx context.Context, epoch uint64) error {
 			if err := c.transfer(ctx, heir); err == nil {
 				return c.awaitLeadershipLoss(ctx)
 			} else if ctx.Err() == nil {
-				c.logger.Info("let the last primary lead", "node", c.NameOf(heir), "error", err)
+				c.logger.Info("cannot transfer leadership to the last primary", "node", c.NameOf(heir), "error", err)
 			}
 		}
 		select {
@@ -86,11 +86,12 @@ func (c *Cluster) allowDuringPause(ctx context.Context, target string) (undo fun
 		return err
 	}
 	if err := with(target); err != nil {
-		return nil, fmt.Errorf("name the heir: %w", err)
+		return nil, fmt.Errorf("allow the switchover target to be promoted during the pause: %w", err)
 	}
 	return func() {
 		if err := with(""); err != nil {
-			c.logger.Warn("a node that was to take over may still, in spite of the pause", "node", c.NameOf(target),
+			c.logger.Warn("the target of a failed switchover may still be promoted although failover is paused", "node",
+				c.NameOf(target),
 				"error", err)
 		}
 	}, nil

@@ -17,11 +17,11 @@ import (
 )
 
 var (
-	errLeadershipLost = errors.New("leadership of Raft was lost")
+	errLeadershipLost = errors.New("Raft leadership was lost")
 	errSwitchedOver   = errors.New("switched over")
 	errResigned       = errors.New("the databases resigned")
-	errAbandoned      = errors.New("its databases can't be written to, and another node can take over")
-	errOvertaken      = errors.New("a node outside of the cluster has reached a later epoch")
+	errAbandoned      = errors.New("this node's databases are not writable, and another node can take over")
+	errOvertaken      = errors.New("a node outside the cluster has reached a later epoch")
 )
 
 // termError is an error from [Data].RunPrimary, which means that some databases may not be fenced.
@@ -161,7 +161,7 @@ func (t *primary) GoBeyond(ctx context.Context, epoch uint64) error {
 	if _, err := t.c.Apply(ctx, state.Command{RaiseEpoch: &state.RaiseEpoch{Floor: epoch}}); err != nil {
 		return err
 	}
-	t.c.logger.Info("this term ends for a later epoch, which another node has reached alone", "epoch", t.epoch,
+	t.c.logger.Info("ending this term because another node reached a later epoch on its own", "epoch", t.epoch,
 		"reached", epoch)
 	t.finish(errOvertaken)
 	return member.ErrNoPrimary

@@ -27,7 +27,7 @@ type renewResponse struct {
 
 // errReplica is returned instead of sending a lease renewal to a non-voting read replica, whose response
 // would not count toward a quorum.
-var errReplica = errors.New("no promise is asked of a read replica")
+var errReplica = errors.New("a read replica does not grant leases")
 
 // openVoter loads this node's stored voter state and creates its timing controller.
 func (c *Cluster) openVoter() (err error) {

@@ -22,7 +22,7 @@ func (c *Cluster) ResumeDatabase(ctx context.Context, name string, epoch uint64,
 		return nil
 	}
 	if err := c.EachKnows(ctx, methodResume); err != nil {
-		c.logger.Info("not recording where a database continues: a replica that misses this term may quarantine "+
+		c.logger.Info("not recording where a database continues; a replica that misses this term may quarantine "+
 			"commits that the cluster has", "database", name, "reason", err)
 		return ctx.Err()
 	}

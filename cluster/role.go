@@ -42,7 +42,7 @@ type RoleChange struct {
 // fencing error if it has none of the errors above to return. Run must be called only once.
 func (c *Cluster) Run(ctx context.Context, data Data) error {
 	if c.Fresh() {
-		return errors.New("run cluster: the data dir belongs to no cluster yet: bootstrap or join first")
+		return errors.New("run cluster: the data directory does not belong to a cluster yet; bootstrap or join first")
 	}
 	// Open may already have found that this node cannot be a member. Return before the node announces itself to
 	// the leader.
@@ -97,7 +97,7 @@ func (c *Cluster) runRole(ctx context.Context, data Data) error {
 		return c.lead(ctx, data)
 	case c.SoleVoter():
 		// No other node can become primary, so leave the databases as they are until Raft elects this node.
-		c.setRole(RoleCandidate, 0, "the only voter waits for Raft")
+		c.setRole(RoleCandidate, 0, "the only voter is waiting for Raft")
 		if err := c.Raft.StandAlone(); err != nil {
 			return err
 		}
@@ -261,7 +261,7 @@ func (c *Cluster) promote(ctx context.Context, d *candidate, k *promise.Keeper,
 	}
 	for db, t := range targets {
 		if got := start[db]; got.Compare(t.Position) < 0 {
-			return nil, fmt.Errorf("advance databases in epoch %d: %s stands at %s, behind %s", d.epoch, db, got, t.Position)
+			return nil, fmt.Errorf("advance databases in epoch %d: %s is at %s, behind %s", d.epoch, db, got, t.Position)
 		}
 	}
 	d.record.Advanced = state.Wall(time.Now())
@@ -332,7 +332,7 @@ func (c *Cluster) abortCandidacy(ctx context.Context, err error) error {
 		if source := new(SourceError); errors.As(err, &source) &&
 			!slices.Contains(append(c.barred(c.Voters()), c.failedHandOvers()...), source.Node) {
 			c.handOvers[source.Node] = handOver{time.Now(), c.State().Epoch}
-			c.logger.Info("hand over candidacy", "to", c.NameOf(source.Node), "reason", "it alone can open its databases")
+			c.logger.Info("hand over candidacy", "to", c.NameOf(source.Node), "reason", "only that node can open its databases")
 			if transferErr := c.transfer(ctx, source.Node); transferErr == nil || !c.Raft.IsLeader() {
 				return c.awaitLeadershipLoss(ctx)
 			}

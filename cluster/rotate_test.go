@@ -230,7 +230,7 @@ func TestRotationWaits(t *testing.T) {
 		result <- err
 	}()
 	w.eventually("the change waits for "+away.name, func() bool {
-		return primary.log.Contains("token is being changed") && slices.Equal(primary.c.State().WaitsFor(), []string{away.id})
+		return primary.log.Contains("token is being rotated") && slices.Equal(primary.c.State().WaitsFor(), []string{away.id})
 	})
 	cancel()
 	if err := <-result; !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), away.name) {
@@ -250,7 +250,9 @@ func TestRotationWaits(t *testing.T) {
 		t.Fatal(err)
 	}
 	go func() { result <- c.Join(joining, []string{primary.c.Address()}) }()
-	w.eventually("n4 is told to wait", func() bool { return late.log.Contains("join cluster: try again", cluster.ErrRotating.Error()) })
+	w.eventually("n4 is told to wait", func() bool {
+		return late.log.Contains("cannot join the cluster yet; retrying", cluster.ErrRotating.Error())
+	})
 	end()
 	if err := <-result; err == nil || !strings.Contains(err.Error(), cluster.ErrRotating.Error()) {
 		t.Errorf("joined meanwhile: %v", err)

@@ -22,7 +22,7 @@ func TestSuccession(t *testing.T) {
 	t.Logf("%s is primary after %v", next.name, time.Since(began))
 	// Check the log instead of the elapsed time: on a busy machine the election can fail and be repeated by
 	// Raft.
-	if !slices.ContainsFunc(w.others(nil), func(n *node) bool { return n.log.Contains("no majority hears the primary") }) {
+	if !slices.ContainsFunc(w.others(nil), func(n *node) bool { return n.log.Contains("no majority is in contact with the primary") }) {
 		t.Error("nobody has stood for election because of the silence")
 	}
 	w.checkAcked(next)

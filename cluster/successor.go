@@ -92,7 +92,7 @@ func (s *successorSearch) check(node string, voters []string) error {
 			continue
 		}
 		if v == c.Self() && !s.leaving || v != c.Self() && s.term.checkEligible(v, voters) == nil {
-			return fmt.Errorf("node %s: %w: a disk there is full and %s has room: free some space first",
+			return fmt.Errorf("node %s: %w: a disk there is full and %s has free space; free disk space first",
 				c.NameOf(node), member.ErrInvalid, c.NameOf(v))
 		}
 	}
@@ -104,7 +104,7 @@ func (t *primary) checkEligible(node string, voters []string) error {
 	name := t.c.NameOf(node)
 	switch {
 	case t.c.State().IsWitness(node):
-		return fmt.Errorf("node %s: %w: it is a witness, which keeps no databases and is never primary", name,
+		return fmt.Errorf("node %s: %w: it is a witness, which stores no databases and is never primary", name,
 			member.ErrInvalid)
 	case t.c.State().Nodes[node].NoPromote:
 		return fmt.Errorf("node %s: %w: it runs with --no-promote", name, member.ErrInvalid)

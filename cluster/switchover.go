@@ -127,7 +127,7 @@ func (c *Cluster) switchTo(ctx context.Context, wanted string, leaving bool) (me
 		return member.Empty{}, fmt.Errorf("switch over: %w", member.ErrNoPrimary)
 	case <-ctx.Done():
 		undo()
-		return member.Empty{}, fmt.Errorf("switch over: another one is under way: %w", ctx.Err())
+		return member.Empty{}, fmt.Errorf("switch over: another switchover is in progress: %w", ctx.Err())
 	}
 	// No timeout is needed: the term's goroutines observe ctx and always send a result.
 	if err = <-s.done; err != nil {
@@ -143,7 +143,7 @@ func (c *Cluster) prepareSuccessor(ctx context.Context, target string) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timing().Lease)
 	defer cancel()
 	if err := c.Call(ctx, target, methodPrepare, member.Empty{}, nil); err != nil {
-		c.logger.Debug("have a node prepare to be primary", "node", c.NameOf(target), "error", err)
+		c.logger.Debug("prepare a node for promotion", "node", c.NameOf(target), "error", err)
 	}
 }
 
@@ -164,7 +164,7 @@ func (c *Cluster) notifyFenced(ctx context.Context, epoch uint64, last successio
 		wg.Go(func() {
 			if err := c.Call(ctx, v, succession.MethodFenced, succession.FencedRequest{Epoch: epoch, TermEnd: last},
 				nil); err != nil {
-				c.logger.Debug("tell a voter that this node is fenced", "node", c.NameOf(v), "error", err)
+				c.logger.Debug("notify a voter that this node is fenced", "node", c.NameOf(v), "error", err)
 			}
 		})
 	}

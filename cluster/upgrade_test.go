@@ -54,7 +54,7 @@ func checkUpgrade(t *testing.T, err error, texts ...string) {
 	if !errors.Is(err, cluster.ErrUpgrade) {
 		t.Fatalf("ended with %v", err)
 	}
-	for _, text := range append(texts, "older than what others run", "install theirs here") {
+	for _, text := range append(texts, "older lsnode than the other nodes", "install their version") {
 		if !strings.Contains(err.Error(), text) {
 			t.Errorf("%v\ndoes not say %q", err, text)
 		}
@@ -66,8 +66,8 @@ func checkUpgrade(t *testing.T, err error, texts ...string) {
 func TestCommandOfLaterVersion(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ entry, says string }{
-		"version": {`{"v":2,"init":{"clusterID":"x"}}`, "it is of version 2, this program knows 1"},
-		"kind":    {`{"v":1,"dance":{"tempo":120}}`, `this program knows no command "dance"`},
+		"version": {`{"v":2,"init":{"clusterID":"x"}}`, "version 2, supported up to 1"},
+		"kind":    {`{"v":1,"dance":{"tempo":120}}`, `unknown command "dance"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newTestCluster(t)
@@ -77,7 +77,7 @@ func TestCommandOfLaterVersion(t *testing.T) {
 			appendEntry(t, n.dir, c.entry)
 			for range 2 {
 				n.start()
-				n.expectUpgrade("read entry", "of the cluster's log", c.says)
+				n.expectUpgrade("read entry", "of the Raft log", c.says)
 				n.kill()
 			}
 			_, err := cluster.OpenRecovery(t.Context(), n.dir, slog.New(slog.DiscardHandler))
@@ -119,7 +119,7 @@ func TestSnapshotOfLaterVersion(t *testing.T) {
 	if err := consensus.Recover(filepath.Join(n.dir, "raft"), self, stateOf(`{"version":99,"nodes":["n1"]}`), silent); err != nil {
 		t.Fatal(err)
 	}
-	says := []string{"read snapshot of the cluster's state", "it is of version 99, this program knows"}
+	says := []string{"read cluster state snapshot", "version 99, supported up to"}
 	checkUpgrade(t, n.tryStart(), says...)
 	_, err := cluster.OpenRecovery(t.Context(), n.dir, silent)
 	checkUpgrade(t, err, says...)

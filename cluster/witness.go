@@ -21,8 +21,8 @@ func IsWitness(dataDir string) (bool, error) { return identity.IsWitness(dataDir
 func (c *Cluster) resolveWitness() error {
 	belonged := !c.Fresh() || c.rejoinPeers != nil
 	if c.config.Witness && belonged && !c.identity.Witness() {
-		return fmt.Errorf("be a witness: %w: data dir %s is that of a member that keeps databases: "+
-			"take it out with lsnode leave, and join as a witness with an empty data dir", member.ErrInvalid, c.config.DataDir)
+		return fmt.Errorf("start as a witness: %w: data directory %s belongs to a member that stores databases; "+
+			"run lsnode leave, then join as a witness with an empty data directory", member.ErrInvalid, c.config.DataDir)
 	}
 	c.config.Witness = c.config.Witness || c.identity.Witness()
 	return nil
@@ -36,13 +36,13 @@ func (c *Cluster) leadAsWitness(ctx context.Context) error {
 	defer tick.Stop()
 	for {
 		for _, heir := range c.succession.Fittest(ctx) {
-			c.logger.Info("a witness lets another node lead", "node", c.NameOf(heir))
+			c.logger.Info("witness is transferring leadership to another node", "node", c.NameOf(heir))
 			err := c.transfer(ctx, heir)
 			if err == nil {
 				return c.awaitLeadershipLoss(ctx)
 			}
 			if ctx.Err() == nil {
-				c.logger.Warn("let another node lead", "node", c.NameOf(heir), "error", err)
+				c.logger.Warn("cannot transfer leadership from the witness", "node", c.NameOf(heir), "error", err)
 			}
 		}
 		select {

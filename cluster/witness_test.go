@@ -64,7 +64,7 @@ func TestWitnessPassesOn(t *testing.T) {
 	if err := old.c.Call(timeoutCtx(t), witness.c.Self(), "cluster.campaign", struct{}{}, nil); err != nil {
 		t.Fatal(err)
 	}
-	w.eventually("the witness has led", func() bool { return witness.log.Contains("a witness lets another node lead") })
+	w.eventually("the witness has led", func() bool { return witness.log.Contains("witness is transferring leadership") })
 	w.eventually("the next primary", func() bool { return w.primary().c.State().Primary.Epoch > epoch })
 	if now := w.primary(); now == witness || now.c.State().Epoch > epoch+2 {
 		t.Errorf("%s is primary in epoch %d after %d", now.name, now.c.State().Epoch, epoch)
@@ -83,7 +83,7 @@ func TestWitnessIsRefused(t *testing.T) {
 			t.Errorf("%s: %v; want %q", what, err, says)
 		}
 	}
-	refused("switch over to it", first.c.Switchover(timeoutCtx(t), "witness"), "keeps no databases")
+	refused("switch over to it", first.c.Switchover(timeoutCtx(t), "witness"), "stores no databases")
 	refused("a second one", w.add("another", asWitness).tryStart(first.c.Address()), "lsnode remove witness")
 	second.kill()
 	second.configure = asWitness

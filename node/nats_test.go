@@ -70,7 +70,7 @@ func TestNATSFilesAreCheckedAtStart(t *testing.T) {
 	dir := t.TempDir()
 	absent := filepath.Join(dir, "absent.creds")
 	err := Run(t.Context(), Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0", NATS: "nats://127.0.0.1:1", NATSCredentials: absent})
-	if err == nil || !strings.Contains(err.Error(), "read credentials of NATS from "+absent) {
+	if err == nil || !strings.Contains(err.Error(), "read NATS credentials from "+absent) {
 		t.Errorf("%v", err)
 	}
 }

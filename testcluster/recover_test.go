@@ -35,7 +35,7 @@ func TestRecoverLostMajority(t *testing.T) {
 	w.must(err)
 
 	// Recovery is refused while the node is running, and while a quorum of the others is running.
-	if _, err := survivor.Run(w.ctx, "recover", "--yes"); err == nil || !strings.Contains(err.Error(), "must not be running") {
+	if _, err := survivor.Run(w.ctx, "recover", "--yes"); err == nil || !strings.Contains(err.Error(), "must be stopped first") {
 		t.Errorf("recover beside a running node: %v", err)
 	}
 	survivor.Kill()

@@ -207,7 +207,7 @@ func (w *webCluster) checkLateJoiners(a *archived, first secure.Token) {
 	w.must(member.Terminate(30 * time.Second))
 	w.must(w.StartNode(member))
 	w.must(w.WaitSettled(w.ctx))
-	if output := member.LogTail(64 << 10); !strings.Contains(output, "FORMER ONE") {
+	if output := member.LogTail(64 << 10); !strings.Contains(output, "TOKEN IS OUTDATED") {
 		w.t.Errorf("%s does not say that its token is a former one", member.Name)
 	}
 	member.TokenFile = kept

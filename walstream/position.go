@@ -170,10 +170,10 @@ func ParseBookmark(s string) (Position, error) {
 	}
 	b, err := bookmarkEncoding.DecodeString(strings.ToUpper(text))
 	if err != nil || len(b) != 28 {
-		return Position{}, fmt.Errorf("parse %q: %w: wrong length or letters", s, ErrBookmark)
+		return Position{}, fmt.Errorf("parse %q: %w: invalid length or characters", s, ErrBookmark)
 	}
 	if crc32.Checksum(b[:24], castagnoli) != binary.BigEndian.Uint32(b[24:]) {
-		return Position{}, fmt.Errorf("parse %q: %w: check sum differs", s, ErrBookmark)
+		return Position{}, fmt.Errorf("parse %q: %w: checksum mismatch", s, ErrBookmark)
 	}
 	return DecodePosition(b), nil
 }
@@ -198,7 +198,7 @@ func NameFits(name string, patterns []string) bool {
 func parseHex16(s string) (uint64, error) {
 	n, err := strconv.ParseUint(s, 16, 64)
 	if err != nil || len(s) != 16 {
-		return 0, fmt.Errorf("parse %q: want 16 hex digits", s)
+		return 0, fmt.Errorf("parse %q: expected 16 hex digits", s)
 	}
 	return n, nil
 }

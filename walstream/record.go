@@ -67,9 +67,9 @@ func RecordSize(b []byte) (int, error) {
 	case string(b[:4]) != recordMagic:
 		return 0, fmt.Errorf("%w: begins with % x", ErrCorrupt, b[:4])
 	case crc32.Checksum(b[:24], castagnoli) != binary.BigEndian.Uint32(b[24:]):
-		return 0, fmt.Errorf("%w: check sum of its first bytes differs", ErrCorrupt)
+		return 0, fmt.Errorf("%w: prefix checksum mismatch", ErrCorrupt)
 	case b[4] != RecordVersion:
-		return 0, fmt.Errorf("%w: %d, this program knows %d: upgrade this node", ErrVersion, b[4], RecordVersion)
+		return 0, fmt.Errorf("%w: %d (supported up to %d); upgrade this node", ErrVersion, b[4], RecordVersion)
 	}
 	if body := binary.BigEndian.Uint32(b[16:]); body <= maxHeaderSize+maxPayload {
 		return RecordHeaderSize + int(body), nil
@@ -116,7 +116,7 @@ func (r *Record) decode(b []byte) error {
 	}
 	body := b[RecordHeaderSize:]
 	if crc32.Checksum(body, castagnoli) != binary.BigEndian.Uint32(b[20:]) {
-		return fmt.Errorf("%w: check sum differs", ErrCorrupt)
+		return fmt.Errorf("%w: checksum mismatch", ErrCorrupt)
 	}
 	n := int(binary.BigEndian.Uint16(b[6:]))
 	if n > len(body) {
@@ -132,7 +132,7 @@ func (r *Record) decode(b []byte) error {
 	case b[5] > flagFirst|flagLast, r.First != (part == 0), part > math.MaxInt32:
 		return fmt.Errorf("%w: flags %#x in part %d", ErrCorrupt, b[5], part)
 	case RecordDatabase(b) != NameHash(r.Database):
-		return fmt.Errorf("%w: hash of the name differs", ErrCorrupt)
+		return fmt.Errorf("%w: database name hash mismatch", ErrCorrupt)
 	case r.Kind != KindPages && (len(r.pages) > 0 || !r.First || !r.Last):
 		return fmt.Errorf("%w: pages in a record of kind %d", ErrCorrupt, r.Kind)
 	}
@@ -143,7 +143,7 @@ func (r *Record) decode(b []byte) error {
 func (r *Record) checkPages() error {
 	for b := r.pages; len(b) > 0; {
 		if len(b) < pageHeader {
-			return fmt.Errorf("%w: page header is cut", ErrCorrupt)
+			return fmt.Errorf("%w: page header is truncated", ErrCorrupt)
 		}
 		no, word := binary.BigEndian.Uint32(b), binary.BigEndian.Uint32(b[4:])
 		size := word &^ lz4Bit
@@ -248,7 +248,7 @@ func (s *Sequence) Add(r *Record) (done bool, err error) {
 	case r.Part != s.next:
 		return false, fmt.Errorf("%w: part %d, expected %d", ErrCorrupt, r.Part, s.next)
 	case want != got:
-		return false, fmt.Errorf("%w: part %d is of another transaction", ErrCorrupt, r.Part)
+		return false, fmt.Errorf("%w: part %d belongs to another transaction", ErrCorrupt, r.Part)
 	case r.minNo != 0 && r.minNo <= s.maxNo:
 		return false, fmt.Errorf("%w: page %d after %d", ErrCorrupt, r.minNo, s.maxNo)
 	}

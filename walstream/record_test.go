@@ -279,7 +279,7 @@ func TestDecodeRecordStructure(t *testing.T) {
 		if !errors.Is(err, tt.want) {
 			t.Errorf("%s: %v, want %v", name, err, tt.want)
 		}
-		if name == "version" && !strings.Contains(err.Error(), "2, this program knows 1: upgrade this node") {
+		if name == "version" && !strings.Contains(err.Error(), "2 (supported up to 1); upgrade this node") {
 			t.Errorf("a later version: %v", err)
 		}
 	}

@@ -71,10 +71,10 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	for _, n := range s.Members() {
 		switch own, known := settings[n.ID]; {
 		case !known:
-			unknown = fmt.Errorf("%w: node %s has not reported its timing: start it, or remove it with lsnode remove %s",
+			unknown = fmt.Errorf("%w: node %s has not reported its timing; start it, or remove it with lsnode remove %s",
 				member.ErrUnreachable, n.Name, n.Name)
 		case own.older:
-			return nil, fmt.Errorf("%w: node %s runs an older lsnode without timing levels: upgrade it",
+			return nil, fmt.Errorf("%w: node %s runs an older lsnode without timing levels; upgrade it",
 				member.ErrInvalid, n.Name)
 		case own.Auto:
 			anyAuto = true

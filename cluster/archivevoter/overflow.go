@@ -68,7 +68,7 @@ func (r *register) putOverflow(ctx context.Context, next *Record, text []byte) (
 		}
 		all.Wait()
 		if err := errors.Join(errs...); err != nil {
-			return nil, fmt.Errorf("write what the voter's record names: %w", err)
+			return nil, fmt.Errorf("write overflow object of the archive voter record: %w", err)
 		}
 	}
 	return next.encodeOverflow(r.id, r.key)
@@ -100,14 +100,14 @@ func (r *register) loadOverflow(ctx context.Context, record *Record) error {
 		return err
 	}
 	if record.overflow.textSum != sha256.Sum256(text) {
-		return fmt.Errorf("%w: its content is another one", ErrRecord)
+		return fmt.Errorf("%w: overflow checksum mismatch", ErrRecord)
 	}
 	inner, err := decode(text, r.id, r.key)
 	if err != nil {
 		return err
 	}
 	if inner.overflow != nil {
-		return fmt.Errorf("%w: its content names another one", ErrRecord)
+		return fmt.Errorf("%w: overflow object refers to another overflow object", ErrRecord)
 	}
 	record.Raft, record.Held = inner.Raft, inner.Held
 	record.overflow.contentSum, err = record.contentSum()
@@ -121,7 +121,7 @@ func readConcatenated(ctx context.Context, st Store, keys []string) (text []byte
 		// Do not wrap ErrAbsent: the caller would conclude that the voter's record is missing, not just an overflow
 		// object.
 		if errors.Is(err, ErrAbsent) {
-			return nil, fmt.Errorf("%s is gone: somebody else has written the record meanwhile", key)
+			return nil, fmt.Errorf("overflow object %s is missing because the record was updated concurrently", key)
 		}
 		if err != nil {
 			return nil, err
@@ -145,7 +145,7 @@ func Tails(ctx context.Context, st Store, key string) (map[string][]byte, error)
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the voter's record: %w", err)
+		return nil, fmt.Errorf("read archive voter record: %w", err)
 	}
 	return f.Tails, nil
 }

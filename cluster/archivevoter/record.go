@@ -155,9 +155,9 @@ type content struct {
 // Errors from decoding a record.
 var (
 	// ErrRecord means that the object is not a valid record of this voter.
-	ErrRecord = errors.New("not the record of this cluster's voter")
+	ErrRecord = errors.New("invalid archive voter record for this cluster")
 	// ErrVersion means that a newer version of lsnode wrote the record.
-	ErrVersion = errors.New("a later version of lsnode has written it: upgrade this one")
+	ErrVersion = errors.New("record was written by a newer lsnode; upgrade this node")
 )
 
 // file returns the record's unencrypted header fields.
@@ -221,11 +221,11 @@ func parse(text []byte) (f file, err error) {
 		return f, fmt.Errorf("%w: %w", ErrRecord, err)
 	}
 	if version.Version > overflowVersion {
-		return f, fmt.Errorf("%w: its version is %d, this program knows %d", ErrVersion, version.Version, overflowVersion)
+		return f, fmt.Errorf("%w (format version %d, supported up to %d)", ErrVersion, version.Version, overflowVersion)
 	}
 	err = json.Unmarshal(text, &f)
 	if err != nil || version.Version < 1 {
-		return f, fmt.Errorf("%w: version %d: %w", ErrRecord, version.Version, cmp.Or(err, errors.New("there is none such")))
+		return f, fmt.Errorf("%w: version %d: %w", ErrRecord, version.Version, cmp.Or(err, errors.New("no such version")))
 	}
 	return f, nil
 }
@@ -247,7 +247,7 @@ func decode(text []byte, id string, key []byte) (*Record, error) {
 	}
 	if f.Version == overflowVersion {
 		if len(plain) != len(sum{}) || len(f.Beside) == 0 {
-			return nil, fmt.Errorf("%w: it names no content", ErrRecord)
+			return nil, fmt.Errorf("%w: no overflow objects are listed", ErrRecord)
 		}
 		r.overflow = &overflow{objects: f.Beside, textSum: sum(plain)}
 		return r, nil

@@ -27,16 +27,17 @@ type Store interface {
 // Errors returned by a [Store].
 var (
 	ErrAbsent  = errors.New("object does not exist")
-	ErrChanged = errors.New("object was changed meanwhile")
+	ErrChanged = errors.New("object was modified concurrently")
 )
 
 // ErrLost means that the record is missing or older than one seen before. Like any voter whose disk was
 // rolled back, this voter must never vote again and has to be replaced.
-var ErrLost = errors.New("the voter's record in the archive was deleted, or an old one was put back")
+var ErrLost = errors.New("the archive voter record was deleted or replaced with an older version")
 
 // ErrCopy means that the two hosts see different objects as the record, for example because one uses a copy
 // of the store.
-var ErrCopy = errors.New("the other host has another record of this voter: its archive is another store, perhaps a copy of this one")
+var ErrCopy = errors.New("the other host sees a different archive voter record, so it uses a different store, " +
+	"possibly a copy of this one")
 
 // register caches the record on this host and updates it by compare-and-swap. Only one goroutine may use it
 // at a time.
@@ -115,8 +116,8 @@ func (r *register) update(ctx context.Context,
 			sleep(ctx, retryDelay)
 		}
 	}
-	failed = cmp.Or(failed, errors.New("somebody else writes it all the time"))
-	return nil, 0, 0, fmt.Errorf("change the voter's record: %w", failed)
+	failed = cmp.Or(failed, errors.New("too many concurrent updates"))
+	return nil, 0, 0, fmt.Errorf("update archive voter record: %w", failed)
 }
 
 // sleep waits for d. It returns false if ctx is done first.
@@ -171,14 +172,14 @@ func (r *register) read(ctx context.Context) error {
 		record, version, err := r.get(ctx)
 		gone := errors.Is(err, ErrAbsent)
 		if err != nil && !gone {
-			return fmt.Errorf("read the voter's record: %w", err)
+			return fmt.Errorf("read archive voter record: %w", err)
 		}
 		if !gone && r.follows(record) {
 			r.observe(record, version, record.Write == r.lastWriteID)
 			return nil
 		}
 		if ctx.Err() != nil {
-			return fmt.Errorf("read the voter's record: %w", ctx.Err())
+			return fmt.Errorf("read archive voter record: %w", ctx.Err())
 		}
 		if rereads == maxRereads {
 			r.lost = ErrLost

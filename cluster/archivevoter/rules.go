@@ -18,8 +18,9 @@ const (
 
 // String implements [fmt.Stringer], for logs.
 func (v Verdict) String() string {
-	return [...]string{"written", "agreed", "it knows a higher term", "it has voted for another one", "its log is newer",
-		"the other host's claim stands", "the other host is being elected"}[v]
+	return [...]string{"written", "agreed", "the archive has a higher term", "the archive voted for another node",
+		"the archive's log is newer",
+		"the other host's lease claim is still valid", "the other host is being elected"}[v]
 }
 
 // Yes reports whether the request was granted.

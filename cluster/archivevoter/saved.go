@@ -29,7 +29,7 @@ type Saved struct {
 func Load(dataDir string) (Saved, error) {
 	var s Saved
 	if err := durable.ReadJSON(filepath.Join(dataDir, savedFile), savedVersion, &s); err != nil {
-		return Saved{}, fmt.Errorf("read the archive's voter: %w", err)
+		return Saved{}, fmt.Errorf("read archive voter state: %w", err)
 	}
 	return s, nil
 }
@@ -38,7 +38,7 @@ func Load(dataDir string) (Saved, error) {
 func (s Saved) Save(dataDir string) error {
 	s.Version = savedVersion
 	if err := durable.WriteJSON(filepath.Join(dataDir, savedFile), s, 0o600); err != nil {
-		return fmt.Errorf("keep the archive's voter: %w", err)
+		return fmt.Errorf("save archive voter state: %w", err)
 	}
 	return nil
 }
@@ -46,7 +46,7 @@ func (s Saved) Save(dataDir string) error {
 // Forget removes the voter information from a data directory.
 func Forget(dataDir string) error {
 	if err := durable.Remove(filepath.Join(dataDir, savedFile)); err != nil {
-		return fmt.Errorf("forget the archive's voter: %w", err)
+		return fmt.Errorf("remove archive voter state: %w", err)
 	}
 	return nil
 }

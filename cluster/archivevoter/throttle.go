@@ -14,7 +14,7 @@ type BusyError struct {
 }
 
 // Error implements error.
-func (e *BusyError) Error() string { return fmt.Sprintf("the store takes no write now: %v", e.Err) }
+func (e *BusyError) Error() string { return fmt.Sprintf("the store is throttling writes: %v", e.Err) }
 
 // Unwrap returns the store's error.
 func (e *BusyError) Unwrap() error { return e.Err }

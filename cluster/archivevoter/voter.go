@@ -78,7 +78,7 @@ func (v *Voter) acquire(ctx context.Context) (release func(), err error) {
 	select {
 	case v.sem <- struct{}{}:
 	case <-ctx.Done():
-		return nil, fmt.Errorf("wait for the voter's record: %w", ctx.Err())
+		return nil, fmt.Errorf("wait for archive voter record: %w", ctx.Err())
 	}
 	v.mu.Lock()
 	if v.pendingSince == 0 {
@@ -173,7 +173,7 @@ func (v *Voter) Vote(ctx context.Context, c Candidate) (_ Verdict, term uint64, 
 		return v.reg.rival.Vote(r, c, claimActive, v.cfg.Now(), v.cfg.Timing)
 	})
 	if err != nil {
-		return 0, 0, fmt.Errorf("ask for the vote of the archive: %w", err)
+		return 0, 0, fmt.Errorf("request the archive's vote: %w", err)
 	}
 	return verdict, old.Raft.Term, nil
 }
@@ -208,7 +208,7 @@ func (v *Voter) Create(ctx context.Context, log Raft) error {
 	}
 	v.recordResult(err)
 	if err != nil {
-		return fmt.Errorf("create the voter's record: %w", err)
+		return fmt.Errorf("create archive voter record: %w", err)
 	}
 	return nil
 }
@@ -228,7 +228,7 @@ func (v *Voter) Sign(ctx context.Context) (writeID string, err error) {
 	})
 	v.recordResult(err)
 	if err != nil {
-		return "", fmt.Errorf("sign the voter's record: %w", err)
+		return "", fmt.Errorf("sign archive voter record: %w", err)
 	}
 	return v.reg.record.Write, nil
 }
@@ -289,7 +289,7 @@ func (v *Voter) Write(ctx context.Context, term uint64, log Log, upToDate func(*
 	err = cmp.Or(err, logErr)
 	v.recordResult(err)
 	if err != nil {
-		return nil, fmt.Errorf("write the voter's record: %w", err)
+		return nil, fmt.Errorf("write archive voter record: %w", err)
 	}
 	if verdict != Write {
 		return v.reg.record, nil
@@ -356,7 +356,7 @@ func (v *Voter) Promise(ctx context.Context, term, epoch uint64) (Held, Verdict,
 		return r.Ask(term, epoch, claimActive)
 	})
 	if err != nil {
-		return nil, 0, fmt.Errorf("ask the archive where databases stand: %w", err)
+		return nil, 0, fmt.Errorf("request database positions from the archive: %w", err)
 	}
 	return old.Held, verdict, nil
 }
@@ -384,9 +384,9 @@ func (v *Voter) Lift(ctx context.Context, term, lastIndex, lastTerm uint64) (Raf
 	})
 	switch {
 	case err != nil:
-		return Raft{}, 0, fmt.Errorf("have the archive lead for a moment: %w", err)
+		return Raft{}, 0, fmt.Errorf("make the archive the temporary Raft leader: %w", err)
 	case verdict != Write:
-		return Raft{}, 0, fmt.Errorf("have the archive lead for a moment: %v", verdict)
+		return Raft{}, 0, fmt.Errorf("make the archive the temporary Raft leader: %v", verdict)
 	}
 	return old.Raft, max(term, old.Raft.Term) + 1, nil
 }

@@ -28,7 +28,7 @@ func (c *Consensus) Apply(ctx context.Context, command []byte) (any, error) {
 func (c *Consensus) propose(ctx context.Context, begin func() raft.Future) error {
 	return c.await(ctx, func() error {
 		if !c.proposalMu.TryRLock() {
-			return fmt.Errorf("%w: it is handing over", ErrNotLeader)
+			return fmt.Errorf("%w: a leadership transfer is in progress", ErrNotLeader)
 		}
 		defer c.proposalMu.RUnlock()
 		return begin().Error()

@@ -60,10 +60,10 @@ func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 	}
 	verdict, known, err := requestVote(ctx, candidate)
 	if err != nil {
-		a.c.config.Logger.Info("the archive can't be asked for its vote", "term", term, "error", err)
+		a.c.config.Logger.Info("cannot request the archive's vote", "term", term, "error", err)
 		return false, 0, err
 	}
-	a.c.config.Logger.Debug("the archive was asked for its vote", "term", term, "pre", pre, "answer", verdict.String())
+	a.c.config.Logger.Debug("requested the archive's vote", "term", term, "pre", pre, "answer", verdict.String())
 	if verdict == archivevoter.Newer {
 		select {
 		case a.behind <- term:
@@ -119,7 +119,7 @@ func (a *archiveVoter) catchUpLoop() {
 		}
 		ctx, cancel := a.context()
 		if err := a.catchUp(ctx); err != nil {
-			a.c.config.Logger.Info("get the cluster's log from the archive", "error", err)
+			a.c.config.Logger.Info("cannot fetch the Raft log from the archive", "error", err)
 		}
 		cancel()
 	}
@@ -157,7 +157,7 @@ func (c *Consensus) lastEntry() (index, term uint64, err error) {
 	if snapshot, err := c.archive.newestSnapshot(); err == nil && snapshot != nil && snapshot.Index == index {
 		return index, snapshot.Term, nil
 	}
-	return 0, 0, fmt.Errorf("read entry %d of this node's log: %w", index, err)
+	return 0, 0, fmt.Errorf("read entry %d of the local Raft log: %w", index, err)
 }
 
 // send delivers the archive voter's log to this node's Raft instance, posing as that voter. It requests a
@@ -187,7 +187,7 @@ func (a *archiveVoter) send(id string, term uint64, log archivevoter.Raft) error
 			Configuration: s.Configuration, ConfigurationIndex: s.ConfiguredAt, Size: int64(len(s.State)),
 		}, &done, bytes.NewReader(s.State))
 		if err != nil || !done.Success {
-			return errors.Join(errors.New("this node did not take the archive's snapshot of the cluster's state"), err)
+			return errors.Join(errors.New("this node rejected the archive's cluster state snapshot"), err)
 		}
 	}
 	var entries []*raft.Log
@@ -200,8 +200,8 @@ func (a *archiveVoter) send(id string, term uint64, log archivevoter.Raft) error
 		LeaderCommitIndex: log.Commit,
 	}, &done)
 	if err != nil || !done.Success {
-		return errors.Join(errors.New("this node did not take the archive's log"), err)
+		return errors.Join(errors.New("this node rejected the archive's Raft log"), err)
 	}
-	a.c.config.Logger.Info("got the cluster's log from the archive", "entries", len(entries), "index", index)
+	a.c.config.Logger.Info("fetched the Raft log from the archive", "entries", len(entries), "index", index)
 	return t.TimeoutNow(self, own, &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})
 }

@@ -34,8 +34,9 @@ type archiveVoter struct {
 }
 
 var (
-	errNotNeeded = errors.New("another host answers, or this one does not lead any more: the archive is not asked for its vote")
-	errNoVoter   = errors.New("this node can't ask the archive for its vote now")
+	errNotNeeded = errors.New("the archive's vote is not needed because another host responds or this node is no longer the " +
+		"leader")
+	errNoVoter = errors.New("this node cannot request the archive's vote now")
 )
 
 const (
@@ -199,7 +200,7 @@ func (c *Consensus) Disk(term uint64) archivevoter.Log {
 		}
 		snapshot, err := a.newestSnapshot()
 		if err != nil {
-			return next, fmt.Errorf("read the snapshot of the cluster's state: %w", err)
+			return next, fmt.Errorf("read cluster state snapshot: %w", err)
 		}
 		next.Snapshot = snapshot
 		first, err := c.log.FirstIndex()
@@ -213,7 +214,7 @@ func (c *Consensus) Disk(term uint64) archivevoter.Log {
 		for i := first; i <= last; i++ {
 			var entry raft.Log
 			if err := c.log.GetLog(i, &entry); err != nil {
-				return next, fmt.Errorf("read entry %d of the cluster's log: %w", i, err)
+				return next, fmt.Errorf("read entry %d of the Raft log: %w", i, err)
 			}
 			next.Entries = append(next.Entries, archivevoter.Entry{Index: entry.Index, Term: entry.Term, Type: uint8(entry.Type),
 				Data: entry.Data})

@@ -59,7 +59,7 @@ func parseBallot(line []byte) (b ballot, ok bool, err error) {
 		return ballot{}, false, nil
 	}
 	if b.Version != ballotVersion {
-		return ballot{}, false, fmt.Errorf("version is %d, this program knows %d: a later lsnode wrote it, upgrade this one",
+		return ballot{}, false, fmt.Errorf("written by a newer lsnode (format version %d, supported up to %d); upgrade this node",
 			b.Version, ballotVersion)
 	}
 	again, err := b.line()
@@ -117,7 +117,7 @@ func (b *ballots) read() error {
 		}
 	}
 	if !valid {
-		return errors.New("it is damaged: nothing in it can be read")
+		return errors.New("file is damaged and contains no valid record")
 	}
 	return nil
 }

@@ -85,7 +85,7 @@ func (c *Consensus) StandAlone() error {
 	longer.HeartbeatTimeout++
 	longer.ElectionTimeout++
 	if err := errors.Join(c.raft.ReloadConfig(longer), c.raft.ReloadConfig(now)); err != nil {
-		return fmt.Errorf("stand for election: %w", err)
+		return fmt.Errorf("start election: %w", err)
 	}
 	return nil
 }

@@ -87,7 +87,7 @@ type Config struct {
 
 func (c Config) withDefaults() (Config, error) {
 	if c.Dir == "" || c.Mux == nil || c.Machine == nil {
-		return c, errors.New("directory, port and machine must be given")
+		return c, errors.New("directory, port and machine are required")
 	}
 	if c.Advertise == "" {
 		c.Advertise = c.Mux.Addr().String()

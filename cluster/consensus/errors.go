@@ -17,11 +17,11 @@ var (
 	ErrUnknown = errors.New("outcome is unknown")
 	// ErrTarget is wrapped when the target of a leadership transfer is not a voter, does not respond, or does
 	// not catch up in time.
-	ErrTarget = errors.New("node can't take over")
+	ErrTarget = errors.New("node cannot take over")
 	// ErrClosed is wrapped by calls after Close.
 	ErrClosed = errors.New("raft is closed")
 
-	errNoAddress = errors.New("address is not known")
+	errNoAddress = errors.New("address is unknown")
 )
 
 // classify maps Raft's errors to this package's errors.

@@ -110,7 +110,7 @@ func (c *Consensus) handOver(ctx, leading context.Context, target Member) error 
 		case <-leading.Done():
 			return nil
 		case <-expired:
-			return errors.New("it was not elected")
+			return errors.New("the target node was not elected")
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-again.C: // retry: a delayed heartbeat can turn the target back into a follower
@@ -152,7 +152,7 @@ func (c *Consensus) awaitReplicated(ctx context.Context, target Member) error {
 		select {
 		case <-time.After(time.Millisecond): // Retry shortly: Raft may still be replicating the last entry to the target.
 		case <-ctx.Done():
-			return fmt.Errorf("%w: it has not got the newest changes in time", ErrTarget)
+			return fmt.Errorf("%w: it did not catch up with the Raft log in time", ErrTarget)
 		}
 	}
 }
@@ -179,7 +179,7 @@ func (c *Consensus) pickTarget(ctx context.Context, nodeID string) (Member, erro
 		select {
 		case <-beat:
 		case <-timeout:
-			return Member{}, fmt.Errorf("%w: it does not answer", ErrTarget)
+			return Member{}, fmt.Errorf("%w: it does not respond", ErrTarget)
 		case <-ctx.Done():
 			return Member{}, ctx.Err()
 		}

@@ -61,10 +61,10 @@ func (f *fsm) Restore(r io.ReadCloser) (err error) {
 	defer func() { err = errors.Join(err, r.Close()) }()
 	data, err := io.ReadAll(io.LimitReader(r, maxSnapshot+1))
 	if err != nil {
-		return fmt.Errorf("read snapshot of the cluster's state: %w", err)
+		return fmt.Errorf("read cluster state snapshot: %w", err)
 	}
 	if len(data) > maxSnapshot {
-		return fmt.Errorf("read snapshot of the cluster's state: more than %d bytes", maxSnapshot)
+		return fmt.Errorf("read cluster state snapshot: more than %d bytes", maxSnapshot)
 	}
 	// The snapshot may contain a newer membership configuration, but Raft does not pass its index. Mark the
 	// index as unknown.

@@ -115,7 +115,7 @@ func Recover(dir string, self Member, machine Machine, logger *slog.Logger) (err
 		return fmt.Errorf("recover raft: %w", err)
 	}
 	if err := skipAhead(dir, store, snapshots, transport); err != nil {
-		return fmt.Errorf("recover raft: leave the old log behind: %w", err)
+		return fmt.Errorf("recover raft: discard the old log: %w", err)
 	}
 	return nil
 }

@@ -42,7 +42,8 @@ func (s *retryingStableStore) retry(key []byte, write func() error) error {
 			return nil
 		}
 		if attempt%20 == 0 { // Log the first failure, and then one every ten seconds.
-			s.logger.Error("write term and vote of elections; this node takes no part in them until that succeeds", "error", err)
+			s.logger.Error("cannot write the Raft term and vote; this node does not participate in elections until the write "+
+				"succeeds", "error", err)
 		}
 		select {
 		case <-time.After(writeRetryDelay):

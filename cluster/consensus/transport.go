@@ -71,7 +71,7 @@ func (s *streamLayer) dial(ctx context.Context, address raft.ServerAddress) (net
 }
 
 // errNotReady is returned by dial if Config.Ready is not closed in time.
-var errNotReady = errors.New("this node takes no part yet")
+var errNotReady = errors.New("this node is not participating in the cluster yet")
 
 // awaitReady blocks until this node may participate in Raft. It returns false if the stream layer or the
 // cancel channel is closed first.

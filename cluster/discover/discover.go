@@ -19,7 +19,7 @@ import (
 const lookupTimeout = 5 * time.Second
 
 // ErrNotFound is wrapped when none of the peers currently resolves to an address.
-var ErrNotFound = errors.New("no address is known")
+var ErrNotFound = errors.New("no address found")
 
 // Resolver performs DNS lookups. [*net.Resolver] implements it. It must be safe for concurrent use.
 type Resolver interface {
@@ -33,7 +33,7 @@ type Resolver interface {
 func Validate(peer string) error {
 	if name, ok := strings.CutPrefix(peer, "srv:"); ok {
 		if name == "" || strings.ContainsAny(name, ":/ ") {
-			return errors.New("want srv:NAME, such as srv:_lsnode._tcp.lsnode.default.svc.cluster.local")
+			return errors.New("expected srv:NAME, such as srv:_lsnode._tcp.lsnode.default.svc.cluster.local")
 		}
 		return nil
 	}
@@ -44,9 +44,9 @@ func Validate(peer string) error {
 	}
 	switch {
 	case dns && (err != nil || host == "" || port == "0"):
-		return errors.New("want dns:NAME:PORT, such as dns:lsnode.default.svc.cluster.local:7400")
+		return errors.New("expected dns:NAME:PORT, such as dns:lsnode.default.svc.cluster.local:7400")
 	case err != nil || host == "" || port == "0":
-		return errors.New("want HOST:PORT, dns:NAME:PORT or srv:NAME")
+		return errors.New("expected HOST:PORT, dns:NAME:PORT or srv:NAME")
 	}
 	return nil
 }

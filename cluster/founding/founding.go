@@ -112,9 +112,9 @@ func (g *Founding) Run(ctx context.Context, peers []string) (begin bool, err err
 		if err == nil {
 			err = member.ErrNoPrimary
 		}
-		g.config.Logger.Info("found cluster: try again", "expect", f.expect, "error", err)
+		g.config.Logger.Info("cannot bootstrap the cluster yet; retrying", "expect", f.expect, "error", err)
 		if p.Wait(ctx); ctx.Err() != nil {
-			return false, fmt.Errorf("found cluster of %d nodes: %w (%w)", f.expect, err, ctx.Err())
+			return false, fmt.Errorf("bootstrap cluster of %d nodes: %w (%w)", f.expect, err, ctx.Err())
 		}
 	}
 }
@@ -137,7 +137,8 @@ func (f *founder) round(ctx context.Context, peers []string) (begin, joined bool
 			return false, true, nil
 		case answer.ID == f.member.Self():
 		case answer.Expect != f.expect:
-			errs = append(errs, fmt.Errorf("node at %s expects %d nodes, and this one %d: give all the same number", address,
+			errs = append(errs, fmt.Errorf("node at %s expects %d nodes, but this node expects %d; "+
+				"set the same number on all nodes", address,
 				answer.Expect, f.expect))
 		default:
 			met[answer.ID] = address
@@ -145,12 +146,14 @@ func (f *founder) round(ctx context.Context, peers []string) (begin, joined bool
 	}
 	if len(met) > f.expect {
 		return false, false,
-			fmt.Errorf("%d nodes without a cluster are there, and %d are expected: start the others without an expected number once there is a cluster",
+			fmt.Errorf("found %d nodes without a cluster, but expected %d; "+
+				"start the extra nodes without an expected number after the cluster is bootstrapped",
 				len(met), f.expect)
 	}
 	if !f.mayCampaign(met) {
 		return false, false, errors.Join(append(errs,
-			fmt.Errorf("%d of %d nodes are there, or another one is to begin", len(met), f.expect))...)
+			fmt.Errorf("found %d of %d nodes; waiting for the rest, or for another node to bootstrap the cluster", len(met),
+				f.expect))...)
 	}
 	return f.elect(ctx, met)
 }
@@ -195,9 +198,10 @@ func (f *founder) elect(ctx context.Context, met map[string]string) (begin, join
 		votes++
 	}
 	if votes <= f.expect/2 {
-		return false, false, fmt.Errorf("%d of %d nodes let this one begin: %w", votes, f.expect, errors.Join(errs...))
+		return false, false, fmt.Errorf("%d of %d nodes voted for this node to bootstrap: %w", votes, f.expect,
+			errors.Join(errs...))
 	}
-	f.config.Logger.Info("this node begins the cluster", "votes", votes, "expect", f.expect)
+	f.config.Logger.Info("this node is bootstrapping the cluster", "votes", votes, "expect", f.expect)
 	return true, false, nil
 }
 
@@ -208,12 +212,13 @@ func (f *founder) grant(id string, expect int) error {
 	defer f.mu.Unlock()
 	switch {
 	case expect != f.expect:
-		return fmt.Errorf("vote for node %s: %w: it expects %d nodes, and this one %d", id, member.ErrInvalid, expect,
+		return fmt.Errorf("vote for node %s: %w: it expects %d nodes, but this node expects %d", id, member.ErrInvalid, expect,
 			f.expect)
 	case f.vote == id:
 		return nil
 	case f.vote != "":
-		return fmt.Errorf("vote for node %s: %w: node %s has this one's vote; if that is gone for good, empty the data dirs of all and start again",
+		return fmt.Errorf("vote for node %s: %w: this node already voted for node %s; if that node is permanently lost, "+
+			"empty the data directories of all nodes and start again",
 			id, member.ErrInvalid, f.vote)
 	}
 	path := filepath.Join(f.config.DataDir, voteFile)
@@ -246,7 +251,7 @@ func (g *Founding) handleMeet() MeetAnswer {
 func (g *Founding) handleVote(r voteRequest) error {
 	f := g.founder.Load()
 	if f == nil || g.member.InGossip() {
-		return fmt.Errorf("vote for node %s: %w: this node is not about to found a cluster", r.Founder, member.ErrInvalid)
+		return fmt.Errorf("vote for node %s: %w: this node is not bootstrapping a cluster", r.Founder, member.ErrInvalid)
 	}
 	return f.grant(r.Founder, r.Expect)
 }
@@ -254,7 +259,7 @@ func (g *Founding) handleVote(r voteRequest) error {
 // End removes the vote file. Call it once the node is a member.
 func End(dataDir string) error {
 	if err := os.Remove(filepath.Join(dataDir, voteFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("end of founding: %w", err)
+		return fmt.Errorf("finish bootstrap: %w", err)
 	}
 	return nil
 }
@@ -266,7 +271,8 @@ func (g *Founding) Answer() {
 	g.member.Server.Handle(methodVote,
 		member.Method(func(_ context.Context, from string, r voteRequest) (member.Empty, error) {
 			if r.Founder != from {
-				return member.Empty{}, fmt.Errorf("vote for node %s: %w: node %s asks", r.Founder, member.ErrInvalid, from)
+				return member.Empty{}, fmt.Errorf("vote for node %s: %w: the request came from node %s", r.Founder,
+					member.ErrInvalid, from)
 			}
 			return member.Empty{}, g.handleVote(r)
 		}))

@@ -14,7 +14,7 @@ func TestFileOfLaterVersion(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := readVote(dir)
-	for _, text := range []string{voteFile, "is 3, this program knows ", ": a later lsnode wrote it, upgrade this one"} {
+	for _, text := range []string{voteFile, "newer lsnode (format version 3, supported up to ", "; upgrade this node"} {
 		if err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("%v does not say %q", err, text)
 		}

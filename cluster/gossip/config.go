@@ -50,7 +50,7 @@ type Config struct {
 
 func (c Config) withDefaults() (Config, error) {
 	if c.Mux == nil || len(c.Key) != 32 || c.Advertise == "" {
-		return c, errors.New("port, key of 32 bytes, and address must be given")
+		return c, errors.New("port, 32-byte key and address are required")
 	}
 	if c.Known == nil {
 		c.Known = func() []string { return nil }

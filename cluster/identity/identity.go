@@ -18,7 +18,7 @@ import (
 )
 
 // ErrOtherCluster is wrapped when a data directory already belongs to a different cluster.
-var ErrOtherCluster = errors.New("the data dir belongs to another cluster")
+var ErrOtherCluster = errors.New("the data directory belongs to another cluster")
 
 const (
 	fileName    = "identity.json"
@@ -53,7 +53,7 @@ func Load(dataDir string) (*Identity, error) {
 	}
 	id := &Identity{path: filepath.Join(dataDir, fileName), file: f}
 	if f.Node == "" { // The file does not exist yet: readFile rejects a file without a node ID.
-		if err := id.save("make identity", file{Version: fileVersion, Node: NewID(), Created: time.Now().UTC()}); err != nil {
+		if err := id.save("create identity", file{Version: fileVersion, Node: NewID(), Created: time.Now().UTC()}); err != nil {
 			return nil, err
 		}
 	}
@@ -174,7 +174,7 @@ func parse(data []byte) (file, error) {
 		return file{}, err
 	}
 	if v := version.Version; v != fileVersion && (v != witnessVersion || !version.Witness) {
-		return file{}, fmt.Errorf("version is %d, this program knows %d: a later lsnode wrote it, upgrade this one", v,
+		return file{}, fmt.Errorf("written by a newer lsnode (format version %d, supported up to %d); upgrade this node", v,
 			fileVersion)
 	}
 	var f file
@@ -198,7 +198,7 @@ func readSmall(path string) ([]byte, error) {
 		return nil, err
 	}
 	if info.Size() > maxFileSize {
-		return nil, fmt.Errorf("read %s: %d bytes is more than it can have", path, info.Size())
+		return nil, fmt.Errorf("read %s: file is too large (%d bytes)", path, info.Size())
 	}
 	return os.ReadFile(path)
 }

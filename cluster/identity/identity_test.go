@@ -87,7 +87,7 @@ func TestIdentityRefused(t *testing.T) {
 		_, err := identity.Load(dir)
 		if err == nil {
 			t.Errorf("%s: accepted", what)
-		} else if what == "newer" && !strings.Contains(err.Error(), "identity.json: version is 2, this program knows 1: a later lsnode wrote it, upgrade this one") {
+		} else if what == "newer" && !strings.Contains(err.Error(), "identity.json: written by a newer lsnode (format version 2, supported up to 1); upgrade this node") {
 			t.Errorf("newer: %v", err)
 		}
 		if got, _ := os.ReadFile(path); string(got) != text {

@@ -15,7 +15,7 @@ import (
 )
 
 // ErrLocked is wrapped when another process is using the data directory.
-var ErrLocked = errors.New("the data dir is in use")
+var ErrLocked = errors.New("the data directory is in use")
 
 // Lock is an exclusive lock on a data directory. The kernel releases it when the process exits for any
 // reason. The lock file is never deleted.
@@ -33,7 +33,7 @@ func Acquire(dataDir, description string) (*Lock, error) {
 	path := filepath.Join(dataDir, "lock")
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("lock data dir: %w", err)
+		return nil, fmt.Errorf("lock data directory: %w", err)
 	}
 	if err := flock(f, unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		err = lockError(f, dataDir, err)
@@ -42,7 +42,7 @@ func Acquire(dataDir, description string) (*Lock, error) {
 	// The text only appears in the error messages of other processes, so it is not fsynced.
 	text := fmt.Sprintf("pid %d: %s\n", os.Getpid(), strings.ReplaceAll(description, "\n", " "))
 	if err := errors.Join(f.Truncate(0), writeAt(f, text)); err != nil {
-		return nil, fmt.Errorf("lock data dir: %w", errors.Join(err, f.Close()))
+		return nil, fmt.Errorf("lock data directory: %w", errors.Join(err, f.Close()))
 	}
 	return &Lock{file: f}, nil
 }
@@ -51,7 +51,7 @@ func Acquire(dataDir, description string) (*Lock, error) {
 // process between fork and exec shares the descriptor and would keep the lock held.
 func (l *Lock) Release() error {
 	if err := errors.Join(flock(l.file, unix.LOCK_UN), l.file.Close()); err != nil {
-		return fmt.Errorf("release data dir: %w", err)
+		return fmt.Errorf("release data directory: %w", err)
 	}
 	return nil
 }
@@ -69,11 +69,11 @@ func flock(f *os.File, how int) error {
 // from the lock file.
 func lockError(f *os.File, dataDir string, err error) error {
 	if !errors.Is(err, unix.EWOULDBLOCK) {
-		return fmt.Errorf("lock data dir %s: %w", dataDir, err)
+		return fmt.Errorf("lock data directory %s: %w", dataDir, err)
 	}
 	text, _ := io.ReadAll(io.LimitReader(f, 4096))
 	holder := cmp.Or(strings.TrimSpace(string(text)), "another process")
-	return fmt.Errorf("lock data dir %s: %w by %s", dataDir, ErrLocked, holder)
+	return fmt.Errorf("lock data directory %s: %w by %s", dataDir, ErrLocked, holder)
 }
 
 func writeAt(f *os.File, text string) error {

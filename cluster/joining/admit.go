@@ -18,10 +18,11 @@ import (
 func addressConflictError(address, other string, otherIsSelf bool) error {
 	gone := ""
 	if !otherIsSelf {
-		gone = fmt.Sprintf("if that one is gone for good take it out with lsnode remove %s, and join again; else ", other)
+		gone = fmt.Sprintf("if that node is permanently lost, run lsnode remove %s and join again; otherwise ", other)
 	}
-	return fmt.Errorf("%w: its address, %s, is that of %s: %sstart each with --advertise HOST:PORT, the address at which the other hosts reach it: "+
-		"containers on two hosts may have the same one", member.ErrInvalid, address, other, gone)
+	return fmt.Errorf("%w: address %s is already used by %s; %sstart each node with --advertise HOST:PORT, "+
+		"the address at which the other hosts reach it "+
+		"(containers on different hosts can have the same address)", member.ErrInvalid, address, other, gone)
 }
 
 // admit handles a join request on the primary. It adds the node as a non-voter.
@@ -41,7 +42,7 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 			return joinResponse{}, fmt.Errorf("admit node %s: %w by node %s, which is alive", r.Node.Name, member.ErrNameTaken,
 				old.ID)
 		}
-		j.config.Logger.Warn("a new node takes the name of one that is not alive, which is removed", "name", r.Node.Name,
+		j.config.Logger.Warn("a new node has the name of a node that is not alive; removing the old node", "name", r.Node.Name,
 			"removed", old.ID, "node", r.Node.ID)
 		if err := term.Voters().Remove(ctx, old.ID); err != nil {
 			return joinResponse{}, fmt.Errorf("admit node %s: remove its predecessor: %w", r.Node.Name, err)
@@ -49,7 +50,8 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	}
 	if j.member.State().ArchiveVoter().Wanted && !r.KnowsArchiveVote {
 		return joinResponse{},
-			fmt.Errorf("admit node %s: %w: it runs an older lsnode, which knows nothing of an archive that votes here: upgrade it, then join",
+			fmt.Errorf("admit node %s: %w: it runs an older lsnode, which does not support this cluster's archive voter; "+
+				"upgrade it, then join",
 				r.Node.Name, member.ErrInvalid)
 	}
 	for _, other := range j.member.State().Nodes {
@@ -89,14 +91,16 @@ func (j *Joining) admitWitness(ctx context.Context, r nodeRequest) (joinResponse
 	}
 	if j.member.State().ArchiveVoter().Wanted {
 		return joinResponse{},
-			fmt.Errorf("admit witness %s: %w: the archive has the third vote here, and stands in for a copy as well, which a witness does not: "+
-				"to have a witness in its place start a node with --archive-votes=false first", r.Node.Name, member.ErrInvalid)
+			fmt.Errorf("admit witness %s: %w: the archive is the third voter and, unlike a witness, "+
+				"also substitutes for a replica; "+
+				"to use a witness instead, start a node with --archive-votes=false first", r.Node.Name, member.ErrInvalid)
 	}
 	for _, n := range j.member.State().Members() {
 		if n.Witness && n.ID != r.Node.ID && n.Name != r.Node.Name {
 			return joinResponse{},
-				fmt.Errorf("admit witness %s: %w: %s is one already, and with two of them the nodes that have databases "+
-					"would be no majority: if that one is gone for good take it out with lsnode remove %s, and join again",
+				fmt.Errorf("admit witness %s: %w: %s is already a witness, "+
+					"and with two witnesses the nodes that store databases "+
+					"would not be a majority; if that witness is permanently lost, run lsnode remove %s and join again",
 					r.Node.Name,
 					member.ErrInvalid, n.Name, n.Name)
 		}
@@ -118,7 +122,8 @@ func (j *Joining) admitWitness(ctx context.Context, r nodeRequest) (joinResponse
 // errOldMember returns the error for a witness that cannot join because a member does not support
 // witnesses.
 func errOldMember(who string) error {
-	return fmt.Errorf("%w: %s runs an lsnode that knows no witnesses and would wait for its copies: upgrade all nodes first",
+	return fmt.Errorf("%w: %s runs an older lsnode that does not support witnesses and would wait for replicas on the witness; "+
+		"upgrade all nodes first",
 		member.ErrInvalid, who)
 }
 

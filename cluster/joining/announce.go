@@ -41,23 +41,25 @@ func (j *Joining) Run(ctx context.Context) {
 			if err = j.setDropped(j.member.Acquaintances()); err == nil {
 				return
 			}
-			j.config.Logger.Error("prepare to join anew", "error", err)
+			j.config.Logger.Error("cannot prepare to rejoin the cluster", "error", err)
 		case errors.Is(err, secure.ErrKeyID):
 			j.refused.Store(true)
 			if time.Since(warned) > announceWarnInterval {
 				warned = time.Now()
-				j.config.Logger.Error("the other nodes refuse this node's token: the cluster's was changed without this node: "+
-					"stop it, put the new one, which every other node has in its data dir, in place of its own, and start it again",
+				j.config.Logger.Error("the other nodes refuse this node's token because the cluster token was rotated without "+
+					"this node; "+
+					"stop this node, replace its token with the one in another node's data directory, and start it again",
 					"file", filepath.Join(j.config.DataDir, secure.TokenFile), "error", err)
 			}
 		case !member.Retryable(err):
-			j.config.Logger.Warn("announce this node", "error", err)
+			j.config.Logger.Warn("cannot announce this node", "error", err)
 		case failed.IsZero():
 			failed = time.Now()
 		case time.Since(failed) > unreachableWarnAfter && time.Since(warned) > announceWarnInterval:
 			warned = time.Now()
-			j.config.Logger.Warn("this node reaches none that knows who leads, and can't follow until it does: "+
-				"is a majority of the others up, and may this host open connections to them?", "for", time.Since(failed), "error",
+			j.config.Logger.Warn("this node cannot reach any node that knows the leader, so it cannot replicate; "+
+				"check that a majority of the other nodes is running and that this host can connect to them", "for",
+				time.Since(failed), "error",
 				err)
 		}
 		p.Wait(ctx, changed)

@@ -75,8 +75,8 @@ func (j *Joining) AwaitCurrent(ctx context.Context) error {
 	for j.CheckRecovery(ctx) {
 		if j.member.Removal() == nil && time.Since(warned) > warnInterval {
 			warned = time.Now()
-			j.config.Logger.Warn("the cluster was recovered without this node, and the recovered node is unreachable: " +
-				"start it, and this node joins it. If it is permanently lost, stop all nodes and run lsnode recover on one")
+			j.config.Logger.Warn("the cluster was recovered without this node, and the recovered node is unreachable; " +
+				"start it so that this node can join it. If it is permanently lost, stop all nodes and run lsnode recover on one")
 		}
 		select {
 		case <-time.After(recheckPause):

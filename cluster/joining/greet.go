@@ -62,7 +62,7 @@ func (j *Joining) AwaitGreeted(ctx context.Context) error {
 	case <-j.member.Removed():
 		return j.member.Removal()
 	case <-ctx.Done():
-		return fmt.Errorf("wait until this node takes part: %w", ctx.Err())
+		return fmt.Errorf("wait for this node to participate in the cluster: %w", ctx.Err())
 	}
 }
 
@@ -77,8 +77,10 @@ func (j *Joining) checkNoClone(ctx context.Context, known state.Node, r nodeRequ
 		there.Life == "" || r.Life == "" || there.Life == r.Life {
 		return nil
 	}
-	j.config.Logger.Error("a copy of a member has started, and is refused: its data dir was copied, as with a virtual machine",
+	j.config.Logger.Error("rejected a duplicate of a member; its data directory was copied, "+
+		"for example by cloning a virtual machine",
 		"node", known.Name, "address", known.Address, "copy", r.Node.Address)
-	return fmt.Errorf("%w: node %s at %s; what has started at %s has a copy of its data dir: for a node of its own stop that, empty its data dir, and join",
+	return fmt.Errorf("%w: node %s at %s; the node started at %s uses a copy of its data directory; "+
+		"to add it as a separate node, stop it, empty its data directory, and join",
 		member.ErrTwin, known.Name, known.Address, r.Node.Address)
 }

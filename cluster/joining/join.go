@@ -40,7 +40,7 @@ func (j *Joining) Join(ctx context.Context, peers []string) error {
 			return fmt.Errorf("join cluster: %w", err)
 		}
 		lastErr = err
-		j.config.Logger.Info("join cluster: try again", "error", err)
+		j.config.Logger.Info("cannot join the cluster yet; retrying", "error", err)
 		if p.Wait(ctx); ctx.Err() != nil {
 			return fmt.Errorf("join cluster: %w (%w)", err, ctx.Err())
 		}
@@ -81,8 +81,9 @@ func (j *Joining) requestJoin(ctx context.Context, peers []string, self state.No
 	}
 	if refused > 0 && refused == len(peers) {
 		return "",
-			fmt.Errorf("%w: %v: it was made for another cluster, or this cluster's was changed since: give it the present one, "+
-				"which is %s in the data dir of each of its nodes", member.ErrTokenRefused, errors.Join(errs...), secure.TokenFile)
+			fmt.Errorf("%w: %v; the token belongs to another cluster or has been rotated; use the current token, "+
+				"which is %s in the data directory of every member", member.ErrTokenRefused, errors.Join(errs...),
+				secure.TokenFile)
 	}
 	return "", errors.Join(errs...)
 }

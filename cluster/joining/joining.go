@@ -94,7 +94,8 @@ func (j *Joining) Answer() {
 	j.member.Server.Handle(methodGreet,
 		member.Method(func(ctx context.Context, from string, r nodeRequest) (member.Empty, error) {
 			if r.Node.ID != from {
-				return member.Empty{}, fmt.Errorf("greet as node %s: %w: node %s does", r.Node.ID, member.ErrInvalid, from)
+				return member.Empty{}, fmt.Errorf("greet as node %s: %w: the request came from node %s", r.Node.ID,
+					member.ErrInvalid, from)
 			}
 			return member.Empty{}, j.handleGreet(ctx, r)
 		}))

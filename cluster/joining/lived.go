@@ -93,8 +93,10 @@ func (j *Joining) droppedNodesLived(ctx context.Context, s *state.State) (lived 
 func (j *Joining) yield(ctx context.Context, to state.Node) bool {
 	s := j.member.State()
 	if len(s.Nodes) > 1 {
-		j.config.Logger.Error("there are two clusters: this one was recovered from a node that was merely cut off, and others have joined it since. "+
-			"Stop the nodes of one of them; started with an empty data dir and --peers they join the other", "other", to.Name,
+		j.config.Logger.Error("there are two clusters: this one was recovered from a node that was only partitioned, "+
+			"and other nodes have joined it since; "+
+			"stop the nodes of one cluster and restart them with an empty data directory and --peers to join the other", "other",
+			to.Name,
 			"address", to.Address)
 		return false
 	}
@@ -102,7 +104,7 @@ func (j *Joining) yield(ctx context.Context, to state.Node) bool {
 	defer cancel()
 	if err := j.member.CallAddress(ctx, member.At(to), methodForget, member.IDRequest{ID: j.member.Self()},
 		nil); err != nil {
-		j.config.Logger.Warn("this node was recovered alone while the others lived on, and can't join them yet",
+		j.config.Logger.Warn("this node was recovered alone while the others kept running, and cannot rejoin them yet",
 			"through", to.Name, "error", err)
 		return false
 	}
@@ -111,7 +113,7 @@ func (j *Joining) yield(ctx context.Context, to state.Node) bool {
 		peers = append(peers, n.Address)
 	}
 	if err := j.setDropped(peers); err != nil {
-		j.config.Logger.Error("prepare to join anew", "error", err)
+		j.config.Logger.Error("cannot prepare to rejoin the cluster", "error", err)
 		return false
 	}
 	return true

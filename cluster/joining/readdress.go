@@ -76,7 +76,7 @@ func (j *Joining) updateRaftAddress(ctx context.Context, to state.Node) error {
 			if err := move(m, to.Address); err != nil {
 				return err
 			}
-			j.config.Logger.Info("member has another address", "node", to.Name, "address", to.Address)
+			j.config.Logger.Info("member address changed", "node", to.Name, "address", to.Address)
 		}
 	}
 	return nil

@@ -76,7 +76,7 @@ func (j *Joining) notifyDropped(ctx context.Context, s *state.State) {
 		callCtx, cancel := context.WithTimeout(ctx, j.member.Timing().Lease)
 		request := droppedRequest{ID: id, Recovered: s.Recovered, Address: j.member.Address(), At: s.RecoveredAt}
 		if err := j.member.CallAddress(callCtx, member.At(n), methodDropped, request, nil); err != nil {
-			j.config.Logger.Debug("tell a node that the cluster was recovered without it", "node", n.Name, "error", err)
+			j.config.Logger.Debug("notify a node that the cluster was recovered without it", "node", n.Name, "error", err)
 		}
 		cancel()
 	}
@@ -90,7 +90,7 @@ func (j *Joining) handleDropped(r droppedRequest) error {
 		return nil
 	}
 	if j.handleLived(livedRequest{At: r.At}).Lived {
-		return fmt.Errorf("the cluster has lived on while the node at %s was recovered without it", r.Address)
+		return fmt.Errorf("the cluster kept running while the node at %s was recovered without it", r.Address)
 	}
 	return j.setDropped(append([]string{r.Address}, j.member.Acquaintances()...))
 }
@@ -103,7 +103,7 @@ func (j *Joining) setDropped(peers []string) error {
 	}
 	path := filepath.Join(j.config.DataDir, rejoinFile)
 	if err := durable.WriteJSON(path, rejoin{Version: rejoinVersion, Peers: peers}, 0o600); err != nil {
-		return fmt.Errorf("prepare to join anew: %w", err)
+		return fmt.Errorf("prepare to rejoin: %w", err)
 	}
 	j.member.SetRemoved(member.ErrDropped)
 	return nil
@@ -112,7 +112,7 @@ func (j *Joining) setDropped(peers []string) error {
 // endRejoin durably removes the rejoin file. It is called once the data directory belongs to a cluster.
 func endRejoin(dataDir string) error {
 	if err := durable.Remove(filepath.Join(dataDir, rejoinFile)); err != nil {
-		return fmt.Errorf("end of joining anew: %w", err)
+		return fmt.Errorf("finish rejoining: %w", err)
 	}
 	return nil
 }
@@ -124,19 +124,19 @@ func endRejoin(dataDir string) error {
 func BeginRejoin(dataDir string, identity *identity.Identity, known []string) (peers []string, err error) {
 	var r rejoin
 	if err := durable.ReadJSON(filepath.Join(dataDir, rejoinFile), rejoinVersion, &r); err != nil {
-		return nil, fmt.Errorf("join anew: %w", err)
+		return nil, fmt.Errorf("rejoin cluster: %w", err)
 	}
 	if r.Version == 0 { // no rejoin file
 		return nil, nil
 	}
 	if err := os.RemoveAll(filepath.Join(dataDir, "raft")); err != nil {
-		return nil, fmt.Errorf("join anew: %w", err)
+		return nil, fmt.Errorf("rejoin cluster: %w", err)
 	}
 	if err := durable.SyncDir(dataDir); err != nil {
-		return nil, fmt.Errorf("join anew: %w", err)
+		return nil, fmt.Errorf("rejoin cluster: %w", err)
 	}
 	if err := identity.ClearCluster(); err != nil {
-		return nil, fmt.Errorf("join anew: %w", err)
+		return nil, fmt.Errorf("rejoin cluster: %w", err)
 	}
 	for _, peer := range append(r.Peers, known...) {
 		if !slices.Contains(peers, peer) {

@@ -28,7 +28,7 @@ func (j *Joining) fixedLease() time.Duration {
 func checkTiming(s *state.State, current member.Timing, r nodeRequest) error {
 	newest, changed := s.Timing()
 	if changed && !r.KnowsTimingLevels {
-		return fmt.Errorf("%w: it runs an older lsnode, which cannot read this cluster's timing level: upgrade it, then join",
+		return fmt.Errorf("%w: it runs an older lsnode, which cannot read this cluster's timing level; upgrade it, then join",
 			member.ErrInvalid)
 	}
 	_, known := s.Nodes[r.Node.ID]
@@ -37,6 +37,6 @@ func checkTiming(s *state.State, current member.Timing, r nodeRequest) error {
 	if known || dropped || !fixed || r.FixedLease <= 0 || r.FixedLease >= current.Lease {
 		return nil
 	}
-	return fmt.Errorf("%w: its --timing sets a lease of %v, but the cluster's timing is fixed at %s with a lease of %v: "+
-		"join without --timing to adopt the cluster's", member.ErrInvalid, r.FixedLease, current.Level(), current.Lease)
+	return fmt.Errorf("%w: its --timing sets a lease of %v, but the cluster's timing is fixed at %s with a lease of %v; "+
+		"join without --timing to adopt the cluster's timing", member.ErrInvalid, r.FixedLease, current.Level(), current.Lease)
 }

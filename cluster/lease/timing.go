@@ -30,13 +30,13 @@ func (t Timing) Shortened(lease time.Duration) Timing {
 }
 
 // ErrTiming is wrapped by the error that [Timing.Validate] returns.
-var ErrTiming = errors.New("timings do not fit together")
+var ErrTiming = errors.New("inconsistent timing settings")
 
 // Validate returns an error unless a primary can hold a lease with this timing. Two renewals must fit
 // before the margin starts, so that one may be lost.
 func (t Timing) Validate() error {
 	if t.Renewal <= 0 || t.Margin < 0 || t.Lease < t.Margin+2*t.Renewal {
-		return fmt.Errorf("%w: lease %v must be at least margin %v and two renewals of %v", ErrTiming, t.Lease, t.Margin,
+		return fmt.Errorf("%w: lease %v must be at least margin %v plus two renewals of %v", ErrTiming, t.Lease, t.Margin,
 			t.Renewal)
 	}
 	return nil

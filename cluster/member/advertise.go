@@ -38,7 +38,7 @@ func advertised(ctx context.Context, given string, bound *net.TCPAddr) (string, 
 	}
 	ip, err := hostIP()
 	if err != nil {
-		return "", fmt.Errorf("find an address to advertise: %w: name one with --advertise HOST:PORT", err)
+		return "", fmt.Errorf("find an address to advertise: %w; specify one with --advertise HOST:PORT", err)
 	}
 	return net.JoinHostPort(ip.String(), port), nil
 }

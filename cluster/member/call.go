@@ -27,7 +27,7 @@ func (m *Member) Call(ctx context.Context, node, method string, in, out any) err
 func (m *Member) CallParts(ctx context.Context, node, method string, in any, part func(body []byte), out any) error {
 	address := m.HostPort(node)
 	if address == "" {
-		return fmt.Errorf("call %s of node %s: %w: its address is not known", method, node, ErrUnreachable)
+		return fmt.Errorf("call %s of node %s: %w: its address is unknown", method, node, ErrUnreachable)
 	}
 	return DecodeError(m.Client.CallParts(ctx, mux.At(node, address), method, in, part, out))
 }
@@ -37,7 +37,7 @@ func (m *Member) CallParts(ctx context.Context, node, method string, in any, par
 func (m *Member) Subscribe(ctx context.Context, node, method string, in any, part func(body []byte)) error {
 	address := m.HostPort(node)
 	if address == "" {
-		return fmt.Errorf("call %s of node %s: %w: its address is not known", method, node, ErrUnreachable)
+		return fmt.Errorf("call %s of node %s: %w: its address is unknown", method, node, ErrUnreachable)
 	}
 	return DecodeError(m.Client.Subscribe(ctx, mux.At(node, address), method, in, part))
 }
@@ -58,7 +58,7 @@ func (m *Member) Handle(alpn string, handler func(conn net.Conn, from string)) {
 func (m *Member) Dial(ctx context.Context, node, alpn string) (net.Conn, error) {
 	address := m.HostPort(node)
 	if address == "" {
-		return nil, fmt.Errorf("dial node %s: %w: its address is not known", node, ErrUnreachable)
+		return nil, fmt.Errorf("dial node %s: %w: its address is unknown", node, ErrUnreachable)
 	}
 	return m.Mux.Dial(ctx, mux.At(node, address), alpn)
 }
@@ -94,7 +94,7 @@ type Empty struct{}
 func (m *Member) AllKnow(ctx context.Context, method, cant string) error {
 	return m.AskMembers(ctx, m.State().Members(), method, func(n state.Node, err error) error {
 		if rpc.Code(err) == rpc.CodeUnknownMethod {
-			return fmt.Errorf("%w: node %s runs an older lsnode, which %s: upgrade all nodes first", ErrInvalid, n.Name, cant)
+			return fmt.Errorf("%w: node %s runs an older lsnode, which %s; upgrade all nodes first", ErrInvalid, n.Name, cant)
 		}
 		return nil
 	})
@@ -107,10 +107,12 @@ func (m *Member) EachKnows(ctx context.Context, method string) error {
 	return m.AskMembers(ctx, m.State().Members(), method, func(n state.Node, err error) error {
 		switch {
 		case rpc.Code(err) == rpc.CodeUnknownMethod:
-			return fmt.Errorf("%w: node %s runs an older lsnode, which knows nothing of that and would stop: upgrade all nodes first",
+			return fmt.Errorf("%w: node %s runs an older lsnode, which does not support this operation and would exit; "+
+				"upgrade all nodes first",
 				ErrInvalid, n.Name)
 		case err != nil:
-			return fmt.Errorf("ask node %s whether its lsnode knows of that: %w: start it, or take it out with lsnode remove %s if it is gone for good",
+			return fmt.Errorf("check whether node %s supports this operation: %w; start it, "+
+				"or run lsnode remove %s if it is permanently lost",
 				n.Name, err, n.Name)
 		}
 		return nil

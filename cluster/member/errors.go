@@ -26,9 +26,9 @@ var (
 	// ErrNotCaughtUp means that a node lacks acknowledged commits or does not keep up.
 	ErrNotCaughtUp = errors.New("the node has not caught up")
 	// ErrUnreachable means that a node does not respond.
-	ErrUnreachable = errors.New("the node does not answer")
+	ErrUnreachable = errors.New("the node does not respond")
 	// ErrSoleVoter means that this node is the only voter and no member can replace it.
-	ErrSoleVoter = errors.New("the node is the only voter, and no other member can take its place")
+	ErrSoleVoter = errors.New("the node is the only voter, and no other member can replace it")
 	// ErrIsPrimary means that the operation is not possible on the primary. Switch over first.
 	ErrIsPrimary = errors.New("the node is primary")
 	// ErrRemoved means that this node is no longer a member.
@@ -40,13 +40,14 @@ var (
 	// copied, for example with a virtual machine.
 	ErrTwin = errors.New("another node with the same identity is alive")
 	// ErrUpgrade means that the replicated state contains something that only a newer version can read.
-	ErrUpgrade = errors.New("this node's lsnode is older than what others run: install theirs here and start it again; nothing is lost")
+	ErrUpgrade = errors.New("this node runs an older lsnode than the other nodes; " +
+		"install their version and restart this node (no data is lost)")
 	// ErrNoToken means that the cluster token is required and missing.
 	ErrNoToken = errors.New("no cluster token given")
 	// ErrTokenRefused means that the cluster uses a different token than this node.
 	ErrTokenRefused = errors.New("the cluster refuses this node's token")
 	// ErrNotFresh means that the data directory already belongs to a cluster.
-	ErrNotFresh = errors.New("the data dir belongs to a cluster already")
+	ErrNotFresh = errors.New("the data directory already belongs to a cluster")
 	// ErrInvalid means that the request itself is invalid.
 	ErrInvalid = state.ErrInvalid
 )

@@ -46,7 +46,7 @@ func (m *Machine) Apply(index uint64, command []byte) any {
 	}
 	next, epoch, err := state.Apply(m.current.Load(), command)
 	if errors.Is(err, state.ErrVersion) {
-		return Result{Err: m.fail(fmt.Errorf("read entry %d of the cluster's log: %w", index, err))}
+		return Result{Err: m.fail(fmt.Errorf("read entry %d of the Raft log: %w", index, err))}
 	}
 	if err != nil {
 		m.logger.Debug("command was refused", "index", index, "error", err)
@@ -72,7 +72,7 @@ func (m *Machine) Restore(snapshot []byte) error {
 	}
 	s, err := state.Decode(snapshot)
 	if errors.Is(err, state.ErrVersion) {
-		return m.fail(fmt.Errorf("read snapshot of the cluster's state: %w", err))
+		return m.fail(fmt.Errorf("read cluster state snapshot: %w", err))
 	}
 	if err != nil {
 		return err

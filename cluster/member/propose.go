@@ -32,7 +32,7 @@ func (m *Member) Apply(ctx context.Context, command state.Command) (uint64, erro
 	}
 	a, ok := result.(Result)
 	if !ok {
-		return 0, fmt.Errorf("apply command: the state machine answered %T", result)
+		return 0, fmt.Errorf("apply command: the state machine returned %T", result)
 	}
 	return a.epoch, a.Err
 }
@@ -48,7 +48,7 @@ func (m *Member) Propose(ctx context.Context, command state.Command) error {
 	}
 	name := command.AddDatabase.Name
 	if err := m.Await(ctx, func(s *state.State) bool { return slices.Contains(s.Databases, name) }); err != nil {
-		return fmt.Errorf("wait for database %s to be known here: %w", name, err)
+		return fmt.Errorf("wait for database %s to be registered on this node: %w", name, err)
 	}
 	return nil
 }
@@ -63,12 +63,14 @@ func (m *Member) propose(ctx context.Context, command state.Command) (proposeRes
 		command.CancelRotation == nil &&
 		command.BeginTask == nil && command.EndTask == nil && command.Sent == nil {
 		return proposeResponse{},
-			fmt.Errorf("propose command to %s: %w: not one that a node may propose, or one that the lsnode there, which leads, is too old for: upgrade it first",
+			fmt.Errorf("propose command to %s: %w: nodes may not propose this command, "+
+				"or the leader's lsnode is too old for it; upgrade the leader first",
 				m.config.Name, ErrInvalid)
 	}
 	if command.Version > state.CommandVersion {
 		return proposeResponse{},
-			fmt.Errorf("propose command to %s: %w: it is of version %d, and the lsnode there, which leads, knows %d: upgrade it first",
+			fmt.Errorf("propose command to %s: %w: the command has version %d, but the leader supports up to %d; "+
+				"upgrade the leader first",
 				m.config.Name, ErrInvalid, command.Version, state.CommandVersion)
 	}
 	if command.SetArchiveVote != nil {
@@ -155,14 +157,14 @@ func (m *Member) checkArchiveVoteChange(ctx context.Context, wanted bool) (done 
 	members := s.Members()
 	if i := slices.IndexFunc(members, func(n state.Node) bool { return n.Witness }); wanted && i >= 0 {
 		return false,
-			fmt.Errorf("have the archive vote: %w: witness %s has the third vote: take it out with lsnode remove %s first",
+			fmt.Errorf("enable the archive voter: %w: witness %s has the third vote; run lsnode remove %s first",
 				ErrInvalid, members[i].Name, members[i].Name)
 	}
 	if s.ArchiveVote != nil {
 		return false, nil // the command was committed before, so all members support it
 	}
 	if err := m.EachKnows(ctx, MethodAbsent); err != nil {
-		return false, fmt.Errorf("have the archive vote: %w", err)
+		return false, fmt.Errorf("enable the archive voter: %w", err)
 	}
 	return false, nil
 }

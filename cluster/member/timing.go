@@ -69,7 +69,7 @@ func ParseTiming(profile string) (Timing, error) {
 	case "wan":
 		return TimingWAN(), nil
 	}
-	return Timing{}, fmt.Errorf("parse timing %q: it is auto, lan or wan", profile)
+	return Timing{}, fmt.Errorf("parse timing %q: must be auto, lan or wan", profile)
 }
 
 // StartTogether is how long after its own start a node waits for the last primary, which may be the only

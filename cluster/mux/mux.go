@@ -20,7 +20,7 @@ import (
 
 var (
 	// ErrWrongNode is wrapped when the node at an address is not the expected one.
-	ErrWrongNode = errors.New("another node answers at this address")
+	ErrWrongNode = errors.New("a different node responds at this address")
 	// ErrProtocol is wrapped when the node at an address does not support the requested protocol.
 	ErrProtocol = errors.New("no protocol in common")
 	// ErrClosed is wrapped by calls after [Mux.Close].
@@ -232,7 +232,8 @@ func (m *Mux) Dial(ctx context.Context, address, alpn string) (*Conn, error) {
 	}
 	if isNoProtocolAlert(err) {
 		return nil,
-			fmt.Errorf("dial node %s: %w: it speaks no %s: its lsnode is of another version, or not that far yet (%w)", address,
+			fmt.Errorf("dial node %s: %w: it does not accept %s because it runs a different lsnode version or is still "+
+				"starting (%w)", address,
 				ErrProtocol, alpn, err)
 	}
 	if err != nil {

@@ -363,7 +363,7 @@ func TestUnknownProtocol(t *testing.T) {
 		_, err = conn.Read(make([]byte, 1))
 		t.Logf("refused after the handshake: %v", err)
 	}
-	if !errors.Is(err, mux.ErrProtocol) || !strings.Contains(err.Error(), "it speaks no lsnode-echo/2: its lsnode is of another version, or not that far yet") {
+	if !errors.Is(err, mux.ErrProtocol) || !strings.Contains(err.Error(), "it does not accept lsnode-echo/2 because it runs a different lsnode version or is still starting") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -96,7 +96,7 @@ func (p *promises) parse(text []byte) error {
 		switch err := json.Unmarshal(durable.Line(text, promiseLine, i), &one); {
 		case err != nil:
 		case one.Version != promiseVersion && one.Version != raisedVersion:
-			return fmt.Errorf("version is %d, this program knows %d: a later lsnode wrote it, upgrade this one", one.Version,
+			return fmt.Errorf("written by a newer lsnode (format version %d, supported up to %d); upgrade this node", one.Version,
 				raisedVersion)
 		case one == newPromise(one.Epoch, one.record()):
 			p.needsRewrite = valid && one.record() != p.record
@@ -107,7 +107,7 @@ func (p *promises) parse(text []byte) error {
 		}
 	}
 	if !valid {
-		return errors.New("it is damaged: nothing in it can be read")
+		return errors.New("file is damaged and contains no valid record")
 	}
 	return nil
 }
@@ -126,10 +126,10 @@ func (p *promises) storeEpoch(epoch uint64) error {
 	epochs[i] = epoch
 	lines, err := encodeLines(epochs, p.record)
 	if err != nil {
-		return fmt.Errorf("keep promise: %w", err)
+		return fmt.Errorf("save promise: %w", err)
 	}
 	if err := durable.WriteLine(p.path, lines, promiseLine, i); err != nil {
-		return fmt.Errorf("keep promise: %w", err)
+		return fmt.Errorf("save promise: %w", err)
 	}
 	p.lines = epochs
 	return nil

@@ -17,7 +17,7 @@ import (
 )
 
 // ErrLeaseLost means that a quorum did not renew the lease in time, which ends the primary's term.
-var ErrLeaseLost = errors.New("no majority of the voters has renewed the lease in time")
+var ErrLeaseLost = errors.New("the lease was not renewed by a majority of voters in time")
 
 // Keeper maintains the lease of one epoch. It sends renewals to every member that is or may become a voter,
 // so that a new voter counts toward the lease immediately. Its methods are safe for concurrent use.

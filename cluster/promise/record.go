@@ -42,7 +42,7 @@ func (v *Voter) KeepRecord(ctx context.Context, floor func() time.Duration, logg
 		if err != nil {
 			short = nil // Wait for the timer only. Otherwise every renewal would trigger another failing write.
 			if !failing {
-				logger.Warn("this node grants no longer lease until its data directory is writable", "error", err)
+				logger.Warn("this node cannot grant a longer lease until its data directory is writable", "error", err)
 			}
 		}
 		failing = err != nil

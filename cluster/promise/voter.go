@@ -13,7 +13,7 @@ import (
 )
 
 // ErrPromised is returned for a request whose epoch is lower than one that the voter has promised.
-var ErrPromised = errors.New("a higher epoch has been answered")
+var ErrPromised = errors.New("a higher epoch has been promised")
 
 // Voter wraps a [lease.Voter] with a clock, a lock and durable storage. It is safe for concurrent use.
 type Voter struct {
@@ -99,7 +99,7 @@ func (v *Voter) Ask(ctx context.Context, epoch, newest uint64, alone bool) error
 		d := v.decide(epoch, newest, alone)
 		switch {
 		case d.Refuse:
-			return fmt.Errorf("answer epoch %d: %w: %d", epoch, ErrPromised, v.Promised())
+			return fmt.Errorf("promise epoch %d: %w: %d", epoch, ErrPromised, v.Promised())
 		case d.Answer:
 			return v.save(epoch)
 		}
@@ -107,7 +107,7 @@ func (v *Voter) Ask(ctx context.Context, epoch, newest uint64, alone bool) error
 		case <-time.After(d.Wait):
 		case <-changed:
 		case <-ctx.Done():
-			return fmt.Errorf("wait for promises to end: %w", ctx.Err())
+			return fmt.Errorf("wait for promises to expire: %w", ctx.Err())
 		}
 	}
 }

@@ -166,7 +166,7 @@ func TestFileOfLaterVersion(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := OpenVoter(dir, lease.Timing{})
-	for _, text := range []string{promiseFile, "is 4, this program knows ", ": a later lsnode wrote it, upgrade this one"} {
+	for _, text := range []string{promiseFile, "newer lsnode (format version 4, supported up to ", "; upgrade this node"} {
 		if err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("%v does not say %q", err, text)
 		}

@@ -10,10 +10,10 @@ import (
 )
 
 // ErrAbstain is returned if this node declines to be primary and there is no node to hand over to.
-var ErrAbstain = errors.New("this node abstains from being primary and no other one can be")
+var ErrAbstain = errors.New("this node declines promotion and no other node can be primary")
 
 // ErrNoMajority is returned if the responding voters are not a quorum or do not include this node.
-var ErrNoMajority = errors.New("no majority has answered")
+var ErrNoMajority = errors.New("no majority has responded")
 
 // Answer is a voter's response to a position request. The voter has promised to accept nothing more from a
 // lower epoch, so its positions cannot advance.
@@ -70,7 +70,7 @@ func Choose(in Input) (Plan, error) {
 	}
 	self := slices.IndexFunc(answers, func(a Answer) bool { return a.Node == in.Self })
 	if self < 0 {
-		return Plan{}, fmt.Errorf("choose positions: %w: this node itself has not", ErrNoMajority)
+		return Plan{}, fmt.Errorf("choose positions: %w: this node's own response is missing", ErrNoMajority)
 	}
 	plan := Plan{Targets: make(map[string]Target, len(in.Databases))}
 	for _, db := range in.Databases {
@@ -161,15 +161,15 @@ func (in Input) betterCandidate(self Answer, answers []Answer, targets map[strin
 	})
 	switch {
 	case self.NoPromote:
-		return first, "this node abstains from being primary"
+		return first, "this node declines promotion"
 	case withRoom >= 0:
-		return others[withRoom].Node, "a disk of this node is full and that node has room"
+		return others[withRoom].Node, "a disk of this node is full and that node has free space"
 	case best.Behind > 0 || best.YieldsTo(own):
 		return "", ""
 	case in.needsFullCopy(self, targets):
-		return first, "this node would have to fetch a whole database and that one has everything"
+		return first, "this node would have to fetch a whole database and that node is up to date"
 	case !in.Chosen && own.Behind == 0 && best.Compare(own) > 0:
-		return first, "that node has everything too and a higher priority"
+		return first, "that node is also up to date and has a higher priority"
 	}
 	return "", ""
 }

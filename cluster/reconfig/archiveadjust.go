@@ -114,7 +114,7 @@ func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, re
 	if err != nil {
 		return err
 	}
-	t.logger.Info("the archive votes now: one of two hosts may fail", "voter", vote.ID)
+	t.logger.Info("the archive is now a voter; the cluster tolerates the failure of either host", "voter", vote.ID)
 	return nil
 }
 
@@ -138,9 +138,9 @@ func (t *ArchiveSession) removeArchiveVoter(ctx context.Context, id string) erro
 		return t.member.Raft.Remove(ctx, id, since)
 	})
 	if err != nil {
-		return fmt.Errorf("take the archive's vote: %w", err)
+		return fmt.Errorf("remove the archive voter: %w", err)
 	}
-	t.logger.Info("the archive votes no more", "voter", id)
+	t.logger.Info("the archive is no longer a voter", "voter", id)
 	return t.deleteArchiveVoter(ctx, id)
 }
 
@@ -148,11 +148,11 @@ func (t *ArchiveSession) removeArchiveVoter(ctx context.Context, id string) erro
 // from the archive.
 func (t *ArchiveSession) deleteArchiveVoter(ctx context.Context, id string) error {
 	if _, err := t.member.Apply(ctx, state.Command{MakeVoter: &state.MakeVoter{}}); err != nil {
-		return fmt.Errorf("forget the archive's voter: %w", err)
+		return fmt.Errorf("remove the archive voter from the cluster state: %w", err)
 	}
 	if archive := t.vote.config.Archive; archive != nil {
 		if err := archive.Drop(ctx, id); err != nil {
-			t.logger.Info("the record of a voter that is none any more stays in the archive", "voter", id, "error", err)
+			t.logger.Info("cannot delete a former voter's record from the archive", "voter", id, "error", err)
 		}
 	}
 	return nil

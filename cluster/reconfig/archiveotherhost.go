@@ -29,7 +29,7 @@ func (a *ArchiveVoter) handleOtherHost(ctx context.Context, _ string, r otherHos
 	}
 	v := a.get(r.ID)
 	if v == nil {
-		return otherHostResponse{}, fmt.Errorf("%w: the archive's voter has changed meanwhile", member.ErrUnreachable)
+		return otherHostResponse{}, fmt.Errorf("%w: the archive voter has changed", member.ErrUnreachable)
 	}
 	mark, err := v.Sign(ctx)
 	return otherHostResponse{Mark: mark}, err

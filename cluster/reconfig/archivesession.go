@@ -118,7 +118,7 @@ func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duratio
 		h.claims = true
 		h.t.mayHoldClaim.Store(true)
 		h.v.Claim(&archivevoter.Claimant{Epoch: h.t.epoch, Held: h.t.heldNow, Renewed: h.t.keeper.ArchivePromised(h.v.ID())})
-		h.t.logger.Info("the archive holds the lease with this node: it is needed", "epoch", h.t.epoch, "silent", quiet)
+		h.t.logger.Info("the archive's vote is needed; holding the lease with the archive", "epoch", h.t.epoch, "silent", quiet)
 		// This node is not primary yet. Skip the write, because writing the promotion to the voter's record will
 		// store the lease too.
 		if !h.t.began.Load() {
@@ -212,7 +212,7 @@ func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 	for wanted := false; ; {
 		switch v := t.vote.voting(); {
 		case v == nil:
-			return fmt.Errorf("%w: the archive does not vote, or can't be asked", member.ErrUnreachable)
+			return fmt.Errorf("%w: the archive is not a voter or is unavailable", member.ErrUnreachable)
 		case v.Claims():
 			if _, known := v.Held(t.term); known {
 				v.AwaitPace(ctx)

@@ -83,7 +83,8 @@ func (a *ArchiveVoter) adopt(saved archivevoter.Saved) {
 	}
 	if place := a.config.Archive.Place(); place != saved.Place {
 		a.moved = true
-		a.logger.Warn("this node has another archive now, where no record is the voter's: with both hosts there it gets a new one",
+		a.logger.Warn("this node now uses a different archive, which has no voter record; "+
+			"a new record is created when both hosts are available",
 			"voter", saved.ID, "was", saved.Place, "is", place)
 		return
 	}
@@ -109,7 +110,7 @@ func (a *ArchiveVoter) get(id string) *archivevoter.Voter {
 // store to respond.
 func (a *ArchiveVoter) Speak() {
 	if err := a.member.Raft.Unhurried(a.member.ArchiveVoter() != ""); err != nil {
-		a.logger.Warn("give elections the time that the archive's vote takes", "error", err)
+		a.logger.Warn("cannot adjust the election timeout for the archive voter", "error", err)
 	}
 	a.mu.Lock()
 	v := a.voter
@@ -145,7 +146,7 @@ func (a *ArchiveVoter) voting() *archivevoter.Voter {
 // added to Raft.
 func (a *ArchiveVoter) learn(ctx context.Context, id string) error {
 	if a.config.Archive == nil {
-		return fmt.Errorf("%w: node %s has no archive that can vote: start it with the same --archive", member.ErrInvalid,
+		return fmt.Errorf("%w: node %s has no archive that can vote; start it with the same --archive", member.ErrInvalid,
 			a.config.Name)
 	}
 	for a.get(id) == nil {
@@ -162,7 +163,7 @@ func (a *ArchiveVoter) learn(ctx context.Context, id string) error {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return fmt.Errorf("wait for the state to name voter %s: %w", id, ctx.Err())
+			return fmt.Errorf("wait for the cluster state to include voter %s: %w", id, ctx.Err())
 		}
 	}
 	return nil
@@ -182,7 +183,7 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 			}
 		}
 		if err := a.persist(); err != nil {
-			a.logger.Warn("keep what is known of the archive's vote", "error", err)
+			a.logger.Warn("cannot save the archive voter state", "error", err)
 		}
 		select {
 		case <-aligned.After(time.Second):
@@ -221,7 +222,8 @@ func (a *ArchiveVoter) persist() error {
 	}
 	// Log only for an active voter. For one that was not added yet, setObstacle reports the reason.
 	if next.Lost && a.member.ArchiveVoter() == next.ID {
-		a.logger.Error("the archive votes no more: its record was deleted or an old one was put back; with both hosts there it gets a new one",
+		a.logger.Error("the archive is no longer a voter because its record was deleted or replaced with an older version; "+
+			"a new record is created when both hosts are available",
 			"voter", next.ID)
 	}
 	if next.Number == a.saved.Number && next.Lost == a.saved.Lost {
@@ -263,14 +265,14 @@ func (a *ArchiveVoter) Ask(ctx context.Context, id string, term, epoch uint64,
 	}
 	v := a.get(id)
 	if v == nil {
-		return promote.Answer{}, fmt.Errorf("%w: this node can't ask the archive for its vote", member.ErrUnreachable)
+		return promote.Answer{}, fmt.Errorf("%w: this node cannot request the archive's vote", member.ErrUnreachable)
 	}
 	held, verdict, err := v.Promise(ctx, term, epoch)
 	if err != nil {
 		return promote.Answer{}, err
 	}
 	if !verdict.Yes() {
-		return promote.Answer{}, fmt.Errorf("ask the archive where databases stand: %v", verdict)
+		return promote.Answer{}, fmt.Errorf("request database positions from the archive: %v", verdict)
 	}
 	return promote.Answer{Node: id, Positions: held.Positions(), NoPromote: true}, nil
 }
@@ -335,7 +337,7 @@ func (a *ArchiveVoter) Status(needed bool) ArchiveStatus {
 }
 
 // errMoved means that this node's archive is no longer the one that holds the voter's record.
-var errMoved = fmt.Errorf("%w: this node has another archive than when it began to vote", archivevoter.ErrLost)
+var errMoved = fmt.Errorf("%w: this node's archive has changed since the archive became a voter", archivevoter.ErrLost)
 
 // lazyStore is a store that is opened on first use.
 type lazyStore struct {
@@ -391,9 +393,9 @@ func (a *ArchiveVoter) release(ctx context.Context, v *archivevoter.Voter, epoch
 	ctx, cancel := context.WithTimeout(ctx, v.Timing().Request/2)
 	defer cancel()
 	if err := v.Release(ctx, epoch); err != nil {
-		a.logger.Info("the archive's part in the lease ends by itself", "epoch", epoch, "error", err)
+		a.logger.Info("cannot release the lease in the archive; it expires automatically", "epoch", epoch, "error", err)
 		return false
 	}
-	a.logger.Info("the archive holds the lease no more", "epoch", epoch)
+	a.logger.Info("the archive no longer holds the lease", "epoch", epoch)
 	return true
 }

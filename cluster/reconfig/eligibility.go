@@ -52,5 +52,5 @@ func (vs *Voters) awaitEligible(ctx context.Context, id string) error {
 	case vs.copies.CaughtUp(id):
 		return nil
 	}
-	return fmt.Errorf("%w any more", member.ErrNotCaughtUp)
+	return fmt.Errorf("%w: it is no longer eligible to vote", member.ErrNotCaughtUp)
 }

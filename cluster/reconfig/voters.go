@@ -156,7 +156,7 @@ func (vs *Voters) FinishRemovals(ctx context.Context) {
 			vs.logger.Warn("finish the removal of a node", "node", n.Name, "error", err)
 			continue
 		}
-		vs.logger.Info("node was removed: an earlier primary had begun it", "node", n.Name, "id", id)
+		vs.logger.Info("node was removed, completing a removal that an earlier primary started", "node", n.Name, "id", id)
 	}
 }
 
@@ -173,7 +173,7 @@ func (vs *Voters) MajorityOf(voters []string) error {
 		}
 	}
 	if have < state.Caught(len(voters), len(voters)-len(keepers)) {
-		return fmt.Errorf("leave %d voters: %w: %d of them have everything", len(voters), member.ErrNotCaughtUp, have)
+		return fmt.Errorf("leave %d voters: %w: %d of them are up to date", len(voters), member.ErrNotCaughtUp, have)
 	}
 	return nil
 }
@@ -228,7 +228,7 @@ func (vs *Voters) adjust(ctx context.Context) error {
 	voters := member.VotersBut(members, "")
 	for _, v := range voters {
 		if n, ok := vs.member.State().Nodes[v]; ok && n.Nonvoter && v != vs.member.Self() {
-			return vs.demote(ctx, v, "it wishes to be a read replica")
+			return vs.demote(ctx, v, "it is configured as a read replica")
 		}
 	}
 	done, err := vs.archive.Adjust(ctx, members, ready)
@@ -256,7 +256,7 @@ func (vs *Voters) adjust(ctx context.Context) error {
 		}
 	}
 	if surplus != "" {
-		return vs.demote(ctx, surplus, "a witness votes only beside an even number of voters with databases")
+		return vs.demote(ctx, surplus, "a witness votes only with an even number of voters with databases")
 	}
 	return nil
 }
@@ -358,7 +358,7 @@ func (vs *Voters) demote(ctx context.Context, id, reason string) error {
 	if err != nil {
 		return fmt.Errorf("make %s a non-voter: %w", vs.member.NameOf(id), err)
 	}
-	vs.logger.Info("node is no voter any more", "node", vs.member.NameOf(id), "reason", reason)
+	vs.logger.Info("node is no longer a voter", "node", vs.member.NameOf(id), "reason", reason)
 	return nil
 }
 

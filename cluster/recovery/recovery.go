@@ -38,25 +38,25 @@ type Recovery struct {
 // error names that process.
 func Open(ctx context.Context, dataDir string, logger *slog.Logger) (_ *Recovery, err error) {
 	if _, err := os.Stat(filepath.Join(dataDir, "identity.json")); err != nil {
-		return nil, fmt.Errorf("open data dir: it is none of a node: %w", err)
+		return nil, fmt.Errorf("not an lsnode data directory: %w", err)
 	}
 	r := &Recovery{dataDir: dataDir, logger: logger}
 	if r.lock, err = identity.Acquire(dataDir, "lsnode recover"); err != nil {
-		return nil, fmt.Errorf("open data dir: the node must not be running: %w", err)
+		return nil, fmt.Errorf("the node must be stopped first: %w", err)
 	}
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("open data dir: %w", errors.Join(err, r.Close()))
+			err = fmt.Errorf("open data directory: %w", errors.Join(err, r.Close()))
 		}
 	}()
 	if r.identity, err = identity.Load(dataDir); err != nil {
 		return nil, err
 	}
 	if r.identity.Witness() {
-		return nil, errors.New("the node is a witness, which has no databases to go on with: recover on a node that has them")
+		return nil, errors.New("the node is a witness and has no databases; run lsnode recover on a node that has them")
 	}
 	if r.identity.Cluster() == "" {
-		return nil, errors.New("the node is no member of a cluster yet")
+		return nil, errors.New("the node is not a member of a cluster yet")
 	}
 	voter, err := promise.OpenVoter(dataDir, member.TimingLAN().Timing)
 	if err != nil {
@@ -72,7 +72,7 @@ func Open(ctx context.Context, dataDir string, logger *slog.Logger) (_ *Recovery
 	}
 	r.state = m.State()
 	if _, ok := r.state.Nodes[r.Self()]; !ok {
-		return nil, fmt.Errorf("%w: this node has not got the cluster's state yet", member.ErrUnknownNode)
+		return nil, fmt.Errorf("%w: this node has not received the cluster state yet", member.ErrUnknownNode)
 	}
 	return r, r.connect(ctx)
 }

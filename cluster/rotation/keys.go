@@ -94,19 +94,22 @@ func (k *Keys) loadToken(create bool) (secure.Token, error) {
 	switch {
 	case given.IsZero() && err != nil:
 		return own,
-			fmt.Errorf("%w: copy cluster.token from the data dir of a node that is a member, and name it with --token-file (%w)",
+			fmt.Errorf("%w; copy cluster.token from the data directory of a member and pass it with --token-file (%w)",
 				member.ErrNoToken, err)
 	case given.IsZero() || errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		return own, err
 	case own.Equal(given):
 	case k.held.WasUsed(given):
-		k.logger.Warn("THE TOKEN GIVEN IS A FORMER ONE: the cluster's token was changed, and this node goes by the new one, which is in its data dir; "+
-			"put that where the old one was given (--token, --token-file or the configuration): an empty data dir could not join with the old one",
+		k.logger.Warn("THE CONFIGURED TOKEN IS OUTDATED: the cluster token was rotated, "+
+			"and this node uses the new token from its data directory; "+
+			"update --token, --token-file or the configuration file, "+
+			"because a node with an empty data directory cannot join with the old token",
 			"given", given, "used", own, "new_token", filepath.Join(dir, secure.TokenFile))
 		return own, nil
 	case slices.ContainsFunc(k.held.Accept, given.Equal):
-		k.logger.Info("the token given is the one that the cluster's is being changed to: this node uses it when that is so far",
+		k.logger.Info("the configured token is the new token of a rotation in progress; "+
+			"this node switches to it when the rotation reaches that phase",
 			"given", given, "used", own)
 		return own, nil
 	}
@@ -135,7 +138,7 @@ func (k *Keys) Run(ctx context.Context) {
 			continue
 		}
 		if ctx.Err() == nil && !member.Retryable(err) {
-			k.logger.Error("change the cluster's token", "error", err)
+			k.logger.Error("cannot rotate the cluster token", "error", err)
 		}
 		p.Wait(ctx, changed)
 	}
@@ -190,7 +193,7 @@ func (k *Keys) tokensFor(t *state.Tokens) (use secure.Token, accept []secure.Tok
 			return use, nil, err
 		}
 		if to.KeyID() != r.To {
-			return use, nil, fmt.Errorf("open sealed token: it is %v, and has to be %s", to, r.To)
+			return use, nil, fmt.Errorf("open sealed token: got %v, expected %s", to, r.To)
 		}
 	}
 	switch {
@@ -237,7 +240,7 @@ func (k *Keys) applyTokens(use secure.Token, accept []secure.Token, serial uint6
 	if k.config.Rekeyed != nil {
 		k.config.Rekeyed(wanted)
 	}
-	k.logger.Info("tokens of the cluster", "used", use, "accepted_besides", accept)
+	k.logger.Info("cluster tokens", "used", use, "accepted_besides", accept)
 	k.member.Notify()
 	return nil
 }
@@ -265,7 +268,7 @@ func (k *Keys) drain(ctx context.Context, serial uint64) {
 			return
 		}
 		if time.Since(began) > drainLimit {
-			k.logger.Warn("connections made with the old token have lasted long enough and are closed", "connections", left)
+			k.logger.Warn("closing connections that still use the old token after the grace period", "connections", left)
 			for protocol := range left {
 				k.member.Mux.CloseOutdated(protocol)
 			}

@@ -28,7 +28,7 @@ func (k *Keys) RotateToken(ctx context.Context, next secure.Token, leave bool) (
 		err = k.awaitRotation(ctx, to)
 	}
 	if err != nil {
-		return to, fmt.Errorf("change the cluster's token: %w", err)
+		return to, fmt.Errorf("rotate cluster token: %w", err)
 	}
 	return to, nil
 }
@@ -37,7 +37,8 @@ func (k *Keys) RotateToken(ctx context.Context, next secure.Token, leave bool) (
 func (k *Keys) beginRotation(ctx context.Context, next secure.Token) (to string, err error) {
 	if r := k.member.State().Rotation(); r != nil {
 		if !next.IsZero() && next.KeyID() != r.To {
-			return "", fmt.Errorf("to %v: %w to %s already, since %s: wait for it, or cancel it", next, state.ErrRotating, r.To,
+			return "", fmt.Errorf("new token %v: %w to %s (started %s); wait for that rotation or cancel it", next,
+				state.ErrRotating, r.To,
 				r.Since.Format(time.RFC3339))
 		}
 		return r.To, nil
@@ -47,10 +48,10 @@ func (k *Keys) beginRotation(ctx context.Context, next secure.Token) (to string,
 	}
 	old := k.member.Token()
 	if next.Equal(old) {
-		return "", fmt.Errorf("to %v: %w: that is the cluster's token already", next, member.ErrInvalid)
+		return "", fmt.Errorf("new token %v: %w: the cluster already uses this token", next, member.ErrInvalid)
 	}
 	// A node of an older version could not apply the rotation's commands.
-	if err := k.member.AllKnow(ctx, methodTokens, "can't"); err != nil {
+	if err := k.member.AllKnow(ctx, methodTokens, "does not support token rotation"); err != nil {
 		return "", err
 	}
 	to = next.KeyID()
@@ -62,7 +63,7 @@ func (k *Keys) beginRotation(ctx context.Context, next secure.Token) (to string,
 	if err := k.member.Propose(ctx, state.Command{BeginRotation: &begin}); err != nil {
 		return "", err
 	}
-	k.logger.Info("the cluster's token is being changed", "from", old, "to", next)
+	k.logger.Info("the cluster token is being rotated", "from", old, "to", next)
 	return to, nil
 }
 
@@ -90,7 +91,7 @@ func (k *Keys) leaveBehind(ctx context.Context, to string) error {
 		return nil
 	}
 	for _, id := range gone {
-		k.logger.Warn("the cluster's token is changed without a node that does not answer: give it the new token by hand",
+		k.logger.Warn("rotating the cluster token without an unresponsive node; install the new token on that node manually",
 			"node", k.member.NameOf(id))
 	}
 	slices.Sort(gone)
@@ -109,13 +110,13 @@ func (k *Keys) awaitRotation(ctx context.Context, to string) error {
 		case t != nil && r == nil && t.KeyID == to && len(k.member.Tokens()) == 1 && k.member.Token().KeyID() == to:
 			return nil
 		case seen && r == nil && t.KeyID != to:
-			return fmt.Errorf("to %s: %w: it was cancelled", to, member.ErrInvalid)
+			return fmt.Errorf("new token %s: %w: the rotation was cancelled", to, member.ErrInvalid)
 		}
 		seen = seen || r != nil && r.To == to
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return fmt.Errorf("%w: the change goes on by itself: %s", ctx.Err(), k.RotationWait())
+			return fmt.Errorf("%w; the rotation continues in the background (%s)", ctx.Err(), k.RotationWait())
 		}
 	}
 }
@@ -148,7 +149,7 @@ func (k *Keys) RotationWait() string {
 func (k *Keys) CancelRotation(ctx context.Context) error {
 	r := k.member.State().Rotation()
 	if r == nil {
-		return fmt.Errorf("cancel change of token: %w: none is under way", member.ErrInvalid)
+		return fmt.Errorf("cancel token rotation: %w: no rotation is in progress", member.ErrInvalid)
 	}
 	return k.member.Propose(ctx, state.Command{CancelRotation: &state.CancelRotation{To: r.To}})
 }

@@ -11,7 +11,7 @@ var (
 	ErrUnreachable = errors.New("node is unreachable")
 	// ErrLost is wrapped when the connection closed before the response arrived. The peer may or may not have
 	// received the request.
-	ErrLost = errors.New("connection was lost before the answer")
+	ErrLost = errors.New("connection was lost before the response")
 	// ErrClosed is wrapped by the error of a call that is made after [Client.Close].
 	ErrClosed = errors.New("client is closed")
 )

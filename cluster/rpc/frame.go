@@ -111,7 +111,7 @@ func parseFrame(b []byte) (frame, error) {
 		return frame{}, fmt.Errorf("%w: %d bytes", ErrFrame, len(b))
 	}
 	if b[0] != version {
-		return frame{}, fmt.Errorf("%w: version is %d, this program knows %d: upgrade the older node", ErrFrame, b[0],
+		return frame{}, fmt.Errorf("%w: version %d, expected %d; upgrade the older node", ErrFrame, b[0],
 			version)
 	}
 	f := frame{
@@ -124,7 +124,7 @@ func parseFrame(b []byte) (frame, error) {
 	}
 	n := int(b[14])
 	if len(b) < headSize+n {
-		return frame{}, fmt.Errorf("%w: name goes beyond the end", ErrFrame)
+		return frame{}, fmt.Errorf("%w: name extends past the end of the frame", ErrFrame)
 	}
 	f.name, f.body = string(b[headSize:headSize+n]), b[headSize+n:]
 	return f, nil

@@ -83,7 +83,7 @@ func TestFrameEndings(t *testing.T) {
 		if !errors.Is(err, ErrFrame) {
 			t.Errorf("%s: %v", what, err)
 		}
-		if what == "version" && !strings.Contains(err.Error(), "version is 2, this program knows 1: upgrade the older node") {
+		if what == "version" && !strings.Contains(err.Error(), "version 2, expected 1; upgrade the older node") {
 			t.Errorf("a later version: %v", err)
 		}
 	}

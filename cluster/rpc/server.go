@@ -121,7 +121,7 @@ func (c *serverConn) handle(ctx context.Context, request frame) {
 	response := frame{kind: kindResponse, call: request.call}
 	body, err := c.call(ctx, request)
 	if err == nil && headSize+len(body) > MaxFrame {
-		err = fmt.Errorf("answer %s: %w", request.name, ErrTooLarge)
+		err = fmt.Errorf("respond to %s: %w", request.name, ErrTooLarge)
 	}
 	if err != nil {
 		response.kind = kindError

@@ -15,7 +15,7 @@ import (
 )
 
 // ErrPeer is wrapped when a peer presents no certificate of this cluster, or one without a node ID.
-var ErrPeer = errors.New("peer has not proved to be a node of this cluster")
+var ErrPeer = errors.New("peer is not authenticated as a node of this cluster")
 
 const (
 	maxNodeID = 64
@@ -45,7 +45,7 @@ func newCA(key ed25519.PrivateKey, keyID string) (*x509.Certificate, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("make cluster CA: %w", err)
+		return nil, fmt.Errorf("create cluster CA: %w", err)
 	}
 	return x509.ParseCertificate(der)
 }
@@ -54,7 +54,7 @@ func newCA(key ed25519.PrivateKey, keyID string) (*x509.Certificate, error) {
 func newNodeCertificate(ca *x509.Certificate, caKey ed25519.PrivateKey, keyID, nodeID string) (tls.Certificate, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("make node key: %w", err)
+		return tls.Certificate{}, fmt.Errorf("create node key: %w", err)
 	}
 	template := &x509.Certificate{
 		// SerialNumber is omitted so that a random one is generated.
@@ -69,11 +69,11 @@ func newNodeCertificate(ca *x509.Certificate, caKey ed25519.PrivateKey, keyID, n
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, ca, public, caKey)
 	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("make node certificate: %w", err)
+		return tls.Certificate{}, fmt.Errorf("create node certificate: %w", err)
 	}
 	leaf, err := x509.ParseCertificate(der)
 	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("make node certificate: %w", err)
+		return tls.Certificate{}, fmt.Errorf("create node certificate: %w", err)
 	}
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private, Leaf: leaf}, nil
 }
@@ -89,7 +89,7 @@ func PeerID(state tls.ConnectionState) (string, error) {
 			return uri.Path[1:], nil
 		}
 	}
-	return "", fmt.Errorf("identify peer: %w: its certificate names no node", ErrPeer)
+	return "", fmt.Errorf("identify peer: %w: its certificate contains no node ID", ErrPeer)
 }
 
 // nodeURI returns the URI that identifies a node in its certificate: lsnode://node/ID.

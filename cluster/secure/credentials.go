@@ -18,10 +18,10 @@ type Credentials struct {
 // NewCredentials issues a certificate for a node. The node ID must be 1 to 64 bytes long.
 func NewCredentials(t Token, nodeID string) (*Credentials, error) {
 	if t.IsZero() {
-		return nil, fmt.Errorf("make credentials: %w: none given", ErrToken)
+		return nil, fmt.Errorf("create credentials: %w: the token is empty", ErrToken)
 	}
 	if nodeID == "" || len(nodeID) > maxNodeID {
-		return nil, fmt.Errorf("make credentials: node ID %q must have 1 to %d bytes", nodeID, maxNodeID)
+		return nil, fmt.Errorf("create credentials: node ID %q must have 1 to %d bytes", nodeID, maxNodeID)
 	}
 	keyID, caKey := t.KeyID(), t.caKey()
 	ca, err := newCA(caKey, keyID)

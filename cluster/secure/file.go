@@ -16,7 +16,7 @@ import (
 const TokenFile = "cluster.token"
 
 // ErrTokenFile is wrapped when a token file is accessible to all users of the host.
-var ErrTokenFile = errors.New("every user of this host has access to the token file")
+var ErrTokenFile = errors.New("the token file is accessible to all users of this host")
 
 const maxTokenFile = 4096
 
@@ -35,7 +35,7 @@ func LoadToken(path string) (t Token, err error) {
 	}
 	if info.Mode().IsRegular() && info.Mode().Perm()&0o007 != 0 {
 		return Token{},
-			fmt.Errorf("read token %s: %w (mode %04o): set it to 0600, and make a new token if it may have been read",
+			fmt.Errorf("read token %s: %w (mode %04o); set the mode to 0600, and create a new token if it may have been read",
 				path, ErrTokenFile, info.Mode().Perm())
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxTokenFile))
@@ -64,8 +64,9 @@ func SaveToken(dataDir string, t Token) error {
 		return loadErr
 	}
 	if !old.Equal(t) {
-		return fmt.Errorf("save %v: the data dir has %v, in %s: %w: if the cluster's token was changed while this node was away, "+
-			"put the new one there and start again", t, old, path, fs.ErrExist)
+		return fmt.Errorf("save %v: the data directory already has %v in %s: %w; "+
+			"if the cluster token was rotated while this node was offline, "+
+			"write the new token to that file and restart the node", t, old, path, fs.ErrExist)
 	}
 	return nil
 }

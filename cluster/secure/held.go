@@ -53,10 +53,10 @@ func LoadHeld(dataDir string) (Held, error) {
 	}
 	var f heldFile
 	if err := json.Unmarshal(text, &f); err != nil {
-		return Held{}, fmt.Errorf("read %s: it is damaged", path) // omit the cause, which could reveal a token
+		return Held{}, fmt.Errorf("read %s: file is damaged", path) // omit the cause, which could reveal a token
 	}
 	if f.Version != heldVersion {
-		return Held{}, fmt.Errorf("read %s: version %d, this program knows %d", path, f.Version, heldVersion)
+		return Held{}, fmt.Errorf("read %s: unsupported format version %d (expected %d)", path, f.Version, heldVersion)
 	}
 	h := Held{Serial: f.Serial, Former: f.Former}
 	for _, text := range f.Accept {

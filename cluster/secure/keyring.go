@@ -11,7 +11,7 @@ import (
 )
 
 // ErrKeyID is wrapped when a peer uses a different cluster token.
-var ErrKeyID = errors.New("peer uses another cluster token")
+var ErrKeyID = errors.New("peer uses a different cluster token")
 
 // Keyring holds the token with which a node authenticates itself and, during a rotation, the other tokens
 // that it accepts from peers. It is safe for concurrent use.
@@ -142,7 +142,7 @@ func Explain(err error) error {
 	var op *net.OpError
 	switch {
 	case errors.As(err, &op) && op.Op == "remote error" && op.Err.Error() == "tls: unrecognized name":
-		return fmt.Errorf("%w: it refuses this node's: %w", ErrKeyID, err)
+		return fmt.Errorf("%w: it rejected this node's token: %w", ErrKeyID, err)
 	case err.Error() == "tls: no certificates configured":
 		return fmt.Errorf("%w: %w", ErrKeyID, err)
 	}

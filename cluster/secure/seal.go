@@ -10,7 +10,7 @@ import (
 const infoSuccession = "lsnode 1 succession key"
 
 // errSealed means that a successor token could not be decrypted. The underlying error adds no information.
-var errSealed = errors.New("it was not sealed with this token, or was changed")
+var errSealed = errors.New("it was not sealed with this token, or was modified")
 
 // SealSuccessor encrypts the next token with a key derived from t. Decrypting it requires t and the same
 // context string.

@@ -50,16 +50,16 @@ func ParseToken(s string) (Token, error) {
 	}
 	want := tokenEncoding.EncodedLen(secretSize)
 	if len(text) != want {
-		return Token{}, fmt.Errorf("parse token: %w: %d letters after %q, want %d", ErrToken, len(text), tokenPrefix, want)
+		return Token{}, fmt.Errorf("parse token: %w: %d characters after %q, expected %d", ErrToken, len(text), tokenPrefix, want)
 	}
 	secret, err := tokenEncoding.DecodeString(strings.ToUpper(text))
 	if err != nil || len(secret) != secretSize {
-		return Token{}, fmt.Errorf("parse token: %w: letters that no token has", ErrToken)
+		return Token{}, fmt.Errorf("parse token: %w: it contains invalid characters", ErrToken)
 	}
 	t := newToken([secretSize]byte(secret))
 	// The last character has unused bits. Reject non-canonical encodings so that each token has only one text.
 	if t.Reveal() != s {
-		return Token{}, fmt.Errorf("parse token: %w: letters that no token has", ErrToken)
+		return Token{}, fmt.Errorf("parse token: %w: it contains invalid characters", ErrToken)
 	}
 	return t, nil
 }

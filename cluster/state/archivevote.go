@@ -41,7 +41,7 @@ func (s *State) setArchiveVote(c SetArchiveVote) error {
 func (s *State) makeVoter(c MakeVoter) error {
 	next := s.ArchiveVoter()
 	if c.ID != "" && next.ID != "" && next.ID != c.ID {
-		return fmt.Errorf("make voter %s: %w: there is %s", c.ID, ErrInvalid, next.ID)
+		return fmt.Errorf("create archive voter %s: %w: voter %s already exists", c.ID, ErrInvalid, next.ID)
 	}
 	next.ID, next.Key = c.ID, c.Key
 	s.ArchiveVote = &next

@@ -29,13 +29,13 @@ const (
 // Errors for rejected commands, which leave the state unchanged. After ErrVersion the local state may
 // differ from that of other nodes, so the caller must stop using it.
 var (
-	ErrVersion      = errors.New("written by a later version of lsnode")
+	ErrVersion      = errors.New("written by a newer version of lsnode")
 	ErrInvalid      = errors.New("invalid")
 	ErrOtherCluster = errors.New("another cluster")
 	ErrNameTaken    = errors.New("name is taken")
 	ErrUnknownNode  = errors.New("unknown node")
 	ErrStaleEpoch   = errors.New("no longer the newest epoch")
-	ErrOffLine      = errors.New("start position is not on the history's line")
+	ErrOffLine      = errors.New("start position is not on the cluster's timeline")
 )
 
 // Command is one Raft log entry. Exactly one of its pointers is set. An older leader that re-encodes a
@@ -168,14 +168,14 @@ func decodeCommand(entry []byte) (Command, error) {
 	}
 	switch {
 	case version > CommandVersion:
-		return c, fmt.Errorf("decode command: %w: it is of version %d, this program knows %d", ErrVersion, version,
+		return c, fmt.Errorf("decode command: %w: version %d, supported up to %d", ErrVersion, version,
 			CommandVersion)
 	case version < 1:
 		return c, fmt.Errorf("decode command: %w: version %d", ErrInvalid, version)
 	}
 	for _, kind := range slices.Sorted(maps.Keys(parts)) {
 		if kind != "v" && !slices.Contains(kinds, kind) {
-			return c, fmt.Errorf("decode command: %w: this program knows no command %.64q", ErrVersion, kind)
+			return c, fmt.Errorf("decode command: %w: unknown command %.64q", ErrVersion, kind)
 		}
 	}
 	if err := json.Unmarshal(entry, &c); err != nil {
@@ -258,25 +258,26 @@ func (s *State) init(c Init) error {
 		s.ClusterID = c.ClusterID
 		return nil
 	}
-	return fmt.Errorf("name cluster %s: %w: this is %s", c.ClusterID, ErrOtherCluster, s.ClusterID)
+	return fmt.Errorf("set cluster ID %s: %w: this cluster is %s", c.ClusterID, ErrOtherCluster, s.ClusterID)
 }
 
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
 
 func (s *State) putNode(n Node) error {
 	if n.ID == "" || n.Address == "" || !namePattern.MatchString(n.Name) {
-		return fmt.Errorf("put node %q (%s): %w: it needs an ID, an address and a name of 1 to 64 letters, digits, dots, underscores and hyphens",
+		return fmt.Errorf("register node %q (%s): %w: it needs an ID, an address and a name of 1 to 64 letters, digits, dots, "+
+			"underscores and hyphens",
 			n.Name, n.ID, ErrInvalid)
 	}
 	if other, ok := s.Named(n.Name); ok && other.ID != n.ID {
-		return fmt.Errorf("put node %s: %w by node %s", n.Name, ErrNameTaken, other.ID)
+		return fmt.Errorf("register node %s: %w by node %s", n.Name, ErrNameTaken, other.ID)
 	}
 	old, member := s.Nodes[n.ID]
 	if member {
 		n.Joined = old.Joined
 	}
 	if r := s.Rotation(); r != nil && !member {
-		return fmt.Errorf("put node %s: %w: new members are admitted once that is done (phase %s)", n.Name, ErrRotating,
+		return fmt.Errorf("register node %s: %w: new members are admitted after the rotation (phase %s)", n.Name, ErrRotating,
 			r.Phase)
 	}
 	if s.Nodes == nil {
@@ -332,7 +333,7 @@ func (s *State) addDatabase(c AddDatabase) error {
 func (s *State) startDatabase(db string, epoch uint64) error {
 	last := len(s.History) - 1
 	if last < 0 || s.History[last].Epoch != epoch {
-		return fmt.Errorf("begin database %s in epoch %d: %w: that is %d", db, epoch, ErrStaleEpoch, s.Primary.Epoch)
+		return fmt.Errorf("start database %s in epoch %d: %w: the current epoch is %d", db, epoch, ErrStaleEpoch, s.Primary.Epoch)
 	}
 	term := s.History[last]
 	if _, ok := term.Start[db]; ok {
@@ -370,7 +371,8 @@ func (s *State) candidacy(c Candidacy) error {
 
 func (s *State) promote(c Promote) error {
 	if c.Epoch != s.Epoch || c.Node != s.Candidate || c.Node == "" {
-		return fmt.Errorf("promote node %s in epoch %d: %w: that is %d, of node %q", c.Node, c.Epoch, ErrStaleEpoch, s.Epoch,
+		return fmt.Errorf("promote node %s in epoch %d: %w: the current epoch is %d, held by node %q", c.Node, c.Epoch,
+			ErrStaleEpoch, s.Epoch,
 			s.Candidate)
 	}
 	line := s.Line()

@@ -243,7 +243,7 @@ func TestSnapshotRoundTrip(t *testing.T) {
 		t.Errorf("got  %v, %v\nwant %v", back, err, s)
 	}
 	for _, later := range []string{`{"version":99}`, `{"version":99,"nodes":["n1"]}`} {
-		if _, err := Decode([]byte(later)); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "version 99, this program knows") {
+		if _, err := Decode([]byte(later)); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "version 99, supported up to") {
 			t.Errorf("a later version: %v", err)
 		}
 	}

@@ -42,7 +42,7 @@ func (s *State) Began() uint64 {
 func (s *State) Recover(self string, floor uint64) (*State, error) {
 	node, ok := s.Nodes[self]
 	if !ok {
-		return nil, fmt.Errorf("recover cluster: %w: %s is not a member as far as it knows itself", ErrUnknownNode, self)
+		return nil, fmt.Errorf("recover cluster: %w: %s is not a member according to its own cluster state", ErrUnknownNode, self)
 	}
 	next := s.clone()
 	if next.Dropped == nil {

@@ -27,7 +27,8 @@ func (l Line) Resumable(db string, epoch uint64, from Position) bool {
 func (s *State) resumeDatabase(c ResumeDatabase) error {
 	line, last := s.Line(), len(s.History)-1
 	if last < 0 || line.Newest() != c.Epoch {
-		return fmt.Errorf("resume database %s in epoch %d: %w: that is %d", c.Name, c.Epoch, ErrStaleEpoch, line.Newest())
+		return fmt.Errorf("resume database %s in epoch %d: %w: the current epoch is %d", c.Name, c.Epoch, ErrStaleEpoch,
+			line.Newest())
 	}
 	if _, begun := line.Start(c.Name, c.Epoch); begun {
 		return nil

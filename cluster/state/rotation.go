@@ -9,7 +9,7 @@ import (
 )
 
 // ErrRotating means that an operation must wait until the current token rotation has finished.
-var ErrRotating = errors.New("the cluster's token is being changed")
+var ErrRotating = errors.New("the cluster token is being rotated")
 
 // maxSealedToken limits the size of an encrypted token.
 const maxSealedToken = 1024
@@ -124,12 +124,12 @@ func (s *State) beginRotation(c BeginRotation) error {
 	case r != nil && r.To == c.To, r == nil && now.KeyID == c.To && c.To != "":
 		return nil
 	case r != nil:
-		return fmt.Errorf("change token to %s: %w, to %s", c.To, ErrRotating, r.To)
+		return fmt.Errorf("rotate token to %s: %w, to %s", c.To, ErrRotating, r.To)
 	case c.From == "" || c.To == "" || c.From == c.To || len(c.Sealed) == 0 || len(c.Sealed) > maxSealedToken:
-		return fmt.Errorf("change token from %q to %q: %w: both have to be named, and to differ, and the new one to be there",
+		return fmt.Errorf("rotate token from %q to %q: %w: two different key IDs and the sealed new token are required",
 			c.From, c.To, ErrInvalid)
 	case now.KeyID != "" && now.KeyID != c.From:
-		return fmt.Errorf("change token from %s: %w: it is %s", c.From, ErrInvalid, now.KeyID)
+		return fmt.Errorf("rotate token from %s: %w: the current token is %s", c.From, ErrInvalid, now.KeyID)
 	}
 	s.setTokens(Tokens{KeyID: c.From, Rotation: &Rotation{
 		From: c.From, To: c.To, Sealed: c.Sealed, Phase: RotationAccept, Since: c.At, By: c.By,
@@ -171,7 +171,7 @@ func (s *State) leaveBehind(c LeaveBehind) error {
 	}
 	slices.Sort(next.Left)
 	if len(next.Left) >= len(s.Nodes) {
-		return fmt.Errorf("change token without %d nodes: %w: there are no others", len(next.Left), ErrInvalid)
+		return fmt.Errorf("rotate token without %d nodes: %w: no other nodes remain", len(next.Left), ErrInvalid)
 	}
 	s.Tokens = &Tokens{Serial: s.Tokens.Serial, KeyID: s.Tokens.KeyID, Rotation: &next}
 	s.advanceRotation()
@@ -184,7 +184,7 @@ func (s *State) cancelRotation(c CancelRotation) error {
 		return nil
 	}
 	if r.Phase != RotationAccept {
-		return fmt.Errorf("cancel change of token: %w: nodes use the new one already, so it has to go on", ErrInvalid)
+		return fmt.Errorf("cancel token rotation: %w: nodes already use the new token, so the rotation must finish", ErrInvalid)
 	}
 	s.setTokens(Tokens{KeyID: r.From})
 	return nil

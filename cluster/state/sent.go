@@ -15,7 +15,7 @@ const (
 )
 
 // ErrManySent means that there are more than MaxSent sink cursors.
-var ErrManySent = errors.New("too many receivers of changed rows")
+var ErrManySent = errors.New("too many change sinks")
 
 // Sent records how far the primary of Epoch has delivered row changes to sinks. Older binaries exit on
 // reading this command, so it is proposed only if all members support it.
@@ -33,7 +33,7 @@ func SentKey(receiver, database string) string { return receiver + "/" + databas
 
 func (s *State) recordSent(c Sent) error {
 	if c.Epoch != s.Primary.Epoch {
-		return fmt.Errorf("note what was sent in epoch %d: %w: that is %d", c.Epoch, ErrStaleEpoch, s.Primary.Epoch)
+		return fmt.Errorf("record sink cursors in epoch %d: %w: the current epoch is %d", c.Epoch, ErrStaleEpoch, s.Primary.Epoch)
 	}
 	next := maps.Clone(s.Sent)
 	if next == nil {
@@ -42,7 +42,7 @@ func (s *State) recordSent(c Sent) error {
 	for key, cursor := range c.Places {
 		receiver, db, _ := strings.Cut(key, "/")
 		if !namePattern.MatchString(receiver) || len(cursor) > MaxSentPlace {
-			return fmt.Errorf("note what was sent to %.64q: %w", key, ErrInvalid)
+			return fmt.Errorf("record cursor of sink %.64q: %w", key, ErrInvalid)
 		}
 		if slices.Contains(s.Databases, db) { // skip databases that were unregistered meanwhile
 			next[key] = cursor
@@ -55,7 +55,8 @@ func (s *State) recordSent(c Sent) error {
 		})
 	}
 	if len(next) > MaxSent {
-		return fmt.Errorf("note what was sent: %w: %d, each counted once for each database, and %d are possible: send from fewer databases",
+		return fmt.Errorf("record sink cursors: %w: %d (counted once per database), but the limit is %d; "+
+			"send changes from fewer databases",
 			ErrManySent, len(next), MaxSent)
 	}
 	s.Sent = next

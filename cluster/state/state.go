@@ -166,7 +166,7 @@ func Decode(b []byte) (*State, error) {
 	}
 	switch v := version.Version; {
 	case v > versionTiming:
-		return nil, fmt.Errorf("decode cluster state: %w: it is of version %d, this program knows %d", ErrVersion, v,
+		return nil, fmt.Errorf("decode cluster state: %w: version %d, supported up to %d", ErrVersion, v,
 			versionTiming)
 	case v < 1:
 		return nil, fmt.Errorf("decode cluster state: %w: version %d", ErrInvalid, v)

@@ -9,7 +9,7 @@ import (
 
 // ErrTaskBusy means that a task cannot start because it is running, has already succeeded, or conflicts
 // with another running task.
-var ErrTaskBusy = errors.New("a task runs, or has run")
+var ErrTaskBusy = errors.New("a task is running or has already run")
 
 // Limits on retained tasks. Each task, and each of its databases, counts as one toward MaxTasks, so that
 // tasks remain a small part of the state. Running tasks are never dropped.
@@ -109,18 +109,19 @@ func (s *State) beginTask(c BeginTask) error {
 	t := c.Task
 	if t.ID == "" || len(t.ID) > maxTaskText || len(t.Command) > maxTaskText || len(t.Digest) > maxTaskText ||
 		len(t.Contents) > maxTaskText || len(t.Before) > MaxTaskDatabases {
-		return fmt.Errorf("begin task %.64q: %w: it needs an ID, short texts, and %d databases at most", t.ID, ErrInvalid,
+		return fmt.Errorf("start task %.64q: %w: it needs an ID, text fields within the length limit, and at most %d databases",
+			t.ID, ErrInvalid,
 			MaxTaskDatabases)
 	}
 	if t.Epoch != s.Primary.Epoch || t.Node != s.Primary.Node {
-		return fmt.Errorf("begin task %s in epoch %d: %w: that is %d", t.ID, t.Epoch, ErrStaleEpoch, s.Primary.Epoch)
+		return fmt.Errorf("start task %s in epoch %d: %w: the current epoch is %d", t.ID, t.Epoch, ErrStaleEpoch, s.Primary.Epoch)
 	}
 	old, _ := s.Task(t.ID)
 	if old.End == TaskDone || s.TaskRuns(old) || t.Attempt != old.Attempt+1 {
-		return fmt.Errorf("begin attempt %d of task %s: %w", t.Attempt, t.ID, ErrTaskBusy)
+		return fmt.Errorf("start attempt %d of task %s: %w", t.Attempt, t.ID, ErrTaskBusy)
 	}
 	if rival, ok := s.TaskRival(t.ID, t.Before); ok {
-		return fmt.Errorf("begin task %s: %w: %s", t.ID, ErrTaskBusy, rival.ID)
+		return fmt.Errorf("start task %s: %w: %s", t.ID, ErrTaskBusy, rival.ID)
 	}
 	t.Name, t.End, t.Ended, t.Status, t.After = s.Nodes[t.Node].Name, "", time.Time{}, 0, nil
 	s.Tasks = slices.DeleteFunc(slices.Clone(s.Tasks), func(o Task) bool { return o.ID == t.ID })
@@ -149,17 +150,18 @@ func (s *State) endTask(c EndTask) error {
 	switch c.End {
 	case TaskDone:
 		if !s.TaskRuns(t) {
-			return fmt.Errorf("end task %s of epoch %d: %w: that is %d", t.ID, t.Epoch, ErrStaleEpoch, s.Primary.Epoch)
+			return fmt.Errorf("finish task %s of epoch %d: %w: the current epoch is %d", t.ID, t.Epoch, ErrStaleEpoch,
+				s.Primary.Epoch)
 		}
 		if len(c.After) > MaxTaskDatabases {
-			return fmt.Errorf("end task %s: %w: it has %d databases", t.ID, ErrInvalid, len(c.After))
+			return fmt.Errorf("finish task %s: %w: it has %d databases", t.ID, ErrInvalid, len(c.After))
 		}
 		t.After = c.After
 	case TaskFailed:
 		t.Status = c.Status
 	case TaskCutOff:
 	default:
-		return fmt.Errorf("end task %s: %w end %.64q", t.ID, ErrInvalid, c.End)
+		return fmt.Errorf("finish task %s: %w outcome %.64q", t.ID, ErrInvalid, c.End)
 	}
 	t.End, t.Ended = c.End, c.At
 	s.Tasks = slices.Clone(s.Tasks)

@@ -40,7 +40,7 @@ type Spokesman struct {
 func NewSpokesman(token secure.Token, node string) (*Spokesman, error) {
 	credentials, err := secure.NewCredentials(token, node)
 	if err != nil {
-		return nil, fmt.Errorf("speak for node %s: %w", node, err)
+		return nil, fmt.Errorf("act on behalf of node %s: %w", node, err)
 	}
 	config := credentials.ClientConfig(rpc.Protocol)
 	return &Spokesman{client: rpc.NewClient(func(ctx context.Context, address string) (net.Conn, error) {
@@ -106,7 +106,7 @@ func (s *Spokesman) TellFenced(ctx context.Context, epoch uint64, voters []Peer)
 		err := member.DecodeError(s.client.Call(ctx, mux.At(t.peer.ID, t.peer.Address), methodCampaign, member.Empty{},
 			&answer))
 		if err != nil {
-			errs = append(errs, fmt.Errorf("ask node %s to stand for election: %w", t.peer.ID, err))
+			errs = append(errs, fmt.Errorf("ask node %s to start an election: %w", t.peer.ID, err))
 		}
 		if answer.Began {
 			break

@@ -130,10 +130,11 @@ func (s *Succession) replacePrimary(ctx context.Context) {
 		rank, wait := s.pollVoters(ctx, primary)
 		if wait == 0 {
 			if rank == turn {
-				s.config.Logger.Info("stand for election: no majority hears the primary", "primary", s.member.NameOf(primary),
+				s.config.Logger.Info("starting an election because no majority is in contact with the primary", "primary",
+					s.member.NameOf(primary),
 					"for", length)
 				if _, err := s.campaign(ctx, primary); err != nil {
-					s.config.Logger.Warn("stand for election", "error", err)
+					s.config.Logger.Warn("cannot start an election", "error", err)
 				}
 			}
 			turn++

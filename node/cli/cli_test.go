@@ -98,7 +98,7 @@ func TestExitStatus(t *testing.T) {
 		{"run --data-dir d --config " + missing, 2, "read configuration: open " + missing + ": no such file or directory"},
 		{"run --data-dir d --token-file " + missing, 1, "read token: open " + missing},
 		{"join --data-dir d", 2, "join a cluster: no node of it is named: give --peers HOST:PORT"},
-		{"join --data-dir d --peers 7400", 2, `peer "7400": want HOST:PORT`},
+		{"join --data-dir d --peers 7400", 2, `peer "7400": expected HOST:PORT`},
 		{"status --data-dir " + dir, 1, "find the node of data dir " + dir},
 		{"status --http 7480", 2, `read address "7480": want HOST:PORT`},
 		{"wait app", 2, `expected "<bookmark>"`},

@@ -62,7 +62,7 @@ func TestConfigCheck(t *testing.T) {
 		{"missing variable", "archive: s3://${NO_BUCKET}/x\n", `:1: archive: ${NO_BUCKET}: no such variable is set in the environment`},
 		{"what can't work together", "archive-compaction: [1h, 5m]\n", `archive compaction [1h0m0s 5m0s]: intervals must ascend`},
 		{"address", "listen: somewhere\n", `listen address "somewhere": want HOST:PORT`},
-		{"peer", "peers: [7400]\n", `peer "7400": want HOST:PORT`},
+		{"peer", "peers: [7400]\n", `peer "7400": expected HOST:PORT`},
 		{"key of another command", "name: n1\nport: 3000\n", `:2: "lsnode run" ignores "port": to serve an application, use "proxy`},
 		{"home directory", "db: app=~/app.db\n", `:1: db: "~" is not expanded in ~/app.db`},
 		{"token twice", "token: x\ntoken-file: y\n", "--token and --token-file are both given"},

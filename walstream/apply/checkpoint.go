@@ -72,7 +72,7 @@ func (r *Replica) Run(ctx context.Context) error {
 			r.c.Checkpointed(err)
 		}
 		if err != nil && ctx.Err() == nil {
-			r.c.Logger.Error("checkpoint of a copy failed; it is tried again", "path", r.c.DB.Path(), "error", err)
+			r.c.Logger.Error("replica checkpoint failed; retrying", "path", r.c.DB.Path(), "error", err)
 		}
 		next = r.walFrames() + r.checkpointInterval()
 		switch {
@@ -82,7 +82,7 @@ func (r *Replica) Run(ctx context.Context) error {
 		case isIdle: // nothing to do until the next Apply
 			sqlitedb.Apart(func() {
 				if err := r.releaseIdleResources(); err != nil {
-					r.c.Logger.Warn("give back what applying needs", "path", r.c.DB.Path(), "error", err)
+					r.c.Logger.Warn("cannot release the resources of an idle replica", "path", r.c.DB.Path(), "error", err)
 				}
 			})
 		}

@@ -13,7 +13,7 @@ import (
 // ErrNotOneLine is wrapped by the error of [Coalesce] if the transactions cannot be merged: they have a
 // gap, belong to different databases, differ in page size, or include a base record. The merged
 // transaction's page iterator also returns it if pages are missing when the input is reread.
-var ErrNotOneLine = errors.New("transactions do not follow each other")
+var ErrNotOneLine = errors.New("transactions are not consecutive")
 
 // DefaultCoalesceMemory is the default limit, in bytes, on the page images that Coalesce buffers.
 const DefaultCoalesceMemory = 64 << 20

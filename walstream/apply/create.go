@@ -22,7 +22,7 @@ import (
 
 // ErrExists is wrapped by the error of [Create] if the path is occupied by anything but a placeholder or an
 // unused empty file, or if the path has a -wal or -journal file.
-var ErrExists = errors.New("a file is in the way")
+var ErrExists = errors.New("a file already exists at the replica's path")
 
 // tempPrefix is the file name prefix of replicas and placeholders under construction.
 const tempPrefix = ".lsnode-new-"
@@ -82,7 +82,7 @@ func CreateWith(ctx context.Context, path string, o CreateOptions,
 ) (err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("create copy %s: %w", path, err)
+			err = fmt.Errorf("create replica %s: %w", path, err)
 		}
 	}()
 	if err := checkNoConflict(path); err != nil {
@@ -250,7 +250,7 @@ func build(ctx context.Context, f *os.File, path string, o CreateOptions,
 		return nil, nil, err
 	}
 	if got := table.Checksum(); got != h.Post.Checksum {
-		return nil, nil, fmt.Errorf("%w: its source says %s, the pages have %s", ErrChecksum, h.Post.Checksum, got)
+		return nil, nil, fmt.Errorf("%w: the source reports %s, but the pages have %s", ErrChecksum, h.Post.Checksum, got)
 	}
 	table.Begin(h.PageCount, nil).Commit(h.Post)
 	if err := setNewOwner(f, path, o); err != nil {

@@ -40,7 +40,7 @@ func NewEmergencyFence(path string) *EmergencyFence { return &EmergencyFence{pat
 // WAL deleted.
 func (e *EmergencyFence) Open(ctx context.Context) error {
 	if err := e.open(ctx); err != nil {
-		return fmt.Errorf("make ready to fence %s: %w", e.path, err)
+		return fmt.Errorf("prepare to fence %s: %w", e.path, err)
 	}
 	return nil
 }
@@ -63,7 +63,7 @@ func (e *EmergencyFence) TryHold() (bool, error) {
 	var err error
 	e.lockHeld, err = sqlitefile.TryLock(e.db.Shm(), sqlitefile.LockWrite, 1, true)
 	if err != nil {
-		return false, fmt.Errorf("keep writers out of %s: %w", e.path, err)
+		return false, fmt.Errorf("block writers of %s: %w", e.path, err)
 	}
 	return e.lockHeld, nil
 }
@@ -76,7 +76,7 @@ func (e *EmergencyFence) Hold(ctx context.Context) error {
 		e.lockHeld = err == nil
 	}
 	if err != nil {
-		return fmt.Errorf("keep writers out of %s: %w", e.path, err)
+		return fmt.Errorf("block writers of %s: %w", e.path, err)
 	}
 	return nil
 }
@@ -88,7 +88,7 @@ func (e *EmergencyFence) Release() error {
 	}
 	e.lockHeld = false
 	if err := sqlitefile.Unlock(e.db.Shm(), sqlitefile.LockWrite, 1); err != nil {
-		return fmt.Errorf("let writers into %s: %w", e.path, err)
+		return fmt.Errorf("unblock writers of %s: %w", e.path, err)
 	}
 	return nil
 }

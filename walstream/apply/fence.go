@@ -112,7 +112,7 @@ func (r *Replica) acquireLocked(ctx context.Context, held *sqlitedb.WriteLock) (
 		if err = errors.Join(err, lock.Release()); !errors.Is(err, sqlitefile.ErrTornIndex) {
 			return err
 		}
-		r.c.Logger.Warn("wal-index is torn: a writer died; SQLite recovers it", "path", r.c.DB.Path())
+		r.c.Logger.Warn("wal-index is torn because a writer crashed; SQLite will recover it", "path", r.c.DB.Path())
 		if rerr := r.c.DB.Recover(ctx); rerr != nil {
 			return errors.Join(err, rerr)
 		}

@@ -39,7 +39,7 @@ func createPlaceholder(path string, own func(*os.File) error) error {
 	}
 	f, err := os.CreateTemp(filepath.Dir(path), tempPrefix+filepath.Base(path)+"-*")
 	if err != nil {
-		return fmt.Errorf("hold the place of copy %s: %w", path, err)
+		return fmt.Errorf("create placeholder for replica %s: %w", path, err)
 	}
 	_, err = f.Write(sqlitefile.ReadonlyPage())
 	err = errors.Join(err, own(f), f.Close())
@@ -53,7 +53,7 @@ func createPlaceholder(path string, own func(*os.File) error) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("hold the place of copy %s: %w", path, err)
+		return fmt.Errorf("create placeholder for replica %s: %w", path, err)
 	}
 	return nil
 }
@@ -76,10 +76,10 @@ func RemovePlaceholder(path string) error {
 	}
 	f, err := os.OpenFile(path, os.O_RDWR|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 	if err != nil {
-		return fmt.Errorf("give the place %s back: %w", path, err)
+		return fmt.Errorf("remove placeholder %s: %w", path, err)
 	}
 	if err := errors.Join(durable.Remove(path), invalidatePlaceholder(f), f.Close()); err != nil {
-		return fmt.Errorf("give the place %s back: %w", path, err)
+		return fmt.Errorf("remove placeholder %s: %w", path, err)
 	}
 	return nil
 }
@@ -96,7 +96,7 @@ func invalidatePlaceholder(f *os.File) error {
 func replacePlaceholder(name, path string) error {
 	f, err := os.OpenFile(path, os.O_RDWR|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 	if err != nil {
-		return fmt.Errorf("take the place that was held: %w", err)
+		return fmt.Errorf("replace placeholder: %w", err)
 	}
 	err = os.Rename(name, path)
 	if err == nil {

@@ -126,7 +126,8 @@ func (r *Replica) changeRecordLocked(change func(*state)) error {
 // would do so on close and change the file. The caller holds r.record.
 func (r *Replica) shutdownStampLocked(ctx context.Context) (sqlitedb.Written, error) {
 	if err := r.copyFrames(ctx, r.walFrames()); err != nil {
-		r.c.Logger.Debug("the WAL is left to whoever uses the copy last", "path", r.c.DB.Path(), "error", err)
+		r.c.Logger.Debug("cannot checkpoint the replica at shutdown; the last connection to close will do so", "path",
+			r.c.DB.Path(), "error", err)
 	}
 	r.clearReleased()
 	return r.c.DB.Written()
@@ -139,7 +140,7 @@ const releasedAttr = "user.lsnode.released"
 // markReleased sets releasedAttr on f, if the file system supports extended attributes.
 func markReleased(f *os.File) error {
 	if err := unix.Fsetxattr(int(f.Fd()), releasedAttr, []byte("1"), 0); err != nil && !errors.Is(err, unix.ENOTSUP) {
-		return fmt.Errorf("note that it is released: %w", err)
+		return fmt.Errorf("mark the file as released: %w", err)
 	}
 	return nil
 }
@@ -154,7 +155,7 @@ func (r *Replica) Released() bool {
 func (r *Replica) clearReleased() {
 	err := unix.Fremovexattr(int(r.files.Main.Fd()), releasedAttr)
 	if err != nil && !errors.Is(err, unix.ENODATA) && !errors.Is(err, unix.ENOTSUP) {
-		r.c.Logger.Debug("it stays noted that the copy was released", "path", r.c.DB.Path(), "error", err)
+		r.c.Logger.Debug("cannot clear the replica's released attribute", "path", r.c.DB.Path(), "error", err)
 	}
 }
 

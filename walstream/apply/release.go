@@ -78,9 +78,9 @@ func inUse(db *sqlitedb.DB) error {
 	case err == nil && held && pid > 0:
 		return fmt.Errorf("%w: process %d; wait until it has finished", ErrInUse, pid)
 	case err == nil && held:
-		return fmt.Errorf("%w: most likely a running lsnode; stop it, or remove the database from it, first", ErrInUse)
+		return fmt.Errorf("%w: most likely a running lsnode; first stop it or remove the database from it", ErrInUse)
 	}
-	return fmt.Errorf("%w: try again", ErrInUse)
+	return fmt.Errorf("%w; try again", ErrInUse)
 }
 
 // truncateWAL checkpoints and empties the WAL unless another connection needs it, so that the main file

@@ -23,16 +23,16 @@ import (
 var (
 	// ErrChecksum means that applying the transaction would not produce the checksum in its header. Nothing
 	// became visible, and the replica needs repair.
-	ErrChecksum = errors.New("checksum after the transaction differs")
+	ErrChecksum = errors.New("checksum mismatch after the transaction")
 	// ErrGap means that the transaction does not start at the replica's position.
-	ErrGap = errors.New("transaction does not follow")
+	ErrGap = errors.New("transaction does not follow the replica's position")
 	// ErrPageSize means that the replica has a different page size and must be recreated.
 	ErrPageSize = errors.New("page size differs")
 	// ErrMalformed means that the transaction has an invalid kind, size or page.
 	ErrMalformed = errors.New("malformed transaction")
 	// ErrUnsettled means that the replica's content is unknown; call Settle or Repair first. It wraps
 	// ErrChecksum because both errors are handled by comparing the content.
-	ErrUnsettled = fmt.Errorf("content of the copy is not known: %w", ErrChecksum)
+	ErrUnsettled = fmt.Errorf("replica content is unknown: %w", ErrChecksum)
 	// ErrNotFenced means that the Replica does not hold the write lock.
 	ErrNotFenced = errors.New("database is not fenced by this node")
 )
@@ -133,7 +133,7 @@ func (s Start) String() string {
 	case StartRebooted:
 		return "after a reboot"
 	case StartTouched:
-		return "after somebody has written to it"
+		return "after another process wrote to it"
 	}
 	return fmt.Sprintf("Start(%d)", int(s))
 }

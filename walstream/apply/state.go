@@ -38,7 +38,7 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // errStateVersion is returned for a state file written by a newer version of lsnode.
-var errStateVersion = errors.New("state file has a version that is not known")
+var errStateVersion = errors.New("state file has an unknown version")
 
 // state is the content of one slot of the state file. It is comparable.
 type state struct {
@@ -95,7 +95,7 @@ func parseState(b []byte) (s state, sequence uint64, ok bool, err error) {
 		return state{}, 0, false, nil
 	}
 	if v := binary.BigEndian.Uint16(b[8:]); v != stateVersion {
-		return state{}, 0, false, fmt.Errorf("%w: %d, this program knows %d: upgrade this node", errStateVersion, v,
+		return state{}, 0, false, fmt.Errorf("%w: %d (supported up to %d); upgrade this node", errStateVersion, v,
 			stateVersion)
 	}
 	flags := binary.BigEndian.Uint16(b[10:])

@@ -74,7 +74,7 @@ func TestStateVersion(t *testing.T) {
 	b[9]++
 	binary.BigEndian.PutUint32(b[stateSlot-4:], crc32.Checksum(b[:stateSlot-4], castagnoli))
 	os.WriteFile(path, b, 0o600)
-	if _, err := openState(path); !errors.Is(err, errStateVersion) || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), "2, this program knows 1: upgrade this node") {
+	if _, err := openState(path); !errors.Is(err, errStateVersion) || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), "2 (supported up to 1); upgrade this node") {
 		t.Fatalf("got %v", err)
 	}
 }

@@ -80,14 +80,14 @@ func (r *Replica) checkLocked(t *walstream.Txn, repair bool) error {
 	case !repair && at.IsZero():
 		return ErrUnsettled
 	case !repair && t.Pre != at:
-		return fmt.Errorf("%w: it begins at %s, the copy is at %s", ErrGap, t.Pre, at)
+		return fmt.Errorf("%w: it starts at %s, but the replica is at %s", ErrGap, t.Pre, at)
 	}
 	switch t.Kind {
 	case walstream.KindPages:
 		return r.checkPages(t)
 	case walstream.KindEpoch:
 		if has := r.c.Table.Checksum(); t.Post.Checksum != has {
-			return fmt.Errorf("%w: epoch record says %s, the copy has %s", ErrChecksum, t.Post.Checksum, has)
+			return fmt.Errorf("%w: epoch record has %s, but the replica has %s", ErrChecksum, t.Post.Checksum, has)
 		}
 		return nil
 	}
@@ -96,10 +96,10 @@ func (r *Replica) checkLocked(t *walstream.Txn, repair bool) error {
 
 func (r *Replica) checkPages(t *walstream.Txn) error {
 	if t.PageSize != r.c.DB.PageSize() {
-		return fmt.Errorf("%w: %d, the copy has %d", ErrPageSize, t.PageSize, r.c.DB.PageSize())
+		return fmt.Errorf("%w: %d, but the replica has %d", ErrPageSize, t.PageSize, r.c.DB.PageSize())
 	}
 	if t.Pages == nil || t.PageCount == 0 || t.PageCount > pagesum.MaxPages {
-		return fmt.Errorf("%w: database of %d pages, or none in the transaction", ErrMalformed, t.PageCount)
+		return fmt.Errorf("%w: database of %d pages, or no pages in the transaction", ErrMalformed, t.PageCount)
 	}
 	return nil
 }
@@ -140,7 +140,7 @@ func (r *Replica) writeLocked(ctx context.Context, t *walstream.Txn) error {
 	}
 	// Compare only now, because the page iterator may set t.Post.Checksum as it finishes.
 	if got := u.Checksum(); got != t.Post.Checksum {
-		return fmt.Errorf("%w: the transaction says %s, the copy would have %s", ErrChecksum, t.Post.Checksum, got)
+		return fmt.Errorf("%w: the transaction has %s, but the replica would have %s", ErrChecksum, t.Post.Checksum, got)
 	}
 	if err := r.commitLocked(t.PageCount, written); err != nil {
 		return err

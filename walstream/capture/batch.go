@@ -15,7 +15,7 @@ import (
 )
 
 // errFrames is wrapped by errors about WAL frames that do not match the wal-index.
-var errFrames = errors.New("the WAL is not what the wal-index says")
+var errFrames = errors.New("the WAL does not match the wal-index")
 
 // walPoint is a frame boundary in one generation of the WAL, which the salt identifies.
 type walPoint struct {
@@ -143,7 +143,7 @@ func checkFrame(f sqlitefile.FrameHeader, no uint32, h sqlitefile.IndexHeader) e
 	case f.PageNo == 0:
 		return fmt.Errorf("%w: frame %d has no page", errFrames, no)
 	case no == h.MaxFrame && (f.Cksum != h.Cksum && !f.Unsealed() || f.PageCount != h.PageCount || !f.IsCommit()):
-		return fmt.Errorf("%w: frame %d is not the commit that it names as the last", errFrames, no)
+		return fmt.Errorf("%w: frame %d is the last frame in the wal-index but is not a commit frame", errFrames, no)
 	}
 	return nil
 }

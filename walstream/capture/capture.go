@@ -249,7 +249,7 @@ func (c *Capture) resealLocked() error {
 		c.advanceLocked(pointAt(h), c.Position())
 	}
 	c.unsealed = false
-	c.log.Info("gave commits checksums that SQLite had left out")
+	c.log.Info("added WAL checksums that SQLite had omitted")
 	return nil
 }
 
@@ -290,7 +290,7 @@ func (c *Capture) shipLocked(ctx context.Context, b *batch) error {
 	// If another file was moved over the database while the old WAL stayed, new commits mix pages of both
 	// databases. Check after reading the commits, so that the check covers all of them.
 	if c.db.Mixed() {
-		return fmt.Errorf("%w: another one has the path %s", ErrReplaced, c.db.Path())
+		return fmt.Errorf("%w: %s is now a different file", ErrReplaced, c.db.Path())
 	}
 	u := c.table.Begin(b.pageCount, c.update)
 	for _, r := range b.refs {

@@ -87,7 +87,7 @@ func (c Config) validate() error {
 	case c.DB == nil, c.Table == nil, c.Sink == nil:
 		return errors.New("capture needs a database, a table and a sink")
 	case !walstream.ValidName(c.Name):
-		return errors.New("capture needs a name of a database")
+		return errors.New("capture needs a database name")
 	case c.Epoch == 0:
 		return errors.New("capture needs an epoch")
 	case c.Table.PageSize() != c.DB.PageSize():
@@ -100,7 +100,7 @@ func (c Config) validate() error {
 var (
 	// ErrDiscontinuous means that capture cannot prove that the WAL continues from the last captured location.
 	// The error is a [*Discontinuity].
-	ErrDiscontinuous = errors.New("the WAL does not continue what was captured")
+	ErrDiscontinuous = errors.New("the WAL does not continue from the captured position")
 	// ErrFenced means that page 1 marks the database as read-only. A primary never sets that mark while it
 	// captures, so another process has fenced the database.
 	ErrFenced = errors.New("the database was fenced by another process")
@@ -117,7 +117,7 @@ var (
 	// differences.
 	ErrRewritten = errors.New("the database file was written to outside SQLite")
 	// ErrNotResumed means that Resume or Rebase must be called first.
-	ErrNotResumed = errors.New("capture has no place in the WAL yet")
+	ErrNotResumed = errors.New("capture has no WAL offset yet")
 )
 
 // Discontinuity explains why the WAL cannot be shown to continue the captured data. It wraps

@@ -152,7 +152,7 @@ func (c *Capture) Flush(ctx context.Context) (walstream.Position, error) {
 func (c *Capture) waitAndResealLocked(ctx context.Context) error {
 	lock, err := c.blockWritersLocked(ctx)
 	if err != nil {
-		return fmt.Errorf("wait for a writer to give commits the checksums that SQLite has left out: %w", err)
+		return fmt.Errorf("acquire the write lock before adding WAL checksums that SQLite omitted: %w", err)
 	}
 	return errors.Join(c.resealLocked(), lock.Release())
 }

@@ -98,7 +98,7 @@ func (p *pacer) arm(t *filewatch.Target, warn func(string, ...any)) {
 	p.lastArm = now
 	err := t.Arm()
 	if err != nil && !p.unwatched {
-		warn("watch files: looking at them every few milliseconds instead", "error", err)
+		warn("cannot watch files; polling every few milliseconds instead", "error", err)
 	}
 	p.unwatched = err != nil
 }

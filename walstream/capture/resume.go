@@ -172,11 +172,11 @@ func checkContinuity(db *sqlitedb.DB, p walstream.Place, h sqlitefile.IndexHeade
 	}
 	switch at := pointOf(p); {
 	case p == walstream.Place{}:
-		return no("no place in it was logged")
+		return no("no WAL offset was logged")
 	case !was.SameFile(id):
-		return no("the database is another file: inode %d, not %d", id.Inode, p.Inode)
+		return no("the database is a different file: inode %d, not %d", id.Inode, p.Inode)
 	case at.salt == sqlitefile.Salt{}:
-		return no("the WAL was empty, which it is after every restart of the application")
+		return no("the WAL was empty, as it is after every restart of the application")
 	case at.salt != h.Salt:
 		return no("the WAL has restarted: salts %08x, not %08x", h.Salt, at.salt)
 	case at.frame > h.MaxFrame:
@@ -189,7 +189,7 @@ func checkContinuity(db *sqlitedb.DB, p walstream.Place, h sqlitefile.IndexHeade
 			return err
 		}
 		if f.Salt != at.salt || f.Cksum != at.cksum || !f.IsCommit() {
-			return no("frame %d is another one", at.frame)
+			return no("frame %d has changed", at.frame)
 		}
 		return nil
 	}

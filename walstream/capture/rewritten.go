@@ -22,9 +22,10 @@ type Rewritten struct {
 // Error describes the difference.
 func (r *Rewritten) Error() string {
 	if r.Built {
-		return fmt.Sprintf("%v: somebody has gone on with a page that is not what was captured", ErrRewritten)
+		return fmt.Sprintf("%v: a later commit modified a page that differs from the captured content", ErrRewritten)
 	}
-	return fmt.Sprintf("%v: %d pages are not what was captured, first page %d", ErrRewritten, len(r.Pages), r.Pages[0])
+	return fmt.Sprintf("%v: %d pages differ from the captured content, starting at page %d", ErrRewritten, len(r.Pages),
+		r.Pages[0])
 }
 
 // Unwrap returns [ErrRewritten].
@@ -58,7 +59,7 @@ func Below(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Ta
 	}
 	mismatched, err = comparison{db, table, frame}.sample(ctx, h, sampleSize, make([]byte, db.PageSize()))
 	if err != nil {
-		return nil, fmt.Errorf("see whether %s was written over: %w", db.Path(), err)
+		return nil, fmt.Errorf("check whether %s was overwritten: %w", db.Path(), err)
 	}
 	return mismatched, nil
 }

@@ -366,7 +366,7 @@ func (c *Capture) checkPath(t *filewatch.Target, p *pacer) error {
 	case err != nil:
 		return err
 	case replaced:
-		return fmt.Errorf("%w: another one has the path %s", ErrReplaced, c.db.Path())
+		return fmt.Errorf("%w: %s is now a different file", ErrReplaced, c.db.Path())
 	}
 	return c.checkWAL()
 }

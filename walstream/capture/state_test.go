@@ -426,7 +426,7 @@ func TestDamagedFrames(t *testing.T) {
 			t.Fatal(err)
 		}
 		err := runUntilError(t, w.c, w.c.Run)
-		if err == nil || !strings.Contains(err.Error(), "wal-index says") {
+		if err == nil || !strings.Contains(err.Error(), "does not match the wal-index") {
 			t.Errorf("byte %d of the frame header changed: Run: %v", at, err)
 		}
 	}

@@ -96,19 +96,19 @@ func MkdirAll(dir string) error {
 	info, err := os.Stat(dir)
 	if err == nil {
 		if !info.IsDir() {
-			return fmt.Errorf("make directory %s: not a directory", dir)
+			return fmt.Errorf("create directory %s: not a directory", dir)
 		}
 		return nil
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("make directory %s: %w", dir, err)
+		return fmt.Errorf("create directory %s: %w", dir, err)
 	}
 	parent := filepath.Dir(dir)
 	if err := MkdirAll(parent); err != nil {
 		return err
 	}
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("make directory %s: %w", dir, err)
+		return fmt.Errorf("create directory %s: %w", dir, err)
 	}
 	return SyncDir(parent)
 }
@@ -130,10 +130,10 @@ func Remove(path string) error {
 func Nameless(dir string) (*os.File, error) {
 	f, err := os.CreateTemp(dir, ".nameless-*")
 	if err != nil {
-		return nil, fmt.Errorf("make a temporary file: %w", err)
+		return nil, fmt.Errorf("create temporary file: %w", err)
 	}
 	if err := os.Remove(f.Name()); err != nil {
-		return nil, errors.Join(fmt.Errorf("make a temporary file: %w", err), f.Close())
+		return nil, errors.Join(fmt.Errorf("create temporary file: %w", err), f.Close())
 	}
 	return f, nil
 }

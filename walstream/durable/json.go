@@ -36,7 +36,7 @@ func ReadJSON(path string, version int, v any) error {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
 	if head.Version != version {
-		return fmt.Errorf("read %s: version is %d, this program knows %d: a later lsnode wrote it, upgrade this one", path,
+		return fmt.Errorf("read %s: written by a newer lsnode (format version %d, supported up to %d); upgrade this node", path,
 			head.Version, version)
 	}
 	if err := json.Unmarshal(text, v); err != nil {

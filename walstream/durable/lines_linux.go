@@ -25,7 +25,7 @@ func WriteLine(path string, lines [2][]byte, length, i int) (err error) {
 	var text []byte
 	for _, line := range lines {
 		if len(line) >= length {
-			return fmt.Errorf("write %s: a line of %d bytes, of %d", path, len(line), length-1)
+			return fmt.Errorf("write %s: line has %d bytes, but the limit is %d", path, len(line), length-1)
 		}
 		text = append(text, line...)
 		text = append(text, bytes.Repeat([]byte{' '}, length-1-len(line))...)

@@ -28,7 +28,7 @@ func Place(built, path string) error {
 
 func wrapPlaceError(path string, err error) error {
 	if err != nil {
-		return fmt.Errorf("give %s its name: %w", path, err)
+		return fmt.Errorf("move file to %s: %w", path, err)
 	}
 	return nil
 }
@@ -57,11 +57,11 @@ func TakeOver(f *os.File, old fs.FileInfo) error {
 			err = f.Chown(-1, gid)
 		}
 		if err != nil && !chownDenied(err) {
-			return fmt.Errorf("keep the owner of %s: %w", old.Name(), err)
+			return fmt.Errorf("preserve the owner of %s: %w", old.Name(), err)
 		}
 	}
 	if err := f.Chmod(old.Mode().Perm()); err != nil {
-		return fmt.Errorf("keep the mode of %s: %w", old.Name(), err)
+		return fmt.Errorf("preserve the mode of %s: %w", old.Name(), err)
 	}
 	return nil
 }

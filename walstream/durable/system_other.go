@@ -28,5 +28,5 @@ func Inode(fs.FileInfo) uint64 { return 0 }
 
 // Flock returns an error that wraps [errors.ErrUnsupported], because it is implemented only on Linux.
 func Flock(f *os.File, _ bool) (bool, error) {
-	return false, fmt.Errorf("lock %s: %w: this takes Linux", f.Name(), errors.ErrUnsupported)
+	return false, fmt.Errorf("lock %s: %w: requires Linux", f.Name(), errors.ErrUnsupported)
 }

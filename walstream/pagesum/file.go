@@ -39,7 +39,7 @@ const (
 // Errors returned by [Open]. Both mean that the table must be rebuilt by scanning the database.
 var (
 	ErrCorrupt = errors.New("page checksum table is damaged")
-	ErrVersion = errors.New("page checksum table has a version that is not known")
+	ErrVersion = errors.New("page checksum table has an unknown version")
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -69,13 +69,13 @@ func (s *slot) append(b []byte) []byte {
 // parseSlot decodes a slot. Its error wraps ErrCorrupt or ErrVersion.
 func parseSlot(b []byte) (slot, error) {
 	if len(b) < slotUsed || string(b[:8]) != magic {
-		return slot{}, fmt.Errorf("%w: no magic", ErrCorrupt)
+		return slot{}, fmt.Errorf("%w: invalid magic number", ErrCorrupt)
 	}
 	if v := binary.BigEndian.Uint16(b[8:]); v != version {
-		return slot{}, fmt.Errorf("%w: %d, this program knows %d", ErrVersion, v, version)
+		return slot{}, fmt.Errorf("%w: %d (supported up to %d)", ErrVersion, v, version)
 	}
 	if crc32.Checksum(b[:slotUsed-4], castagnoli) != binary.BigEndian.Uint32(b[slotUsed-4:]) {
-		return slot{}, fmt.Errorf("%w: CRC of its slot", ErrCorrupt)
+		return slot{}, fmt.Errorf("%w: slot CRC mismatch", ErrCorrupt)
 	}
 	return slot{
 		pageSize:  binary.BigEndian.Uint32(b[12:]),

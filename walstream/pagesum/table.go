@@ -14,7 +14,7 @@ const MaxPages = 0xfffffffe
 
 // ErrPageSize is wrapped by the error from [Open] if the stored table has a different page size, which
 // makes it unusable.
-var ErrPageSize = errors.New("table has another page size")
+var ErrPageSize = errors.New("table has a different page size")
 
 // Table holds the checksums of all pages of one database. It is safe for concurrent use. However, if
 // several [Update] values are pending at the same time, only one of them may be committed.
@@ -47,7 +47,7 @@ func New(pageSize uint32) *Table {
 // fails if pageSize is not a valid SQLite page size, and on I/O errors.
 func Open(path string, pageSize uint32) (*Table, error) {
 	if !sqlitefile.ValidPageSize(pageSize) {
-		return nil, fmt.Errorf("open page checksums %s: page size %d is not one of SQLite's", path, pageSize)
+		return nil, fmt.Errorf("open page checksums %s: page size %d is not a valid SQLite page size", path, pageSize)
 	}
 	f, slot, sums, err := openFile(path)
 	if err != nil {

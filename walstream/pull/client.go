@@ -73,7 +73,7 @@ func (c *Client) Heads(ctx context.Context) ([]Head, error) {
 		}
 	})
 	if err != nil {
-		return nil, fmt.Errorf("ask for positions: %w", err)
+		return nil, fmt.Errorf("request positions: %w", err)
 	}
 	return heads, nil
 }
@@ -177,7 +177,7 @@ func sendRequest(l *link, t frameType, payload []byte) error {
 	}
 	from, to, err := decodeHello(hello)
 	if err == nil && (from != protocolVersion || to != protocolVersion) {
-		err = fmt.Errorf("%w: node speaks pull protocol %d to %d, this program %d: upgrade the older one",
+		err = fmt.Errorf("%w: the peer supports pull protocol %d to %d, but this node uses %d; upgrade the older node",
 			walstream.ErrVersion, from, to, protocolVersion)
 	}
 	return err

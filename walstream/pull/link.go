@@ -115,7 +115,7 @@ func (l *link) readFrame(limit int) (frameType, []byte, error) {
 	}
 	sum := crc32.Update(wire.CRC(head[8:]), crc32.MakeTable(crc32.Castagnoli), l.in)
 	if sum != binary.BigEndian.Uint32(head[4:]) {
-		return 0, nil, fmt.Errorf("receive frame: %w: check sum differs", walstream.ErrCorrupt)
+		return 0, nil, fmt.Errorf("receive frame: %w: checksum mismatch", walstream.ErrCorrupt)
 	}
 	return frameType(head[8]), l.in, nil
 }

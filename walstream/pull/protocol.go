@@ -77,7 +77,7 @@ var (
 	// gives the reason.
 	ErrPeer = errors.New("node failed")
 	// ErrProtocol means that the peer violated the protocol.
-	ErrProtocol = errors.New("protocol violated")
+	ErrProtocol = errors.New("protocol violation")
 )
 
 // errorCode identifies the kind of error in an error frame.
@@ -140,7 +140,7 @@ type RemoteError struct {
 }
 
 // Error returns the peer's message, quoted and attributed to the peer.
-func (e *RemoteError) Error() string { return fmt.Sprintf("peer says: %q", e.Text) }
+func (e *RemoteError) Error() string { return fmt.Sprintf("peer reported: %q", e.Text) }
 
 // Unwrap returns the sentinel error for the peer's error code.
 func (e *RemoteError) Unwrap() error { return e.kind }
@@ -155,7 +155,7 @@ func encodeHello(from, to uint16) []byte {
 func decodeHello(b []byte) (from, to uint16, err error) {
 	r := &wire.Reader{B: b}
 	if name := r.Next(len(protocolName)); r.Err == nil && string(name) != protocolName {
-		return 0, 0, fmt.Errorf("%w: not a hello", ErrProtocol)
+		return 0, 0, fmt.Errorf("%w: invalid hello frame", ErrProtocol)
 	}
 	from, to = r.U16(), r.U16()
 	return from, to, r.End()

@@ -17,7 +17,7 @@ import (
 
 // ErrChecksum means that the received pages and the caller's pages together do not match the node's
 // database checksum. Either the caller's checksum table or the node's is wrong.
-var ErrChecksum = errors.New("checksum of the database differs")
+var ErrChecksum = errors.New("database checksum mismatch")
 
 // Repair describes a request to fetch the pages that a replica lacks, or all pages to seed a new replica.
 type Repair struct {
@@ -57,7 +57,7 @@ const maxEmptyRetries = 3
 // node.
 func (c *Client) Repair(ctx context.Context, q Repair) (*walstream.Txn, error) {
 	if q.Spool == nil || q.Spool.database != q.Database {
-		return nil, fmt.Errorf("repair %s: no spool for it", q.Database)
+		return nil, fmt.Errorf("repair %s: no spool for this database", q.Database)
 	}
 	a := &repairReceiver{q: q}
 	request := repairRequest{database: q.Database}
@@ -76,7 +76,7 @@ func (c *Client) Repair(ctx context.Context, q Repair) (*walstream.Txn, error) {
 		if ctx.Err() != nil || !retryable(err) || emptyRetries >= maxEmptyRetries {
 			return nil, fmt.Errorf("repair %s: %w", q.Database, err)
 		}
-		c.cfg.Logger.Info("repair goes on after an interruption", "database", q.Database,
+		c.cfg.Logger.Info("resuming repair after an interruption", "database", q.Database,
 			"received", a.received, "error", err)
 		select {
 		case <-time.After(50 * time.Millisecond << emptyRetries):
@@ -95,7 +95,7 @@ func retryable(err error) bool {
 }
 
 // ErrLocal means that the received pages could not be written to the local [Spool].
-var ErrLocal = errors.New("spool fails")
+var ErrLocal = errors.New("local spool failed")
 
 // repairReceiver is the client side of one repair, which may span several connections.
 type repairReceiver struct {
@@ -177,7 +177,7 @@ func (a *repairReceiver) window(first uint32, n int) error {
 	}
 	differ := append(bitmap(nil), payload...)
 	if !differ.valid(n) {
-		return fmt.Errorf("%w: answer of %d bytes about %d ranges", ErrProtocol, len(differ), n)
+		return fmt.Errorf("%w: response of %d bytes for %d ranges", ErrProtocol, len(differ), n)
 	}
 	for i := range n {
 		if !differ.has(i) {

@@ -24,7 +24,7 @@ func (s *Server) repair(ctx context.Context, l *link, q *repairRequest) (err err
 	case s.repairs <- struct{}{}:
 		defer func() { <-s.repairs }()
 	case <-busy.C:
-		return fmt.Errorf("repair %s: %w: %d repairs under way", db, ErrBusy, s.cfg.MaxRepairs)
+		return fmt.Errorf("repair %s: %w: %d repairs in progress", db, ErrBusy, s.cfg.MaxRepairs)
 	case <-ctx.Done():
 		return ctx.Err()
 	}

@@ -129,7 +129,7 @@ func (f *feed) ping(now time.Time) error {
 		return nil
 	}
 	if since, timeout := f.pending.Load(), 2*f.cfg.Stall; since != nil && now.Sub(*since) > timeout {
-		return fmt.Errorf("%w: no sign of life for %v", ErrProtocol, timeout)
+		return fmt.Errorf("%w: no heartbeat for %v", ErrProtocol, timeout)
 	}
 	f.pinged = now
 	f.pending.CompareAndSwap(nil, &now)

@@ -93,7 +93,7 @@ type Server struct {
 // NewServer returns a server. It does not listen or start any goroutine.
 func NewServer(cfg ServerConfig) (*Server, error) {
 	if cfg.Log == nil || cfg.Snapshot == nil {
-		return nil, errors.New("make pull server: log or snapshots missing")
+		return nil, errors.New("create pull server: log or snapshots missing")
 	}
 	cfg.Stall = cmp.Or(cfg.Stall, 30*time.Second)
 	cfg.PingInterval = cmp.Or(cfg.PingInterval, 5*time.Second)
@@ -157,7 +157,7 @@ func (s *Server) serveRequest(ctx context.Context, l *link) (more bool, err erro
 		}
 		return false, s.repair(ctx, l, q)
 	default:
-		return false, fmt.Errorf("%w: frame of type %d is no request", ErrRefused, t)
+		return false, fmt.Errorf("%w: frame of type %d is not a request", ErrRefused, t)
 	}
 }
 
@@ -172,7 +172,7 @@ func negotiateVersion(l *link) error {
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	case from > protocolVersion || to < protocolVersion:
-		return fmt.Errorf("%w: pull protocol %d to %d, this node speaks %d: upgrade the older one", walstream.ErrVersion,
+		return fmt.Errorf("%w: pull protocol %d to %d, but this node uses %d; upgrade the older node", walstream.ErrVersion,
 			from, to, protocolVersion)
 	}
 	return l.sendNow(frameHello, encodeHello(protocolVersion, protocolVersion))

@@ -192,7 +192,7 @@ func (s *largeTxn) records(yield func([]byte, error) bool) {
 // each calls f for each record as it is received, until f returns false. It can be used only once.
 func (s *largeTxn) each(f func() bool) error {
 	if s.consumed {
-		return fmt.Errorf("walk over %s at %v: it was already taken from the connection", s.txn.Database, s.txn.Post)
+		return fmt.Errorf("read pages of %s at %v: they were already consumed from the connection", s.txn.Database, s.txn.Post)
 	}
 	s.consumed = true
 	for f() {
@@ -217,7 +217,7 @@ func (s *largeTxn) next() error {
 	case err != nil:
 		return err
 	case rec == nil:
-		return fmt.Errorf("%w: the end within a transaction", ErrProtocol)
+		return fmt.Errorf("%w: stream ended inside a transaction", ErrProtocol)
 	}
 	if _, err := s.seq.Add(rec); err != nil {
 		return err

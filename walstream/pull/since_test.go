@@ -398,7 +398,7 @@ func TestVersionsAreNegotiated(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = l.expect(frameHello, maxControl)
-	if !errors.Is(err, walstream.ErrVersion) || !strings.Contains(err.Error(), "pull protocol 2 to 7, this node speaks 1: upgrade the older one") {
+	if !errors.Is(err, walstream.ErrVersion) || !strings.Contains(err.Error(), "pull protocol 2 to 7, but this node uses 1; upgrade the older node") {
 		t.Errorf("a client of the future got %v", err)
 	}
 }
@@ -421,7 +421,7 @@ func TestServerOfLaterVersion(t *testing.T) {
 		}
 	}()
 	err := sendRequest(newLink(theirs, wiretest.Timeout), frameHeads, nil)
-	if !errors.Is(err, walstream.ErrVersion) || !strings.Contains(err.Error(), "node speaks pull protocol 3 to 4, this program 1: upgrade the older one") {
+	if !errors.Is(err, walstream.ErrVersion) || !strings.Contains(err.Error(), "peer supports pull protocol 3 to 4, but this node uses 1; upgrade the older node") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -258,10 +258,10 @@ func (s *Spool) flush() error {
 	}
 	off := int64(s.first-1) * int64(s.pageSize)
 	if _, err := s.pages.WriteAt(run, off); err != nil {
-		return fmt.Errorf("keep page %d: %w", s.first, err)
+		return fmt.Errorf("store page %d: %w", s.first, err)
 	}
 	if _, err := s.sums.WriteAt(encoded, int64(s.first-1)*8); err != nil {
-		return fmt.Errorf("keep page %d: %w", s.first, err)
+		return fmt.Errorf("store page %d: %w", s.first, err)
 	}
 	for i, sum := range sums {
 		s.setSum(s.first+uint32(i), sum)

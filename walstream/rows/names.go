@@ -32,9 +32,9 @@ const maxNamed = 1 << 25
 var (
 	// ErrUnread is returned when the table of a written page is unknown, typically because it is an overflow
 	// page. Call [Names.Read] to scan the database, and then retry.
-	ErrUnread = errors.New("it is not known to which table a page belongs")
+	ErrUnread = errors.New("the table that owns a page is unknown")
 	// ErrLarge is returned when a database has too many pages for [Names].
-	ErrLarge = fmt.Errorf("tables are named in databases of up to %d pages", maxNamed)
+	ErrLarge = fmt.Errorf("changed tables can be identified only in databases of up to %d pages", maxNamed)
 )
 
 // NewNames returns a Names that starts from the database state p. It reads the schema and the interior

@@ -39,7 +39,7 @@ type tableScan struct {
 // tree visits the rows in the subtree at page no, in key order.
 func (r *tableScan) tree(no uint32, depth int) (more bool, err error) {
 	if depth > maxHeight {
-		return false, fmt.Errorf("%w: a b-tree has no end", ErrCorrupt)
+		return false, fmt.Errorf("%w: a b-tree is too deep or has a cycle", ErrCorrupt)
 	}
 	n, err := r.node(no)
 	if err != nil {

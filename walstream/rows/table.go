@@ -108,7 +108,7 @@ func (t *Table) row(e encoding, rowid int64, record []byte) ([]Value, error) {
 	}
 	for _, c := range t.record[min(n, len(t.record)):] {
 		if t.Columns[c].defaultUnknown {
-			return nil, fmt.Errorf("%w: of column %q in table %q", ErrDefault, t.Columns[c].Name, t.Name)
+			return nil, fmt.Errorf("%w: column %q in table %q", ErrDefault, t.Columns[c].Name, t.Name)
 		}
 		row[c] = t.Columns[c].Default
 	}

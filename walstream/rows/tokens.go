@@ -40,7 +40,7 @@ func tokens(sql string) (all []token, err error) {
 		case c == '\'' || c == '"' || c == '`' || c == '[':
 			text, n, ok := quoted(sql[i:])
 			if !ok {
-				return nil, fmt.Errorf("%w: a quote has no end in %.80q", ErrCorrupt, sql)
+				return nil, fmt.Errorf("%w: unterminated quote in %.80q", ErrCorrupt, sql)
 			}
 			kind := byte('q')
 			if c == '\'' {
@@ -51,7 +51,7 @@ func tokens(sql string) (all []token, err error) {
 		case (c == 'x' || c == 'X') && i+1 < len(sql) && sql[i+1] == '\'':
 			text, n, ok := quoted(sql[i+1:])
 			if !ok {
-				return nil, fmt.Errorf("%w: a quote has no end in %.80q", ErrCorrupt, sql)
+				return nil, fmt.Errorf("%w: unterminated quote in %.80q", ErrCorrupt, sql)
 			}
 			all = append(all, token{'x', text})
 			i += n + 1

@@ -28,7 +28,7 @@ type Conn struct {
 func (db *DB) StandStill() { db.noConnect.Store(true) }
 
 // errNoConnect is returned for statements on a Conn created after [DB.StandStill].
-var errNoConnect = errors.New("nothing but reads of pages is possible any more: the database is about to be closed")
+var errNoConnect = errors.New("the database is closing and allows only page reads")
 
 // dial opens a connection to an existing file.
 func dial(path string, busy time.Duration) (*Conn, error) {
@@ -111,7 +111,7 @@ func (c *Conn) Exec(sql string) error {
 // of the wal-index, for at most the busy timeout.
 func (c *Conn) BeginRead() error {
 	if c.reading {
-		return errors.New("begin read: one has begun already")
+		return errors.New("begin read: a read transaction is already open")
 	}
 	if c.c == nil {
 		return nil

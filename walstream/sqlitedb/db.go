@@ -21,7 +21,7 @@ var ErrClosed = errors.New("database is closed")
 // ErrMoved is wrapped by the errors of a DB whose database, -wal or -shm path now refers to a different
 // file or to none. A new connection would open the wrong file, and could create a WAL while another process
 // is about to restore one.
-var ErrMoved = errors.New("another file, or none, has its name or that of its WAL")
+var ErrMoved = errors.New("the database file or its WAL was moved, deleted or replaced")
 
 // Options configures [Open].
 type Options struct {

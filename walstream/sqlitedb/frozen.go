@@ -76,7 +76,7 @@ func (f *Frozen) lockRollback(ctx context.Context) error {
 	}
 	if h, err := sqlitefile.ParseDBHeader(page1); err != nil || h.ReadVersion == sqlitefile.MarkWAL ||
 		h.PageSize != db.pageSize {
-		return fmt.Errorf("lock %s: its journal mode or page size changed meanwhile; try again", db.path)
+		return fmt.Errorf("lock %s: its journal mode or page size changed concurrently; try again", db.path)
 	}
 	return nil
 }

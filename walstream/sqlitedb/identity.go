@@ -46,12 +46,12 @@ func (db *DB) Place(salt sqlitefile.Salt, frame uint32, cksum sqlitefile.Cksum) 
 func (db *DB) Replaced() (bool, error) {
 	same, err := sameFile(db.path, db.main)
 	if err != nil {
-		return true, fmt.Errorf("look at database %s: %w", db.path, err)
+		return true, fmt.Errorf("stat database %s: %w", db.path, err)
 	}
 	for _, f := range []*os.File{db.wal, db.shm} {
 		ok, err := sameFile(f.Name(), f)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return true, fmt.Errorf("look at %s: %w", f.Name(), err)
+			return true, fmt.Errorf("stat %s: %w", f.Name(), err)
 		}
 		same = same && ok
 	}
@@ -93,7 +93,7 @@ func Identify(f *os.File) (Identity, error) {
 	id := Identity{Device: st.Dev, Inode: st.Ino}
 	b, err := hex.DecodeString(strings.ReplaceAll(strings.TrimSpace(string(text)), "-", ""))
 	if err != nil || len(b) != len(id.BootID) {
-		return Identity{}, fmt.Errorf("read boot ID: %q is not one", text)
+		return Identity{}, fmt.Errorf("read boot ID: invalid value %q", text)
 	}
 	copy(id.BootID[:], b)
 	return id, nil

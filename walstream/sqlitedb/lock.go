@@ -16,11 +16,11 @@ func (db *DB) LockWrite(ctx context.Context) (*WriteLock, error) {
 	select {
 	case db.writeSem <- struct{}{}:
 	case <-ctx.Done():
-		return nil, fmt.Errorf("take the write lock of %s: %w", db.path, context.Cause(ctx))
+		return nil, fmt.Errorf("acquire the write lock of %s: %w", db.path, context.Cause(ctx))
 	}
 	if err := sqlitefile.Lock(ctx, db.shm, sqlitefile.LockWrite, 1, true); err != nil {
 		<-db.writeSem
-		return nil, fmt.Errorf("keep writers out of %s: %s%w", db.path, db.describeWriter(), err)
+		return nil, fmt.Errorf("block writers of %s: %s%w", db.path, db.describeWriter(), err)
 	}
 	return &WriteLock{db: db}, nil
 }
@@ -34,9 +34,9 @@ func (db *DB) describeWriter() string {
 	}
 	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
 	if err != nil {
-		return fmt.Sprintf("process %d keeps a write transaction open: ", pid)
+		return fmt.Sprintf("process %d has an open write transaction: ", pid)
 	}
-	return fmt.Sprintf("process %d (%s) keeps a write transaction open: ", pid, bytes.TrimSpace(name))
+	return fmt.Sprintf("process %d (%s) has an open write transaction: ", pid, bytes.TrimSpace(name))
 }
 
 // TryLockWrite is like LockWrite, but returns nil instead of waiting.

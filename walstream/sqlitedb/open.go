@@ -152,7 +152,7 @@ func (db *DB) refuseSQLite(err error) error {
 	case sqlite3.ErrBusy, sqlite3.ErrLocked:
 		pid, held, herr := sqlitefile.Holder(db.main, sharedFirst)
 		if herr == nil && held {
-			err = fmt.Errorf("process %d has it: %w", pid, err)
+			err = fmt.Errorf("locked by process %d: %w", pid, err)
 		}
 		return db.refuse(Exclusive, err)
 	case sqlite3.ErrNotADB:

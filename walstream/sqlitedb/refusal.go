@@ -16,22 +16,22 @@ type Reason string
 const (
 	NotFound    Reason = "it does not exist"
 	NotRegular  Reason = "it is not a regular file"
-	Empty       Reason = "it is empty: no database has been made in it yet"
+	Empty       Reason = "it is empty: no database has been created in it yet"
 	NotDatabase Reason = "it is not a SQLite database"
 	Encrypted   Reason = "it is encrypted, or not a SQLite database"
-	TooNew      Reason = "it was made for a later version of SQLite"
-	Exclusive   Reason = "another process keeps it locked: EXCLUSIVE locking mode, or a long transaction outside WAL mode"
+	TooNew      Reason = "it requires a newer version of SQLite"
+	Exclusive   Reason = "another process holds a lock on it (EXCLUSIVE locking mode, or a long transaction outside WAL mode)"
 	NotWAL      Reason = "it is not in WAL mode"
-	NoWAL       Reason = "it can't be put in WAL mode"
-	Unreadable  Reason = "SQLite can't read it"
-	Malformed   Reason = "it is damaged so that SQLite can't open it"
+	NoWAL       Reason = "it cannot be switched to WAL mode"
+	Unreadable  Reason = "SQLite cannot read it"
+	Malformed   Reason = "it is damaged and SQLite cannot open it"
 	NoAccess    Reason = "access is denied: lsnode must be able to read and write the database, its -wal and its -shm"
 )
 
 // ErrTooMany means that the process or the host has reached its limit of open files. It is not a [Refusal],
 // because it implies nothing about the database.
-var ErrTooMany = errors.New("too many open files, of which each database takes three: " +
-	"raise the limit of this process (ulimit -n, LimitNOFILE in systemd's unit) or of the host (fs.file-max)")
+var ErrTooMany = errors.New("too many open files (each database needs three); " +
+	"raise the limit of this process (ulimit -n, LimitNOFILE in the systemd unit) or of the host (fs.file-max)")
 
 // Refusal is the error that [Open] returns for a file that is not a usable database. The condition may be
 // temporary, so Open can be retried.

@@ -69,7 +69,7 @@ func (db *DB) Snapshot(ctx context.Context, writeLocked bool) (_ *Snapshot, err 
 func (db *DB) RecentSnapshot(ctx context.Context) (_ *Snapshot, err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("look into %s: %w", db.path, err)
+			err = fmt.Errorf("inspect %s: %w", db.path, err)
 		}
 	}()
 	s := &Snapshot{db: db, useIndex: true}
@@ -184,7 +184,7 @@ func (s *Snapshot) ReadPages(first uint32, buf []byte) error {
 	size := int(s.db.pageSize)
 	count := len(buf) / size
 	if first == 0 || count == 0 || len(buf)%size != 0 || uint64(first)+uint64(count)-1 > uint64(s.count) {
-		return fmt.Errorf("read page %d and what follows into %d bytes: the database has %d pages of %d bytes",
+		return fmt.Errorf("read page %d and the following pages into %d bytes: the database has %d pages of %d bytes",
 			first, len(buf), s.count, size)
 	}
 	if s.useIndex && count == 1 {

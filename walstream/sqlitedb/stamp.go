@@ -21,7 +21,7 @@ type Written struct{ At, Size int64 }
 func (db *DB) Written() (Written, error) {
 	info, err := db.main.Stat()
 	if err != nil {
-		return Written{}, fmt.Errorf("look when the database file was written: %w", err)
+		return Written{}, fmt.Errorf("read modification time of the database file: %w", err)
 	}
 	return Written{At: info.ModTime().UnixNano(), Size: info.Size()}, nil
 }

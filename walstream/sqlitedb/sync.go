@@ -61,8 +61,8 @@ func (db *DB) checkSyncFailureLocked(ctx context.Context) error {
 		return nil
 	}
 	if last.main {
-		return fmt.Errorf("the disk has failed to write the database file before, and what is missing there is not known: "+
-			"have this node's copy made anew, on a sound disk: %w", last.err)
+		return fmt.Errorf("an earlier sync of the database file failed (%w), and the extent of the data loss is unknown; "+
+			"rebuild this node's replica on a healthy disk", last.err)
 	}
 	h, err := db.Header(ctx)
 	if err != nil {
@@ -74,8 +74,8 @@ func (db *DB) checkSyncFailureLocked(ctx context.Context) error {
 	// Keep failing until the WAL has restarted and has a new frame. Until then, the frames that failed to sync
 	// are still in the file.
 	if h.Salt == last.salt || h.MaxFrame == 0 {
-		return fmt.Errorf("the disk has failed to write the WAL before, and what is missing there is not written again: "+
-			"this passes with the next commit after a checkpoint of everything (PRAGMA wal_checkpoint(RESTART)): %w", last.err)
+		return fmt.Errorf("an earlier sync of the WAL failed (%w), and the affected frames are not rewritten; "+
+			"the error clears with the first commit after a full checkpoint (PRAGMA wal_checkpoint(RESTART))", last.err)
 	}
 	last.err = nil
 	return nil

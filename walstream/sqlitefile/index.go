@@ -107,7 +107,7 @@ func (x *Index) Rest() error {
 	}
 	for _, mem := range x.mappings(*p) {
 		if err := unix.Madvise(mem, unix.MADV_DONTNEED); err != nil {
-			return fmt.Errorf("rest wal-index: %w", err)
+			return fmt.Errorf("release wal-index memory: %w", err)
 		}
 	}
 	return nil
@@ -319,7 +319,7 @@ func lookupBlock(b *block, n int, page, maxFrame uint32) (frame uint32, err erro
 		}
 		key = (key + 1) % blockSlots
 	}
-	return 0, fmt.Errorf("look up page %d: hash table of wal-index block %d has no end", page, n)
+	return 0, fmt.Errorf("look up page %d: hash table of wal-index block %d has no empty slot", page, n)
 }
 
 // frameBlock returns the block that indexes a frame, and the frame's 1-based index within that block.

@@ -17,6 +17,6 @@ const (
 // TryLock always fails on this platform, because it requires Linux's OFD locks.
 func TryLock(f *os.File, _, _ int64, _ bool) (bool, error) {
 	return false,
-		fmt.Errorf("find out whether %s is in use: %w: move it away by hand, with its -wal and -shm, once nothing has it open",
+		fmt.Errorf("check whether %s is in use: %w; move it and its -wal and -shm files manually when no process has it open",
 			f.Name(), errors.ErrUnsupported)
 }

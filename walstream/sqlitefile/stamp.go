@@ -19,11 +19,11 @@ type Stamp struct {
 func StampOf(f *os.File) (Stamp, error) {
 	info, err := f.Stat()
 	if err != nil {
-		return Stamp{}, fmt.Errorf("look when %s was written: %w", f.Name(), err)
+		return Stamp{}, fmt.Errorf("read modification time of %s: %w", f.Name(), err)
 	}
 	st, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {
-		return Stamp{}, fmt.Errorf("look when %s was written: its file system doesn't say", f.Name())
+		return Stamp{}, fmt.Errorf("read modification time of %s: the file system does not report it", f.Name())
 	}
 	return Stamp{changed: st.Ctim, size: info.Size()}, nil
 }

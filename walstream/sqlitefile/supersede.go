@@ -12,7 +12,7 @@ import (
 
 // ErrIncompatible is wrapped by errors from [Supersede] if the two versions of the database differ in page
 // size, reserved bytes or text encoding. Open connections cannot switch between such versions.
-var ErrIncompatible = errors.New("the two contents can't follow each other in one file")
+var ErrIncompatible = errors.New("the new content is incompatible with the existing database file")
 
 // Offsets of header fields in page 1 that SQLite connections cache.
 const (

@@ -21,10 +21,10 @@ var ErrTornIndex = errors.New("wal-index has no valid header")
 // ErrWALDiffers is wrapped by errors from [Writer.Acquire] and [CheckWAL] when the -wal does not match the
 // wal-index, because something other than SQLite truncated or replaced the file. Nothing may be appended to
 // such a WAL.
-var ErrWALDiffers = errors.New("WAL is not what its index says")
+var ErrWALDiffers = errors.New("WAL does not match the wal-index")
 
 // errUnsealed means that the last commit frame has no checksum, or one that differs from the wal-index.
-var errUnsealed = errors.New("the last frame has not the checksum that the wal-index says")
+var errUnsealed = errors.New("the checksum of the last frame does not match the wal-index")
 
 // writeBatch is the number of bytes of frames that are buffered before writing.
 const writeBatch = 256 << 10
@@ -74,7 +74,7 @@ func (w *Writer) Acquire(ctx context.Context) error {
 		return nil
 	}
 	if err := Lock(ctx, w.f.Shm, LockWrite, 1, true); err != nil {
-		return fmt.Errorf("take write lock: %w", err)
+		return fmt.Errorf("acquire write lock: %w", err)
 	}
 	return w.begin()
 }

@@ -68,7 +68,7 @@ func NewBroker(cfg BrokerConfig) (*Broker, error) {
 		NoFastProducerStall: true, // a slow follower must not slow the publisher
 	})
 	if err != nil {
-		return nil, fmt.Errorf("make message broker: %w", err)
+		return nil, fmt.Errorf("create message broker: %w", err)
 	}
 	srv.SetLoggerV2(&brokerLog{cfg.Logger}, false, false, false)
 	srv.Start()

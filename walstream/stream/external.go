@@ -48,7 +48,7 @@ func (c ExternalConfig) withDefaults() (ExternalConfig, error) {
 	case c.Sealer == nil:
 		return c, errors.New("no key to seal messages with")
 	case !validCluster(c.Cluster) || c.Cluster != c.Sealer.cluster:
-		return c, fmt.Errorf("cluster ID %q: not valid, or not the sealer's", c.Cluster)
+		return c, fmt.Errorf("cluster ID %q: invalid, or different from the sealer's", c.Cluster)
 	}
 	return c, nil
 }
@@ -225,7 +225,7 @@ func (o *externalConn) checkPayloadLimit(limit int64) bool {
 		o.cfg.Troubles.resolve(opPublishLarge)
 		return false
 	}
-	o.cfg.Troubles.report(opPublishLarge, fmt.Errorf("it takes messages of %d bytes at most", limit),
+	o.cfg.Troubles.report(opPublishLarge, fmt.Errorf("the server accepts messages of at most %d bytes", limit),
 		fmt.Sprintf("set max_payload of the server, and of the account if it has one, to %d or more", MaxMessage))
 	return true
 }
@@ -249,7 +249,7 @@ func (o *externalConn) onAsyncError(err error) {
 
 // permissionRemedy returns the advice for a missing NATS permission.
 func permissionRemedy(cluster string) string {
-	return fmt.Sprintf("allow this node's user there to publish and to subscribe to %s", subjectAll(cluster))
+	return fmt.Sprintf("allow this node's NATS user to publish and subscribe to %s", subjectAll(cluster))
 }
 
 // probeDenied checks whether the server now allows publishing on the subjects that it denied earlier,

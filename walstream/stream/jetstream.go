@@ -19,7 +19,7 @@ const (
 )
 
 // ErrNotKept means that no JetStream stream on the server stores the subject.
-var ErrNotKept = errors.New("no stream of NATS keeps it")
+var ErrNotKept = errors.New("no JetStream stream stores this subject")
 
 // ErrMaxMsgSize means that a stream rejected a message because it exceeds the stream's max_msg_size.
 var ErrMaxMsgSize = errors.New("the message exceeds the stream's size limit")

@@ -47,7 +47,7 @@ type fileError struct {
 }
 
 func (e *fileError) Error() string {
-	return fmt.Sprintf("read %s of NATS from %s: %v", e.what, e.file, e.err)
+	return fmt.Sprintf("read NATS %s from %s: %v", e.what, e.file, e.err)
 }
 func (e *fileError) Unwrap() error { return e.err }
 
@@ -67,12 +67,12 @@ func (l Login) options() (all []nats.Option, err error) {
 	if l.Nkey != "" {
 		option, err := nats.NkeyOptionFromSeed(l.Nkey)
 		if err != nil {
-			return nil, &fileError{"seed of the nkey", l.Nkey, err}
+			return nil, &fileError{"nkey seed", l.Nkey, err}
 		}
 		add("nkey", l.Nkey, option)
 	}
 	if l.CA != "" {
-		add("authorities", l.CA, nats.RootCAs(l.CA))
+		add("CA certificates", l.CA, nats.RootCAs(l.CA))
 	}
 	return all, nil
 }

@@ -70,7 +70,7 @@ func TestLoginWithFiles(t *testing.T) {
 				t.Fatal(err)
 			}
 			l := newPubSub(t, natsWith(t, tt.server).ClientURL(), login)
-			l.waitForTrouble(l.pubTroubles, "of NATS from "+file, "put a file there that can be used")
+			l.waitForTrouble(l.pubTroubles, "read NATS ", " from "+file, "provide a valid file at that path")
 			write(t, file, tt.wrong)
 			l.waitForTrouble(l.pubTroubles, "the credentials or the nkey")
 			l.waitForTrouble(l.subTroubles, "the credentials or the nkey")
@@ -84,8 +84,8 @@ func TestServerWithOwnAuthority(t *testing.T) {
 	cert, text := selfSigned(t)
 	s := natsWith(t, server.Options{TLS: true, TLSTimeout: wiretest.Timeout.Seconds(), TLSConfig: &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS12}})
 	l := newPubSub(t, s.ClientURL(), Login{})
-	l.waitForTrouble(l.pubTroubles, "name the authority of the server's certificate with --nats-ca")
-	l.waitForTrouble(l.subTroubles, "name the authority of the server's certificate with --nats-ca")
+	l.waitForTrouble(l.pubTroubles, "specify the server's certificate authority with --nats-ca")
+	l.waitForTrouble(l.subTroubles, "specify the server's certificate authority with --nats-ca")
 
 	login := Login{CA: write(t, filepath.Join(t.TempDir(), "ca.pem"), text)}
 	if err := login.Check(); err != nil {
@@ -118,12 +118,12 @@ func TestCheckLogin(t *testing.T) {
 		want  string
 	}{
 		{Login{}, ""},
-		{Login{Credentials: absent}, "read credentials of NATS from " + absent},
+		{Login{Credentials: absent}, "read NATS credentials from " + absent},
 		{Login{Credentials: noSeed}, "no nkey seed found"},
-		{Login{Nkey: absent}, "read seed of the nkey of NATS from " + absent},
+		{Login{Nkey: absent}, "read NATS nkey seed from " + absent},
 		{Login{Nkey: empty}, "no nkey seed found"},
-		{Login{CA: absent}, "read authorities of NATS from " + absent},
-		{Login{CA: empty}, "read authorities of NATS from " + empty},
+		{Login{CA: absent}, "read NATS CA certificates from " + absent},
+		{Login{CA: empty}, "read NATS CA certificates from " + empty},
 	} {
 		err := tt.login.Check()
 		if tt.want == "" && err != nil || tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {

@@ -65,7 +65,7 @@ func decodeMessage(b []byte) (*Message, error) {
 		return nil, fmt.Errorf("read message of %d bytes: %w", len(b), walstream.ErrCorrupt)
 	}
 	if b[0] != messageVersion {
-		return nil, fmt.Errorf("read message: %w: %d, this program knows %d: upgrade this node", walstream.ErrVersion, b[0],
+		return nil, fmt.Errorf("read message: %w: %d (supported up to %d); upgrade this node", walstream.ErrVersion, b[0],
 			messageVersion)
 	}
 	m := &Message{Kind: MessageKind(b[1])}
@@ -95,7 +95,7 @@ func decodeMessage(b []byte) (*Message, error) {
 func decodeNotice(b []byte) (walstream.Header, error) {
 	body, sum := b[:max(len(b)-4, 2)], b[max(len(b)-4, 2):]
 	if len(sum) != 4 || wire.CRC(body) != binary.BigEndian.Uint32(sum) {
-		return walstream.Header{}, fmt.Errorf("%w: check sum differs", walstream.ErrCorrupt)
+		return walstream.Header{}, fmt.Errorf("%w: checksum mismatch", walstream.ErrCorrupt)
 	}
 	return walstream.ParseHeader(body[2:])
 }

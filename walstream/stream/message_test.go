@@ -24,7 +24,7 @@ func TestMessagesOfLaterVersions(t *testing.T) {
 	_, plainErr := decodeMessage(message)
 	_, sealedErr := sealer.open(sealed, "db")
 	for _, err := range []error{plainErr, sealedErr} {
-		if !errors.Is(err, walstream.ErrVersion) || !strings.Contains(err.Error(), "2, this program knows 1: upgrade this node") {
+		if !errors.Is(err, walstream.ErrVersion) || !strings.Contains(err.Error(), "2 (supported up to 1); upgrade this node") {
 			t.Errorf("got %v", err)
 		}
 	}

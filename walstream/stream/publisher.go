@@ -37,7 +37,7 @@ type Publisher struct {
 // Publisher returns an in-process publisher on b for the given cluster. Close it before closing b.
 func (b *Broker) Publisher(cluster string) (*Publisher, error) {
 	if !validCluster(cluster) {
-		return nil, fmt.Errorf("make publisher: cluster ID %q: want letters, digits, - and _", cluster)
+		return nil, fmt.Errorf("create publisher: cluster ID %q may contain only letters, digits, - and _", cluster)
 	}
 	nc, err := nats.Connect("", nats.InProcessServer(b.srv), nats.Name("publisher"),
 		nats.MaxReconnects(-1), nats.ReconnectWait(10*time.Millisecond), nats.ReconnectBufSize(-1),
@@ -113,7 +113,7 @@ func (p *Publisher) send(h *walstream.Header, plain []byte) error {
 	}
 	if !p.external.put(h, subj, plain) {
 		p.dropped.Add(1)
-		return fmt.Errorf("publish %s: %w: NATS does not keep up", h.Database, ErrDropped)
+		return fmt.Errorf("publish %s: %w: NATS is not keeping up", h.Database, ErrDropped)
 	}
 	return nil
 }

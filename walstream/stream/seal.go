@@ -16,7 +16,7 @@ import (
 
 // ErrSealed means that a message could not be decrypted and authenticated. It was not encrypted, was
 // modified, or was encrypted with another key or for another cluster, database or position.
-var ErrSealed = errors.New("message does not open")
+var ErrSealed = errors.New("message cannot be decrypted")
 
 // Key is a secret for encrypting messages on an external NATS server. ID identifies the key during
 // rotation, and is sent in the clear.
@@ -41,11 +41,11 @@ type sealKeys struct {
 // NewSealer returns a Sealer that encrypts with the first key and decrypts with any of the keys.
 func NewSealer(cluster string, keys ...Key) (*Sealer, error) {
 	if !validCluster(cluster) {
-		return nil, fmt.Errorf("make sealer: cluster ID %q: want letters, digits, - and _", cluster)
+		return nil, fmt.Errorf("create sealer: cluster ID %q may contain only letters, digits, - and _", cluster)
 	}
 	s := &Sealer{cluster: cluster}
 	if err := s.SetKeys(keys...); err != nil {
-		return nil, fmt.Errorf("make sealer: %w", err)
+		return nil, fmt.Errorf("create sealer: %w", err)
 	}
 	return s, nil
 }
@@ -104,7 +104,7 @@ func (s *Sealer) open(b []byte, db string) (*Message, error) {
 		return nil, fmt.Errorf("open message of %d bytes: %w", len(b), walstream.ErrCorrupt)
 	}
 	if b[0] != messageVersion {
-		return nil, fmt.Errorf("open message: %w: %d, this program knows %d: upgrade this node", walstream.ErrVersion, b[0],
+		return nil, fmt.Errorf("open message: %w: %d (supported up to %d); upgrade this node", walstream.ErrVersion, b[0],
 			messageVersion)
 	}
 	if MessageKind(b[1]) != sealedKind {
@@ -115,7 +115,7 @@ func (s *Sealer) open(b []byte, db string) (*Message, error) {
 	nonce := r.Next(chacha20poly1305.NonceSizeX)
 	aead, ok := s.keys.Load().all[id]
 	if !ok {
-		return nil, fmt.Errorf("open message: %w: key %08x is not ours", ErrSealed, id)
+		return nil, fmt.Errorf("open message: %w: unknown key %08x", ErrSealed, id)
 	}
 	plain, err := aead.Open(nil, nonce, r.B, s.associated(b[:sealedHead], db))
 	if err != nil {
@@ -126,7 +126,7 @@ func (s *Sealer) open(b []byte, db string) (*Message, error) {
 		return nil, fmt.Errorf("open message: %w", err)
 	}
 	if m.Header.Post != post || m.Header.Database != db {
-		return nil, fmt.Errorf("open message: %w: database or position inside differs", ErrSealed)
+		return nil, fmt.Errorf("open message: %w: the encrypted database name or position does not match the envelope", ErrSealed)
 	}
 	return m, nil
 }

@@ -32,7 +32,7 @@ func databaseOf(cluster, subj string) (string, error) {
 	token, ok := strings.CutPrefix(subj, subjectRoot+cluster+".")
 	db := strings.ReplaceAll(token, "~", ".")
 	if !ok || strings.Contains(token, ".") || !walstream.ValidName(db) {
-		return "", fmt.Errorf("read subject %q: not of a database of this cluster", subj)
+		return "", fmt.Errorf("read subject %q: not a database subject of this cluster", subj)
 	}
 	return db, nil
 }

@@ -62,13 +62,13 @@ func (c SubscriberConfig) withDefaults() (SubscriberConfig, error) {
 	}
 	switch {
 	case !validCluster(c.Cluster):
-		return c, fmt.Errorf("cluster ID %q: want letters, digits, - and _", c.Cluster)
+		return c, fmt.Errorf("cluster ID %q may contain only letters, digits, - and _", c.Cluster)
 	case c.Handle == nil:
 		return c, errors.New("no handler")
 	case (c.Dial == nil) == (c.URL == ""):
-		return c, errors.New("want a dialer or a URL")
+		return c, errors.New("a dialer or a URL is required")
 	case c.URL != "" && (c.Sealer == nil || c.Sealer.cluster != c.Cluster):
-		return c, errors.New("no key of this cluster to open messages with")
+		return c, errors.New("no key to decrypt this cluster's messages")
 	}
 	return c, nil
 }
@@ -84,7 +84,7 @@ type Subscriber struct {
 func NewSubscriber(cfg SubscriberConfig) (*Subscriber, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
-		return nil, fmt.Errorf("make subscriber: %w", err)
+		return nil, fmt.Errorf("create subscriber: %w", err)
 	}
 	return &Subscriber{cfg: cfg}, nil
 }
@@ -204,7 +204,7 @@ func (s *Subscriber) countDropped(sub *nats.Subscription, counted int) int {
 		return counted // an error means that the subscription has ended
 	}
 	s.dropped.Add(uint64(n - counted))
-	s.cfg.Logger.Warn("live stream is faster than this node", "dropped", n-counted)
+	s.cfg.Logger.Warn("this node cannot keep up with the live stream", "dropped", n-counted)
 	return n
 }
 
@@ -222,7 +222,7 @@ func (s *Subscriber) read(msg *nats.Msg) (*Message, error) {
 		return nil, err
 	}
 	if m.Header.Database != db {
-		return nil, fmt.Errorf("read message: %w: it is of database %s", walstream.ErrCorrupt, m.Header.Database)
+		return nil, fmt.Errorf("read message: %w: it belongs to database %s", walstream.ErrCorrupt, m.Header.Database)
 	}
 	return m, nil
 }

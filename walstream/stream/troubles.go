@@ -38,7 +38,7 @@ const (
 )
 
 // impactNote explains to the operator how a problem affects the cluster.
-const impactNote = "no commit is lost: followers pull them over the node-to-node port until then, up to a second later"
+const impactNote = "no commit is lost: meanwhile followers pull commits over the node-to-node port, up to a second later"
 
 // NewTroubles returns an empty Troubles for the server at url.
 func NewTroubles(url string, log *slog.Logger) *Troubles {
@@ -53,7 +53,7 @@ func (t *Troubles) String() string {
 	var texts []string
 	for _, op := range slices.Sorted(maps.Keys(t.all)) {
 		now := t.all[op]
-		texts = append(texts, fmt.Sprintf("%s on %s: %v: %s", op, t.server, now.cause, now.remedy))
+		texts = append(texts, fmt.Sprintf("%s on %s: %v; %s", op, t.server, now.cause, now.remedy))
 	}
 	if len(texts) == 0 {
 		return ""
@@ -88,7 +88,7 @@ func (t *Troubles) report(op string, cause error, remedy string) {
 	before, known := t.all[op]
 	t.all[op] = trouble{cause, remedy}
 	if !known || before.remedy != remedy {
-		t.log.Warn("the NATS server does not serve this node; "+impactNote, "tried", op, "server", t.server, "error", cause,
+		t.log.Warn("this node cannot use the NATS server; "+impactNote, "tried", op, "server", t.server, "error", cause,
 			"remedy", remedy)
 	}
 }
@@ -99,7 +99,7 @@ func (t *Troubles) resolve(op string) {
 	defer t.mu.Unlock()
 	if _, ok := t.all[op]; ok {
 		delete(t.all, op)
-		t.log.Info("the NATS server serves this node again", "tried", op, "server", t.server)
+		t.log.Info("this node can use the NATS server again", "tried", op, "server", t.server)
 	}
 }
 
@@ -110,15 +110,16 @@ func remedyFor(err error) string {
 	text := strings.ToLower(err.Error()) // server errors are only available as text
 	switch {
 	case errors.As(err, &file) || strings.Contains(text, "signing nonce"):
-		return "put a file there that can be used; it is read again all the time"
+		return "provide a valid file at that path; it is reread automatically"
 	case strings.Contains(text, "authorization") || strings.Contains(text, "authentication"):
-		return "correct the password, the credentials or the nkey of this node, or the user on the server; they are tried again all the time"
+		return "correct the password, the credentials or the nkey of this node, or the user on the server; " +
+			"the login is retried automatically"
 	case errors.As(err, &authority):
-		return "name the authority of the server's certificate with --nats-ca"
+		return "specify the server's certificate authority with --nats-ca"
 	case errors.Is(err, nats.ErrSecureConnWanted):
-		return "have the server offer TLS, or ask for none: by a URL with nats:// and without --nats-ca"
+		return "enable TLS on the server, or connect without TLS by using a nats:// URL and omitting --nats-ca"
 	case errors.Is(err, nats.ErrNkeysNotSupported):
-		return "give the server users with nkeys, or this node what the server's users have"
+		return "configure nkey users on the server, or configure this node for the server's authentication method"
 	}
-	return "see whether the server runs and can be reached there"
+	return "check that the server is running and reachable at that address"
 }

@@ -204,7 +204,7 @@ func TestDeniedSubjectIsReported(t *testing.T) {
 	}
 	s := natsWith(t, user("other.>", "other.>"))
 	l := newPubSub(t, urlWithUser(s, "lsnode", "x"), Login{})
-	const remedy = "allow this node's user there to publish and to subscribe to lsnode." + cluster + ".*"
+	const remedy = "allow this node's NATS user to publish and subscribe to lsnode." + cluster + ".*"
 	l.waitForTrouble(l.subTroubles, "subscribe on ", "Permissions Violation for Subscription", remedy)
 	if l.ready.Load() != 0 {
 		t.Error("the subscriber is ready without a subscription")
@@ -235,7 +235,7 @@ func TestDeniedSubjectIsReported(t *testing.T) {
 func TestSmallMaxPayload(t *testing.T) {
 	s := natsWith(t, server.Options{MaxPayload: 10_000})
 	l := newPubSub(t, s.ClientURL(), Login{})
-	l.waitForTrouble(l.pubTroubles, "it takes messages of 10000 bytes at most", "set max_payload of the server, and of the account if it has one, to 524360 or more")
+	l.waitForTrouble(l.pubTroubles, "accepts messages of at most 10000 bytes", "set max_payload of the server, and of the account if it has one, to 524360 or more")
 	wiretest.Eventually(t, "a small message gets through", func() bool { _ = l.out.Standing("db", wiretest.At(1, 1)); return l.in.count() > 0 })
 
 	x := wiretest.Txn(wiretest.Seeded(t), "db", 7, 4096, 1, 2, 3, 4, 5, 6, 7, 8)

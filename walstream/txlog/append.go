@@ -107,7 +107,7 @@ func (l *Log) checkFollows(h *walstream.Header) error {
 		return err
 	}
 	if h.Kind == walstream.KindBase {
-		return fmt.Errorf("%w: a base record is no transaction", walstream.ErrHeader)
+		return fmt.Errorf("%w: a base record is not a transaction", walstream.ErrHeader)
 	}
 	if last := l.Last(h.Database); h.Pre != last {
 		return fmt.Errorf("%w: %s is at %v, transaction begins at %v", ErrGap, h.Database, last, h.Pre)
@@ -191,7 +191,7 @@ func (s *txnWriter) add(record []byte) error {
 		return err
 	}
 	if r.Database != s.name || s.done {
-		return fmt.Errorf("%w: it is not of this transaction", walstream.ErrCorrupt)
+		return fmt.Errorf("%w: the record belongs to another transaction", walstream.ErrCorrupt)
 	}
 	if r.First {
 		if err := s.log.checkFollows(&r.Header); err != nil {

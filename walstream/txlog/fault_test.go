@@ -265,7 +265,7 @@ func TestUnknownVersion(t *testing.T) {
 	refused := func(what string) {
 		t.Helper()
 		_, err := Open(dir, Options{})
-		if !errors.Is(err, walstream.ErrVersion) || !strings.Contains(err.Error(), "unknown version: 2") || !strings.Contains(err.Error(), "this program knows 1") ||
+		if !errors.Is(err, walstream.ErrVersion) || !strings.Contains(err.Error(), "unknown version: 2") || !strings.Contains(err.Error(), "supported up to 1") ||
 			!strings.Contains(err.Error(), "upgrade this node") {
 			t.Errorf("%s: %v", what, err)
 		}

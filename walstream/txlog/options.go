@@ -41,7 +41,7 @@ func (o Options) withDefaults(dir string) Options {
 // Errors that callers can test for with errors.Is.
 var (
 	// ErrGap means that the transaction does not start at the database's last position.
-	ErrGap = errors.New("transaction does not follow the log's last")
+	ErrGap = errors.New("transaction does not follow the last one in the log")
 	// ErrTruncated means that the requested position is older than the oldest one that the log still holds.
 	ErrTruncated = errors.New("position is older than the log")
 	// ErrNotOnLine means that the position is not in the database's history: the log never contained it, or

@@ -98,7 +98,7 @@ func (f *segmentFile) readHead() error {
 	}
 	switch {
 	case err == nil && f.head.No != f.no:
-		err = fmt.Errorf("%w: it is of segment %d", walstream.ErrCorrupt, f.head.No)
+		err = fmt.Errorf("%w: its header belongs to segment %d", walstream.ErrCorrupt, f.head.No)
 	case errors.Is(err, walstream.ErrVersion), err != nil && !isDamage(err):
 		return err
 	}

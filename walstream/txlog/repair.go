@@ -81,7 +81,7 @@ func (r *recovery) dropFrom(i int, at format.Location, cause error) error {
 		}
 		return corrupt(at, cause)
 	}
-	r.log.logger.Warn("log ends in what a crash left incomplete; it is cut",
+	r.log.logger.Warn("truncating an incomplete log tail left by a crash",
 		"segment", segmentName(at.Seg), "offset", at.Off, "bytes", size, "reason", cause)
 	return r.remove(i)
 }

@@ -99,7 +99,7 @@ func (r *Reader) Database() string {
 // End returns the first decoding error, or an error if unread bytes remain.
 func (r *Reader) End() error {
 	if r.Err == nil && len(r.B) > 0 {
-		r.Err = fmt.Errorf("%w: %d bytes too many", walstream.ErrCorrupt, len(r.B))
+		r.Err = fmt.Errorf("%w: %d trailing bytes", walstream.ErrCorrupt, len(r.B))
 	}
 	return r.Err
 }

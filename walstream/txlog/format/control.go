@@ -71,11 +71,11 @@ func ParseControl(b []byte) (kind byte, body []byte, err error) {
 	}
 	body = b[controlHeader:]
 	if crc32.Update(crc32.Checksum(b[:12], castagnoli), castagnoli, body) != be.Uint32(b[12:]) {
-		return 0, nil, fmt.Errorf("control frame: %w: check sum differs", walstream.ErrCorrupt)
+		return 0, nil, fmt.Errorf("control frame: %w: checksum mismatch", walstream.ErrCorrupt)
 	}
 	if b[4] != controlVersion || b[5] == 0 || b[5] > KindRoster {
 		return 0, nil,
-			fmt.Errorf("control frame: %w: %d, type %d, this program knows %d with types up to %d: upgrade this node",
+			fmt.Errorf("control frame: %w: %d, type %d (supported: version %d, types up to %d); upgrade this node",
 				walstream.ErrVersion, b[4], b[5], controlVersion, KindRoster)
 	}
 	return b[5], body, nil

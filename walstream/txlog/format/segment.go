@@ -77,7 +77,7 @@ func ParseHead(b []byte) (Head, error) {
 	case string(b[:8]) != segmentMagic, crc32.Checksum(b[:32], castagnoli) != be.Uint32(b[32:]):
 		return Head{}, fmt.Errorf("segment header: %w", walstream.ErrCorrupt)
 	case be.Uint32(b[8:]) != segmentVersion:
-		return Head{}, fmt.Errorf("segment header: %w: %d, this program knows %d: upgrade this node", walstream.ErrVersion,
+		return Head{}, fmt.Errorf("segment header: %w: %d (supported up to %d); upgrade this node", walstream.ErrVersion,
 			be.Uint32(b[8:]), segmentVersion)
 	}
 	h := Head{be.Uint64(b[16:]), be.Uint32(b[12:]), int64(be.Uint64(b[24:]))}

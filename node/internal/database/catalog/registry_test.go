@@ -228,7 +228,7 @@ func TestRegistryRefusesWhatItDoesNotKnow(t *testing.T) {
 		_, err := Open(config.Config{DataDir: data})
 		if err == nil {
 			t.Errorf("%s was taken", what)
-		} else if what == "a newer version" && !strings.Contains(err.Error(), "databases.json: version is 2, this program knows 1: a later lsnode wrote it, upgrade this one") {
+		} else if what == "a newer version" && !strings.Contains(err.Error(), "databases.json: written by a newer lsnode (format version 2, supported up to 1); upgrade this node") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

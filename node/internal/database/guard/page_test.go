@@ -256,7 +256,7 @@ func TestLate(t *testing.T) {
 		if err == nil || got != (Late{}) {
 			t.Errorf("%q reads as %+v", text, got)
 		}
-		if strings.Contains(text, `"version":2`) && !strings.Contains(err.Error(), "version is 2, this program knows 1: a later lsnode wrote it, upgrade this one") {
+		if strings.Contains(text, `"version":2`) && !strings.Contains(err.Error(), "written by a newer lsnode (format version 2, supported up to 1); upgrade this node") {
 			t.Errorf("a later version: %v", err)
 		}
 	}
