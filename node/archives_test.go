@@ -148,7 +148,7 @@ func TestBootstrapFromDestinations(t *testing.T) {
 		{name: "the first is newer", a: fillNewer, b: fillOlder, rows: "1 2"},
 		{name: "the newer one is away", a: fillNewer, b: fillOlder, away: true, rows: "1"},
 		{name: "the second is new", a: fillOlder, b: func(*testArchive) {}, rows: "1"},
-		{name: "one is away, the other says nothing", a: fillOlder, b: func(*testArchive) {}, away: true, says: "is not known"},
+		{name: "one is away, the other says nothing", a: fillOlder, b: func(*testArchive) {}, away: true, says: "cannot determine whether"},
 		{name: "the second is another cluster's", a: fillOlder, b: func(k *testArchive) {
 			k.token = secure.NewToken()
 			fillOlder(k)

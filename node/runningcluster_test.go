@@ -60,7 +60,7 @@ func TestUncheckedBootstrapIsLogged(t *testing.T) {
 		n := startWith(t, Config{Name: "n1", DataDir: t.TempDir(), DBDir: t.TempDir(), Token: token, Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0",
 			Logger: slog.New(slog.NewTextHandler(log, nil))})
 		n.waitFor("a term as primary", func() bool { return strings.Contains(n.get("/v1/status"), `"role":"primary"`) })
-		if told := strings.Contains(log.String(), "could not be asked"); told != (token != "") {
+		if told := strings.Contains(log.String(), "cannot check whether a cluster with that token"); told != (token != "") {
 			t.Errorf("with a token %v: told %v\n%s", token != "", told, log)
 		}
 	}

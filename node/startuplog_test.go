@@ -40,7 +40,7 @@ func TestFirstStartExplainsItself(t *testing.T) {
 		Name: "n1", DataDir: filepath.Join(dir, "data"), Databases: []Database{{Name: "app", Path: path}}, Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0",
 		Logger: slog.New(slog.NewTextHandler(&log, nil)),
 	})
-	for _, want := range []string{"begins a cluster", "waiting for the application to make its database", "msg=ready", "page=" + r.url + "/", "lsnode join --name n2"} {
+	for _, want := range []string{"begins a cluster", "waiting for the application to create its database", "msg=ready", "page=" + r.url + "/", "lsnode join --name n2"} {
 		r.waitFor(want, func() bool { return strings.Contains(log.String(), want) })
 	}
 	if got := log.String(); strings.Contains(got, "level=WARN") {

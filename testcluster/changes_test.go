@@ -121,7 +121,7 @@ func TestRowChangesOfRollback(t *testing.T) {
 	a.changePageSize(primary)
 	written()
 	caughtUp(2)
-	if why := reader.BeginReasons[1]; !strings.Contains(why, "pages of another size") {
+	if why := reader.BeginReasons[1]; !strings.Contains(why, "page size changed") {
 		t.Errorf("it is told %q", why)
 	}
 }

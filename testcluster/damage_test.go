@@ -163,7 +163,7 @@ func TestDamageIsRepaired(t *testing.T) {
 			// verify" does.
 			seen := func() (count int) {
 				log := n.LogTail(1 << 30)
-				for _, output := range []string{"damage is repaired", "it was written over", "changed by something that is not SQLite", "written to outside SQLite"} {
+				for _, output := range []string{"damage is repaired", "it was overwritten", "pages were modified outside SQLite", "written to outside SQLite"} {
 					count += strings.Count(log, output)
 				}
 				return count

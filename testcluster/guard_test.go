@@ -30,7 +30,7 @@ func (w *world) waitGuard(n *testcluster.Node, not ...int) int {
 
 // guardNoticeLine matches the line that a guard logs after it has notified at least one voter that the
 // guard's node no longer accepts writes.
-var guardNoticeLine = regexp.MustCompile(`"guard has told the voters".*"heard":[1-9]`)
+var guardNoticeLine = regexp.MustCompile(`"guard notified the voters".*"heard":[1-9]`)
 
 // guardNotices returns how many times n's guards have successfully notified the voters.
 func guardNotices(n *testcluster.Node) int {
@@ -101,7 +101,7 @@ func TestGuardIsReplaced(t *testing.T) {
 	if got := n.Guards(); len(got) != 1 {
 		t.Errorf("there are guards %v", got)
 	}
-	if log := n.LogTail(1 << 20); !strings.Contains(log, "the guard is gone") {
+	if log := n.LogTail(1 << 20); !strings.Contains(log, "the guard exited and is being restarted") {
 		t.Error("nothing was said of it")
 	}
 	w.must(n.Terminate(30 * time.Second))

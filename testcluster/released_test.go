@@ -195,7 +195,7 @@ func TestArchiveVotesAfterReleased(t *testing.T) {
 	upgrade(second, "--archive-votes")
 	u.eventually("the older one is named", func() bool {
 		text := second.LogTail(1 << 20)
-		return strings.Contains(text, "the archive's vote is not changed yet") && strings.Contains(text, first.Name) && strings.Contains(text, "upgrade")
+		return strings.Contains(text, "the archive voter setting is not applied yet") && strings.Contains(text, first.Name) && strings.Contains(text, "upgrade")
 	}, nil)
 	if !first.Running() {
 		t.Fatalf("%s has stopped:\n%s", first.Name, first.LogTail(4<<10))

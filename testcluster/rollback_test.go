@@ -241,11 +241,11 @@ func TestRollbackRefuses(t *testing.T) {
 		args []string
 		says string
 	}{
-		{second, []string{"app", "--txid", "5"}, "that is n1"},
+		{second, []string{"app", "--txid", "5"}, "the primary is n1"},
 		{first, []string{"other", "--txid", "5"}, "no such database"},
-		{first, []string{"app", "--txid", "5000"}, "it stands at commit"},
+		{first, []string{"app", "--txid", "5000"}, "the database is at commit"},
 		{first, []string{"app", "--timestamp", "2001-01-01"}, "is older than the archive"},
-		{first, []string{"app", "--timestamp", time.Now().Add(time.Hour).Format(time.RFC3339)}, "it stands at commit"},
+		{first, []string{"app", "--timestamp", time.Now().Add(time.Hour).Format(time.RFC3339)}, "the database is at commit"},
 	} {
 		if _, err := tt.n.Run(a.ctx, "rollback", append(slices.Clone(tt.args), "--yes")...); err == nil || !strings.Contains(err.Error(), tt.says) {
 			t.Errorf("rollback %v on %s: %v, want %q", tt.args, tt.n.Name, err, tt.says)

@@ -190,7 +190,7 @@ func TestGap(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		w.wantRestored(restore.Target{}, w.pos.TXID)
 		for _, in := range []restore.Target{{TXID: before + 100}, {Time: then}} {
-			if _, err := w.restored(in); !errors.Is(err, restore.ErrBetween) || !strings.Contains(err.Error(), fmt.Sprintf("transaction %d, of ", before)) {
+			if _, err := w.restored(in); !errors.Is(err, restore.ErrBetween) || !strings.Contains(err.Error(), fmt.Sprintf("transaction %d at ", before)) {
 				t.Errorf("restored to %+v, which was lost: %v", in, err)
 			}
 			in.Before = true

@@ -28,7 +28,7 @@ func TestReport(t *testing.T) {
 		}
 	}
 	got, err := ParseReport(json.RawMessage(`{"v":2,"epoch":"x"}`))
-	if !errors.Is(err, layout.ErrVersion) || !strings.Contains(err.Error(), "version is 2, this program knows 1: upgrade this node") || !reflect.DeepEqual(got, Report{}) {
+	if !errors.Is(err, layout.ErrVersion) || !strings.Contains(err.Error(), "found version 2, this binary supports 1; upgrade this node") || !reflect.DeepEqual(got, Report{}) {
 		t.Errorf("a later version: %+v, %v", got, err)
 	}
 }

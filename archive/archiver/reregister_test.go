@@ -94,7 +94,7 @@ func TestForeignFolder(t *testing.T) {
 		}
 		w.newTerm(testPolicy())
 		w.commit()
-		if err := w.archiver.Flush(w.t.Context(), testDB); !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), "of node n2") {
+		if err := w.archiver.Flush(w.t.Context(), testDB); !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), "written by node n2") {
 			w.t.Errorf("flushed: %v", err)
 		}
 		if keys := w.store.Keys(); len(keys) != 1 {

@@ -25,7 +25,7 @@ func TestEpochIsNotAlteredUnseen(t *testing.T) {
 		t.Fatalf("%+v, %v", got, err)
 	}
 	later := bytes.Replace(b, []byte(`"version": 1`), []byte(`"version": 2`), 1)
-	if _, err := DecodeEpoch(later, "app", 7); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "epoch.json: written by an unsupported version of lsnode: version is 2, this program knows 1: upgrade this node") {
+	if _, err := DecodeEpoch(later, "app", 7); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "epoch.json: written by an unsupported version of lsnode: found version 2, this binary supports 1; upgrade this node") {
 		t.Errorf("a later version: %v", err)
 	}
 	for bit := range 8 * len(b) {

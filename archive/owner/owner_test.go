@@ -130,7 +130,7 @@ func TestUnreadable(t *testing.T) {
 		if !errors.Is(err, want) {
 			t.Errorf("%.40q: %v, want %v", text, err, want)
 		}
-		if want == layout.ErrVersion && !strings.Contains(err.Error(), "version is 2, this program knows 1: upgrade this node") {
+		if want == layout.ErrVersion && !strings.Contains(err.Error(), "found version 2, this binary supports 1; upgrade this node") {
 			t.Errorf("a later version: %v", err)
 		}
 		if got := content(t, s); got != text {

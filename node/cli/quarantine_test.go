@@ -184,7 +184,7 @@ func TestQuarantineDrop(t *testing.T) {
 	if left, _ := os.ReadDir(filepath.Join(data, "quarantine")); len(left) != 0 {
 		t.Errorf("left behind: %v", left)
 	}
-	if got := call(t, nil, nil, drop...); got.code != 1 || !strings.Contains(got.err, "there is none") {
+	if got := call(t, nil, nil, drop...); got.code != 1 || !strings.Contains(got.err, "not found in") {
 		t.Errorf("again: %+v", got)
 	}
 }
@@ -225,7 +225,7 @@ func TestQuarantineRejectsPathTraversal(t *testing.T) {
 		t.Fatalf("the description is another: %s", copied)
 	}
 	writeFile(t, filepath.Join(data, "quarantine", entry.ID, "entry.json"), bent)
-	if got := call(t, nil, nil, "quarantine", "export", entry.ID, "-o", filepath.Join(data, "out.db"), "--data-dir", data); got.code == 0 || !strings.Contains(got.err, "its copy is elsewhere") {
+	if got := call(t, nil, nil, "quarantine", "export", entry.ID, "-o", filepath.Join(data, "out.db"), "--data-dir", data); got.code == 0 || !strings.Contains(got.err, "outside the entry's directory") {
 		t.Errorf("%+v", got)
 	}
 }

@@ -46,7 +46,7 @@ func (q Dir) KeepBranch(entry string, b Branch) (err error) {
 	dir := filepath.Join(q.Path, entry)
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("keep what is known of the branch point: %w", err)
+			err = fmt.Errorf("save the branch point: %w", err)
 		}
 	}()
 	f, err := os.CreateTemp(dir, ".branch-*")
@@ -93,7 +93,7 @@ func (q Dir) BranchPoint(ctx context.Context, entry Entry, now, path string) (ex
 			_ = os.Remove(path) // ignore the error, because the file may not have been created
 		}
 		if err != nil {
-			err = fmt.Errorf("make the database of the branch point: %w", err)
+			err = fmt.Errorf("reconstruct the database at the branch point: %w", err)
 		}
 	}()
 	from, err := walstream.ParsePosition(entry.From)

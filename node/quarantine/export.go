@@ -28,9 +28,10 @@ func (q Dir) Find(id string) (Entry, error) {
 	case 1:
 		return found[0], nil
 	case 0:
-		return Entry{}, errors.Join(fmt.Errorf("find quarantine entry %q: there is none in %s", id, q.Path), err)
+		return Entry{}, errors.Join(fmt.Errorf("quarantine entry %q not found in %s", id, q.Path), err)
 	}
-	return Entry{}, fmt.Errorf("find quarantine entry %q: %d entries begin so: give more of it", id, len(found))
+	return Entry{}, fmt.Errorf("quarantine entry %q is ambiguous: %d entries have this prefix; specify more of the ID", id,
+		len(found))
 }
 
 // Copy returns the path of an entry's database copy, which is a plain SQLite file in rollback journal mode
@@ -38,7 +39,7 @@ func (q Dir) Find(id string) (Entry, error) {
 func (q Dir) Copy(entry Entry) string { return filepath.Join(q.Path, entry.ID, entry.File) }
 
 // errExists means that an export would overwrite an existing file.
-var errExists = errors.New("there is a file already: give --force to put the export in its place")
+var errExists = errors.New("the file already exists; pass --force to overwrite it")
 
 // Export atomically and durably writes an entry's database to path as an ordinary SQLite file. It replaces
 // an existing file only if force is set. It always fails if path has a WAL or journal file next to it,
@@ -46,7 +47,7 @@ var errExists = errors.New("there is a file already: give --force to put the exp
 func (q Dir) Export(entry Entry, path string, force bool) (err error) {
 	for _, suffix := range []string{"-wal", "-journal"} {
 		if _, err := os.Lstat(path + suffix); !errors.Is(err, fs.ErrNotExist) {
-			return errors.Join(fmt.Errorf("export %s: %s is there, which SQLite would take for a part of the new file", entry.ID,
+			return errors.Join(fmt.Errorf("export %s: %s exists, and SQLite would treat it as part of the new database", entry.ID,
 				path+suffix), err)
 		}
 	}

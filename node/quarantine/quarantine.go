@@ -76,7 +76,7 @@ func (q Dir) Keep(entry Entry, pages pageSource, pageSize uint32) (path string, 
 	entry.ID = fmt.Sprintf("%s-%s", entry.Found.UTC().Format("20060102T150405.000000000"), entry.Database)
 	tmp := filepath.Join(q.Path, ".partial-"+entry.ID)
 	if err := os.MkdirAll(tmp, 0o700); err != nil {
-		return "", fmt.Errorf("make quarantine entry: %w", err)
+		return "", fmt.Errorf("create quarantine entry: %w", err)
 	}
 	defer func() {
 		if err != nil {
@@ -88,7 +88,7 @@ func (q Dir) Keep(entry Entry, pages pageSource, pageSize uint32) (path string, 
 	}
 	text, err := json.MarshalIndent(entry, "", "  ")
 	if err != nil {
-		return "", fmt.Errorf("describe quarantine entry: %w", err)
+		return "", fmt.Errorf("write quarantine entry metadata: %w", err)
 	}
 	if err := durable.Write(filepath.Join(tmp, "entry.json"), append(text, '\n')); err != nil {
 		return "", err
@@ -148,14 +148,15 @@ func (q Dir) read(id string) (entry Entry, err error) {
 	}
 	if head.Version != quarantineVersion {
 		return entry,
-			fmt.Errorf("read quarantine entry %s: version is %d, this program knows %d: a later lsnode wrote it, upgrade this one",
+			fmt.Errorf("read quarantine entry %s: found version %d, this binary supports %d; a newer lsnode wrote it, "+
+				"so upgrade this node",
 				id, head.Version, quarantineVersion)
 	}
 	if err := json.Unmarshal(text, &entry); err != nil {
 		return entry, fmt.Errorf("read quarantine entry %s: %w", id, err)
 	}
 	if entry.File != filepath.Base(entry.File) {
-		return entry, fmt.Errorf("read quarantine entry %s: its copy is elsewhere", id)
+		return entry, fmt.Errorf("read quarantine entry %s: its database file is outside the entry's directory", id)
 	}
 	entry.ID = id
 	return entry, nil

@@ -114,7 +114,7 @@ func TestQuarantineOfAnotherVersion(t *testing.T) {
 	dbtest.Must(t, os.Mkdir(dir, 0o700))
 	dbtest.Must(t, durable.Write(filepath.Join(dir, "entry.json"), []byte(`{"version":2,"database":["app"]}`)))
 	_, err := q.List()
-	if err == nil || !strings.Contains(err.Error(), filepath.Base(dir)+": version is 2, this program knows 1: a later lsnode wrote it, upgrade this one") {
+	if err == nil || !strings.Contains(err.Error(), filepath.Base(dir)+": found version 2, this binary supports 1; a newer lsnode wrote it, so upgrade this node") {
 		t.Errorf("listed with %v", err)
 	}
 }

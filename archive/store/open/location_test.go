@@ -109,7 +109,7 @@ func TestParseRefuses(t *testing.T) {
 		{"sftp:///srv/archive", "host is missing"},
 		{"sftp:u@h/p", "host is missing"},
 		{"sftp://u@h%20h/p", "%XX"},
-		{"sftp://u@h,h/p", "host is missing, or"},
+		{"sftp://u@h,h/p", "host is missing or invalid"},
 		{"sftp://u@h:0/p", "65535"},
 		{"sftp://u@h:70000/p", "65535"},
 		{"sftp://u@h/p#x", "%23"},

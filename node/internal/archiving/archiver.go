@@ -26,7 +26,7 @@ func (a *Archives) NewArchiver(r *role.Session) (*fanout.Archiver, error) {
 	}
 	dir := filepath.Join(a.Config.DataDir, "archive")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("make directory for the archive's temporary files: %w", err)
+		return nil, fmt.Errorf("create directory for the archive's temporary files: %w", err)
 	}
 	reports := a.reports()
 	var places []fanout.Destination
@@ -115,7 +115,7 @@ func (a *archiverNode) Majority(ctx context.Context, db string) (walstream.Posit
 	r := a.term
 	pos := a.archives.Shared.TXLog.Last(db)
 	if pos.Epoch != r.Epoch {
-		return pos, fmt.Errorf("%w: it stands at %s", dbfile.ErrDeposed, pos)
+		return pos, fmt.Errorf("%w: the position is %s", dbfile.ErrDeposed, pos)
 	}
 	if err := a.archives.Shared.TXLog.Sync(ctx); err != nil {
 		return pos, err
@@ -169,7 +169,7 @@ func (a *Archives) reports() *fanout.Reports {
 func (a *Archives) report(reports *fanout.Reports, db string, index int) archiver.Report {
 	r, err := reports.Get(db, index)
 	if err != nil {
-		a.Shared.Logger.Error("read what was archived", "database", db, "error", err)
+		a.Shared.Logger.Error("cannot read archive progress", "database", db, "error", err)
 	}
 	return r
 }

@@ -39,7 +39,7 @@ func (b *Bootstrap) createCluster(ctx context.Context) error {
 	}
 	origin, err := b.Origin(ctx)
 	if err != nil {
-		return fmt.Errorf("begin a cluster in %s: %w", b.Config.DataDir, err)
+		return fmt.Errorf("bootstrap cluster in %s: %w", b.Config.DataDir, err)
 	}
 	if err := b.Config.CheckBootstrap(len(origin.Databases) > 0); err != nil {
 		return err
@@ -49,7 +49,7 @@ func (b *Bootstrap) createCluster(ctx context.Context) error {
 			continue
 		}
 		if err := refuseFenced(ctx, path, b.Config.Embedded); err != nil {
-			return fmt.Errorf("begin a cluster with database %s, %s: %w", name, path, err)
+			return fmt.Errorf("bootstrap cluster with database %s (%s): %w", name, path, err)
 		}
 	}
 	return b.Cluster.Bootstrap(ctx, origin)
@@ -86,8 +86,8 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 		return cluster.Origin{}, err
 	}
 	if len(ownership.Owned) == 0 && len(r.planned) > 0 && !b.Config.Adopt {
-		return cluster.Origin{}, fmt.Errorf("archive %s holds databases (%s) and no %s that says whose it is: "+
-			"name another archive, or give --adopt-archive, which takes it and the databases in it over for this cluster",
+		return cluster.Origin{}, fmt.Errorf("archive %s holds databases (%s) but no %s that identifies their cluster; "+
+			"use another archive, or pass --adopt-archive to transfer the archive and its databases to this cluster",
 			ownership.URLs(), strings.Join(r.names(), ", "), layout.ClusterKey)
 	}
 	id, err := ownership.Claim(ctx, func() error { return secure.SaveToken(b.Config.DataDir, token) })

@@ -24,8 +24,8 @@ type ClusterAliveError struct {
 
 // Error describes the problem and how to join the running cluster.
 func (e *ClusterAliveError) Error() string {
-	return fmt.Sprintf("archive %s is that of cluster %s, which is alive: beside it this node would be a second primary. "+
-		"Join it: lsnode join --peers %s with the same flags (or lsnode run --or-join, which does so by itself)",
+	return fmt.Sprintf("archive %s belongs to running cluster %s, so this node would become a second primary; "+
+		"join it with lsnode join --peers %s and the same flags (lsnode run --or-join does so automatically)",
 		e.Archive, e.Cluster, strings.Join(e.Members, ","))
 }
 
@@ -50,7 +50,7 @@ func (b *Bootstrap) checkClusterDown(ctx context.Context, url string, own owner.
 	for _, m := range own.Members {
 		probes.Go(func() {
 			if id, err := s.Meet(ctx, m.Address); err != nil || id != own.Cluster {
-				b.Shared.Logger.Info("a member of the archive's cluster does not answer", "node", m.Name, "address", m.Address,
+				b.Shared.Logger.Info("a member of the archive's cluster does not respond", "node", m.Name, "address", m.Address,
 					"cluster", id, "error", err)
 				return
 			}
@@ -63,7 +63,7 @@ func (b *Bootstrap) checkClusterDown(ctx context.Context, url string, own owner.
 	if slices.Sort(alive); len(alive) > 0 {
 		return &ClusterAliveError{Archive: url, Cluster: own.Cluster, Members: alive}
 	}
-	b.Shared.Logger.Warn("no member of the archive's cluster answers: it begins anew on this node, from what the archive holds",
+	b.Shared.Logger.Warn("no member of the archive's cluster responds; bootstrapping the cluster from the archive on this node",
 		"archive", url, "cluster", own.Cluster, "members", own.Places())
 	return nil
 }
@@ -73,14 +73,15 @@ func (b *Bootstrap) checkClusterDown(ctx context.Context, url string, own owner.
 func (b *Bootstrap) Run(ctx context.Context) error {
 	err := b.createCluster(ctx)
 	if err == nil && b.Config.Token != "" && b.Config.Archive == "" && b.Config.Expect == 0 {
-		b.Shared.Logger.Warn("a new cluster begins here with a token that was given, and nothing names its other nodes: whether one of that token is alive already could not be asked. " +
-			"If one is, stop this node, empty its data dir, and start it with lsnode join --peers HOST:PORT")
+		b.Shared.Logger.Warn("bootstrapping a new cluster with the provided token; " +
+			"no peers are known, so this node cannot check whether a cluster with that token is already running; " +
+			"if one is, stop this node, empty its data directory, and start it with lsnode join --peers HOST:PORT")
 	}
 	var alive *ClusterAliveError
 	if !errors.As(err, &alive) || !b.Config.OrJoin {
 		return err
 	}
-	b.Shared.Logger.Info("the archive's cluster is alive: this node joins it", "cluster", alive.Cluster,
+	b.Shared.Logger.Info("the archive's cluster is running; joining it", "cluster", alive.Cluster,
 		"peers", alive.Members)
 	b.Databases.CreatePlaceholders()
 	if err := b.Cluster.Join(ctx, alive.Members); err != nil {

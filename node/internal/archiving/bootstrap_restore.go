@@ -137,22 +137,25 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 		return err
 	}
 	if at := r.bootstrap.Shared.TXLog.Last(name); !at.IsZero() {
-		r.bootstrap.Shared.Logger.Info("database was restored before", "database", name, "path", d.Path, "position", at)
+		r.bootstrap.Shared.Logger.Info("database was already restored", "database", name, "path", d.Path, "position", at)
 		r.planned = append(r.planned, plannedRestore{d: d})
 		return nil
 	}
 	places := voterlog.Restorer{Dir: r.bootstrap.Config.DataDir,
-		Warn: func(why error) { r.bootstrap.Shared.Logger.Warn("restore a database", "reason", why) }}.Places(r.sources, name)
+		Warn: func(why error) {
+			r.bootstrap.Shared.Logger.Warn("problem while restoring a database",
+				"reason", why)
+		}}.Places(r.sources, name)
 	p, err := r.bootstrap.archives.FindIn(ctx, places, name, restore.Target{}, restore.Patience)
 	// The primary may have stopped before it uploaded any content.
 	if errors.Is(err, restore.ErrMissing) && r.hasOnlyManifest(ctx, name, newest) {
-		r.bootstrap.Shared.Logger.Warn("the archive has a database's beginning and no content of it", "database", name,
+		r.bootstrap.Shared.Logger.Warn("the archive has a manifest but no content for a database", "database", name,
 			"epoch", newest)
 		return nil
 	}
 	// The archive voter still holds the last transactions of a database that was removed from the archive.
 	if errors.Is(err, restore.ErrNoDatabase) {
-		r.bootstrap.Shared.Logger.Warn("the archive's vote has the end of a database that the archive doesn't have",
+		r.bootstrap.Shared.Logger.Warn("the archive voter holds the last commits of a database that is not in the archive",
 			"database", name)
 		return nil
 	}
@@ -167,8 +170,9 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 		return err
 	}
 	if file == database.Foreign && !r.bootstrap.Config.Replace {
-		return fmt.Errorf("a file is in the way: %s; the archive has the database up to commit %d, of %s: move that file away or give --replace, "+
-			"which keeps it aside; to begin with that file instead, give it another name (--db NAME=PATH) or another archive",
+		return fmt.Errorf("%s: the file already exists, and the archive has the database up to commit %d at %s; "+
+			"move the file away or pass --replace, "+
+			"which renames it; to start from that file instead, use another database name (--db NAME=PATH) or another archive",
 			d.Path, uint64(p.Position.TXID), p.Time.Local().Format("2006-01-02 15:04:05.000"))
 	}
 	r.planned = append(r.planned, plannedRestore{d: d, point: p, occupant: file})

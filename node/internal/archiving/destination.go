@@ -127,8 +127,9 @@ func explainMissingOwner(st store.Store, err error) error {
 	if !errors.Is(err, owner.ErrNone) {
 		return err
 	}
-	return fmt.Errorf("archive %s is empty, although this node has written there: is its disk mounted? Nothing is written until it is back. "+
-		`If the disk was replaced or emptied on purpose, run "lsnode snapshot DB --new-disk" on the primary`, st.URL())
+	return fmt.Errorf("archive %s is empty, although this node has written there; check that its disk is mounted; "+
+		"archiving is suspended until then; "+
+		`if the disk was replaced or emptied on purpose, run "lsnode snapshot DB --new-disk" on the primary`, st.URL())
 }
 
 // writeMarker durably records that this node writes to st.
@@ -137,7 +138,7 @@ func (s *destination) writeMarker(st store.Store) error {
 		return nil
 	}
 	if err := os.MkdirAll(filepath.Dir(s.markerPath()), 0o700); err != nil {
-		return fmt.Errorf("remember the archive: %w", err)
+		return fmt.Errorf("record the archive destination: %w", err)
 	}
 	if s.index > 0 {
 		return durable.Replace(s.extraMarkerPath(st.URL()), []byte(st.URL()))

@@ -27,7 +27,7 @@ func (a *Archives) WithArchiver(ctx context.Context, op, name string,
 	case err != nil:
 		return fmt.Errorf("%s %s: %w", op, name, err)
 	case r.Archiver == nil:
-		return fmt.Errorf("%s %s: %w: this node has no archive: start it with --archive URL", op, name, api.ErrRefused)
+		return fmt.Errorf("%s %s: %w: this node has no archive; start it with --archive URL", op, name, api.ErrRefused)
 	}
 	d := a.Databases.Known(name)
 	if d == nil {
@@ -105,7 +105,8 @@ func (a *Archives) FlushOnShutdown(left time.Duration) error {
 			_, _ = d.Flush(ctx)
 			lacking, err := r.Archiver.FlushAll(ctx, othersCtx, d.Name)
 			for _, why := range lacking {
-				a.Shared.Logger.Warn("a place of the archive lacks the last commits: it gets them once a node is primary again; another place has them",
+				a.Shared.Logger.Warn("an archive destination lacks the last commits, which another destination has; "+
+					"it catches up when a node is primary again",
 					"database", d.Name, "reason", why)
 			}
 			if err == nil || errors.Is(err, archiver.ErrUnknown) {
@@ -122,6 +123,7 @@ func (a *Archives) FlushOnShutdown(left time.Duration) error {
 		return nil
 	}
 	slices.Sort(missing)
-	return fmt.Errorf("archive the last commits before the end: %w; the archive lacks some of %s: they are in this node's files alone, and go there when it is started again",
+	return fmt.Errorf("archive the last commits before stopping: %w; "+
+		"some commits of %s exist only in this node's files and will be archived when it starts again",
 		why, strings.Join(missing, ", "))
 }

@@ -68,10 +68,10 @@ func FindOwnership(ctx context.Context, o OwnershipOptions) (*Ownership, error) 
 		}
 	}
 	if p.Cluster == "" && len(unread) > 0 {
-		return nil, fmt.Errorf("what it may hold of this cluster is not known: %w", errors.Join(unread...))
+		return nil, fmt.Errorf("cannot determine whether the archive holds data of this cluster: %w", errors.Join(unread...))
 	}
 	for _, err := range unread {
-		o.Logger.Warn("a place of the archive can't be read: the cluster begins from what another one holds", "reason", err)
+		o.Logger.Warn("cannot read an archive destination; bootstrapping from another destination", "reason", err)
 	}
 	for _, dest := range p.readable {
 		if !dest.unowned && !p.owns(dest) && !o.Adopt {
@@ -136,7 +136,7 @@ func (p *Ownership) Claim(ctx context.Context, save func() error) (id string, er
 		case at.unowned:
 			return owner.Claim(ctx, at.store, id, p.opts.Key)
 		}
-		p.opts.Logger.Warn("taking an archive over: its cluster can't write to it any more", "archive", at.store.URL(),
+		p.opts.Logger.Warn("taking over an archive; its previous cluster can no longer write to it", "archive", at.store.URL(),
 			"of", at.owner.Cluster, "for", id)
 		return owner.Adopt(ctx, at.store, at.owner, id, p.opts.Key)
 	})
@@ -181,7 +181,7 @@ func (p *Ownership) writeAll(write func(readableDestination) error) error {
 		return errors.Join(errs...)
 	}
 	for _, err := range errs {
-		p.opts.Logger.Warn("a place of the archive can't be written to: the cluster begins with another one", "reason", err)
+		p.opts.Logger.Warn("cannot write to an archive destination; bootstrapping with another destination", "reason", err)
 	}
 	return nil
 }

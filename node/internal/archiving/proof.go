@@ -38,7 +38,8 @@ func (a *Archives) RenewProofs(ctx context.Context) error {
 		if err != nil && ctx.Err() == nil {
 			text := err.Error()
 			a.proofErr.Store(&text)
-			a.Shared.Logger.Warn("renew the archive's proof for the cluster's new token", "error", err, "retry_in", proofRetryInterval)
+			a.Shared.Logger.Warn("cannot renew the archive's ownership proof for the cluster's new token", "error", err,
+				"retry_in", proofRetryInterval)
 		}
 		tick := aligned.After(proofRetryInterval)
 		select {
@@ -58,7 +59,7 @@ func (a *Archives) RenewProofs(ctx context.Context) error {
 
 // errSuperseded reports that this node is no longer primary, or that the token rotation has ended or
 // changed phase.
-var errSuperseded = errors.New("this node is not primary any more, or the change is further")
+var errSuperseded = errors.New("this node is no longer primary, or the token rotation has advanced")
 
 // renewProofsOnce updates every destination's owner record for the new token, and then reports that to the
 // cluster. It does nothing unless this node is primary and a token rotation is waiting for the archive.

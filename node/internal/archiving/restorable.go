@@ -40,7 +40,7 @@ func (a *Archives) listRestorable(ctx context.Context, url string, names []strin
 		if err != nil {
 			r.Error = err.Error()
 		} else if listing, err := restore.NewSource(st, name).List(ctx); err != nil {
-			r.Error = fmt.Sprintf("look what can be restored: %v", err)
+			r.Error = fmt.Sprintf("determine the restorable range: %v", err)
 		} else if i := len(listing.Ranges) - 1; i >= 0 {
 			r.From, r.To = listing.Ranges[i].FirstTime, listing.Ranges[i].LastTime
 		}

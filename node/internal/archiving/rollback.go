@@ -58,7 +58,7 @@ type rollback struct {
 func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview bool) (result api.RolledBack, err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("roll %s back: %w", name, err)
+			err = fmt.Errorf("roll back %s: %w", name, err)
 		}
 	}()
 	r, err := b.prepare(ctx, name, to)
@@ -68,14 +68,14 @@ func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview 
 	now := b.Shared.TXLog.Last(name)
 	result = r.describe(now.TXID)
 	if r.point.Position.TXID >= now.TXID {
-		return result, fmt.Errorf("%w: it stands at commit %d, and the newest point there is to go back to is commit %d",
+		return result, fmt.Errorf("%w: the database is at commit %d, and the selected restore point, commit %d, is not earlier",
 			api.ErrRefused, uint64(now.TXID), uint64(r.point.Position.TXID))
 	}
 	if preview {
 		return result, nil
 	}
 	if !r.d.RollbackMu.TryLock() {
-		return result, fmt.Errorf("%w: another rollback of it is under way", api.ErrRefused)
+		return result, fmt.Errorf("%w: another rollback of this database is in progress", api.ErrRefused)
 	}
 	defer r.d.RollbackMu.Unlock()
 	ctx, cancel := context.WithCancel(ctx)
@@ -89,7 +89,7 @@ func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview 
 	result.TXID, result.Pages = (before.TXID + 1).String(), pages
 	synced, err := b.sync(ctx, name)
 	if err != nil {
-		return result, fmt.Errorf("it is done on this node, and not confirmed by a majority: %w", err)
+		return result, fmt.Errorf("applied on this node, but not confirmed by a majority: %w", err)
 	}
 	result.Bookmark = synced.Bookmark
 	return result, nil
@@ -118,11 +118,11 @@ func (b *Rollbacks) prepare(ctx context.Context, name string, to api.Point) (*ro
 		return nil, api.ErrUnknownDatabase
 	}
 	if r.Archiver == nil {
-		return nil, fmt.Errorf("%w: this node has no archive to read the past from: start it with --archive URL",
+		return nil, fmt.Errorf("%w: this node has no archive to restore from; start it with --archive URL",
 			api.ErrRefused)
 	}
 	if err := b.Shared.Clock.CheckHost(); err != nil && !to.Time.IsZero() {
-		return nil, fmt.Errorf("%w: what time is meant is not known: %w; set the clock right, or name a commit with --txid",
+		return nil, fmt.Errorf("%w: the requested time is unreliable: %w; correct the clock, or specify a commit with --txid",
 			api.ErrRefused, err)
 	}
 	if _, err := d.Flush(ctx); err != nil {
@@ -136,7 +136,7 @@ func (b *Rollbacks) prepare(ctx context.Context, name string, to api.Point) (*ro
 		err = p.Plan.RequireExact()
 	}
 	if errors.Is(err, restore.ErrTooLate) {
-		err = fmt.Errorf("%w: it stands at commit %d: %w", api.ErrRefused, uint64(b.Shared.TXLog.Last(name).TXID), err)
+		err = fmt.Errorf("%w: the database is at commit %d: %w", api.ErrRefused, uint64(b.Shared.TXLog.Last(name).TXID), err)
 	}
 	if errors.Is(err, restore.ErrTooEarly) || errors.Is(err, restore.ErrBetween) || errors.Is(err, restore.ErrNoDatabase) {
 		err = fmt.Errorf("%w: %w", api.ErrRefused, err)
@@ -149,7 +149,7 @@ func (b *Rollbacks) prepare(ctx context.Context, name string, to api.Point) (*ro
 func (r *rollback) run(ctx context.Context) (before walstream.Position, pages int, err error) {
 	f, err := durable.Nameless(r.d.Dir)
 	if err != nil {
-		return before, 0, fmt.Errorf("make room for the earlier content: %w", err)
+		return before, 0, fmt.Errorf("create temporary file for the earlier content: %w", err)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	var h *walstream.Header
@@ -190,10 +190,11 @@ func (r *rollback) run(ctx context.Context) (before walstream.Position, pages in
 			return before, 0, err
 		case try == rollbackAttempts:
 			return before, 0,
-				fmt.Errorf("%w: the cluster can't be told of the present state as long as writers can be kept out (%s): %w",
+				fmt.Errorf("%w: could not report the current state to the cluster within the time that "+
+					"writers may be blocked (%s): %w",
 					api.ErrNotServed, rollbackHoldTimeout, err)
 		}
-		r.d.Logger.Info("a rollback lets writers in again and is tried anew", "database", r.d.Name, "error", err)
+		r.d.Logger.Info("rollback timed out; unblocking writers and retrying", "database", r.d.Name, "error", err)
 	}
 }
 
@@ -203,7 +204,7 @@ func (r *rollback) awaitArchived(ctx context.Context, before walstream.Position)
 	ctx, cancel := context.WithTimeout(ctx, rollbackArchiveTimeout)
 	defer cancel()
 	if err := r.flushArchive(ctx); err != nil {
-		r.d.Logger.Warn("the archive has not got yet what a rollback has left", "database", r.d.Name, "left", before,
+		r.d.Logger.Warn("the state before the rollback is not archived yet", "database", r.d.Name, "left", before,
 			"error", err)
 	}
 }
@@ -215,7 +216,7 @@ func (r *rollback) flushArchive(ctx context.Context) error {
 		err = fmt.Errorf("%w: %w", api.ErrNotServed, err)
 	}
 	if err != nil {
-		return fmt.Errorf("keep the present state in the archive: %w", err)
+		return fmt.Errorf("archive the current state: %w", err)
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ func (a *Archives) destinationStatus(now time.Time) []api.ArchivePlace {
 			db, state := primaryDatabaseStatus(d.Name, s, empty, a.Policy().Segment, now)
 			AddDatabaseStatus(&places[i], db, state)
 			if places[i].State == api.ArchiveUnknown && places[i].Reason == "" {
-				places[i].Reason = "nothing shows yet that " + d.Name + " is archived here"
+				places[i].Reason = "no confirmation yet that " + d.Name + " is archived here"
 			}
 		}
 	}
@@ -55,7 +55,7 @@ func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.Arc
 	for i, s := range a.destinations {
 		v := received.forDestination(s.url, len(a.destinations), a.Cluster.State().Primary, now)
 		if primary {
-			v = verdict{State: api.ArchiveFailing, Reason: "the primary could not start archiving: its log says why"}
+			v = verdict{State: api.ArchiveFailing, Reason: "the primary could not start archiving; see its log for the cause"}
 		}
 		place := api.ArchivePlace{URL: s.url, State: v.State, Reason: v.Reason}
 		for _, d := range a.Databases.All() {
@@ -139,7 +139,8 @@ func (a *Archives) CountEarlyDrops(d txlog.Dropped) {
 	}
 	a.Metrics.EarlyDrops.Add(float64(d.To.TXID - from))
 	if a.Config.Archive != "" {
-		a.Shared.Logger.Warn("the log's bound on bytes has dropped commits that are not archived: a part of the past can't be restored; raise --log-bytes",
+		a.Shared.Logger.Warn("the log's size limit dropped unarchived commits, leaving a gap in point-in-time recovery; "+
+			"raise --log-bytes",
 			"database", d.Database, "commits", uint64(d.To.TXID-from), "bound", a.Config.LogBytes)
 	}
 }

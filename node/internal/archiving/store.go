@@ -74,7 +74,7 @@ func (a *Archives) ReadPoint(ctx context.Context, p *restore.Point, read func(*r
 }
 
 func (a *Archives) logUnusableDestination(name string, why error) {
-	a.Shared.Logger.Warn("a place of the archive does not serve: another one does", "database", name, "reason", why)
+	a.Shared.Logger.Warn("cannot use an archive destination; using another one", "database", name, "reason", why)
 }
 
 // recovery describes the cluster's last "lsnode recover", in the form that the archive's owner record

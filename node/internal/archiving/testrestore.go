@@ -30,7 +30,7 @@ func (a *Archives) testRestore(ctx context.Context, url, name string) (restore.R
 		return a.Cluster.Call(ctx, node, MethodTestRestore, q, answer)
 	}, q)
 	if errors.Is(err, ErrNoTestRestoreNode) {
-		a.Shared.Logger.Debug("the primary tries the archive out itself", "database", name, "reason", err)
+		a.Shared.Logger.Debug("running the test restore on the primary", "database", name, "reason", err)
 		return a.testRestoreLocally(ctx, q)
 	}
 	return r, err
@@ -49,7 +49,7 @@ func (a *Archives) testRestoreNodes(name string) (all []string) {
 // testRestoreLocally restores a database from the archive on this node and discards the result.
 func (a *Archives) testRestoreLocally(ctx context.Context, q TestRestoreRequest) (restore.Result, error) {
 	if !slices.Contains(a.Config.Archives(), q.Place) {
-		return restore.Result{}, fmt.Errorf("this node has no archive at %s: start all nodes with the same --archive",
+		return restore.Result{}, fmt.Errorf("this node has no archive at %s; start all nodes with the same --archive",
 			q.Place)
 	}
 	st, err := a.OpenOwned(ctx, q.Place)
@@ -77,7 +77,7 @@ func (a *Archives) HandleTestRestore(ctx context.Context, _ string, body []byte)
 // Test runs a test restore of a database from each destination. It implements [api.ArchiveTester].
 func (a *Archives) Test(ctx context.Context, name string) (api.ArchiveTested, error) {
 	var proof archiver.Proof
-	err := a.WithArchiver(ctx, "try out the archive of", name, func(ctx context.Context, a *fanout.Archiver) (err error) {
+	err := a.WithArchiver(ctx, "run a test restore of", name, func(ctx context.Context, a *fanout.Archiver) (err error) {
 		proof, err = a.Test(ctx, name)
 		return err
 	})

@@ -12,7 +12,7 @@ import (
 
 // ErrNoTestRestoreNode reports that no other node could run a test restore. It does not imply that the
 // archive is damaged.
-var ErrNoTestRestoreNode = errors.New("no other node could restore it")
+var ErrNoTestRestoreNode = errors.New("no other node could run the test restore")
 
 const (
 	// testRestoreUnreachableTimeout is how long to keep polling a node that has responded before and is now

@@ -76,7 +76,7 @@ func summarize(p api.ArchivePlace) verdict {
 // recently reported on that destination. The receiver may be nil.
 func (v *verdicts) forDestination(url string, count int, primary state.Primary, now time.Time) verdict {
 	if v == nil || v.primary.Node != primary.Node || v.primary.Epoch != primary.Epoch || now.Sub(v.at) > verdictTTL {
-		return unknown("no recent report from the primary: run lsnode status there")
+		return unknown("no recent report from the primary; run lsnode status there")
 	}
 	if count == 1 && len(v.Places) == 1 { // nodes may use different URLs for their only destination
 		return v.Places[0]
@@ -85,7 +85,7 @@ func (v *verdicts) forDestination(url string, count int, primary state.Primary, 
 	if i := slices.IndexFunc(v.Places, func(p verdict) bool { return p.ID == id }); i >= 0 {
 		return v.Places[i]
 	}
-	return unknown("the primary does not archive to this destination: start all nodes with the same --archive")
+	return unknown("the primary does not archive to this destination; start all nodes with the same --archive")
 }
 
 // HandleVerdict serves [MethodVerdict].
@@ -127,7 +127,7 @@ func (a *Archives) pollVerdict(ctx context.Context, primary state.Primary) {
 	defer cancel()
 	v := verdicts{primary: primary, at: time.Now()}
 	if err := a.Cluster.Call(ctx, primary.Node, MethodVerdict, struct{}{}, &v); err != nil {
-		a.Shared.Logger.Debug("request the state of the archive from the primary", "error", err)
+		a.Shared.Logger.Debug("cannot get the state of the archive from the primary", "error", err)
 		return
 	}
 	a.primaryVerdicts.Store(&v)

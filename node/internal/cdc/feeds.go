@@ -99,7 +99,8 @@ func (f *Feeds) Run(ctx context.Context) error {
 			if !ours[name] {
 				f.stopFeed(name, errUnregistered)
 				if err := changelog.Remove(f.dir(name)); err != nil {
-					f.Shared.Logger.Warn("remove the list of changes of a database that is replicated no more", "database", name,
+					f.Shared.Logger.Warn("cannot remove the change log of a database that is no longer replicated",
+						"database", name,
 						"error", err)
 				}
 			}
@@ -124,7 +125,7 @@ func (f *Feeds) removeDisabled() {
 		}
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		f.Shared.Logger.Warn("remove lists of changes that are not wanted any more", "error", err)
+		f.Shared.Logger.Warn("cannot remove change logs that are no longer configured", "error", err)
 	}
 }
 
@@ -149,7 +150,7 @@ func (f *Feeds) stopFeed(name string, cause error) {
 	k.stop(cause)
 	k.done.Wait()
 	if err := k.Close(); err != nil {
-		f.Shared.Logger.Warn("close a list of changes", "database", name, "error", err)
+		f.Shared.Logger.Warn("cannot close a change log", "database", name, "error", err)
 	}
 }
 
@@ -192,7 +193,8 @@ func (f *Feeds) Changes(ctx context.Context, db, since string, tables []string, 
 		return fmt.Errorf("changes of %s: %w", db, api.ErrUnknownDatabase)
 	}
 	if k == nil {
-		return fmt.Errorf("changes of %s: %w: this node keeps no list of them: start it with --changes %s, or ask a node that was",
+		return fmt.Errorf("changes of %s: %w: change data capture is not enabled on this node; start it with --changes %s, "+
+			"or use a node that has this setting",
 			db, api.ErrRefused, db)
 	}
 	filter := changelog.Filter{Tables: k.SplitLists(tables), WarnUnknown: true}

@@ -70,7 +70,8 @@ func (c *primaryCheck) problem(epoch uint64, receiver, db string) (time.Time, er
 	if !found || c.epoch != epoch {
 		return time.Time{}, nil
 	}
-	return since, fmt.Errorf("the primary, %s, runs without %s and delivers nothing: add that setting there, or switch over to a node that has it",
+	return since, fmt.Errorf("the primary, %s, runs without %s and delivers nothing; add that setting there, "+
+		"or switch over to a node that has it",
 		c.name, c.response.missing(receiver, db))
 }
 

@@ -38,8 +38,10 @@ func New(s *dbfile.Shared, name, path, dir string, counts *metrics.Database, mov
 const syncOverlap = time.Millisecond
 
 // ErrNoSource indicates that no other reachable node has any data for a database.
-var ErrNoSource = errors.New("no other node that answers has anything of it")
+var ErrNoSource = errors.New("no other reachable node has the database")
 
 // ErrLost indicates that a database has a history, but no reachable node has a replica of it.
-var ErrLost = errors.New("no node that answers has a copy of it: start the one that has. If there is none, lsnode unregister gives it up; " +
-	"then put a backup in its place on the primary, which lsnode restore makes from an archive, and begin it anew with lsnode register")
+var ErrLost = errors.New("no node that answers has a copy of it; start a node that has a replica; " +
+	"if none is left, run lsnode unregister, " +
+	"put a backup at the database's path on the primary " +
+	"(lsnode restore creates one from an archive), and run lsnode register")

@@ -62,7 +62,7 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 
 // errWALLost stops capture on a sole voter whose -wal or -shm file was removed or damaged. The commits in
 // that WAL must then be restored from the node's log.
-var errWALLost = errors.New("the -wal or -shm file was removed or damaged: applications must reconnect")
+var errWALLost = errors.New("the -wal or -shm file was removed or damaged; applications must reconnect")
 
 // lostWALWait limits how long drainLostWAL waits for a write transaction.
 const lostWALWait = 2 * time.Second
@@ -82,7 +82,7 @@ func (r *Primary) drainLostWAL(ctx context.Context, c *capture.Capture) {
 		err = d.Replica.FenceHeld(ctx, lock)
 	}
 	if err != nil {
-		d.Logger.Debug("capture the last commits of a lost WAL", "database", d.Name, "error", err)
+		d.Logger.Debug("cannot capture the last commits of a lost WAL", "database", d.Name, "error", err)
 	}
 }
 
@@ -92,7 +92,7 @@ func (r *Primary) refuse(reason error) error {
 	d := r.Database
 	err := fmt.Errorf("%w: %w", dbfile.ErrDisplaced, reason)
 	d.Progress.SetState(api.StateRefused, err)
-	d.Logger.Error("another node is to be primary, since this one's file is not the database any more", "database", d.Name,
+	d.Logger.Error("handing over the primary role because this node's file is no longer the database", "database", d.Name,
 		"path", d.Path, "reason", reason)
 	return err
 }
@@ -111,7 +111,7 @@ func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *captu
 	if failed == nil || d.InLog(wrong.Pages) {
 		return errors.Join(r.refuse(wrong), d.Replica.NoteOdd())
 	}
-	d.Logger.Warn("no other node can take over, and repair this one's file", "database", d.Name, "error", failed)
+	d.Logger.Warn("no other node can take over as primary and repair this node's file", "database", d.Name, "error", failed)
 	return nil
 }
 
@@ -133,7 +133,8 @@ func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) e
 			// Capture the old file's remaining commits and fence it, so that applications that still have it open get
 			// an error.
 			if lock, lerr := c.Drain(ctx); lerr != nil || d.Replica.FenceHeld(ctx, lock) != nil {
-				d.Logger.Warn("an application may go on with a file that has no name any more", "database", d.Name, "path", d.Path)
+				d.Logger.Warn("an application may still be writing to the deleted database file", "database", d.Name,
+					"path", d.Path)
 			}
 			return fmt.Errorf("%w; no other node could take over: %w", err, failed)
 		}

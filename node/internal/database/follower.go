@@ -26,7 +26,7 @@ var errGap = errors.New("a transaction is missing")
 
 // errAnnounced indicates that a transaction was too large to be sent over NATS. The primary only announced
 // it, so the follower must pull it.
-var errAnnounced = errors.New("a transaction is to be pulled")
+var errAnnounced = errors.New("a transaction must be pulled")
 
 // inboxSize is the number of live messages (transactions that the primary pushes over NATS) buffered per
 // database. Further messages are dropped and their transactions pulled later.
@@ -128,11 +128,11 @@ func (f *Follower) Run(ctx context.Context) {
 			return
 		}
 		if errors.Is(err, errRepairRequested) {
-			f.Database.Logger.Info("the copy is compared with the primary's, page by page", "database", f.Database.Name,
+			f.Database.Logger.Info("comparing the replica with the primary page by page", "database", f.Database.Name,
 				"primary", f.Upstream.Primary)
 			continue
 		}
-		f.Database.Logger.Warn("following was interrupted", "database", f.Database.Name, "primary", f.Upstream.Primary,
+		f.Database.Logger.Warn("replication was interrupted", "database", f.Database.Name, "primary", f.Upstream.Primary,
 			"error", err, "retry_in", wait)
 		wait = backoff.Wait(ctx, wait)
 	}
@@ -181,7 +181,7 @@ func (f *Follower) recognise(ctx context.Context) bool {
 	known, err := f.Database.Recognise(ctx, f.lookupChecksum)
 	f.lookedUp = err == nil // Check only once, unless the check failed: it reads the whole file.
 	if err != nil && ctx.Err() == nil {
-		f.Database.Logger.Warn("it is not known whether the file in the copy's place is an earlier state of the database",
+		f.Database.Logger.Warn("cannot determine whether the file at the replica's path is an earlier state of the database",
 			"database", f.Database.Name, "error", err)
 	}
 	return known

@@ -139,7 +139,7 @@ func (r *Primary) fencedBySwitchover() bool {
 func (r *Primary) logRefused(err error) {
 	d := r.Database
 	if r.notCreated(err) {
-		d.Logger.Info("waiting for the application to make its database: it is replicated from its first commit on",
+		d.Logger.Info("waiting for the application to create its database; replication starts with the first commit",
 			"database", d.Name, "path", d.Path)
 		return
 	}
@@ -149,10 +149,10 @@ func (r *Primary) logRefused(err error) {
 	}
 	// Omit the database name, so that the logger can suppress repeats of this message.
 	if errors.Is(err, sqlitedb.ErrTooMany) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) {
-		d.Logger.Error("some databases are not replicated until that is put right", "error", sqlitedb.ErrTooMany)
+		d.Logger.Error("some databases are not replicated until this error is fixed", "error", sqlitedb.ErrTooMany)
 		return
 	}
-	d.Logger.Warn("database is not replicated until that is put right: it is tried again all the time", "database", d.Name,
+	d.Logger.Warn("database is not replicated until this error is fixed; retrying", "database", d.Name,
 		"path", d.Path, "error", err)
 }
 
@@ -214,7 +214,7 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 		// The lease has expired. Resume if a late renewal arrives. No commit was missed, because capture still
 		// holds its read lock on the WAL.
 		if errors.Is(err, dbfile.ErrDeposed) && r.Session.awaitWritable(ctx) {
-			r.Database.Logger.Info("the lease was renewed at the last moment: capture goes on", "database", r.Database.Name)
+			r.Database.Logger.Info("the lease was renewed just in time; capture continues", "database", r.Database.Name)
 			continue
 		}
 		if ctx.Err() != nil || unrecoverable(err) {
@@ -224,7 +224,7 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 			wait = backoff.MinDelay
 		}
 		r.Database.Progress.SetState(api.StatePrimary, err)
-		r.Database.Logger.Error("commits are not captured at the moment; none is missed", "database", r.Database.Name,
+		r.Database.Logger.Error("commit capture is interrupted; no commits will be missed", "database", r.Database.Name,
 			"error", err, "retry_in", wait)
 		wait = backoff.Wait(ctx, wait)
 	}
@@ -249,7 +249,7 @@ func (r *Primary) drainAndFence(c *capture.Capture) {
 		err = r.Database.FenceHeld(ctx, lock)
 	}
 	if err != nil {
-		r.Database.Logger.Debug("capture the last commits of the term", "database", r.Database.Name, "error", err)
+		r.Database.Logger.Debug("cannot capture the last commits of the term", "database", r.Database.Name, "error", err)
 	}
 }
 
@@ -391,7 +391,7 @@ func (r *Primary) findReplica(ctx context.Context) error {
 		}
 	}
 	if err := r.Session.Fetch(ctx, d); err != nil {
-		d.Logger.Debug("look for a copy", "database", d.Name, "error", err)
+		d.Logger.Debug("cannot find a replica", "database", d.Name, "error", err)
 		return fmt.Errorf("open %s: %w", d.Path, ErrLost)
 	}
 	return nil
@@ -469,7 +469,7 @@ func (r *Primary) ship(txn *walstream.Txn) error {
 // logPublishError logs a failure to publish. It is not fatal, because followers detect the gap and pull.
 func (r *Primary) logPublishError(err error) {
 	if err != nil {
-		r.Database.Logger.Debug("live message was not sent: followers will pull it", "database", r.Database.Name,
+		r.Database.Logger.Debug("live message was not sent; followers will pull it", "database", r.Database.Name,
 			"error", err)
 	}
 }

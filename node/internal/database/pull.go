@@ -24,7 +24,7 @@ func (f *Follower) pull(ctx context.Context, query pull.Since) error {
 		err = f.pullFromPeers(ctx, query, err)
 	}
 	if errors.Is(err, txlog.ErrTruncated) || errors.Is(err, txlog.ErrNotOnLine) || unappliable(err) {
-		f.Database.Logger.Info("no log can bring this copy up: repairing it by its pages",
+		f.Database.Logger.Info("no log reaches back to this replica's position; repairing it page by page",
 			"database", f.Database.Name, "position", after, "reason", err)
 		f.RequestRepair()
 		return errRepairRequested
@@ -60,7 +60,7 @@ func (f *Follower) pullFromPeers(ctx context.Context, query pull.Since, reason e
 			continue
 		}
 		if err := f.pullFrom(ctx, id, query); err != nil && ctx.Err() == nil {
-			f.Database.Logger.Debug("pull from another node than the primary", "database", f.Database.Name, "node", id,
+			f.Database.Logger.Debug("cannot pull from a node other than the primary", "database", f.Database.Name, "node", id,
 				"error", err)
 		}
 	}

@@ -26,7 +26,7 @@ func TestDoubtOfEarlierVersions(t *testing.T) {
 		}
 		err := s.d.Open(t.Context(), false)
 		if want == "" {
-			if err == nil || !strings.Contains(err.Error(), "not known") {
+			if err == nil || !strings.Contains(err.Error(), "unknown value") {
 				t.Errorf("a doubt that is not known was taken for none: %v", err)
 			}
 			continue

@@ -27,10 +27,10 @@ import (
 
 // errOffTimeline indicates that the source, a node or the archive, is at a position outside the cluster's
 // timeline.
-var errOffTimeline = errors.New("the other side is not on the cluster's line")
+var errOffTimeline = errors.New("the source is not on the cluster's timeline")
 
 // errBehind indicates that the source, a node or the archive, is behind this node's log.
-var errBehind = errors.New("the other side is behind")
+var errBehind = errors.New("the source is behind")
 
 // seed creates this node's first replica of the database. It tries the archive first, which spares other
 // nodes from reading their whole file, and then the running nodes in the order of Upstream.Sources.
@@ -45,7 +45,8 @@ func (f *Follower) seed(ctx context.Context) error {
 		if errors.Is(err, restore.ErrNoDatabase) { // A new database is not in the archive yet, so this needs no warning.
 			level = slog.LevelInfo
 		}
-		f.Database.Logger.Log(ctx, level, "the archive can't seed this copy: another node will", "database", f.Database.Name,
+		f.Database.Logger.Log(ctx, level, "cannot seed this replica from the archive; using another node",
+			"database", f.Database.Name,
 			"reason", err)
 		errs = append(errs, err)
 	}
@@ -86,12 +87,12 @@ func (f *Follower) seedFromArchive(ctx context.Context) error {
 // timeline.
 func (d *Database) checkSource(line state.Line, at walstream.Position) error {
 	if !line.OnLine(d.Name, at) {
-		return fmt.Errorf("%w: it stands at %s", errOffTimeline, at)
+		return fmt.Errorf("%w: it is at %s", errOffTimeline, at)
 	}
 	// Resetting the replica to an older position would drop commits that this node has acknowledged.
 	own := d.LastOnTimeline(line)
 	if at.Compare(own) < 0 {
-		return fmt.Errorf("%w: it stands at %s, this node's log at %s", errBehind, at, own)
+		return fmt.Errorf("%w: it is at %s, and this node's log is at %s", errBehind, at, own)
 	}
 	d.ReportLostCommits(own)
 	return nil
@@ -148,7 +149,7 @@ func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial p
 	}
 	defer spool.Close()
 	if txn.PageSize != d.File.PageSize() {
-		d.Logger.Warn("the primary's page size has changed: the copy is made anew", "database", d.Name,
+		d.Logger.Warn("the primary's page size has changed; rebuilding the replica", "database", d.Name,
 			"was", d.File.PageSize(), "now", txn.PageSize)
 		return d.replaceReplica(ctx, authority, txn, spool)
 	}
@@ -284,7 +285,7 @@ func (d *Database) spoolPath() string { return filepath.Join(d.Dir, "spool") }
 func (d *Database) removeSpools() {
 	for _, path := range []string{d.spoolPath(), d.archiveSpoolPath()} {
 		if err := os.RemoveAll(path); err != nil {
-			d.Logger.Warn("what was fetched for a copy is of no use any more and takes up room", "database", d.Name,
+			d.Logger.Warn("cannot remove obsolete pages that were fetched for a replica", "database", d.Name,
 				"path", path, "error", err)
 		}
 	}
@@ -310,14 +311,14 @@ func (d *Database) restartLog(ctx context.Context, txn *walstream.Txn, pages int
 	base := txn.Header
 	base.Kind, base.Pre, base.Place = walstream.KindBase, walstream.Position{}, walstream.Place{}
 	if err := d.TXLog.Base(&base); err != nil {
-		return fmt.Errorf("begin log of %s at %s: %w", d.Name, base.Post, err)
+		return fmt.Errorf("start log of %s at %s: %w", d.Name, base.Post, err)
 	}
 	if err := d.TXLog.Sync(ctx); err != nil {
 		return err
 	}
 	d.Progress.SetDamaged(0)
 	d.Progress.SetVisible(txn.Post)
-	d.Logger.Info("copy is whole", "database", d.Name, "path", d.Path, "position", txn.Post)
+	d.Logger.Info("replica is complete", "database", d.Name, "path", d.Path, "position", txn.Post)
 	d.Events.Add(events.Event{
 		Type: events.Repair, Change: events.ChangeDone, Database: d.Name, Pages: pages, Epoch: uint64(txn.Post.Epoch),
 		TXID: txn.Post.TXID.String(),

@@ -33,7 +33,7 @@ func (f *Follower) RequestPageRepair(found *dbfile.Report) <-chan struct{} {
 }
 
 // errRepairRequested interrupts streaming so that a requested repair can start.
-var errRepairRequested = errors.New("the copy is repaired, as was asked for")
+var errRepairRequested = errors.New("repairing the replica on request")
 
 // replaceUnopenable handles an error that Settle returned before a requested repair. If err means that the
 // file is not this cluster's replica or cannot be opened, replaceUnopenable renames the file and returns
@@ -42,7 +42,7 @@ func (d *Database) replaceUnopenable(ctx context.Context, err error) error {
 	if sqlitedb.Refused(err) == "" && !errors.Is(err, dbfile.ErrForeign) {
 		return err
 	}
-	d.Logger.Warn("a copy can't be opened and is fetched whole", "database", d.Name, "error", err)
+	d.Logger.Warn("cannot open the replica; fetching the entire database", "database", d.Name, "error", err)
 	if err := errors.Join(d.Close(ctx), d.ReplaceForeign(ctx)); err != nil {
 		return err
 	}

@@ -92,10 +92,10 @@ func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p
 // prepareForReplica creates the directories for a new replica and removes the remains of an old one.
 func (d *Database) prepareForReplica() error {
 	if err := os.MkdirAll(d.Dir, 0o700); err != nil {
-		return fmt.Errorf("make state directory: %w", err)
+		return fmt.Errorf("create state directory: %w", err)
 	}
 	if err := os.MkdirAll(filepath.Dir(d.Path), 0o755); err != nil {
-		return fmt.Errorf("make directory of the copy: %w", err)
+		return fmt.Errorf("create replica directory: %w", err)
 	}
 	for _, path := range []string{d.TablePath(), d.AppliedPath()} {
 		if err := durable.Remove(path); err != nil {
@@ -119,9 +119,9 @@ func (d *Database) clearStrayWAL() error {
 	// The WAL may belong to a database file that was renamed, so keep it.
 	if st, err := os.Lstat(wal); err == nil && st.Size() > 0 {
 		aside := d.AsidePath() + "-wal"
-		d.Logger.Warn("put a WAL aside whose database is gone", "database", d.Name, "path", wal, "aside", aside)
+		d.Logger.Warn("renamed a WAL whose database file is missing", "database", d.Name, "path", wal, "aside", aside)
 		if err := os.Rename(wal, aside); err != nil {
-			return fmt.Errorf("put a WAL aside: %w", err)
+			return fmt.Errorf("rename orphaned WAL: %w", err)
 		}
 	}
 	return errors.Join(durable.Remove(wal), durable.Remove(d.Path+"-shm"))

@@ -120,7 +120,7 @@ func TestPutBackWaitsAndFails(t *testing.T) {
 		other.Set(no, earlier.Sums.Get(no))
 	}
 	other.Set(other.PageCount(), walstream.ChecksumFlag|1)
-	if _, err := primary.rollBack(dbfile.Content{Pages: earlier.Pages, Sums: other}); err == nil || !strings.Contains(err.Error(), "not what was restored") {
+	if _, err := primary.rollBack(dbfile.Content{Pages: earlier.Pages, Sums: other}); err == nil || !strings.Contains(err.Error(), "differs from the restored page") {
 		t.Errorf("an image with another last page: %v", err)
 	}
 	no := errors.New("not now")

@@ -63,7 +63,7 @@ func (d *Driller) HandleDrill(ctx context.Context, from string, body []byte) (an
 		return nil, fmt.Errorf("decode request: %w", err)
 	}
 	if _, member := d.Cluster.State().Nodes[from]; !member {
-		return nil, errors.New("who asks is no member")
+		return nil, errors.New("the requesting node is not a cluster member")
 	}
 	term := d.Session()
 	if term == nil || uint64(term.Epoch) != r.Epoch || d.Cluster.Role() != cluster.RolePrimary {
@@ -72,7 +72,7 @@ func (d *Driller) HandleDrill(ctx context.Context, from string, body []byte) (an
 	if err := d.awaitCanFailOver(ctx); err != nil {
 		return nil, err
 	}
-	d.Shared.Logger.Warn("a drill was asked for: this process kills itself now, as a crash would", "epoch", r.Epoch, "by", from)
+	d.Shared.Logger.Warn("failover drill requested; killing this process to simulate a crash", "epoch", r.Epoch, "by", from)
 	time.AfterFunc(drillDelay, killSelf)
 	return struct{}{}, nil
 }
@@ -100,7 +100,7 @@ func (d *Driller) checkCanFailOver() error {
 		}
 	}
 	if available <= len(voters)/2 {
-		return fmt.Errorf("too few others answer and have caught up, %d of %d voters: they could elect nobody", available,
+		return fmt.Errorf("too few other voters are reachable and caught up to elect a primary (%d of %d voters)", available,
 			len(voters))
 	}
 	return nil

@@ -47,7 +47,7 @@ func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluste
 		names = append(names, o.Cluster.State().Nodes[id].Name)
 	}
 	slices.Sort(names)
-	return fmt.Errorf("nodes %s have files of %s with rows of their own: choose one with lsnode switchover --to %s",
+	return fmt.Errorf("nodes %s have files of %s with rows of their own; choose one with lsnode switchover --to %s",
 		strings.Join(names, " and "), d.Name, names[0])
 }
 
@@ -61,7 +61,7 @@ func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluste
 func (o *Peers) HandOverToHolder(ctx context.Context, d *database.Database, holder string, chosen bool) error {
 	name := o.Cluster.State().Nodes[holder].Name
 	if own := o.pendingAdoption(ctx); own != "" {
-		return fmt.Errorf("node %s has a file of %s with rows: it becomes primary once this node has adopted %s",
+		return fmt.Errorf("node %s has a file of %s with rows; it becomes primary once this node has adopted %s",
 			name, d.Name, own)
 	}
 	switchover := o.Cluster.Switchover
@@ -133,7 +133,7 @@ func (o *Peers) fetchRegistered(ctx context.Context, d *database.Database, r clu
 	err := database.ErrNoSource
 	for _, from := range ids {
 		if err = d.RestoreReplica(ctx, walstream.Epoch(r.Epoch), o.PullDialer(from), o.Cluster.State().Line()); err == nil {
-			d.Logger.Info("got a database from the only node that had it", "database", d.Name,
+			d.Logger.Info("fetched a database from the only node that had it", "database", d.Name,
 				"node", o.Cluster.State().Nodes[from].Name)
 			return nil
 		}

@@ -30,7 +30,7 @@ func (r *Follower) fetchFileNames(ctx context.Context, primary string, names []s
 	defer cancel()
 	var overview api.NodeOverview
 	if err := r.Cluster.Call(ctx, primary, MethodOverview, struct{}{}, &overview); err != nil {
-		r.Shared.Logger.Debug("ask the primary how its files are called", "error", err)
+		r.Shared.Logger.Debug("cannot get file names from the primary", "error", err)
 		return
 	}
 	for _, d := range overview.Databases {
@@ -38,7 +38,7 @@ func (r *Follower) fetchFileNames(ctx context.Context, primary string, names []s
 			continue
 		}
 		if _, err := r.Databases.Registry.AssignPath(d.Name, config.FileName(d.Name, d.Path)); err != nil {
-			r.Shared.Logger.Warn("settle where a copy belongs", "database", d.Name, "error", err)
+			r.Shared.Logger.Warn("cannot determine the replica's path", "database", d.Name, "error", err)
 		}
 	}
 }

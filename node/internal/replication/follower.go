@@ -103,7 +103,7 @@ const MethodReseed = "node.reseed"
 func (r *Follower) HandleReseed(ctx context.Context, _ string, _ []byte) (any, error) {
 	l := r.current.Load()
 	if l == nil {
-		return nil, errors.New("the node is no follower at present: only a follower's copies are fetched anew")
+		return nil, errors.New("the node is not currently a follower; only a follower's replicas can be reseeded")
 	}
 	var waits []<-chan struct{}
 	l.Each(func(f *database.Follower) { waits = append(waits, f.RequestRepair()) })
@@ -111,7 +111,7 @@ func (r *Follower) HandleReseed(ctx context.Context, _ string, _ []byte) (any, e
 		select {
 		case <-done:
 		case <-ctx.Done():
-			return nil, fmt.Errorf("wait until the copies are current: %w", ctx.Err())
+			return nil, fmt.Errorf("wait for the replicas to catch up: %w", ctx.Err())
 		}
 	}
 	return nil, nil

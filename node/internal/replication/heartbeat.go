@@ -60,7 +60,7 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 	var last *quorum.Ends
 	for round := 0; ; round++ {
 		if err := h.Shared.TXLog.Sync(ctx); err != nil && ctx.Err() == nil {
-			h.Shared.Logger.Error("the log can't be made durable", "error", err)
+			h.Shared.Logger.Error("cannot sync the log to disk", "error", err)
 		}
 		own := h.Ends()
 		if own != last {
@@ -116,7 +116,7 @@ func (h *Heartbeats) send(ctx context.Context, r *role.Session, id string, own *
 	}
 	resp, err := quorum.Query(ctx, h.Cluster, id, quorum.Request{Epoch: uint64(r.Epoch), Heartbeat: beat}, nil)
 	if err != nil {
-		h.Shared.Logger.Debug("tell where the primary stands", "node", id, "error", err)
+		h.Shared.Logger.Debug("cannot send the primary's positions", "node", id, "error", err)
 		return
 	}
 	if resp.Clock != 0 {

@@ -57,7 +57,7 @@ func (o *Peers) inventories(ctx context.Context) map[string]quorum.Inventory {
 		requests.Go(func() {
 			answer, err := quorum.Query(ctx, o.Cluster, id, quorum.Request{Survey: true}, nil)
 			if err != nil {
-				o.Shared.Logger.Debug("ask a node for its databases", "node", id, "error", err)
+				o.Shared.Logger.Debug("cannot list a node's databases", "node", id, "error", err)
 				return
 			}
 			mu.Lock()

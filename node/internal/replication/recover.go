@@ -17,7 +17,7 @@ import (
 )
 
 // ErrMajority is wrapped by [Recover] if a quorum of the voters is reachable, so no recovery is needed.
-var ErrMajority = errors.New("a majority of the voters is there: nothing has to be recovered")
+var ErrMajority = errors.New("a majority of the voters is reachable, so no recovery is needed")
 
 // SurveyedNode describes one member as found by a recovery.
 type SurveyedNode struct {
@@ -82,7 +82,7 @@ func Recover(ctx context.Context, dataDir string, logger *slog.Logger, confirm f
 		return err
 	}
 	if survey.hasQuorum() {
-		return fmt.Errorf("go on alone: %w: start this node instead", ErrMajority)
+		return fmt.Errorf("recover: %w; start this node instead", ErrMajority)
 	}
 	if err := confirm(survey); err != nil {
 		return err

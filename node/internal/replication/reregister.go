@@ -28,7 +28,8 @@ func (o *Peers) CheckCanReregister(ctx context.Context, name string, epoch walst
 		return err
 	}
 	if slices.Sort(silent); len(silent) > 0 && own.Epoch != epoch {
-		return fmt.Errorf("%w: node %s does not answer and may have a newer copy: start it, or take it out with lsnode remove %s if it is gone for good",
+		return fmt.Errorf("%w: node %s does not respond and may have a newer replica; start it, "+
+			"or run lsnode remove %s if it is permanently lost",
 			api.ErrRefused, silent[0], silent[0])
 	}
 	return nil
@@ -67,13 +68,13 @@ func noneHasFile(nodes map[string]state.Node, self, name string, all map[string]
 func checkNoNewerData(nodes map[string]state.Node, name string, own quorum.LastTxn, all map[string]quorum.Inventory) error {
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		inventory, node := all[id], nodes[id].Name
-		advice := fmt.Sprintf("lsnode switchover --to %s, and register it there", node)
+		advice := fmt.Sprintf("run lsnode switchover --to %s and register it there", node)
 		switch {
 		case slices.Contains(inventory.Used, name):
-			return fmt.Errorf("%w: node %s has an ordinary file of it, to which applications may have written since it was released: "+
-				"to go on with that, %s; to go on with the one here, move that file away first", api.ErrRefused, node, advice)
+			return fmt.Errorf("%w: node %s has a released file of this database, which applications may have modified; "+
+				"to use that file, %s; to use this node's file, move that file away first", api.ErrRefused, node, advice)
 		case ahead(inventory.Databases[name], own) && !slices.Contains(inventory.Lacks, name):
-			return fmt.Errorf("%w: node %s has a newer copy (commit %d of epoch %d, here %d of epoch %d): %s",
+			return fmt.Errorf("%w: node %s has a newer replica (commit %d of epoch %d; this node has %d of epoch %d); %s",
 				api.ErrRefused, node, inventory.Databases[name].TXID, inventory.Databases[name].Epoch, own.TXID, own.Epoch, advice)
 		}
 	}

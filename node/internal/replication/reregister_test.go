@@ -26,10 +26,10 @@ func TestWhoHasANewerCopy(t *testing.T) {
 	}{
 		"nobody else has any":      {map[string]quorum.Inventory{"b": {}, "c": {}}, ""},
 		"as much, or less":         {map[string]quorum.Inventory{"b": at(2, 5), "c": at(1, 7)}, ""},
-		"more":                     {map[string]quorum.Inventory{"b": at(2, 5), "c": at(2, 6)}, "node n3 has a newer copy (commit 6 of epoch 2, here 5 of epoch 2): lsnode switchover --to n3"},
-		"a later epoch":            {map[string]quorum.Inventory{"b": at(3, 2)}, "node n2 has a newer copy"},
+		"more":                     {map[string]quorum.Inventory{"b": at(2, 5), "c": at(2, 6)}, "node n3 has a newer replica (commit 6 of epoch 2; this node has 5 of epoch 2); run lsnode switchover --to n3"},
+		"a later epoch":            {map[string]quorum.Inventory{"b": at(3, 2)}, "node n2 has a newer replica"},
 		"more in its log, no copy": {map[string]quorum.Inventory{"b": lacking}, ""},
-		"a file that was released": {map[string]quorum.Inventory{"b": used}, "node n2 has an ordinary file of it"},
+		"a file that was released": {map[string]quorum.Inventory{"b": used}, "node n2 has a released file of this database"},
 	} {
 		err := checkNoNewerData(nodes, "app", at(2, 5).Databases["app"], c.all)
 		if (err == nil) != (c.want == "") || err != nil && (!errors.Is(err, api.ErrRefused) || !strings.Contains(err.Error(), c.want)) {

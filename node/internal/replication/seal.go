@@ -30,7 +30,7 @@ func (l *Link) SetTokens(tokens []secure.Token) {
 		err = l.sealer.SetKeys(keys...)
 	}
 	if err != nil {
-		l.logger.Error("seal messages with another key", "error", err)
+		l.logger.Error("cannot switch to the new message encryption key", "error", err)
 	}
 }
 
@@ -39,7 +39,7 @@ func sealKeys(tokens []secure.Token) (keys []stream.Key, err error) {
 	for _, t := range tokens {
 		id, err := hex.DecodeString(t.KeyID()[:8])
 		if err != nil {
-			return nil, fmt.Errorf("make sealer: %w", err)
+			return nil, fmt.Errorf("create sealer: %w", err)
 		}
 		key := stream.Key{ID: binary.BigEndian.Uint32(id)}
 		copy(key.Secret[:], t.SealingKey())

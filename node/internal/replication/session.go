@@ -39,7 +39,7 @@ func (l *FollowerSession) run(ctx context.Context) error {
 		for _, name := range names {
 			f, err := l.addWorker(name)
 			if err != nil { // Retry later instead of returning, which would block until the other workers have stopped.
-				l.follower.Shared.Logger.Error("a database can't be followed yet", "database", name, "error", err)
+				l.follower.Shared.Logger.Error("cannot replicate a database yet", "database", name, "error", err)
 				retry = time.After(backoff.MaxDelay)
 				continue
 			}

@@ -21,7 +21,7 @@ func (o *Peers) SyncWith(ctx context.Context, other string) error {
 	group.Go(func() error { return o.Shared.TXLog.Sync(ctx) })
 	group.Go(func() error {
 		if _, err := quorum.Query(ctx, o.Cluster, other, quorum.Request{Await: ends}, nil); err != nil {
-			return fmt.Errorf("wait until the target has everything: %w", err)
+			return fmt.Errorf("wait for the target to catch up: %w", err)
 		}
 		return nil
 	})

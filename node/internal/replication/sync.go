@@ -69,7 +69,7 @@ func (c *Syncer) Sync(ctx context.Context, name string) (api.Synced, error) {
 func (c *Syncer) syncOnce(ctx context.Context, r *role.Session, d *database.Database) (api.Synced, error) {
 	pos, err := d.Flush(ctx)
 	if err == nil && pos.Epoch != r.Epoch {
-		err = fmt.Errorf("%w: it stands at %s", dbfile.ErrDeposed, pos)
+		err = fmt.Errorf("%w: the position is %s", dbfile.ErrDeposed, pos)
 	}
 	if errors.Is(err, dbfile.ErrDeposed) {
 		err = fmt.Errorf("%w: %w", api.ErrNotServed, err)
@@ -137,7 +137,7 @@ func (c *Syncer) syncLocal(ctx context.Context, r *role.Session, d *database.Dat
 func (c *Syncer) MayBeSole() bool {
 	for _, d := range c.Databases.All() {
 		if err := d.SyncFiles(context.Background()); err != nil && !errors.Is(err, dbfile.ErrAbsent) {
-			c.Shared.Logger.Warn("a database's file can't be made durable: this node may not be the only voter", "error", err)
+			c.Shared.Logger.Warn("cannot sync a database file to disk; this node cannot become the only voter", "error", err)
 			return false
 		}
 	}

@@ -20,7 +20,8 @@ func Validate(urls []string) (errs []error) {
 		for _, other := range all {
 			if within(l, other) || within(other, l) {
 				errs = append(errs,
-					fmt.Errorf("archive: %s and %s are one place, or one is in the other: name places that are apart", other, l))
+					fmt.Errorf("archive: %s and %s are the same destination, or one contains the other; "+
+						"use separate destinations", other, l))
 			}
 		}
 		all = append(all, l)

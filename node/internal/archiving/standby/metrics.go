@@ -20,18 +20,18 @@ func (s *Standby) Metrics() http.Handler {
 	}
 	registry.MustRegister(s.requests, collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		gauge("txid", "TXID of the position of a copy that follows an archive.",
+		gauge("txid", "Current TXID of the replica that follows an archive.",
 			func() float64 { return float64(s.follower.Status().Position.TXID) }),
-		gauge("commit_timestamp_seconds", "Unix time of its newest commit; 0 until one came since the start.",
+		gauge("commit_timestamp_seconds", "Unix time of the replica's newest commit; 0 if none has arrived since startup.",
 			func() float64 { return unixSeconds(s.follower.Status().Time) }),
 		gauge("current_timestamp_seconds",
-			"Unix time at which it last had everything that the archive had; 0: not since the start.",
+			"Unix time at which the replica was last caught up with the archive; 0 if never since startup.",
 			func() float64 { return unixSeconds(s.follower.Status().Current) }),
-		gauge("failing_places", "Places of the archive that could not be read at the last look.",
+		gauge("failing_places", "Number of archive destinations that could not be read in the last poll.",
 			func() float64 { return float64(len(s.destinationErrors())) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Namespace: "lsnode", Subsystem: "copy", Name: "rereads_total", ConstLabels: labels,
-			Help: "Times that the whole database was read from the archive, since nothing led on from the copy's position.",
+			Help: "Number of full database downloads because the archive could not continue from the replica's position.",
 		}, func() float64 { return float64(s.follower.Status().Anew) }))
 	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4})
 }

@@ -112,13 +112,14 @@ func (s *Standby) Ready() error {
 // Wait implements [api.Backend]. It always fails: without the cluster's failover history, a standby cannot
 // determine whether it has a bookmark's commit.
 func (s *Standby) Wait(context.Context, string, walstream.Position) error {
-	return fmt.Errorf("%w: a copy that follows an archive does not know the cluster's history, and so not whether it has the commit of a bookmark: "+
-		"ask a node", api.ErrRefused)
+	return fmt.Errorf("%w: a replica that follows an archive cannot check bookmarks because it does not "+
+		"know the cluster's timeline; "+
+		"send the request to a cluster node", api.ErrRefused)
 }
 
 // Sync implements [api.Backend]. It always returns [api.ErrNotPrimary].
 func (s *Standby) Sync(context.Context, string) (api.Synced, error) {
-	return api.Synced{}, fmt.Errorf("%w: it follows an archive", api.ErrNotPrimary)
+	return api.Synced{}, fmt.Errorf("%w: this replica follows an archive", api.ErrNotPrimary)
 }
 
 // Overview implements [api.Backend].

@@ -43,7 +43,7 @@ func TestAnswers(t *testing.T) {
 		{"GET", "/v1/history", 200, `"failovers":[]`},
 		{"GET", "/v1/events", 404, "no such path"},
 		{"GET", "/metrics", 200, "lsnode_copy_current_timestamp_seconds"},
-		{"GET", "/v1/databases/app/wait?bookmark=" + s.Status(t.Context()).Databases[0].Bookmark, 409, "ask a node"},
+		{"GET", "/v1/databases/app/wait?bookmark=" + s.Status(t.Context()).Databases[0].Bookmark, 409, "send the request to a cluster node"},
 		{"POST", "/v1/databases/app/sync", 421, "follows an archive"},
 		{"POST", "/v1/switchover", 401, "Authorization"},
 		{"POST", "/v1/databases/app/rollback", 401, "Authorization"},

@@ -49,7 +49,7 @@ func (v *Archive) Fetch(ctx context.Context, d *database.Database, epoch walstre
 			return err
 		}
 	}
-	v.Shared.Logger.Info("take a database from the archive, and what its vote holds on top", "database", d.Name,
+	v.Shared.Logger.Info("fetching a database from the archive and the archive voter", "database", d.Name,
 		"position", target.Position)
 	if err := d.RestoreReplica(ctx, epoch, dial, timeline); err != nil {
 		return err

@@ -16,7 +16,7 @@ import (
 
 // errNotOpen reports that the primary has not opened a database yet, or does not know how much of it is
 // archived. Uploading the full database must wait, because the archive may already have all of it.
-var errNotOpen = errors.New("the database is not open for writing yet")
+var errNotOpen = errors.New("the database is not writable yet")
 
 // snapshotTxn returns a full database as one transaction that writes every page. It copies the pages to a
 // temporary file first, because the upload may be slow and an open snapshot would make the WAL grow.
@@ -35,7 +35,8 @@ func (v *Archive) snapshotTxn(ctx context.Context, r *role.Session,
 	if err != nil {
 		return nil, nil, err
 	}
-	v.Shared.Logger.Info("the archive's vote gets a whole database: the log does not go back to what the archive has",
+	v.Shared.Logger.Info("sending a full snapshot to the archive voter because the log does not reach "+
+		"back to the archived position",
 		"database", name, "position", snap.Position, "pages", snap.PageCount)
 	f, err := v.spool(ctx, snap)
 	if err = errors.Join(err, snap.Close()); err == nil {
@@ -61,7 +62,7 @@ func (v *Archive) spool(ctx context.Context, snap *pull.Snapshot) (*ltxfile.File
 	f, err := ltxfile.Snapshot(ctx, dir, ltxfile.Header{PageSize: snap.PageSize, Commit: snap.PageCount, Min: 1,
 		Max: snap.Position.TXID, Time: snap.Time}, snap.ReadPages)
 	if err == nil && f.Pages != snap.Position.Checksum {
-		err = fmt.Errorf("its pages have checksum %s, not as they should at %s", f.Pages, snap.Position)
+		err = fmt.Errorf("page checksum %s does not match position %s", f.Pages, snap.Position)
 	}
 	return f, err
 }

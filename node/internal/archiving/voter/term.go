@@ -176,7 +176,7 @@ func (h *termState) sweep(held archivevoter.Held) {
 			listed, err = listVoterObjects(ctx, st, builder.Voter())
 		}
 		if err != nil && ctx.Err() == nil {
-			h.Shared.Logger.Info("remove what the archive's vote needs no more", "error", err)
+			h.Shared.Logger.Info("cannot remove obsolete archive voter objects", "error", err)
 		}
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -246,7 +246,8 @@ func (h *termState) prepare(ctx context.Context, names []string) (notReady map[s
 		case one := <-done:
 			if notReady[one.db] = one.err; one.err != nil {
 				if ctx.Err() == nil {
-					h.Shared.Logger.Info("the archive's vote can't hold a database", "database", one.db, "error", one.err)
+					h.Shared.Logger.Info("the archive voter cannot store a database's commits", "database", one.db,
+						"error", one.err)
 				}
 				continue
 			}
@@ -267,7 +268,7 @@ func (h *termState) prepare(ctx context.Context, names []string) (notReady map[s
 // the archive voter covers them all.
 const batchDelay = 20 * time.Millisecond
 
-var errSlow = errors.New("what the archive's vote is to hold is still being sent")
+var errSlow = errors.New("the upload to the archive voter is still in progress")
 
 // slowDiskTimeout is how long a responsive peer may take to make a commit durable before the archive voter
 // is used instead.

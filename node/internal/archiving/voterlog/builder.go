@@ -104,7 +104,7 @@ func (m *Builder) Prepare(ctx, term context.Context, db string, held archivevote
 	}
 	if t.End().IsZero() {
 		if t, err = m.snapshotTail(term, db); err != nil {
-			return fmt.Errorf("hold all of %s in the archive's vote: %w", db, err)
+			return fmt.Errorf("store a snapshot of %s in the archive voter: %w", db, err)
 		}
 	}
 	t = m.trim(db, t)
@@ -113,11 +113,11 @@ func (m *Builder) Prepare(ctx, term context.Context, db string, held archivevote
 		m.mu.Lock()
 		delete(m.tails, db) // the next call starts over from the voter's record or the archive
 		m.mu.Unlock()
-		return fmt.Errorf("hold %s in the archive's vote: %w", db, err)
+		return fmt.Errorf("store commits of %s in the archive voter: %w", db, err)
 	}
 	t.Parts = append(slices.Clip(t.Parts), parts...)
 	if t.Open, err = m.encodeRestoreTail(term, db, t); err != nil {
-		return fmt.Errorf("hold %s in the archive's vote for who restores it: %w", db, err)
+		return fmt.Errorf("encode the archive voter's commits of %s for restores: %w", db, err)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -60,7 +60,8 @@ func (s *Overlay) addTail(ctx context.Context, source *Source, at walstream.Posi
 			r.Pre = next
 		}
 		if r.Pre.TXID != next.TXID || r.Pre.Checksum != next.Checksum || r.PageSize != manifest.PageSize {
-			return fmt.Errorf("%w: that is %s, and what follows begins at %s with pages of %d bytes", errDiscontinuous, next, r.Pre,
+			return fmt.Errorf("%w: expected %s, but the next transaction starts at %s with page size %d", errDiscontinuous, next,
+				r.Pre,
 				r.PageSize)
 		}
 		if err := c.Add(&walstream.Txn{Header: r.Header, Pages: r.Pages}); err != nil {

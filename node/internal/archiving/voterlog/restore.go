@@ -69,24 +69,24 @@ func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.St
 	}
 	source, err := held.source(ctx, st, id, db)
 	if err != nil {
-		return nil, fmt.Errorf("read what the archive's vote holds of %s after commit %d: %w", db, from.TXID, err)
+		return nil, fmt.Errorf("read the archive voter's commits of %s after commit %d: %w", db, from.TXID, err)
 	}
 	if from.IsZero() && !source.Tail.Archived.IsZero() {
 		return st, nil
 	}
 	s := &Overlay{Store: st}
 	if err := s.addTail(ctx, source, from, r.Dir); errors.Is(err, errDiscontinuous) {
-		r.Warn(fmt.Errorf("%s is restored without what the archive's vote holds of it up to commit %d: %w", db, held.TXID,
+		r.Warn(fmt.Errorf("%s is restored without the archive voter's commits up to commit %d: %w", db, held.TXID,
 			err))
 		return st, nil
 	} else if err != nil {
-		return nil, fmt.Errorf("read what the archive's vote holds of %s after commit %d: %w", db, from.TXID, err)
+		return nil, fmt.Errorf("read the archive voter's commits of %s after commit %d: %w", db, from.TXID, err)
 	}
 	return s, nil
 }
 
 // errDiscontinuous reports that a tail does not continue from the archived state.
-var errDiscontinuous = errors.New("it does not go on where the archive ends")
+var errDiscontinuous = errors.New("the commits do not continue from the end of the archive")
 
 // Databases returns the sorted names of the databases for which an archive voter at any destination holds
 // transactions for a restore. It skips destinations that cannot be opened.
@@ -131,7 +131,7 @@ func newestTail(ctx context.Context, st store.Store, db string) (best *restoreTa
 func eachVoter(ctx context.Context, st store.Store, do func(id string, tails map[string][]byte) error) error {
 	for o, err := range st.List(ctx, archivevoter.Prefix, "", true) {
 		if err != nil {
-			return fmt.Errorf("look for what the archive's vote holds: %w", err)
+			return fmt.Errorf("list the archive voter's records: %w", err)
 		}
 		voter, ok := strings.CutSuffix(o.Key, ".json")
 		if !ok {
@@ -145,7 +145,7 @@ func eachVoter(ctx context.Context, st store.Store, do func(id string, tails map
 			err = do(voter, tails)
 		}
 		if err != nil {
-			return fmt.Errorf("read what the archive's vote holds: %s: %w", o.Key, err)
+			return fmt.Errorf("read archive voter record %s: %w", o.Key, err)
 		}
 	}
 	return nil

@@ -14,7 +14,8 @@ import (
 // comment explains when that is necessary.
 
 // ErrTooLarge reports that a full database needs more objects than the voter's record can reference.
-var ErrTooLarge = errors.New("the whole database, which the archive lacks, is too large for its vote: the other host has to come back, or the archive to catch up")
+var ErrTooLarge = errors.New("the database is not archived and is too large for the archive voter; " +
+	"bring the other host back or wait for the archive to catch up")
 
 // Limits for uploading full databases.
 const (

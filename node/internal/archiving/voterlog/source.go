@@ -105,12 +105,12 @@ func (s *Source) snapshot(ctx context.Context) (_ *pull.Snapshot, err error) {
 	}
 	if !follows {
 		return nil,
-			fmt.Errorf("the archive ends at %s, and what its vote holds of %s begins at %s: something is missing there", at,
+			fmt.Errorf("commits are missing: the archive ends at %s, but the archive voter's commits of %s start at %s", at,
 				s.Database, s.Tail.Archived)
 	}
 	c.Header.Post = s.Tail.End()
 	if c.Table == nil || c.Table.Checksum() != c.Header.Post.Checksum {
-		return nil, fmt.Errorf("the archive and its vote do not have %s as it was at %s", s.Database, c.Header.Post)
+		return nil, fmt.Errorf("neither the archive nor the archive voter has %s at %s", s.Database, c.Header.Post)
 	}
 	return pull.SnapshotIn(c.File, c.Header, c.Table), nil
 }
@@ -177,7 +177,7 @@ func (s *Source) records(ctx context.Context) iter.Seq2[record, error] {
 				data = data[size:]
 			}
 			if err != nil {
-				yield(record{}, fmt.Errorf("read what the archive's vote holds of %s: %w", s.Database, err))
+				yield(record{}, fmt.Errorf("read the archive voter's commits of %s: %w", s.Database, err))
 				return
 			}
 		}

@@ -128,7 +128,7 @@ func (p *privateCopy) sync() error {
 		err = p.file.Truncate(int64(p.count) * int64(p.size))
 	}
 	if err = errors.Join(err, p.file.Sync()); err != nil {
-		return fmt.Errorf("make the private copy durable: %w", err)
+		return fmt.Errorf("sync the private copy: %w", err)
 	}
 	return nil
 }

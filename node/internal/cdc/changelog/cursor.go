@@ -18,7 +18,7 @@ type cursor struct {
 }
 
 // errBehind means that the requested part of the change log is no longer retained.
-var errBehind = errors.New("the list of changes begins later")
+var errBehind = errors.New("the change log starts after this position")
 
 // end returns a cursor at the end of the committed entries.
 func (l *store) end() cursor {

@@ -136,7 +136,7 @@ func (f *Feed) Run(ctx context.Context) {
 			err = errors.Join(err, f.store.expire(f.cfg.KeepBytes, f.cfg.KeepFor))
 		}
 		f.publishState(err)
-		f.cfg.Logger.Warn("the list of changes stands still", "database", f.cfg.Name, "error", err)
+		f.cfg.Logger.Warn("the change log is stalled", "database", f.cfg.Name, "error", err)
 		if time.Since(begun) > time.Minute {
 			wait = backoff.MinDelay
 		}
@@ -204,29 +204,29 @@ func (f *Feed) open(ctx context.Context) error {
 	}
 	if listErr == io.EOF {
 		l = &store{dir: f.cfg.Dir}
-		return f.reset(ctx, l, walstream.Position{}, "the list of changes begins here")
+		return f.reset(ctx, l, walstream.Position{}, "the change log starts here")
 	}
 	if errors.Is(listErr, errCorrupt) && f.store == nil {
 		if err := Remove(f.cfg.Dir); err != nil {
 			return err
 		}
-		return errors.Join(listErr, errors.New("it is begun anew"))
+		return errors.Join(listErr, errors.New("resetting the change log"))
 	}
 	if listErr != nil {
 		return listErr
 	}
 	if err != nil {
-		return f.reset(ctx, l, walstream.Position{}, "the private copy is gone")
+		return f.reset(ctx, l, walstream.Position{}, "the private copy is missing")
 	}
 	file, err := os.OpenFile(f.copyPath(), os.O_RDWR, 0)
 	if err != nil {
-		return f.reset(ctx, l, walstream.Position{}, "the private copy is gone")
+		return f.reset(ctx, l, walstream.Position{}, "the private copy is missing")
 	}
 	c := newPrivateCopy(file, f.cfg.Dir, size, pages)
 	if err := f.replay(c, was, l.at); err != nil {
 		_ = file.Close() // The file is about to be replaced, so a Close error is irrelevant.
-		f.cfg.Logger.Info("the list of changes begins anew", "database", f.cfg.Name, "reason", err)
-		return f.reset(ctx, l, walstream.Position{}, "after a crash the log did not go back far enough")
+		f.cfg.Logger.Info("resetting the change log", "database", f.cfg.Name, "reason", err)
+		return f.reset(ctx, l, walstream.Position{}, "the transaction log did not reach back far enough after a crash")
 	}
 	tracker, err := rows.New(c, size)
 	if err != nil {
@@ -277,7 +277,7 @@ func (f *Feed) readCheckpoint() (at walstream.Position, size int, pages uint32, 
 	}
 	var n checkpointRecord
 	if err := json.Unmarshal(b, &n); err != nil || n.Version != checkpointVersion || n.PageSize < 512 {
-		return at, 0, 0, fmt.Errorf("%s is none of this version", f.checkpointPath())
+		return at, 0, 0, fmt.Errorf("%s has an invalid or unsupported format", f.checkpointPath())
 	}
 	return n.At, n.PageSize, n.Pages, nil
 }
@@ -286,7 +286,7 @@ func (f *Feed) readCheckpoint() (at walstream.Position, size int, pages uint32, 
 // first position and ends at the second.
 func (f *Feed) replay(c *privateCopy, from, to walstream.Position) error {
 	if to.Compare(from) < 0 {
-		return fmt.Errorf("the private copy is at %v, the list of changes at %v", from, to)
+		return fmt.Errorf("the private copy is at %v, but the change log is at %v", from, to)
 	}
 	for at := from; at != to; {
 		moved := false
@@ -295,7 +295,7 @@ func (f *Feed) replay(c *privateCopy, from, to walstream.Position) error {
 				return err
 			}
 			if txn.Post.Compare(to) > 0 {
-				return fmt.Errorf("the log has nothing that ends at %v", to)
+				return fmt.Errorf("the log has no transaction that ends at %v", to)
 			}
 			if txn.Kind == walstream.KindPages {
 				if int(txn.PageSize) != c.size {
@@ -371,7 +371,7 @@ func (f *Feed) checkpoint() error {
 // Remove deletes a feed's directory with its change log and private copy.
 func Remove(dir string) error {
 	if err := os.RemoveAll(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("remove a list of changes: %w", err)
+		return fmt.Errorf("remove change log: %w", err)
 	}
 	return nil
 }

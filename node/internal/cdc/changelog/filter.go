@@ -33,7 +33,7 @@ func (r *reader) warnUnknown() error {
 	r.filter.WarnUnknown = !ok
 	for _, name := range unknown {
 		data, _ := json.Marshal(map[string]string{"table": name, "message": fmt.Sprintf( // strings always marshal
-			"database %s has no ordinary table %q: check the name; if the table is created later, its changes follow",
+			"database %s has no ordinary table %q; check the name (if the table is created later, its changes will be included)",
 			r.feed.cfg.Name, name)})
 		if err := r.send(Event{ID: r.id.String(), Type: Warning, Data: data}); err != nil {
 			return err

@@ -46,7 +46,7 @@ func (f *Feed) FollowFilter(ctx context.Context, since string, filter Filter, se
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-time.After(waitTimeout):
-		return fmt.Errorf("%w: %s", ErrNoLog, cmp.Or(f.State().Err, "it waits for the database"))
+		return fmt.Errorf("%w: %s", ErrNoLog, cmp.Or(f.State().Err, "waiting for the database"))
 	}
 	f.readers.Add(1)
 	nudge.Send(f.readerArrived)
@@ -59,7 +59,7 @@ func (f *Feed) FollowFilter(ctx context.Context, since string, filter Filter, se
 		r.id.at = f.store.position()
 		r.after = r.connected // The change log may lag, so also skip older transactions that it has yet to record.
 	case Start:
-		if err := r.startSnapshot("all rows were asked for"); err != nil {
+		if err := r.startSnapshot("a snapshot of all rows was requested"); err != nil {
 			return err
 		}
 	default:
@@ -79,10 +79,10 @@ func (f *Feed) FollowFilter(ctx context.Context, since string, filter Filter, se
 
 // ErrNoLog is returned by Follow if the change log does not open in time, and by HasTable and Columns while
 // the feed's private copy of the database is unavailable.
-var ErrNoLog = errors.New("there is no list of changes yet")
+var ErrNoLog = errors.New("the change log is not available yet")
 
 // ErrSince is returned by Follow when its since argument cannot be parsed.
-var ErrSince = errors.New("want the ID of a change, a bookmark, or " + Start)
+var ErrSince = errors.New("expected a change ID, a bookmark, or " + Start)
 
 // HasReaders reports whether any call to Follow is active.
 func (f *Feed) HasReaders() bool { return f.readers.Load() > 0 }

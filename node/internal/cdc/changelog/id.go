@@ -71,7 +71,7 @@ func parseID(s string) (i id, err error) {
 	if i.at, err = walstream.ParseBookmark(strings.Join(parts[:min(2, len(parts))], "-")); err != nil {
 		return id{}, err
 	}
-	bad := fmt.Errorf("parse %q: it is no bookmark, and no ID of a change", s)
+	bad := fmt.Errorf("parse %q: not a bookmark or a change ID", s)
 	if len(parts) > 2 {
 		event, later, merged := strings.Cut(parts[2], ".")
 		i.event, err = strconv.Atoi(event)

@@ -27,7 +27,7 @@ func (f *Feed) ingest(ctx context.Context, committed walstream.Position) error {
 	case errors.Is(err, txlog.ErrTruncated), errors.Is(err, txlog.ErrNotOnLine):
 		return f.catchUpByDiff(ctx)
 	case errors.Is(err, rows.ErrReplaced):
-		return f.reset(ctx, f.store, f.at, "the database has pages of another size")
+		return f.reset(ctx, f.store, f.at, "the database's page size changed")
 	case errors.Is(err, rows.ErrCorrupt), errors.Is(err, errLarge), errors.Is(err, rows.ErrDefault):
 		return f.reset(ctx, f.store, f.at, err.Error())
 	}
@@ -101,7 +101,7 @@ func (f *Feed) ingestTxn(txn *walstream.Txn, merged bool) error {
 }
 
 // errDiverged means that a database snapshot was taken at a position that is not in the committed history.
-var errDiverged = errors.New("the database went back while it was read")
+var errDiverged = errors.New("the database reverted to an earlier position while being read")
 
 // awaitCommitted blocks until the given position is durable on a quorum. It returns errDiverged if the
 // transaction log does not contain that position by then.
@@ -111,7 +111,7 @@ func (f *Feed) awaitCommitted(ctx context.Context, at walstream.Position) error 
 		committed, more := f.cfg.Database.Final()
 		if committed.Compare(at) >= 0 && f.cfg.Log.Last(f.cfg.Name).Epoch >= committed.Epoch {
 			if floor, ok := f.cfg.Log.Floor(f.cfg.Name, at); !ok || floor != at {
-				return fmt.Errorf("%w: it stood at %v", errDiverged, at)
+				return fmt.Errorf("%w: it was at %v", errDiverged, at)
 			}
 			return nil
 		}

@@ -31,7 +31,7 @@ func (f *Feed) reset(ctx context.Context, l *store, after walstream.Position, re
 	if err != nil {
 		return err
 	}
-	f.publishState(errors.New("the private copy is made"))
+	f.publishState(errors.New("the private copy is being created"))
 	if err := errors.Join(f.closeCopy(), durable.Remove(f.checkpointPath()), durable.Remove(f.copyPath())); err != nil {
 		return errors.Join(err, s.Close())
 	}
@@ -59,7 +59,7 @@ func (f *Feed) reset(ctx context.Context, l *store, after walstream.Position, re
 		return errors.Join(err, file.Close())
 	}
 	f.install(l, c, tracker, at, when)
-	f.cfg.Logger.Info("the list of changes begins anew", "database", f.cfg.Name, "at", at, "reason", reason)
+	f.cfg.Logger.Info("resetting the change log", "database", f.cfg.Name, "at", at, "reason", reason)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.checkpoint()
@@ -111,7 +111,8 @@ func (f *Feed) checkFreeSpace(bytes int64) error {
 		return nil // Skip the check. If space is short, the writes will fail later.
 	}
 	if free := int64(st.Bavail) * st.Bsize; free < bytes+bytes/16 {
-		return fmt.Errorf("to tell which rows change in %s takes a private copy of it, of %d MB, and %s has %d MB free: make room, or start without --changes %s",
+		return fmt.Errorf("change data capture for %s needs a private copy of %d MB, but %s has %d MB free; free disk space, "+
+			"or start without --changes %s",
 			f.cfg.Name, bytes>>20, f.cfg.Dir, free>>20, f.cfg.Name)
 	}
 	return nil
@@ -161,7 +162,7 @@ func (f *Feed) catchUpByDiff(ctx context.Context) error {
 		return err
 	}
 	if int(s.PageSize) != f.copy.size {
-		return errors.Join(s.Close(), f.reset(ctx, f.store, walstream.Position{}, "the database has pages of another size"))
+		return errors.Join(s.Close(), f.reset(ctx, f.store, walstream.Position{}, "the database's page size changed"))
 	}
 	found := spool{dir: f.cfg.Dir}
 	defer found.reset()
@@ -188,7 +189,7 @@ func (f *Feed) catchUpByDiff(ctx context.Context) error {
 	if err := f.awaitCommitted(ctx, s.Position); err != nil {
 		return err
 	}
-	f.cfg.Logger.Info("the log does not say what has changed: all pages were compared", "database", f.cfg.Name,
+	f.cfg.Logger.Info("the transaction log lacks the changes; compared all pages instead", "database", f.cfg.Name,
 		"from", f.at, "to", s.Position, "pages", len(numbers))
 	if err := f.ingestTxn(txn, true); err != nil {
 		return f.reset(ctx, f.store, walstream.Position{}, err.Error())

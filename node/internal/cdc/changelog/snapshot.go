@@ -76,7 +76,7 @@ func (r *reader) sendChunk(ctx context.Context) error {
 func Completed(id string) Event { return Event{ID: id, Type: Complete, Data: []byte("{}")} }
 
 // errNoCopy means that the private copy is temporarily unavailable.
-var errNoCopy = errors.New("the private copy is being made")
+var errNoCopy = errors.New("the private copy is being created")
 
 // readChunk reads the next chunk of a snapshot, starting at the given position. It holds f.mu, so the rows
 // are consistent with the end of the change log.

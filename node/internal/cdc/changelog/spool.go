@@ -24,7 +24,7 @@ func (s *spool) Write(b []byte) (int, error) {
 	if s.file == nil && len(s.mem)+len(b) > spoolMemory {
 		file, err := durable.Nameless(s.dir)
 		if err != nil {
-			return 0, fmt.Errorf("hold what is too much for memory: %w", err)
+			return 0, fmt.Errorf("spill to a temporary file: %w", err)
 		}
 		if _, err := file.Write(s.mem); err != nil {
 			_ = file.Close() // the file is unlinked, so closing discards it

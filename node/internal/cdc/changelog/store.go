@@ -104,7 +104,7 @@ func openStore(dir string) (_ *store, err error) {
 	for _, name := range names {
 		f := &segment{}
 		if _, err := fmt.Sscanf(filepath.Base(name), "%x", &f.no); err != nil {
-			return nil, fmt.Errorf("open list of changes: %s is none of its files", name)
+			return nil, fmt.Errorf("open change log: unexpected file %s", name)
 		}
 		if err := l.readSegmentHeader(f); errors.Is(err, io.EOF) && f.size < entryHeaderSize { // a crash interrupted the segment's creation
 			if err := os.Remove(name); err != nil {
@@ -112,7 +112,7 @@ func openStore(dir string) (_ *store, err error) {
 			}
 			continue
 		} else if err != nil {
-			return nil, fmt.Errorf("open list of changes: %s: %w", name, err)
+			return nil, fmt.Errorf("open change log: %s: %w", name, err)
 		}
 		l.segments = append(l.segments, f)
 	}
@@ -143,7 +143,7 @@ func (l *store) readSegmentHeader(f *segment) error {
 		return errCorrupt
 	}
 	if h.Version > formatVersion {
-		return fmt.Errorf("its version is %d, this program knows %d: a later lsnode wrote it, upgrade this one", h.Version,
+		return fmt.Errorf("found version %d, this binary supports %d; a newer lsnode wrote it, so upgrade this node", h.Version,
 			formatVersion)
 	}
 	if f.first = h.Post; h.Time != 0 {
@@ -152,7 +152,7 @@ func (l *store) readSegmentHeader(f *segment) error {
 	return nil
 }
 
-var errCorrupt = errors.New("the list of changes is damaged")
+var errCorrupt = errors.New("the change log is damaged")
 
 // recover opens the last segment for writing and truncates it after the last complete transaction, mark or
 // reset.
@@ -160,7 +160,7 @@ func (l *store) recover() error {
 	last := l.segments[len(l.segments)-1]
 	file, err := os.OpenFile(l.path(last.no), os.O_RDWR, 0)
 	if err != nil {
-		return fmt.Errorf("open list of changes: %w", err)
+		return fmt.Errorf("open change log: %w", err)
 	}
 	validSize, open := int64(0), walstream.Position{}
 	for off := int64(0); ; {
@@ -183,7 +183,7 @@ func (l *store) recover() error {
 		}
 	}
 	if err := file.Truncate(validSize); err != nil {
-		return errors.Join(fmt.Errorf("cut the end of the list of changes: %w", err), file.Close())
+		return errors.Join(fmt.Errorf("truncate change log: %w", err), file.Close())
 	}
 	last.size, l.size, l.file, l.published = validSize, validSize, file, l.at
 	return nil
@@ -208,7 +208,7 @@ func readEntry(f io.ReaderAt, off, size int64) (kind byte, data []byte, err erro
 		return 0, nil, err
 	}
 	if crc32.Update(crc32.Checksum(top[8:], castagnoli), castagnoli, data) != binary.BigEndian.Uint32(top[4:]) {
-		return 0, nil, fmt.Errorf("%w: the check sum of the entry at %d differs", errCorrupt, off)
+		return 0, nil, fmt.Errorf("%w: checksum mismatch in the entry at offset %d", errCorrupt, off)
 	}
 	return top[8], data, nil
 }
@@ -225,7 +225,7 @@ func appendEntry(b []byte, kind byte, data []byte) []byte {
 // add appends an entry, which stays invisible to readers until commit.
 func (l *store) add(kind byte, data []byte) error {
 	if len(data) > maxEntry {
-		return fmt.Errorf("write list of changes: %w: an event of %d bytes", errLarge, len(data))
+		return fmt.Errorf("write change log: %w: an event of %d bytes", errLarge, len(data))
 	}
 	from := len(l.buf)
 	l.buf = appendEntry(l.buf, kind, data)
@@ -237,7 +237,7 @@ func (l *store) add(kind byte, data []byte) error {
 }
 
 // errLarge means that an event or a transaction exceeds a size limit.
-var errLarge = errors.New("too much has changed at once")
+var errLarge = errors.New("the change is too large")
 
 func (l *store) addHead(kind byte, h head) error {
 	data, err := json.Marshal(h)
@@ -261,7 +261,7 @@ func (l *store) flush() error {
 	_, err := l.file.WriteAt(l.buf, l.size-int64(len(l.buf)))
 	l.buf = l.buf[:0]
 	if err != nil {
-		return fmt.Errorf("write list of changes: %w", err)
+		return fmt.Errorf("write change log: %w", err)
 	}
 	return nil
 }
@@ -300,7 +300,7 @@ func (l *store) mark(at walstream.Position) error {
 // sync flushes the last segment to stable storage.
 func (l *store) sync() error {
 	if err := l.file.Sync(); err != nil {
-		return fmt.Errorf("make the list of changes durable: %w", err)
+		return fmt.Errorf("sync change log: %w", err)
 	}
 	return nil
 }
@@ -328,13 +328,13 @@ func (l *store) rotate(at walstream.Position, reason string) (err error) {
 	next.size = int64(len(first))
 	file, err := os.OpenFile(l.path(next.no), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
-		return fmt.Errorf("begin a file of the list of changes: %w", err)
+		return fmt.Errorf("create change log file: %w", err)
 	}
 	if _, err = file.Write(first); err == nil {
 		err = errors.Join(file.Sync(), durable.SyncDir(l.dir))
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("begin a file of the list of changes: %w", err), file.Close(), os.Remove(file.Name()))
+		return errors.Join(fmt.Errorf("create change log file: %w", err), file.Close(), os.Remove(file.Name()))
 	}
 	if l.file != nil {
 		_ = l.file.Close() // The file was synced above, so a Close error is irrelevant.
@@ -374,7 +374,7 @@ func (l *store) trim(bytes int64, age time.Duration) error {
 	l.mu.Unlock()
 	for _, f := range gone {
 		if err := os.Remove(l.path(f.no)); err != nil {
-			return fmt.Errorf("shorten the list of changes: %w", err)
+			return fmt.Errorf("trim change log: %w", err)
 		}
 	}
 	return nil

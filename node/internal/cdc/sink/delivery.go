@@ -169,7 +169,8 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 // the offset is too long to store or ctx is canceled.
 func (d *delivery) persistOffset(ctx context.Context, at offset) error {
 	if len(at.String()) > maxOffsetLen {
-		return errors.New("a table's name is too long to keep how far its rows were sent: add exclude-table=NAME to the sink's options")
+		return errors.New("a table name is too long to store in the delivery cursor; " +
+			"add exclude-table=NAME to the sink's options")
 	}
 	d.setOffset(at)
 	want := at.String()
@@ -248,8 +249,8 @@ func (d *delivery) recordResult(err error) {
 	d.mu.Unlock()
 	switch log := d.sender.cfg.Logger; {
 	case was == nil && err != nil:
-		log.Warn("changed rows can't be sent, and wait", "receiver", d.to.Name, "database", d.database, "error", err)
+		log.Warn("cannot deliver changes to a sink; retrying", "receiver", d.to.Name, "database", d.database, "error", err)
 	case was != nil && err == nil:
-		log.Info("changed rows are sent again", "receiver", d.to.Name, "database", d.database)
+		log.Info("delivery of changes resumed", "receiver", d.to.Name, "database", d.database)
 	}
 }

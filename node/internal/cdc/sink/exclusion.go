@@ -31,7 +31,7 @@ func (x exclusion) unmatched(why string) error {
 	if x.column != "" {
 		option, name = "exclude-column", x.table+"."+x.column
 	}
-	return fmt.Errorf("%w: %s=%s matches nothing (%s): correct the name, or exclude the new name if it was renamed; "+
+	return fmt.Errorf("%w: %s=%s matches nothing (%s); correct the name, or exclude the new name if it was renamed; "+
 		"if the old name may be absent, change this option to %s%s=%s", errExclusion, option, name, why, option, ifExists, name)
 }
 
@@ -143,7 +143,8 @@ func (d *delivery) warnMissingTables(tables map[string][]string) {
 	})
 	warning := ""
 	if len(missing) > 0 {
-		warning = fmt.Sprintf("table=%s matches no table: check the name; if the table is created later, its changes follow",
+		warning = fmt.Sprintf("table=%s matches no table; check the name (if the table is created later, "+
+			"its changes will be included)",
 			strings.Join(missing, "&table="))
 	}
 	d.mu.Lock()

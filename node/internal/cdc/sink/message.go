@@ -32,7 +32,8 @@ type publisher interface {
 }
 
 // errGone means that a webhook responded 410 Gone and wants no more requests.
-var errGone = errors.New("it answered 410 Gone, and is sent nothing any more: take it out of --changes-to, or reload lsnode on the primary to ask it again")
+var errGone = errors.New("the sink responded with 410 Gone, so delivery has stopped; remove it from --changes-to, " +
+	"or reload lsnode on the primary to retry")
 
 // retryAfterError is a failure with a retry delay requested by the receiver.
 type retryAfterError struct {
@@ -104,7 +105,8 @@ func (m *message) fit(limit int) error {
 		m.Data = debezium.Shorten(m.Data, limit)
 	}
 	if len(m.Data) > limit {
-		return fmt.Errorf("a change has %d bytes without its long values, and %d are possible: add exclude-table=NAME to the sink's options",
+		return fmt.Errorf("a change has %d bytes without its long values, but the limit is %d; "+
+			"add exclude-table=NAME to the sink's options",
 			len(m.Data), limit)
 	}
 	return nil

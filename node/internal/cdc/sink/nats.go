@@ -30,7 +30,7 @@ func (n *natsStream) publish(ctx context.Context, messages []message) error {
 	for data := m.Data; ; {
 		err := n.Keep(ctx, subject, m.key, header, data)
 		if errors.Is(err, stream.ErrNotKept) {
-			return fmt.Errorf("%w: make one, such as: nats stream add NAME --subjects '%s.>'", err, n.prefix)
+			return fmt.Errorf("%w; create one, for example with: nats stream add NAME --subjects '%s.>'", err, n.prefix)
 		}
 		if !errors.Is(err, stream.ErrMaxMsgSize) {
 			return err
@@ -39,7 +39,8 @@ func (n *natsStream) publish(ctx context.Context, messages []message) error {
 		// limit, so shrink the event by a quarter and retry.
 		shorter := debezium.Shorten(messages[0].Data, len(data)*3/4)
 		if len(shorter) >= len(data) {
-			return fmt.Errorf("%w: the event has %d bytes without its long values: raise the stream's max_msg_size, or add exclude-table=NAME to the sink's options",
+			return fmt.Errorf("%w: the event has %d bytes without its long values; raise the stream's max_msg_size, "+
+				"or add exclude-table=NAME to the sink's options",
 				err, len(data))
 		}
 		data = shorter

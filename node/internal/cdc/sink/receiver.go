@@ -38,12 +38,12 @@ func ParseReceiver(text string) (r Receiver, err error) {
 	name, rest, _ := strings.Cut(text, "=")
 	if !walstream.ValidName(name) || rest == "" {
 		return r,
-			errors.New("a receiver of changed rows has no name: want NAME=URL, such as crm=https://crm.example/changes#secret=FILE")
+			errors.New("a sink has no name; expected NAME=URL, such as crm=https://crm.example/changes#secret=FILE")
 	}
 	r.Name = name
 	address, options, _ := strings.Cut(rest, "#")
 	if r.url, err = url.Parse(address); err != nil || r.url.Host == "" {
-		return r, r.bad("its URL can't be read: want https://HOST/PATH or nats://HOST:PORT/SUBJECT")
+		return r, r.bad("invalid URL; expected https://HOST/PATH or nats://HOST:PORT/SUBJECT")
 	}
 	for option := range strings.SplitSeq(options, "&") {
 		if err := r.option(option); options != "" && err != nil {
@@ -54,16 +54,17 @@ func ParseReceiver(text string) (r Receiver, err error) {
 	case "http", "https":
 		if r.secret == "" || r.login != (stream.Login{}) {
 			return r,
-				r.bad("a webhook needs a secret by which it knows its sender, and nothing else: write #secret=FILE behind its URL")
+				r.bad("a webhook requires a signing secret and accepts no other credentials; append #secret=FILE to its URL")
 		}
 	case "nats", "tls":
 		r.prefix, r.url.Path = strings.Trim(r.url.Path, "/"), ""
 		if !subject.MatchString(r.prefix) || r.secret != "" {
 			return r,
-				r.bad("want nats://HOST:PORT/SUBJECT, where SUBJECT is what the subjects of changes begin with: letters, digits, _, - and full stops; and no secret")
+				r.bad("expected nats://HOST:PORT/SUBJECT without a secret, " +
+					"where SUBJECT is a subject prefix of letters, digits, _, - and dots")
 		}
 	default:
-		return r, r.bad("want a URL that begins with https, http, nats or tls")
+		return r, r.bad("the URL scheme must be https, http, nats or tls")
 	}
 	return r, nil
 }
@@ -71,7 +72,7 @@ func ParseReceiver(text string) (r Receiver, err error) {
 var subject = regexp.MustCompile(`^[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*$`)
 
 func (r *Receiver) bad(why string) error {
-	return fmt.Errorf("receiver of changed rows %s: %s", r.Name, why)
+	return fmt.Errorf("sink %s: %s", r.Name, why)
 }
 
 func (r *Receiver) option(text string) error {
@@ -112,7 +113,9 @@ func (r *Receiver) option(text string) error {
 		r.start = true
 		return nil
 	}
-	return r.bad("behind # want secret=FILE for a webhook, credentials=FILE, nkey=FILE or ca=FILE for NATS, and db=NAME, table=NAME, exclude-table=NAME, exclude-column=TABLE.COLUMN and from=start, with & between them")
+	return r.bad("invalid option after #; expected secret=FILE for a webhook, " +
+		"credentials=FILE, nkey=FILE or ca=FILE for NATS, and db=NAME, table=NAME, exclude-table=NAME, " +
+		"exclude-column=TABLE.COLUMN and from=start, separated by &")
 }
 
 // ParseReceivers parses all receivers of a node and rejects duplicate names.
@@ -121,7 +124,7 @@ func ParseReceivers(texts []string) (all []Receiver, err error) {
 	for _, text := range texts {
 		r, err := ParseReceiver(text)
 		if err == nil && slices.ContainsFunc(all, func(other Receiver) bool { return other.Name == r.Name }) {
-			err = r.bad("there are two of that name")
+			err = r.bad("duplicate sink name")
 		}
 		if err != nil {
 			errs = append(errs, err)
@@ -170,7 +173,7 @@ func (r *Receiver) keys() (keys [][]byte, err error) {
 	}
 	if len(keys) == 0 {
 		return nil,
-			r.bad(from + ` must be whsec_ and 24 to 64 bytes in base64: make one with echo "whsec_$(openssl rand -base64 32)"`)
+			r.bad(from + ` must be whsec_ and 24 to 64 bytes in base64; generate one with echo "whsec_$(openssl rand -base64 32)"`)
 	}
 	return keys, nil
 }

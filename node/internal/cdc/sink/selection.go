@@ -105,7 +105,8 @@ func (s selection) redact(e changelog.Event) ([]byte, error) {
 	}
 	for column := range event.Key {
 		if s.excludes(table, column) {
-			return nil, fmt.Errorf("column %q of table %q is part of the key and cannot be excluded: remove its exclude-column option, or use exclude-table",
+			return nil, fmt.Errorf("column %q of table %q is part of the key and cannot be excluded; "+
+				"remove its exclude-column option, or use exclude-table",
 				column, table)
 		}
 	}
@@ -165,7 +166,8 @@ func (s selection) redactColumnLists(table string, change tableChange) error {
 			was = change.From.Columns[i]
 		}
 		if was != nil && s.excludes(change.From.ID, *was) {
-			return fmt.Errorf("%w: the excluded column %s.%s was renamed to %s.%s: exclude the new name, and change the old option to exclude-column-if-exists",
+			return fmt.Errorf("%w: the excluded column %s.%s was renamed to %s.%s; exclude the new name, "+
+				"and change the old option to exclude-column-if-exists",
 				errExclusion, change.From.ID, *was, table, column.Name)
 		}
 		kept, keptFrom = append(kept, definition), append(keptFrom, was)

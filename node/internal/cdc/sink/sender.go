@@ -180,7 +180,7 @@ func (s *Sender) saveOffsetsUnless(ctx context.Context, saved func() bool) error
 	defer s.mu.Unlock()
 	if err != nil && s.err == nil {
 		s.since = time.Now()
-		s.cfg.Logger.Warn("how far changed rows were sent can't be noted", "error", err)
+		s.cfg.Logger.Warn("cannot record delivery progress", "error", err)
 	}
 	s.ready, s.err = s.ready || err == nil, err
 	return err

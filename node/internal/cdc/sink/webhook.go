@@ -104,7 +104,8 @@ func (w *webhook) post(ctx context.Context, keys [][]byte, id string, body []byt
 	request.Header.Set("webhook-signature", sign(keys, id, now, body))
 	response, err := w.client.Do(request)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("it did not answer within %v: let it answer first, and work then", webhookTimeout)
+		return fmt.Errorf("the webhook did not respond within %v; it should respond before processing the changes",
+			webhookTimeout)
 	}
 	if err != nil {
 		return withoutURL(err)
@@ -147,9 +148,9 @@ func responseError(response *http.Response, now time.Time) error {
 	case code == http.StatusGone:
 		return errGone
 	case code/100 == 3:
-		return fmt.Errorf("it answered %s: redirects are not followed, name its new URL", response.Status)
+		return fmt.Errorf("the webhook responded with %s; redirects are not followed, so configure its new URL", response.Status)
 	}
-	err := fmt.Errorf("it answered %s", response.Status)
+	err := fmt.Errorf("the webhook responded with %s", response.Status)
 	given := response.Header.Get("Retry-After")
 	if seconds, bad := strconv.Atoi(given); bad == nil && seconds > 0 {
 		return &retryAfterError{err, time.Duration(min(seconds, 1<<30)) * time.Second}

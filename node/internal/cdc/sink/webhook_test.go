@@ -54,7 +54,7 @@ func TestWebhook(t *testing.T) {
 			defer shop.mu.Unlock()
 			t.Logf("%d events in %d requests, %d of them taken again after %d deaths", shop.events, len(shop.requestTimes), shop.repeated, deaths)
 			for _, why := range shop.copy.Begins {
-				if !strings.Contains(why, "all rows were asked for") && !strings.Contains(why, "altered while") {
+				if !strings.Contains(why, "all rows was requested") && !strings.Contains(why, "altered while") {
 					t.Errorf("it had to begin: %s", why)
 				}
 			}
@@ -228,23 +228,23 @@ func TestParseReceiver(t *testing.T) {
 		"":                                   "has no name",
 		"https://crm.example/#secret=hidden": "has no name",
 		"crm=":                               "has no name",
-		"crm=hidden":                         "its URL can't be read",
-		"crm=https://hidden\x00/":            "its URL can't be read",
-		"crm=ftp://h/hidden":                 "begins with https",
-		"crm=https://h/hidden":               "needs a secret",
-		"crm=https://h/#secret=a&tabel=t":    "behind # want",
-		"crm=https://h/#secret=a&db=[":       "behind # want",
-		"crm=https://h/#secret=a&from=here":  "behind # want",
-		"crm=nats://h/a#exclude-column=c":    "behind # want",
+		"crm=hidden":                         "invalid URL",
+		"crm=https://hidden\x00/":            "invalid URL",
+		"crm=ftp://h/hidden":                 "scheme must be https",
+		"crm=https://h/hidden":               "requires a signing secret",
+		"crm=https://h/#secret=a&tabel=t":    "invalid option after #",
+		"crm=https://h/#secret=a&db=[":       "invalid option after #",
+		"crm=https://h/#secret=a&from=here":  "invalid option after #",
+		"crm=nats://h/a#exclude-column=c":    "invalid option after #",
 		"crm=nats://h":                       "where SUBJECT is",
 		"crm=nats://h/a.>":                   "where SUBJECT is",
-		"crm=nats://u:hidden@h/a#secret=b":   "and no secret",
+		"crm=nats://u:hidden@h/a#secret=b":   "without a secret",
 	} {
 		if _, err := ParseReceiver(text); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hidden") {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
 	}
-	if _, err := ParseReceivers([]string{"a=nats://h/a", "a=nats://h/b"}); err == nil || !strings.Contains(err.Error(), "two of that name") {
+	if _, err := ParseReceivers([]string{"a=nats://h/a", "a=nats://h/b"}); err == nil || !strings.Contains(err.Error(), "duplicate sink name") {
 		t.Error(err)
 	}
 	r, err := ParseReceiver("crm=https://user:hidden@crm.example:8443/hidden?x=hidden#secret=" + secret + "&db=eu--*&db=app&table=a%26b")
@@ -254,7 +254,7 @@ func TestParseReceiver(t *testing.T) {
 	}
 	for _, bad := range []string{"/absent", "whsec_c2hvcnQ=", "whsec_!"} {
 		r.secret = bad
-		if err := r.Check(); err == nil || !strings.Contains(err.Error(), "receiver of changed rows crm: ") {
+		if err := r.Check(); err == nil || !strings.Contains(err.Error(), "sink crm: ") {
 			t.Errorf("%s: %v", bad, err)
 		}
 	}

@@ -99,7 +99,7 @@ func (s *Set) Get(name string) (*database.Database, error) {
 		return d, nil
 	}
 	if !walstream.ValidName(name) {
-		return nil, fmt.Errorf("take database %q: it can't have this name", name)
+		return nil, fmt.Errorf("invalid database name %q", name)
 	}
 	path, err := s.Registry.Path(name)
 	if err != nil {
@@ -185,7 +185,7 @@ func (s *Set) Drop(d *database.Database) {
 		err := d.Fence(ctx)
 		if err == nil || errors.Is(err, dbfile.ErrForeign) || ctx.Err() != nil {
 			if err != nil {
-				s.Shared.Logger.Error("a database that is replicated no more can't be closed to writers", "database", d.Name,
+				s.Shared.Logger.Error("cannot fence a database that is no longer replicated", "database", d.Name,
 					"path", d.Path, "error", err)
 			}
 			break
@@ -193,13 +193,13 @@ func (s *Set) Drop(d *database.Database) {
 		wait = backoff.Wait(ctx, wait)
 	}
 	if err := d.Close(ctx); err != nil {
-		s.Shared.Logger.Warn("close a database that is replicated no more", "database", d.Name, "error", err)
+		s.Shared.Logger.Warn("cannot close a database that is no longer replicated", "database", d.Name, "error", err)
 	}
 	if err := d.MoveUnrepairedAside(); err != nil {
-		s.Shared.Logger.Warn("put aside what was to be repaired", "database", d.Name, "error", err)
+		s.Shared.Logger.Warn("cannot rename an unrepaired replica", "database", d.Name, "error", err)
 	}
 	if err := s.Registry.Detach(d.Name); err != nil {
-		s.Shared.Logger.Warn("note that a database was unregistered: its file is closed to writers again at the next start",
+		s.Shared.Logger.Warn("cannot record that a database was unregistered; its file will be fenced again at the next start",
 			"database", d.Name, "error", err)
 	}
 	s.mu.Lock()
@@ -207,5 +207,5 @@ func (s *Set) Drop(d *database.Database) {
 	s.sorted = nil
 	s.mu.Unlock()
 	s.Metrics.Forget(d.Name)
-	s.Shared.Logger.Info("database is replicated no more", "database", d.Name, "path", d.Path)
+	s.Shared.Logger.Info("database is no longer replicated", "database", d.Name, "path", d.Path)
 }

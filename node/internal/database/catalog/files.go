@@ -33,9 +33,11 @@ func (s *Set) NameFiles(ctx context.Context) error {
 			at, want, misnamed := s.Registry.Misnamed(name)
 			if misnamed && !warned[name] {
 				warned[name] = true
-				s.Shared.Logger.Warn("a copy is called otherwise than the database's file where it was registered: an application that opens that name here finds nothing, "+
-					"or makes a database that is not replicated. Stop lsnode on this host, rename the copy and its -wal, and start it again; "+
-					"if there is a file of the right name, look first whether it has rows that you need, and move it away",
+				s.Shared.Logger.Warn("the replica's file name differs from the registered name; "+
+					"an application that opens the registered name here finds nothing "+
+					"or creates an unreplicated database; stop lsnode on this host, rename the replica and its -wal, "+
+					"and start it again; "+
+					"if a file with the registered name exists, first check it for rows that you need and move it away",
 					"database", name, "path", at, "right", want)
 			}
 			primary := s.Cluster.State().Primary.Node
@@ -46,7 +48,8 @@ func (s *Set) NameFiles(ctx context.Context) error {
 			// not help.
 			tried[name] = primary
 			if err := s.Cluster.NameFile(ctx, name, s.FileName(name)); err != nil && ctx.Err() == nil {
-				s.Shared.Logger.Warn("tell other nodes how a database's file is called", "database", name, "path", at, "error", err)
+				s.Shared.Logger.Warn("cannot publish a database's file name to the cluster", "database", name, "path", at,
+					"error", err)
 			}
 		}
 		backoff.Throttle(ctx, time.Since(started))

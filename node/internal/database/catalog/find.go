@@ -39,7 +39,7 @@ func findDatabases(dir string,
 				f := foundFile{path: filepath.Join(here, e.Name()), relPath: path.Join(inside...), link: e.Type() == fs.ModeSymlink}
 				f.name = strings.Join(append(slices.Clone(folder), name), config.FolderMark)
 				if why := config.UnfitPart(name); len(folder) > 0 && why != "" {
-					refused[f.relPath] = fmt.Sprintf("take %s: %s", f.path, why)
+					refused[f.relPath] = fmt.Sprintf("cannot replicate %s: %s", f.path, why)
 					continue
 				}
 				files = append(files, f)
@@ -49,11 +49,11 @@ func findDatabases(dir string,
 				continue
 			}
 			if why := skipReason(e, len(inside)); why != "" {
-				refused[path.Join(inside...)] = fmt.Sprintf("look for databases in %s: %s", filepath.Join(here, e.Name()), why)
+				refused[path.Join(inside...)] = fmt.Sprintf("scan for databases in %s: %s", filepath.Join(here, e.Name()), why)
 				continue
 			}
 			if err := scan(inside); err != nil { // continue with the other directories
-				refused[path.Join(inside...)] = fmt.Sprintf("look for databases: %v", err)
+				refused[path.Join(inside...)] = fmt.Sprintf("scan for databases: %v", err)
 			}
 		}
 		return nil
@@ -75,9 +75,9 @@ func linkedFolder(dir string, e fs.DirEntry) bool {
 func skipReason(e fs.DirEntry, depth int) string {
 	switch {
 	case e.Type() == fs.ModeSymlink:
-		return "it is a symbolic link, which is not followed: mount the folder there, or name its files with --db NAME=PATH"
+		return "it is a symbolic link, which is not followed; mount the directory there, or specify its files with --db NAME=PATH"
 	case depth > config.MaxNesting:
-		return fmt.Sprintf("it is more than %d folders deep", config.MaxNesting)
+		return fmt.Sprintf("it is more than %d directories deep", config.MaxNesting)
 	}
 	return config.UnfitPart(e.Name())
 }

@@ -34,7 +34,7 @@ func TestNestedDirectory(t *testing.T) {
 		}
 	}
 	refused := r.Refusals()
-	for what, why := range map[string]string{"t--3": "rename it", "-t4": "rename it", "t5/x--y.db": "rename it", "t6/two words.db": "can't be a database's name", "linked": "symbolic link"} {
+	for what, why := range map[string]string{"t--3": "rename it", "-t4": "rename it", "t5/x--y.db": "rename it", "t6/two words.db": "invalid database name", "linked": "symbolic link"} {
 		if !strings.Contains(refused[what], why) {
 			t.Errorf("%s: refused with %q", what, refused[what])
 		}

@@ -16,11 +16,11 @@ const quarantinePollInterval = time.Second
 // quarantined commits to the set, unless it is unregistered, and sets the count in its status.
 func (s *Set) CountQuarantined() error {
 	if err := s.Shared.Quarantine.Sweep(); err != nil {
-		return fmt.Errorf("clear quarantine: %w", err)
+		return fmt.Errorf("remove incomplete quarantine entries: %w", err)
 	}
 	sums, err := s.Shared.Quarantine.Commits()
 	if err != nil {
-		s.Shared.Logger.Warn("some of the quarantine can't be read", "error", err)
+		s.Shared.Logger.Warn("cannot read some quarantine entries", "error", err)
 	}
 	for name, commits := range sums {
 		if s.unregistered(name) {

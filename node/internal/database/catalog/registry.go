@@ -116,7 +116,8 @@ func (r *Registry) Declare(databases []config.Database) (added, moved, gone []st
 		switch {
 		case !ok:
 			if other, at := r.ownerLocked(d.Name, d.Path); other != "" {
-				errs = append(errs, fmt.Errorf("take %s as %s: it is the file of database %s, %s", d.Path, d.Name, other, at))
+				errs = append(errs, fmt.Errorf("cannot replicate %s as %s: it is already the file of database %s (%s)", d.Path,
+					d.Name, other, at))
 				continue
 			}
 			added = append(added, d.Name)
@@ -192,7 +193,7 @@ func (r *Registry) AssignPath(name, file string) (string, error) {
 	}
 	path := r.replicaPath(name, file)
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return "", fmt.Errorf("make directory for copies: %w", err)
+		return "", fmt.Errorf("create replica directory: %w", err)
 	}
 	if err := r.changeLocked(func() { r.remembered[name] = path }); err != nil {
 		return "", err
@@ -264,17 +265,17 @@ func (r *Registry) Register(name, path string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !walstream.ValidName(name) {
-		return fmt.Errorf("%w: it can't have this name: use letters, digits, dots, hyphens and underscores, 64 at most",
+		return fmt.Errorf("%w: invalid database name; use at most 64 letters, digits, dots, hyphens and underscores",
 			api.ErrRefused)
 	}
 	if other, at := r.ownerLocked(name, path); other != "" {
-		return fmt.Errorf("%w: %s is at %s", api.ErrRefused, other, at)
+		return fmt.Errorf("%w: database %s is at %s", api.ErrRefused, other, at)
 	}
 	for i, known := range []map[string]string{r.remembered, r.flags, r.added, r.found} {
 		for other, at := range known {
 			moved := i == 0 && other == name // A database may be registered at a path other than the one in r.remembered.
 			if (other == name) != (at == path) && !moved {
-				return fmt.Errorf("%w: %s is at %s", api.ErrRefused, other, at)
+				return fmt.Errorf("%w: database %s is at %s", api.ErrRefused, other, at)
 			}
 		}
 	}
@@ -345,7 +346,7 @@ func (r *Registry) Scan() error {
 	}
 	for file, why := range refused {
 		if known[file] != why {
-			r.log.Warn("a file or folder is not replicated until that is put right", "error", why)
+			r.log.Warn("a file or directory is not replicated until this error is fixed", "error", why)
 		}
 	}
 	if fresh || !maps.Equal(was, r.gone) {
@@ -377,21 +378,22 @@ func (r *Registry) addFoundLocked(f foundFile) bool {
 	switch {
 	case f.link && taken:
 	case f.link: // Links are not followed: a user who can write to this directory may not be allowed to read the target.
-		r.refused[f.name] = fmt.Sprintf("%s is a symbolic link, which is not followed: name the file with --db %s=PATH",
+		r.refused[f.name] = fmt.Sprintf("%s is a symbolic link, which is not followed; specify the file with --db %s=PATH",
 			f.path, f.name)
 	// the database was unregistered and its file is gone, so the name is free
 	case taken && have != f.path && r.detached[f.name] && !exists(have):
 		r.found[f.name] = f.path
 		return true
 	case taken && have != f.path:
-		r.refused[f.name] = fmt.Sprintf("%s and %s would both be called %q: rename one", have, f.path, f.name)
+		r.refused[f.name] = fmt.Sprintf("%s and %s would both be named %q; rename one", have, f.path, f.name)
 	case taken:
 		delete(r.gone, f.name)
 	case !walstream.ValidName(f.name):
-		r.refused[f.relPath] = fmt.Sprintf("take %s: %q can't be a database's name: use letters, digits, dots, hyphens and underscores, 64 at most",
+		r.refused[f.relPath] = fmt.Sprintf("cannot replicate %s: invalid database name %q; use at most 64 letters, digits, "+
+			"dots, hyphens and underscores",
 			f.path, f.name)
 	case named && flag != f.path && config.FileIdentity(flag) != config.FileIdentity(f.path):
-		r.refused[f.name] = fmt.Sprintf("%s and %s would both be called %q: rename one", flag, f.path, f.name)
+		r.refused[f.name] = fmt.Sprintf("%s and %s would both be named %q; rename one", flag, f.path, f.name)
 	default:
 		r.found[f.name] = f.path
 		return true

@@ -48,7 +48,7 @@ func TestOneFileIsOneDatabase(t *testing.T) {
 	r := registryAt(t, config.Config{DataDir: t.TempDir(), Databases: []config.Database{{Name: "app", Path: file}}})
 	for _, there := range []string{"not made yet", "made"} {
 		added, moved, _, err := r.Declare([]config.Database{{Name: "app", Path: again}, {Name: "other", Path: again}})
-		if len(added)+len(moved) > 0 || err == nil || !strings.Contains(err.Error(), "it is the file of database app, "+again) {
+		if len(added)+len(moved) > 0 || err == nil || !strings.Contains(err.Error(), "it is already the file of database app ("+again) {
 			t.Errorf("%s: reloaded: added %q, moved %q, %v", there, added, moved, err)
 		}
 		if err := r.Register("other", again); !errors.Is(err, api.ErrRefused) {

@@ -44,7 +44,7 @@ func (s *Set) UnregisteredWritable(ctx context.Context) (names []string) {
 func (s *Set) SyncReplicas(ctx context.Context) {
 	for _, d := range s.All() {
 		if err := d.SyncReplica(ctx); err != nil && ctx.Err() == nil {
-			s.Shared.Logger.Warn("make a database durable whose log is to be shortened", "database", d.Name, "error", err)
+			s.Shared.Logger.Warn("cannot sync a database before trimming its log", "database", d.Name, "error", err)
 		}
 	}
 }
@@ -58,7 +58,8 @@ func (s *Set) CreatePlaceholders() {
 			err = d.CreatePlaceholder()
 		}
 		if err != nil { // Not fatal: the replica can be created without a placeholder.
-			s.Shared.Logger.Warn("an application can make a database of its own where a copy is to be", "database", name,
+			s.Shared.Logger.Warn("cannot create a placeholder; "+
+				"an application could create its own database at the replica's path", "database", name,
 				"error", err)
 		}
 	}
@@ -69,7 +70,8 @@ func (s *Set) CreatePlaceholders() {
 func (s *Set) RemovePlaceholders() {
 	for _, d := range s.All() {
 		if err := apply.RemovePlaceholder(d.Path); err != nil {
-			s.Shared.Logger.Warn("applications can't make a database here", "database", d.Name, "path", d.Path, "error", err)
+			s.Shared.Logger.Warn("cannot remove a placeholder; applications cannot create a database at this path",
+				"database", d.Name, "path", d.Path, "error", err)
 		}
 	}
 }

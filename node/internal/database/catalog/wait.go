@@ -12,7 +12,7 @@ import (
 )
 
 // ErrWitness indicates that an operation needs a database, but this node is a witness.
-var ErrWitness = errors.New("this node is a witness and keeps no databases")
+var ErrWitness = errors.New("this node is a witness and stores no databases")
 
 // WritablePollInterval is how often to check whether all databases are writable. No notification reports
 // that change, so waiters must poll.
@@ -28,7 +28,7 @@ const relistInterval = 200 * time.Millisecond
 func (s *Set) Wait(ctx context.Context, name string, pos walstream.Position) error {
 	d := s.Known(name)
 	if d == nil && s.Config.Witness {
-		return fmt.Errorf("wait for %s: %w here: %w: ask another node", name, api.ErrUnknownDatabase, ErrWitness)
+		return fmt.Errorf("wait for %s: %w here: %w; use another node", name, api.ErrUnknownDatabase, ErrWitness)
 	}
 	if d == nil {
 		return fmt.Errorf("wait for %s: %w", name, api.ErrUnknownDatabase)
@@ -46,7 +46,7 @@ func (s *Set) Wait(ctx context.Context, name string, pos walstream.Position) err
 		case <-advanced:
 		case <-state:
 		case <-ctx.Done():
-			return fmt.Errorf("wait for %s of %s: it shows %s: %w", pos, name, visible, ctx.Err())
+			return fmt.Errorf("wait for %s of %s: the visible position is %s: %w", pos, name, visible, ctx.Err())
 		}
 	}
 }

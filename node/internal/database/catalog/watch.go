@@ -138,7 +138,7 @@ func (w *folderWatch) needsScan(events []byte) (rescan bool) {
 func (r *Registry) Watch(ctx context.Context, log *slog.Logger) error {
 	return watchDirectory(ctx, r.watched, func() []string {
 		if err := r.Scan(); err != nil {
-			log.Warn("look for databases", "directory", r.watched, "error", err)
+			log.Warn("cannot scan for databases", "directory", r.watched, "error", err)
 		}
 		return r.ScannedDirs()
 	})

@@ -66,7 +66,7 @@ func (s *Set) dropUnregistered(ctx context.Context, workers map[string]*Worker) 
 		}
 		d, err := s.Get(name)
 		if err != nil {
-			s.Shared.Logger.Warn("close a database that was unregistered", "database", name, "error", err)
+			s.Shared.Logger.Warn("cannot close an unregistered database", "database", name, "error", err)
 			continue
 		}
 		s.Drop(d)
@@ -85,7 +85,7 @@ func (s *Set) Reregistered() []string {
 func (s *Set) Reclaim() {
 	for _, name := range s.Reregistered() {
 		if err := s.Registry.Reattach(name); err != nil {
-			s.Shared.Logger.Error("take a database back that is registered again", "database", name, "error", err)
+			s.Shared.Logger.Error("cannot resume replication of a re-registered database", "database", name, "error", err)
 		}
 	}
 }

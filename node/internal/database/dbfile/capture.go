@@ -19,13 +19,14 @@ import (
 
 // ErrDisplaced indicates that the database file was replaced or overwritten outside SQLite, so that its
 // content does not continue the cluster's history.
-var ErrDisplaced = errors.New("the database's file was replaced or written over, and other nodes have the database as it was: " +
-	"this file is kept in quarantine and the copy made anew " +
-	"(to give the database another content, use sqlite3 PATH '.restore FILE' on the primary)")
+var ErrDisplaced = errors.New("the database file was replaced or overwritten while other nodes have the previous content; " +
+	"the file is quarantined and the replica is rebuilt " +
+	"(to replace the database's content, use sqlite3 PATH '.restore FILE' on the primary)")
 
 // ErrFencedCopy indicates that a new database cannot start from a file, because the file is a read-only
 // replica of some cluster.
-var ErrFencedCopy = errors.New("it is a fenced copy of a cluster's database: join that cluster (lsnode join --peers HOST:PORT), " +
+var ErrFencedCopy = errors.New("the file is a fenced replica of a cluster's database; " +
+	"join that cluster (lsnode join --peers HOST:PORT), " +
 	"or make it an ordinary database again (lsnode release PATH)")
 
 // Now returns the timestamp for a new commit. It is never earlier than the last logged commit, whatever the
@@ -128,7 +129,7 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 	}
 	switch {
 	case d.Replica.Record().Odd:
-		err = fmt.Errorf("%w: the file was written over", capture.ErrDiscontinuous)
+		err = fmt.Errorf("%w: the file was overwritten", capture.ErrDiscontinuous)
 	case d.Table.Checksum() != last.Post.Checksum:
 		err = fmt.Errorf("%w: the page checksums were lost", capture.ErrDiscontinuous)
 	default:
@@ -148,12 +149,12 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 		}
 	}
 	if errors.Is(err, capture.ErrDiscontinuous) {
-		d.Logger.Info("comparing the database page by page: its WAL alone does not show whether something was written meanwhile",
+		d.Logger.Info("comparing the database page by page: its WAL alone does not show whether it has changed",
 			"database", d.Name, "reason", err)
 		d.Counts.Scans.Inc()
 		var pages int
 		if pages, err = c.Rebase(ctx); err == nil && pages > 0 {
-			d.Logger.Warn("shipped what had changed meanwhile as one transaction", "database", d.Name, "pages", pages)
+			d.Logger.Warn("replicated uncaptured changes as one transaction", "database", d.Name, "pages", pages)
 		}
 	}
 	if malformed, ok := errors.AsType[*malformedError](err); ok {
@@ -195,10 +196,10 @@ func (d *Database) ObserveCaptureError(ended error) reconcile.Observation {
 func (d *Database) ReportDamage(pages []uint32) {
 	d.Counts.DamagedPages.Add(float64(len(pages)))
 	d.Progress.SetDamaged(len(pages))
-	d.Logger.Error("pages of the database file were changed by something that is not SQLite: what they are now is not captured",
+	d.Logger.Error("database pages were modified outside SQLite; these changes are not captured",
 		"database", d.Name, "path", d.Path, "pages", pages)
 	d.Events.Add(events.Event{Type: events.Repair, Change: events.ChangeDamaged, Database: d.Name, Pages: len(pages),
-		Reason: "somebody has written to the file past SQLite"})
+		Reason: "the file was modified outside SQLite"})
 }
 
 // MarkOverwritten records that the file was overwritten outside SQLite, and truncates the WAL, whose frames
@@ -210,7 +211,7 @@ func (d *Database) MarkOverwritten(ctx context.Context) {
 		cerr = errors.Join(conn.Truncate(), conn.Close())
 	}
 	if err = errors.Join(err, cerr); err != nil {
-		d.Logger.Warn("the database was written over while its WAL was in use: what it holds now may be a mixture",
+		d.Logger.Warn("the database was overwritten while its WAL was in use; it may now mix old and new pages",
 			"database", d.Name, "path", d.Path, "error", err)
 	}
 }

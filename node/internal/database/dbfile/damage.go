@@ -45,19 +45,19 @@ func (e *Report) Add(no uint32, what string) {
 }
 
 // MarkGone describes the fault of a replica whose page 1 has lost the fence mark.
-const MarkGone = "the mark of a read-only copy is gone"
+const MarkGone = "the replica's read-only mark is missing"
 
 // CheckPage reads one page, given by its number, and compares it with the expected checksum. count is the
 // database's size in pages. CheckPage returns a description of the fault, or "" if the page is intact.
 func CheckPage(no, count uint32, want walstream.Checksum, buf []byte, read func(uint32, []byte) error) string {
 	if no > count {
-		return "the file ends before it"
+		return "the page is beyond the end of the file"
 	}
 	if err := read(no, buf); err != nil {
 		return err.Error()
 	}
 	if pagesum.Page(no, buf) != want {
-		return "its content is not what was written"
+		return "page checksum mismatch"
 	}
 	return ""
 }

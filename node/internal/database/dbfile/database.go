@@ -33,10 +33,10 @@ import (
 
 var (
 	// ErrAbsent indicates that the database file does not exist yet.
-	ErrAbsent = errors.New("there is no file yet")
+	ErrAbsent = errors.New("the file does not exist yet")
 	// ErrForeign indicates that the file at a replica's path was neither created nor captured by this node.
-	ErrForeign = errors.New("a file is in the way that is not this cluster's copy as far as this node knows: " +
-		"move it away, or start with --replace, which keeps it aside")
+	ErrForeign = errors.New("the file already exists and is not a known replica of this cluster; " +
+		"move it away, or start with --replace, which renames it")
 	// ErrDeposed indicates that this node's lease has ended, so it may no longer ship transactions.
 	ErrDeposed = errors.New("the lease has ended")
 )
@@ -168,7 +168,7 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 		return fmt.Errorf("open %s: %w", d.Path, ErrAbsent)
 	}
 	if err := os.MkdirAll(d.Dir, 0o700); err != nil {
-		return fmt.Errorf("make state directory: %w", err)
+		return fmt.Errorf("create state directory: %w", err)
 	}
 	file, err := sqlitedb.Open(ctx, d.Path, sqlitedb.Options{Convert: convert, Shared: d.Embedded})
 	if err != nil {
@@ -234,7 +234,7 @@ func (d *Database) forgetSQL(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), forgetSQLWait)
 	defer cancel()
 	if err := d.ForgetSQL(ctx, d.Path); err != nil { // The worker closes idle connections soon in any case.
-		d.Logger.Debug("close the SQL worker's connections", "database", d.Name, "error", err)
+		d.Logger.Debug("cannot close the SQL worker's connections", "database", d.Name, "error", err)
 	}
 }
 
@@ -366,7 +366,7 @@ func (d *Database) fenceWithin(ctx context.Context, limit time.Duration) error {
 	defer cancel()
 	err := d.fenceOpenFile(closing)
 	if err != nil && ctx.Err() == nil && closing.Err() != nil {
-		return fmt.Errorf("close database %s to writers within %v: %w", d.Name, limit, err)
+		return fmt.Errorf("fence database %s within %v: %w", d.Name, limit, err)
 	}
 	return err
 }
@@ -415,7 +415,7 @@ func (d *Database) openReplica(ctx context.Context) error {
 		err = nil
 	case unreadable(err) && d.TXLog.Last(d.Name).IsZero():
 		// The file is a corrupt replica or was put there by another program. No reader can use it.
-		d.Logger.Warn("what is in the copy's place is no database: it is put aside and the copy made anew",
+		d.Logger.Warn("the file at the replica's path is not a database; renaming it and rebuilding the replica",
 			"database", d.Name, "error", err)
 		err, replace = nil, true
 	}
@@ -423,7 +423,7 @@ func (d *Database) openReplica(ctx context.Context) error {
 		return err
 	}
 	if !replace {
-		return fmt.Errorf("take %s: %w", d.Path, ErrForeign)
+		return fmt.Errorf("replicate to %s: %w", d.Path, ErrForeign)
 	}
 	if err := d.ReplaceForeign(ctx); err != nil {
 		return err
@@ -480,17 +480,17 @@ func (d *Database) MoveAside() error { return d.renameAside(d.newAsidePath()) }
 func (d *Database) renameAside(aside string) error {
 	old, err := os.Stat(d.Path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("put the file aside: %w", err)
+		return fmt.Errorf("rename the existing file: %w", err)
 	}
 	for _, suffix := range []string{"", "-wal"} {
 		if err := os.Rename(d.Path+suffix, aside+suffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("put the file aside: %w", err)
+			return fmt.Errorf("rename the existing file: %w", err)
 		}
 	}
 	if err := durable.Remove(d.Path + "-shm"); err != nil {
 		return err
 	}
-	d.Logger.Warn("put a file aside that was in the way of a copy", "database", d.Name, "path", d.Path, "aside", aside)
+	d.Logger.Warn("renamed an existing file at the replica's path", "database", d.Name, "path", d.Path, "aside", aside)
 	if old != nil {
 		if err := apply.CreatePlaceholderLike(d.Path, old); err != nil {
 			return err

@@ -116,7 +116,7 @@ func (d *Database) prefetch(first, size uint32, e *Report) error {
 		for _, advice := range []int{unix.FADV_DONTNEED, unix.FADV_WILLNEED} {
 			if err := unix.Fadvise(int(d.File.Main().Fd()), int64(e.PrefetchedTo-1)*int64(size), int64(part)*int64(size),
 				advice); err != nil {
-				return fmt.Errorf("read pages anew: %w", err)
+				return fmt.Errorf("reread pages: %w", err)
 			}
 		}
 	}

@@ -39,7 +39,8 @@ func (d *Database) Flush(ctx context.Context) (walstream.Position, error) {
 	}
 	if replaced, err := file.Replaced(); replaced {
 		return walstream.Position{},
-			errors.Join(fmt.Errorf("%w: %s, or its -wal or -shm, was removed or replaced, and what is committed there now is on this node alone",
+			errors.Join(fmt.Errorf("%w: %s, or its -wal or -shm, was removed or replaced, "+
+				"so new commits to it exist only on this node",
 				api.ErrNotServed, d.Path), err)
 	}
 	return pos, nil
@@ -94,7 +95,7 @@ func (s *Shared) Await(ctx context.Context, name string, goal walstream.Position
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return fmt.Errorf("reach %s of %s: it stands at %s: %w", goal, name, last, ctx.Err())
+			return fmt.Errorf("wait for %s of %s: the position is %s: %w", goal, name, last, ctx.Err())
 		}
 	}
 }

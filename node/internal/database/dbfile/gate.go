@@ -48,7 +48,7 @@ func (g *Gate) Enter(epoch walstream.Epoch) (release func(), err error) {
 	defer g.mu.Unlock()
 	if epoch < g.epoch {
 		defer g.order.RUnlock()
-		return nil, fmt.Errorf("accept transaction in the name of epoch %d: %w: %d", epoch, ErrPromised, g.epoch)
+		return nil, fmt.Errorf("accept transaction from epoch %d: %w: %d", epoch, ErrPromised, g.epoch)
 	}
 	return g.order.RUnlock, nil
 }

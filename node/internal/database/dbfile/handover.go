@@ -82,7 +82,7 @@ func (d *Database) UnfenceHeld(ctx context.Context, lock *sqlitedb.WriteLock, va
 		return err
 	}
 	if !valid() {
-		return fmt.Errorf("open %s for writing again: %w", d.Path, ErrDeposed)
+		return fmt.Errorf("make %s writable again: %w", d.Path, ErrDeposed)
 	}
 	if _, err := d.Replica.Unfence(ctx); err != nil {
 		return err

@@ -125,7 +125,7 @@ func (d *Database) FreezeInitial(ctx context.Context) (InitialFile, error) {
 // d.frozen. The caller holds d.content.
 func (d *Database) freezeLocked(ctx context.Context) error {
 	if d.opened != nil || !d.TXLog.Last(d.Name).IsZero() {
-		return fmt.Errorf("compare %s: it is being replicated already", d.Path)
+		return fmt.Errorf("compare %s: it is already being replicated", d.Path)
 	}
 	if d.frozenLocked() {
 		return nil

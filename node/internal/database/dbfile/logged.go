@@ -36,12 +36,13 @@ func (d *Database) rollForward(ctx context.Context, s *observation) (repair bool
 		}
 	}
 	if errors.Is(err, ErrNotInLog) || logUnusable(err) {
-		d.Logger.Warn("the file can't be brought to the log's end: it will be repaired", "database", d.Name, "from", s.matched,
+		d.Logger.Warn("cannot roll the file forward to the end of the log; it will be repaired", "database", d.Name,
+			"from", s.matched,
 			"log", s.last, "reason", err)
 		return true, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("bring %s to the log's end: %w", d.Path, err)
+		return false, fmt.Errorf("roll %s forward to the end of the log: %w", d.Path, err)
 	}
 	return false, nil
 }
@@ -103,7 +104,7 @@ func (d *Database) RepairFromLog(ctx context.Context) error {
 	if err := errors.Join(d.Replica.Repair(ctx, rest), d.Replica.Sync(ctx)); err != nil {
 		return err
 	}
-	d.Logger.Warn("rolled the file forward to the log's end", "database", d.Name, "path", d.Path, "position", rest.Post)
+	d.Logger.Warn("rolled the file forward to the end of the log", "database", d.Name, "path", d.Path, "position", rest.Post)
 	d.Progress.SetDamaged(0)
 	d.Progress.SetVisible(rest.Post)
 	return nil
@@ -165,7 +166,7 @@ func (d *Database) diffFromLog(ctx context.Context) (*walstream.Txn, error) {
 		update.Set(page.No, pagesum.Page(page.No, page.Data))
 	}
 	if got := update.Checksum(); got != last.Post.Checksum {
-		return nil, fmt.Errorf("%w: with those it has the checksum is %s, at the log's end %s", ErrNotInLog, got, last.Post)
+		return nil, fmt.Errorf("%w: the available pages yield checksum %s, but the log ends at %s", ErrNotInLog, got, last.Post)
 	}
 	return rest, nil
 }

@@ -26,8 +26,8 @@ func mountedAlone(path string) bool {
 // warnMounted logs a warning if the database file is mounted without its directory.
 func (d *Database) warnMounted() {
 	if mountedAlone(d.Path) {
-		d.Logger.Warn("only the database's file is mounted here, not its directory: what applications outside this container commit goes to a -wal "+
-			"that lsnode does not see, and is neither replicated nor archived: mount the directory", "database", d.Name, "path",
+		d.Logger.Warn("only the database file is mounted, not its directory; commits from outside this container go to a -wal "+
+			"that lsnode cannot see and are neither replicated nor archived; mount the directory", "database", d.Name, "path",
 			d.Path)
 	}
 }

@@ -263,7 +263,7 @@ func (d *Database) compareWithLog(ctx context.Context, s *observation, known boo
 	s.matched, err = d.TXLog.FindChecksum(d.Name, sum)
 	switch {
 	case err != nil && !logUnusable(err):
-		return fmt.Errorf("look where in the log the file stands: %w", err)
+		return fmt.Errorf("find the file's position in the log: %w", err)
 	case !s.matched.IsZero():
 		s.Content, s.LogSuffices = reconcile.EarlierState, true
 		return nil
@@ -340,14 +340,14 @@ func (d *Database) loggedHeader() (h sqlitefile.DBHeader, err error) {
 			break
 		}
 		if err != nil {
-			return h, fmt.Errorf("look for the newest first page in the log: %w", err)
+			return h, fmt.Errorf("find the latest version of page 1 in the log: %w", err)
 		}
 		for page, err := range txn.Pages { // pages are in ascending order, so only the first can be page 1
 			if err == nil && page.No == 1 {
 				h, err = sqlitefile.ParseDBHeader(page.Data)
 			}
 			if err != nil {
-				return h, fmt.Errorf("read the first page of %s in the log: %w", txn.Post, err)
+				return h, fmt.Errorf("read page 1 of %s in the log: %w", txn.Post, err)
 			}
 			break
 		}

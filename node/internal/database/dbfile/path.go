@@ -16,7 +16,7 @@ import (
 )
 
 // errReplaced indicates that the open files are no longer the ones that clients reach through the path.
-var errReplaced = errors.New("the copy's file, or its -wal or -shm, was removed or replaced while it was open")
+var errReplaced = errors.New("the replica's file, or its -wal or -shm, was removed or replaced while it was open")
 
 // checkPath returns errReplaced if the path no longer leads to the open files, or if clients cannot
 // continue to use them.
@@ -70,7 +70,7 @@ func (d *Database) quarantineOpenFiles(ctx context.Context) error {
 	s := observation{last: d.TXLog.Last(d.Name), exact: true}
 	s.Tampered = record.Odd
 	if err := d.observeWritten(ctx, new(settleRequest), &s, record); err != nil {
-		d.Logger.Debug("count the commits in a file that was replaced", "database", d.Name, "error", err)
+		d.Logger.Debug("cannot count the commits in a replaced file", "database", d.Name, "error", err)
 		s.commits, s.exact = 1, false // The commits could not be counted. Assume one, so that the file is quarantined.
 	}
 	from := d.replicatedUpTo(s.last)
@@ -85,7 +85,7 @@ func (d *Database) quarantineOpenFiles(ctx context.Context) error {
 }
 
 func (d *Database) warnNotQuarantined(err error) {
-	d.Logger.Warn("what applications committed last to the file that was replaced may be lost with it",
+	d.Logger.Warn("the last commits to the replaced file may be lost",
 		"database", d.Name, "path", d.Path, "error", err)
 }
 
@@ -105,7 +105,7 @@ func (d *Database) replicatedUpTo(last walstream.Position) walstream.Position {
 // RemoveStaleWAL unlinks the open file's WAL if another file has taken over the path. It logs a failure.
 func (d *Database) RemoveStaleWAL() {
 	if err := d.File.RemoveStaleWAL(); err != nil {
-		d.Logger.Warn("the WAL of the file that was replaced stays beside the new one: what that holds may be a mixture",
+		d.Logger.Warn("cannot remove the replaced file's WAL; the new file may mix old and new pages",
 			"database", d.Name, "path", d.Path, "error", err)
 	}
 }
@@ -120,7 +120,7 @@ func (d *Database) closeIfReplaced(ctx context.Context) error {
 	if reason == nil {
 		return nil
 	}
-	d.Logger.Warn("what lies in the copy's place is compared with the log, and replaced by the copy", "database", d.Name,
+	d.Logger.Warn("comparing the file at the replica's path with the log and replacing it with the replica", "database", d.Name,
 		"path", d.Path, "reason", reason)
 	if d.unusable != nil || d.needsLockout() {
 		return d.recoverUnusable(ctx)
@@ -135,7 +135,7 @@ func (d *Database) closeIfReplaced(ctx context.Context) error {
 	waitErr := d.AwaitReplacement(ctx)
 	// The file's content may no longer be the replica's, so Close must not record it as clean.
 	if err := errors.Join(d.Replica.Suspect(), d.Close(ctx)); err != nil {
-		return fmt.Errorf("close a copy that was replaced: %w", err)
+		return fmt.Errorf("close the replaced replica: %w", err)
 	}
 	return waitErr
 }
@@ -156,7 +156,7 @@ func (d *Database) CheckTampering(ctx context.Context) (many bool, err error) {
 	}
 	d.Replica.Distrust()
 	if err == nil || unreadable(err) {
-		err = fmt.Errorf("%w: it was written over", errReplaced)
+		err = fmt.Errorf("%w: it was overwritten", errReplaced)
 	}
 	return false, err
 }
@@ -197,7 +197,7 @@ func (d *Database) Rowless(ctx context.Context) (rowless bool, err error) {
 // [apply.CreatePlaceholder].
 func (d *Database) CreatePlaceholder() error {
 	if err := os.MkdirAll(filepath.Dir(d.Path), 0o755); err != nil {
-		return fmt.Errorf("make directory of the copy: %w", err)
+		return fmt.Errorf("create replica directory: %w", err)
 	}
 	return apply.CreatePlaceholder(d.Path, d.Create.DefaultMode)
 }

@@ -53,7 +53,7 @@ func NewProgress() *Progress {
 }
 
 // ErrNotCreated indicates that no application has created the database yet.
-var ErrNotCreated = errors.New("no application has made it yet")
+var ErrNotCreated = errors.New("no application has created the database yet")
 
 // SetState sets the database's state and the error shown in its status; nil clears the error. If err is
 // [ErrNotCreated] or an [Undecided], the error determines the state instead.

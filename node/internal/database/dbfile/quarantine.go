@@ -47,15 +47,15 @@ func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Positi
 	// Not fatal: the commits are saved. Without the earlier state, they are only harder to tell apart from the
 	// cluster's later changes.
 	if err != nil {
-		d.Logger.Warn("it is not kept what the database was before these commits", "database", d.Name, "error", err)
+		d.Logger.Warn("cannot save the database's state before the quarantined commits", "database", d.Name, "error", err)
 	}
 	d.RefreshQuarantined()
 	nudge.Send(d.Quarantined)
 	d.Counts.Quarantined.Add(float64(entry.Commits()))
 	d.Events.Add(events.Event{
-		Type: events.Quarantine, Database: d.Name, Epoch: entry.Epoch, Commits: entry.Commits(), Reason: "kept in " + path,
+		Type: events.Quarantine, Database: d.Name, Epoch: entry.Epoch, Commits: entry.Commits(), Reason: "saved in " + path,
 	})
-	d.Logger.Warn("kept commits that the cluster has not in quarantine", "database", d.Name, "id", filepath.Base(path),
+	d.Logger.Warn("quarantined commits that the cluster does not have", "database", d.Name, "id", filepath.Base(path),
 		"commits", entry.Commits(), "exact", entry.Exact, "from", entry.From, "to", entry.To, "path", path)
 	return nil
 }
@@ -93,7 +93,8 @@ func (d *Database) setEntryTimes(entry *quarantine.Entry, cut walstream.Position
 		for txn, err := range d.TXLog.Since(d.Name, cut) {
 			if err != nil {
 				// Continue without the timestamp, because quarantining the file matters more.
-				d.Logger.Warn("the log does not say when the first of these commits was made", "database", d.Name, "error", err)
+				d.Logger.Warn("cannot read the time of the first quarantined commit from the log", "database", d.Name,
+					"error", err)
 				break
 			}
 			if txn.Kind != walstream.KindEpoch {
@@ -108,7 +109,7 @@ func (d *Database) setEntryTimes(entry *quarantine.Entry, cut walstream.Position
 	if entry.Uncaptured > 0 {
 		info, err := d.File.Wal().Stat()
 		if err != nil {
-			return fmt.Errorf("see when the WAL was written: %w", err)
+			return fmt.Errorf("read the WAL's modification time: %w", err)
 		}
 		entry.Written = info.ModTime()
 	}
@@ -119,7 +120,7 @@ func (d *Database) setEntryTimes(entry *quarantine.Entry, cut walstream.Position
 func (d *Database) RefreshQuarantined() {
 	sums, err := d.Quarantine.Commits()
 	if err != nil {
-		d.Logger.Warn("some of the quarantine can't be read", "error", err)
+		d.Logger.Warn("cannot read some quarantine entries", "error", err)
 	}
 	d.Progress.SetQuarantined(sums[d.Name])
 }
@@ -138,6 +139,6 @@ func (d *Database) ReportLostCommits(cut walstream.Position) {
 	}) {
 		return
 	}
-	d.Logger.Error("commits that the cluster has not are lost with the file that had them, which was removed while lsnode did not run",
+	d.Logger.Error("commits that the cluster does not have are lost: their file was removed while lsnode was not running",
 		"database", d.Name, "path", d.Path, "commits", lost, "from", cut, "to", last)
 }

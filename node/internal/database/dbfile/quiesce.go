@@ -40,10 +40,10 @@ func (d *Database) AwaitReplacement(ctx context.Context) error {
 func (d *Database) pollPath(ctx context.Context, ended func() bool) error {
 	for !ended() {
 		if !backoff.Sleep(ctx, pathPollInterval) {
-			return fmt.Errorf("wait until %s is in its place: %w", d.Path, ctx.Err())
+			return fmt.Errorf("wait for the replacement of %s to finish: %w", d.Path, ctx.Err())
 		}
 		if err := d.renewHold(ctx); err != nil {
-			d.Logger.Debug("lock writers out of the file that replaced the database", "database", d.Name, "error", err)
+			d.Logger.Debug("cannot lock writers out of the file that replaced the database", "database", d.Name, "error", err)
 		}
 	}
 	return nil

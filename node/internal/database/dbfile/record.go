@@ -63,7 +63,7 @@ func (d *Database) migrateDoubt(ctx context.Context, r *apply.Replica) error {
 	case why == doubtRepairing, why == doubtWasPrimary:
 		err = r.Suspect()
 	default:
-		err = fmt.Errorf("read %s: %q is not known", d.doubtPath(), why)
+		err = fmt.Errorf("read %s: unknown value %q", d.doubtPath(), why)
 	}
 	if err != nil {
 		return err

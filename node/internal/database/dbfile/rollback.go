@@ -35,8 +35,9 @@ func (d *Database) RollBack(ctx context.Context, to Content, onLocked func(walst
 	}
 	defer release()
 	if to.Sums.PageSize() != d.File.PageSize() {
-		return 0, fmt.Errorf("%w: its page size was %d then and is %d now: an application that has it open could not go on; "+
-			"restore that time to a new file instead (lsnode restore)", api.ErrRefused, to.Sums.PageSize(), d.File.PageSize())
+		return 0, fmt.Errorf("%w: the page size was %d at that point and is now %d, which would break open connections; "+
+			"restore that point in time to a new file instead (lsnode restore)", api.ErrRefused, to.Sums.PageSize(),
+			d.File.PageSize())
 	}
 	lock, err := c.Drain(ctx)
 	if err != nil {
@@ -88,7 +89,7 @@ func (d *Database) writeDifference(ctx context.Context, w *sqlitefile.Writer, to
 			return fmt.Errorf("read page %d of the earlier content: %w", no, err)
 		}
 		if pagesum.Page(no, buf) != want {
-			return fmt.Errorf("read page %d of the earlier content: it is not what was restored", no)
+			return fmt.Errorf("read page %d of the earlier content: it differs from the restored page", no)
 		}
 		if no == 1 {
 			if err := sqlitefile.Supersede(buf, page1); err != nil {

@@ -40,7 +40,7 @@ func (d *Database) RenewSchema(ctx context.Context, epoch walstream.Epoch, last 
 		return last, fmt.Errorf("read the schema of %s: %w", d.Path, err)
 	}
 	if pagesum.Page(1, page1) != d.Table.Get(1) {
-		return last, errors.Join(fmt.Errorf("%w: page 1 is not the copy's", ErrDisplaced), d.Replica.NoteOdd())
+		return last, errors.Join(fmt.Errorf("%w: page 1 does not match the replica", ErrDisplaced), d.Replica.NoteOdd())
 	}
 	sqlitefile.RenewSchema(page1)
 	update := d.Table.Begin(count, nil)

@@ -51,7 +51,7 @@ func (d *Database) View(ctx context.Context) (*sqlitedb.Snapshot, func() error, 
 	d.content.Lock()
 	if d.opened == nil {
 		d.content.Unlock()
-		return nil, nil, fmt.Errorf("look into %s: %w", d.Name, pull.ErrUnknownDatabase)
+		return nil, nil, fmt.Errorf("read %s: %w", d.Name, pull.ErrUnknownDatabase)
 	}
 	d.borrowers.Add(1) // keep the file open until the snapshot is closed
 	file := d.File
@@ -89,7 +89,7 @@ func (d *Database) pinOpen(s *sqlitedb.Snapshot) (release func() error) {
 }
 
 // ErrUnsettled indicates that the local replica is not currently known to match a log position.
-var ErrUnsettled = errors.New("this node's copy is not settled at the moment")
+var ErrUnsettled = errors.New("this node's replica is not in a consistent state yet")
 
 // Sums returns the database's position and the combined checksum of all entries in its checksum table.
 func (d *Database) Sums(ctx context.Context) (at, sum string, err error) {

@@ -47,7 +47,7 @@ func (d *Database) SettleCandidate(ctx context.Context, line state.Line, limit t
 const maxSteps = 16
 
 // errKeepsChanging indicates that the file was not settled after maxSteps steps.
-var errKeepsChanging = errors.New("the file was another one each time it was looked at")
+var errKeepsChanging = errors.New("the file changed each time it was inspected")
 
 func (d *Database) settle(ctx context.Context, q settleRequest) (repair bool, err error) {
 	for range maxSteps {
@@ -61,7 +61,7 @@ func (d *Database) settle(ctx context.Context, q settleRequest) (repair bool, er
 		}
 		a := reconcile.Decide(s.Observation)
 		if a != reconcile.Proceed {
-			d.Logger.Debug("look at a database's file", "database", d.Name, "action", a,
+			d.Logger.Debug("inspected database file", "database", d.Name, "action", a,
 				"relation", reconcile.Classify(s.Observation), "seen", s.Observation)
 		}
 		switch a {
@@ -78,7 +78,7 @@ func (d *Database) settle(ctx context.Context, q settleRequest) (repair bool, er
 			return repair, err
 		}
 	}
-	return false, fmt.Errorf("settle %s: %w", d.Path, errKeepsChanging)
+	return false, fmt.Errorf("reconcile %s: %w", d.Path, errKeepsChanging)
 }
 
 // step performs one action that [reconcile.Decide] chose, other than a repair or fetch. The caller must
@@ -101,7 +101,7 @@ func (d *Database) step(ctx context.Context, a reconcile.Action, q *settleReques
 	case reconcile.MarkClean:
 		return d.markClean(ctx, s)
 	}
-	return fmt.Errorf("%v %s: a copy can't", a, d.Path)
+	return fmt.Errorf("%v %s: not a valid action for a replica", a, d.Path)
 }
 
 // finishSettle records that the replica is at the end of the log. It leaves a candidate's file alone if
@@ -158,7 +158,7 @@ func (d *Database) noteOverwritten(ctx context.Context) error {
 // recordDirty records that an application may have written to the replica. If the WAL belongs to the
 // previous file, it unlinks the WAL and returns true; the caller must then reopen the database.
 func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
-	d.Logger.Warn("what lies in the copy's place is not closed to writers: it is compared with the log",
+	d.Logger.Warn("the file at the replica's path is not fenced; comparing it with the log",
 		"database", d.Name, "path", d.Path)
 	last, _ := d.TXLog.LastHeader(d.Name)
 	header, err := d.File.Header(ctx)
@@ -175,7 +175,7 @@ func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 	if !stray {
 		return false, d.Replica.Suspect()
 	}
-	d.Logger.Warn("the WAL of the file that was there before is taken away from the new one", "database", d.Name,
+	d.Logger.Warn("removing the previous file's WAL from the new file", "database", d.Name,
 		"path", d.Path)
 	return true, errors.Join(d.File.RemoveWAL(), d.Replica.Suspect())
 }
@@ -210,7 +210,7 @@ func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error
 		return nil
 	}
 	if err := d.TXLog.Void(d.Name, s.cut); err != nil {
-		return fmt.Errorf("void the log's tail: %w", err)
+		return fmt.Errorf("discard the log's diverged tail: %w", err)
 	}
 	return nil
 }
@@ -252,7 +252,7 @@ func (d *Database) markClean(ctx context.Context, s *observation) error {
 // evictUnreadable renames a file that SQLite cannot read, to make room for a replica. It locks out the applications
 // that have the file open: they could otherwise continue to commit from their page caches.
 func (d *Database) evictUnreadable(ctx context.Context) error {
-	d.Logger.Warn("what is in the copy's place is no database: it is put aside and the copy made anew", "database", d.Name,
+	d.Logger.Warn("the file at the replica's path is not a database; renaming it and rebuilding the replica", "database", d.Name,
 		"path", d.Path)
 	if err := d.Close(ctx); err != nil {
 		return err

@@ -21,7 +21,7 @@ func (d *Database) TablePath() string { return filepath.Join(d.Dir, "pages") }
 func (d *Database) openTable(ctx context.Context, file *sqlitedb.DB) (*pagesum.Table, error) {
 	table, err := pagesum.Open(d.TablePath(), file.PageSize())
 	if errors.Is(err, pagesum.ErrPageSize) || errors.Is(err, pagesum.ErrCorrupt) || errors.Is(err, pagesum.ErrVersion) {
-		d.Logger.Warn("the table of page checksums is made anew", "database", d.Name, "reason", err)
+		d.Logger.Warn("rebuilding the table of page checksums", "database", d.Name, "reason", err)
 		if err := durable.Remove(d.TablePath()); err != nil {
 			return nil, err
 		}
@@ -39,7 +39,7 @@ func (d *Database) openTable(ctx context.Context, file *sqlitedb.DB) (*pagesum.T
 		return nil, errors.Join(err, table.Close())
 	}
 	if end := d.TXLog.Last(d.Name); !end.IsZero() && table.Checksum() != end.Checksum {
-		d.Logger.Warn("the table of page checksums does not agree with the log", "database", d.Name, "position", end)
+		d.Logger.Warn("the table of page checksums does not match the log", "database", d.Name, "position", end)
 		table.Reset()
 	}
 	return table, nil
@@ -54,7 +54,7 @@ func (d *Database) replayInto(table *pagesum.Table) error {
 	}
 	for txn, err := range d.TXLog.Since(d.Name, table.Position()) {
 		if err != nil {
-			return fmt.Errorf("bring page checksums up to the log: %w", err)
+			return fmt.Errorf("update page checksums from the log: %w", err)
 		}
 		pages := table.PageCount()
 		if txn.Kind == walstream.KindPages {
@@ -63,7 +63,7 @@ func (d *Database) replayInto(table *pagesum.Table) error {
 		update := table.Begin(pages, nil)
 		for page, err := range txn.Pages {
 			if err != nil {
-				return fmt.Errorf("bring page checksums up to the log: %w", err)
+				return fmt.Errorf("update page checksums from the log: %w", err)
 			}
 			update.Set(page.No, pagesum.Page(page.No, page.Data))
 		}

@@ -193,7 +193,7 @@ func (t *probe) result() error {
 		return t.err
 	}
 	if took := time.Since(t.began); took > hangTimeout {
-		return fmt.Errorf("it has not answered for %v", took.Round(time.Second))
+		return fmt.Errorf("the disk has not responded for %v", took.Round(time.Second))
 	}
 	return t.previous
 }

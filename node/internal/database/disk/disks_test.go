@@ -29,7 +29,7 @@ func TestHangs(t *testing.T) {
 		want("at first", "")
 		want("it takes a moment", "")
 		time.Sleep(hangTimeout)
-		want("it hangs", "it has not answered for 10s")
+		want("it hangs", "the disk has not responded for 10s")
 		answers <- unix.EIO
 		synctest.Wait()
 		if err := d.Err(); !errors.Is(err, unix.EIO) {

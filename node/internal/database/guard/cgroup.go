@@ -56,7 +56,7 @@ func ownCgroup() (own, root string, err error) {
 		}
 	}
 	if root == "" {
-		return "", "", errors.New("there is no cgroup file system of version 2")
+		return "", "", errors.New("no cgroup v2 file system is mounted")
 	}
 	if text, err = os.ReadFile("/proc/self/cgroup"); err != nil {
 		return "", "", err
@@ -66,7 +66,7 @@ func ownCgroup() (own, root string, err error) {
 			return filepath.Join(root, path), root, nil
 		}
 	}
-	return "", "", errors.New("this process has no cgroup of version 2")
+	return "", "", errors.New("this process is not in a v2 cgroup")
 }
 
 // add moves a process into the cgroup.
@@ -75,7 +75,7 @@ func (g *cgroup) add(pid int) error {
 		return g.err
 	}
 	if err := os.WriteFile(filepath.Join(g.dir, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0); err != nil {
-		return fmt.Errorf("put guard into cgroup: %w", err)
+		return fmt.Errorf("move guard into cgroup: %w", err)
 	}
 	return nil
 }

@@ -75,7 +75,7 @@ func Open(config Config) (_ *Client, err error) {
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	fd, err := unix.PidfdOpen(os.Getpid(), 0)
 	if err != nil {
-		return nil, fmt.Errorf("open guard: make a descriptor of this process: %w", err)
+		return nil, fmt.Errorf("open guard: open a pidfd for this process: %w", err)
 	}
 	c := &Client{config: config, self: os.NewFile(uintptr(fd), "pidfd")}
 	if c.page, err = newPage(); err != nil {
@@ -217,7 +217,7 @@ func (c *Client) Status() Status {
 	s := c.processStatus()
 	late, err := readLate(c.config.DataDir)
 	if err != nil {
-		c.config.Logger.Debug("read whether guards were late", "error", err)
+		c.config.Logger.Debug("cannot read the record of late fencing", "error", err)
 	}
 	s.Late = late
 	return s
@@ -268,7 +268,8 @@ func (c *Client) Run(ctx context.Context) error {
 		if time.Since(began) > maxRestartDelay {
 			pause = minRestartDelay
 		}
-		c.config.Logger.Warn("the guard is gone; another one is started: until then, should this node die, the others wait until its lease ends",
+		c.config.Logger.Warn("the guard exited and is being restarted; if this node dies before then, "+
+			"failover waits for its lease to expire",
 			"error", err, "retry_in", pause)
 		c.setStatus(func(s *Status) { s.PID, s.Err = 0, err.Error(); s.Restarts++ })
 		backoff.Sleep(ctx, pause)
@@ -300,12 +301,12 @@ func (c *Client) runGuard(ctx context.Context, group *cgroup) error {
 		select {
 		case err := <-ended:
 			if err == nil {
-				err = errors.New("it has ended by itself")
+				err = errors.New("the guard exited unexpectedly")
 			}
 			return errors.Join(err, alarm.Close())
 		case <-aligned.After(heartbeatTimeout):
 			if silent := bootTime() - max(c.page.beat(), started); silent > heartbeatTimeout {
-				c.config.Logger.Warn("the guard shows no life and is replaced", "pid", cmd.Process.Pid, "silent", silent)
+				c.config.Logger.Warn("the guard is unresponsive; replacing it", "pid", cmd.Process.Pid, "silent", silent)
 				_ = cmd.Process.Kill() // it may have exited already
 			}
 		case <-ctx.Done():
@@ -332,7 +333,8 @@ func (c *Client) start(group *cgroup) (*exec.Cmd, *os.File, error) {
 		return nil, nil, errors.Join(fmt.Errorf("start guard: %w", err), alarm.Close())
 	}
 	if err := group.add(cmd.Process.Pid); err != nil {
-		c.config.Logger.Debug("the guard has no cgroup of its own: what kills this node's cgroup kills both", "reason", err)
+		c.config.Logger.Debug("the guard has no cgroup of its own; killing this node's cgroup also kills the guard",
+			"reason", err)
 	}
 	return cmd, alarm, nil
 }
@@ -348,7 +350,7 @@ func (c *Client) shutdown(cmd *exec.Cmd, alarm *os.File, ended <-chan error) {
 	c.mu.Unlock()
 	_ = alarm.Close() // wakes the guard
 	if open {
-		c.config.Logger.Warn("not all databases are closed to writers: the guard stays until they are",
+		c.config.Logger.Warn("not all databases are fenced; the guard keeps running until they are",
 			"pid", cmd.Process.Pid)
 		return // The guard outlives this process, and its new parent will reap it.
 	}

@@ -120,15 +120,15 @@ func (w *fenceRound) fence(ctx context.Context, j *job) outcome {
 			j.blockedAt = bootTime()
 			return fencedAll
 		case sqlitedb.NotRegular:
-			w.g.log.Error("guard can't close a file to writers that is no such database any more", "database", j.Name,
+			w.g.log.Error("guard cannot fence a path that is no longer a regular database file", "database", j.Name,
 				"error", err)
 			return unfenceable
 		}
 		if text := err.Error(); text != warned {
 			warned = text
-			message := "guard can't close a database to writers yet"
+			message := "guard cannot fence a database yet"
 			if errors.Is(err, sqlitefile.ErrRevoked) {
-				message = "guard cannot mark a database read-only: it locks all clients out until the node repairs the file"
+				message = "guard cannot mark a database read-only; it locks all clients out until the node repairs the file"
 			}
 			w.g.log.Error(message, "database", j.Name, "error", err)
 		}
@@ -205,10 +205,10 @@ func (w *fenceRound) supervise() (superseded bool) {
 		if now < w.began+superviseInterval || !w.nodeHung(now) || !g.node.blocksWriters(j.Path) {
 			continue
 		}
-		g.log.Error("node hangs while it keeps a database from being closed to writers: it is killed",
+		g.log.Error("node is hung and prevents fencing of a database; killing it",
 			"database", j.Name, "pid", g.node.pid, "lease_ended", (now - w.v.deadline).Round(time.Millisecond))
 		if err := g.node.kill(); err != nil {
-			g.log.Error("kill node", "error", err)
+			g.log.Error("cannot kill node", "error", err)
 		}
 		return false
 	}
@@ -220,7 +220,7 @@ func (w *fenceRound) supervise() (superseded bool) {
 func (w *fenceRound) close() {
 	for _, j := range w.jobs {
 		if err := j.fence.Close(); err != nil {
-			w.g.log.Warn("close database", "database", j.Name, "error", err)
+			w.g.log.Warn("cannot close database", "database", j.Name, "error", err)
 		}
 	}
 }

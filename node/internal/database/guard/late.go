@@ -34,10 +34,10 @@ func readLate(dataDir string) (Late, error) {
 	path := filepath.Join(dataDir, lateFile)
 	var r lateRecord
 	if err := durable.ReadJSON(path, lateVersion, &r); err != nil {
-		return Late{}, fmt.Errorf("read how often guards were late: %w", err)
+		return Late{}, fmt.Errorf("read the record of late fencing: %w", err)
 	}
 	if r.Count < 0 || r.Worst < 0 {
-		return Late{}, fmt.Errorf("read %s: a number is negative", path)
+		return Late{}, fmt.Errorf("read %s: negative value", path)
 	}
 	return r.Late, nil
 }
@@ -48,7 +48,7 @@ func addLate(dataDir string, late time.Duration, at time.Time) error {
 	was, _ := readLate(dataDir)
 	r := lateRecord{Version: lateVersion, Late: Late{Count: was.Count + 1, Worst: max(was.Worst, late), Last: at.Round(0)}}
 	if err := durable.WriteJSON(filepath.Join(dataDir, lateFile), r, 0o600); err != nil {
-		return fmt.Errorf("keep that a guard was late: %w", err)
+		return fmt.Errorf("record late fencing: %w", err)
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ const (
 const forever = time.Duration(math.MaxInt64)
 
 // errPage is wrapped when the shared memory is corrupt or has another version.
-var errPage = errors.New("not a page that this program knows")
+var errPage = errors.New("unrecognized shared memory format")
 
 // slot holds the values in shared memory that change often, such as the lease deadline.
 type slot struct {
@@ -79,11 +79,11 @@ type page struct {
 func newPage() (*page, error) {
 	fd, err := unix.MemfdCreate("lsnode-guard", unix.MFD_CLOEXEC)
 	if err != nil {
-		return nil, fmt.Errorf("make shared memory: %w", err)
+		return nil, fmt.Errorf("create shared memory: %w", err)
 	}
 	f := os.NewFile(uintptr(fd), "memfd:lsnode-guard")
 	if err := f.Truncate(pageSize); err != nil {
-		return nil, errors.Join(fmt.Errorf("make shared memory: %w", err), f.Close())
+		return nil, errors.Join(fmt.Errorf("create shared memory: %w", err), f.Close())
 	}
 	p, err := mapPage(f)
 	if err != nil {
@@ -110,7 +110,8 @@ func openPage(f *os.File) (*page, error) {
 	if magic, version := atomic.LoadUint64(&p.words[0]), atomic.LoadUint64(&p.words[1]); magic != pageMagic ||
 		version != pageVersion {
 		return nil,
-			errors.Join(fmt.Errorf("open shared memory: %w: magic %x, version %d, this program knows %d; a guard must be of the program that its node runs",
+			errors.Join(fmt.Errorf("open shared memory: %w: magic %x, version %d, this binary supports %d; "+
+				"the guard must run the same binary as its node",
 				errPage, magic, version, pageVersion), unix.Munmap(p.data))
 	}
 	return p, nil
@@ -193,7 +194,7 @@ func (p *page) readTable(s slot) ([]byte, error) {
 		return nil, fmt.Errorf("read table of databases: %w", err)
 	}
 	if crc32.ChecksumIEEE(b) != s.sum {
-		return nil, fmt.Errorf("read table of databases: %w: its checksum differs", errPage)
+		return nil, fmt.Errorf("read table of databases: %w: checksum mismatch", errPage)
 	}
 	return b, nil
 }
@@ -257,7 +258,7 @@ func (t *tableWriter) write(p *page, s *slot, v table) error {
 		return fmt.Errorf("write table of databases: %w", err)
 	}
 	if len(b) > maxTable {
-		return fmt.Errorf("write table of databases: %d bytes are too many", len(b))
+		return fmt.Errorf("write table of databases: too large (%d bytes)", len(b))
 	}
 	turn := 1 - t.turn
 	region := &t.regions[turn]

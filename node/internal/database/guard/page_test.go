@@ -150,7 +150,7 @@ func TestOpenPageRefuses(t *testing.T) {
 		if !errors.Is(err, errPage) {
 			t.Errorf("%s: %v", name, err)
 		}
-		if name == "later" && !strings.Contains(err.Error(), fmt.Sprintf("version %d, this program knows %d; a guard must be of the program that its node runs", pageVersion+1, pageVersion)) {
+		if name == "later" && !strings.Contains(err.Error(), fmt.Sprintf("version %d, this binary supports %d; the guard must run the same binary as its node", pageVersion+1, pageVersion)) {
 			t.Errorf("a later version: %v", err)
 		}
 		f.Close()

@@ -72,7 +72,7 @@ func Watch(dataDir string, log *slog.Logger) error {
 	// Do the urgent work on one thread. Each handoff between threads needs the scheduler, which is slow on a
 	// busy machine.
 	runtime.LockOSThread() // never unlocked, because the thread's priority changes
-	g.log.Debug("guard watches", "node_pid", g.node.pid, "prepared", prioritize())
+	g.log.Debug("guard started", "node_pid", g.node.pid, "prepared", prioritize())
 	return g.watch()
 }
 
@@ -110,7 +110,7 @@ func pidOf(fd int) (int, error) {
 			return pid, nil
 		}
 	}
-	return 0, errors.New("not a process's descriptor")
+	return 0, errors.New("not a pidfd")
 }
 
 // watch is the guard's main loop. It polls the page and acts on it until nothing remains to be done.
@@ -123,7 +123,7 @@ func (g *guard) watch() error {
 			v.table = g.table // fall back to the last readable table
 			if text := err.Error(); text != warned {
 				warned = text
-				g.log.Error("guard can't read what its node says", "error", err)
+				g.log.Error("guard cannot read its node's state", "error", err)
 			}
 		}
 		g.table = v.table
@@ -239,7 +239,7 @@ func (g *guard) release() {
 	defer g.unboost()
 	for _, t := range g.targets {
 		if err := t.release(); err != nil {
-			g.log.Error("guard can't let writers in again", "database", t.Name, "error", err)
+			g.log.Error("guard cannot release its lock on writers", "database", t.Name, "error", err)
 		}
 	}
 }
@@ -328,18 +328,18 @@ func (g *guard) fenceAll(v view) {
 	switch w.run() {
 	case fencedAll:
 		closed, waited := w.blockedAt()
-		g.log.Warn("guard has closed the databases to writers", "reason", reason(dead), "epoch", v.epoch,
+		g.log.Warn("guard fenced the databases", "reason", reason(dead), "epoch", v.epoch,
 			"databases", len(v.table.Databases), "took", time.Since(began).Round(time.Microsecond), "before_lease_end",
 			g.lease.remaining(v.epoch, closed).Round(time.Microsecond))
 		// Notify in the background, so that unreachable voters do not stall the guard.
 		g.notifications.Go(func() { g.report(v, began) })
 		g.recordIfLate(v, g.lease.remaining(v.epoch, closed), waited)
 	case fencedByNode:
-		g.log.Info("node has closed its databases by itself", "epoch", v.epoch)
+		g.log.Info("node fenced its own databases", "epoch", v.epoch)
 	case unfenceable:
-		g.log.Error("guard can't close all databases to writers: the voters wait until their promises end", "epoch", v.epoch)
+		g.log.Error("guard cannot fence all databases; the voters wait for their promises to expire", "epoch", v.epoch)
 	case superseded:
-		g.log.Info("the node runs again and closes its databases by itself", "epoch", v.epoch)
+		g.log.Info("node resumed and is fencing its own databases", "epoch", v.epoch)
 	}
 }
 
@@ -351,12 +351,12 @@ func (g *guard) recordIfLate(v view, left, waited time.Duration) {
 	if late <= 0 {
 		return
 	}
-	g.log.Error("guard was late: while an application could write here still, another node may have opened its copy; "+
-		"what was committed meanwhile is in quarantine once this node follows",
+	g.log.Error("guard was late: another node may have become writable while applications could still write here; "+
+		"commits from that interval are quarantined when this node becomes a follower",
 		"epoch", v.epoch, "late", late.Round(time.Microsecond), "margin", v.table.Margin, "waited_for_writers",
 		waited.Round(time.Microsecond))
 	if err := addLate(g.dataDir, late, time.Now()); err != nil {
-		g.log.Error("guard can't keep that it was late", "error", err)
+		g.log.Error("guard cannot record that it was late", "error", err)
 	}
 }
 
@@ -364,16 +364,16 @@ func reason(dead bool) string {
 	if dead {
 		return "the node has died"
 	}
-	return "the lease has run out"
+	return "the lease has expired"
 }
 
 // report notifies the voters and logs the result.
 func (g *guard) report(v view, began time.Time) {
 	heard, err := g.notifyVoters(v)
-	g.log.Info("guard has told the voters", "epoch", v.epoch, "heard", heard, "of", len(v.table.Voters),
+	g.log.Info("guard notified the voters", "epoch", v.epoch, "heard", heard, "of", len(v.table.Voters),
 		"after", time.Since(began).Round(time.Microsecond))
 	if err != nil {
-		g.log.Warn("some voters don't know it and wait until their promises end", "error", err)
+		g.log.Warn("some voters were not notified and wait for their promises to expire", "error", err)
 	}
 }
 

@@ -61,7 +61,7 @@ func Compare(ctx context.Context, kept, now string, out Out, o Options) (report 
 	}
 	dir, err := os.MkdirTemp(o.Dir, "lsnode-compare-*")
 	if err != nil {
-		return report, fmt.Errorf("make room for copies: %w", err)
+		return report, fmt.Errorf("create temporary directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	scratch := filepath.Join(dir, "now.db")
@@ -157,6 +157,6 @@ func (c *comparison) note(format string, args ...any) {
 	c.notes = append(c.notes, fmt.Sprintf(format, args...))
 }
 
-var errNoKey = errors.New("nothing tells its rows apart on both sides")
+var errNoKey = errors.New("no key identifies its rows on both sides")
 
 func unreadable(side string, err error) error { return fmt.Errorf("read %s: %w", side, err) }

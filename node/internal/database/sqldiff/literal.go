@@ -41,7 +41,7 @@ func literal(value any) string {
 	case string:
 		return text(v)
 	}
-	return fmt.Sprintf("NULL /* a value of the unknown type %T */", value)
+	return fmt.Sprintf("NULL /* a value of unknown type %T */", value)
 }
 
 func real(v float64) string {

@@ -68,9 +68,9 @@ func (t *tableDiff) reportConflict(key, kept, was, now []any) {
 	table := identifier(t.stats.Name)
 	switch {
 	case t.dropped && kept != nil:
-		t.note("table %s is not there now; in quarantine: %s;", table, t.insert(key, kept))
+		t.note("table %s no longer exists; in quarantine: %s;", table, t.insert(key, kept))
 	case t.dropped:
-		t.note("table %s is not there now; in quarantine a row was deleted: %s", table, t.where(key))
+		t.note("table %s no longer exists; in quarantine a row was deleted: %s", table, t.where(key))
 	case kept == nil && t.baseUnknown:
 		t.note("only now: %s;", t.insert(key, now))
 	case kept == nil:
@@ -84,7 +84,7 @@ func (t *tableDiff) reportConflict(key, kept, was, now []any) {
 		a, b := t.assignments(kept, now)
 		who := "both sides changed a row"
 		if t.baseUnknown {
-			who = "a row is otherwise now"
+			who = "different values in a row"
 		}
 		t.note("%s of %s, %s\n  now: %s\n  in quarantine: %s", who, table, t.where(key), strings.Join(b, ", "),
 			strings.Join(a, ", "))

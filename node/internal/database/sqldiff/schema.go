@@ -46,10 +46,10 @@ func (c *comparison) compareSchemas() {
 		case there && o.sql == now.sql, was && o.sql == before.sql && c.branch != c.now:
 			continue
 		case there:
-			c.note("%s %s is otherwise now:\n%s", o.kind, identifier(o.name), now.sql)
+			c.note("%s %s is different now:\n%s", o.kind, identifier(o.name), now.sql)
 			c.note("in quarantine:\n%s", o.sql)
 		case was:
-			c.note("%s %s is not there now; in quarantine it was changed:\n%s", o.kind, identifier(o.name), o.sql)
+			c.note("%s %s no longer exists; in quarantine it was changed:\n%s", o.kind, identifier(o.name), o.sql)
 		default:
 			after := createOthers
 			if o.kind == "table" {
@@ -77,7 +77,7 @@ func (c *comparison) tableNames() (names []string) {
 	for _, o := range c.kept.schema {
 		switch {
 		case o.virtual():
-			c.note("the rows of virtual table %s are not compared: look in an export", identifier(o.name))
+			c.note("the rows of virtual table %s are not compared; inspect them in an export", identifier(o.name))
 		case o.kind == "table":
 			names = append(names, o.name)
 		}

@@ -48,7 +48,7 @@ func (c *comparison) dropMisdirectedChildren() {
 			if s.phase == inserts {
 				c.taken[s.row] = true
 			}
-			c.note("not done, since it refers to a row whose key another one has now: %s;", s.sql)
+			c.note("skipped, because it refers to a row whose key now belongs to another row: %s;", s.sql)
 			return true
 		})
 	}
@@ -71,16 +71,16 @@ func (c *comparison) dryRun(ctx context.Context, scratch string) (err error) {
 	slices.SortStableFunc(c.steps, func(a, b *step) int { return a.phase - b.phase })
 	db, err := sql.Open("sqlite3", fileName(scratch, "_foreign_keys=0"))
 	if err != nil {
-		return fmt.Errorf("try the statements: %w", err)
+		return fmt.Errorf("test the statements: %w", err)
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
 	t := &trial{comparison: c}
 	if t.conn, err = db.Conn(ctx); err != nil {
-		return fmt.Errorf("try the statements: %w", err)
+		return fmt.Errorf("test the statements: %w", err)
 	}
 	defer func() { err = errors.Join(err, t.conn.Close()) }()
 	if err := t.run(ctx); err != nil {
-		return fmt.Errorf("try the statements: %w", err)
+		return fmt.Errorf("test the statements: %w", err)
 	}
 	c.selectSuspendedTriggers()
 	return nil
@@ -111,7 +111,7 @@ func (t *trial) run(ctx context.Context) error {
 	}
 	t.steps = done
 	if more := t.orphans(ctx) - before; more > 0 {
-		t.note("%d rows will refer to rows that are not there: see PRAGMA foreign_key_check", more)
+		t.note("%d rows will refer to missing rows; see PRAGMA foreign_key_check", more)
 	}
 	return nil
 }
@@ -164,7 +164,7 @@ func (t *trial) runPhase(ctx context.Context, steps []*step) (done []*step, err 
 			if s.stats != nil {
 				s.stats.Conflicts++
 			}
-			t.note("not done, %s: %s;", why[i], s.sql)
+			t.note("skipped, %s: %s;", why[i], s.sql)
 		}
 		return done, nil
 	}
@@ -175,7 +175,7 @@ func (t *trial) runPhase(ctx context.Context, steps []*step) (done []*step, err 
 // function, collation or module that lsnode lacks is assumed to succeed.
 func (t *trial) do(ctx context.Context, s *step) (rejected, err error) {
 	if !safeToPrint(s.sql) {
-		return errors.New("for a name with characters that can't be printed"), nil
+		return errors.New("a name contains unprintable characters"), nil
 	}
 	for {
 		_, err := t.conn.ExecContext(ctx, s.sql)
@@ -236,12 +236,12 @@ func (c *comparison) write() (Report, error) {
 	for _, f := range c.tables {
 		name := identifier(f.Name)
 		if f.Err != nil {
-			c.out.Comment("table %s could not be compared to its end: %v", name, f.Err)
+			c.out.Comment("table %s could not be compared completely: %v", name, f.Err)
 		}
 		if f.LeftOut > 0 {
 			c.out.Comment("%d more rows of %s differ", f.LeftOut, name)
 		}
-		c.out.Comment("table %s: %d rows only in quarantine, %d only now, %d otherwise", name, f.Kept, f.Now, f.Changed)
+		c.out.Comment("table %s: %d rows only in quarantine, %d only now, %d different", name, f.Kept, f.Now, f.Changed)
 		report.Tables = append(report.Tables, *f)
 	}
 	if len(c.steps) == 0 {

@@ -57,7 +57,7 @@ func decide(hosts []host, pending *dbfile.Comparison) verdict {
 			"choose one: " + describe(files) + "; the other files are then renamed to *.replaced-TIME"}
 	}
 	if why := incomplete(hosts, pending); why != "" && !chosen {
-		return verdict{wait: fmt.Sprintf("waiting to compare the hosts' files: %s; to continue without that, "+
+		return verdict{wait: fmt.Sprintf("waiting to compare the hosts' files: %s; to skip the comparison, "+
 			"run lsnode switchover --to NODE with the host whose file is the database", why)}
 	}
 	if own || len(holders) == 0 {

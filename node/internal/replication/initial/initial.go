@@ -189,7 +189,7 @@ func (f *Files) announce(ctx context.Context, hosts []host, o outcome) {
 		}
 		calls.Go(func() {
 			if err := f.call(ctx, h.id, methodOutcome, o, nil); err != nil {
-				f.Shared.Logger.Debug("send the outcome of a comparison", "node", h.name, "error", err)
+				f.Shared.Logger.Debug("cannot send the outcome of a comparison", "node", h.name, "error", err)
 			}
 		})
 	}

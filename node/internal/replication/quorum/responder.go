@@ -81,7 +81,7 @@ func (a *Responder) firstResponse(ctx context.Context, from string, q Request) (
 	for _, name := range names {
 		goal := q.Await[name]
 		if q.Epoch != 0 && uint64(goal.Epoch) != q.Epoch {
-			return Response{}, rpc.Errorf(rpc.CodeBadRequest, "%s of %s is no position of epoch %d", goal, name, q.Epoch)
+			return Response{}, rpc.Errorf(rpc.CodeBadRequest, "%s of %s is not a position in epoch %d", goal, name, q.Epoch)
 		}
 		if err := a.Shared.Await(ctx, name, goal); err != nil {
 			return Response{}, err
@@ -93,7 +93,7 @@ func (a *Responder) firstResponse(ctx context.Context, from string, q Request) (
 	resp, err := a.acknowledge(q, names, compare)
 	for name, goal := range q.Await {
 		if at := resp.Positions[name]; err == nil && q.Epoch != 0 && (at.Epoch != goal.Epoch || at.TXID < goal.TXID) {
-			err = fmt.Errorf("acknowledge %s of %s: this node has given it up, and its log stands at %s", goal, name, at)
+			err = fmt.Errorf("acknowledge %s of %s: this node has discarded that commit, and its log is at %s", goal, name, at)
 		}
 	}
 	return resp, err

@@ -141,7 +141,7 @@ func (r *Roles) Serving(ctx context.Context) (*Session, error) {
 			return t, nil
 		}
 		if !backoff.Sleep(ctx, pollInterval) {
-			return nil, fmt.Errorf("%w: this node is about to be, or has just been: %w", api.ErrNotPrimary, ctx.Err())
+			return nil, fmt.Errorf("%w: this node's term as primary is starting or ending: %w", api.ErrNotPrimary, ctx.Err())
 		}
 	}
 	return nil, r.NotPrimary()
@@ -149,8 +149,8 @@ func (r *Roles) Serving(ctx context.Context) (*Session, error) {
 
 // NotPrimary returns an error that wraps [api.ErrNotPrimary] and names the current primary.
 func (r *Roles) NotPrimary() error {
-	primary := cmp.Or(r.Cluster.State().Nodes[r.Primary()].Name, "not known at the moment")
-	return fmt.Errorf("%w: that is %s", api.ErrNotPrimary, primary)
+	primary := cmp.Or(r.Cluster.State().Nodes[r.Primary()].Name, "currently unknown")
+	return fmt.Errorf("%w: the primary is %s", api.ErrNotPrimary, primary)
 }
 
 // NodeNames returns the sorted names of the nodes with the given IDs. The archive voter is named "archive".

@@ -32,7 +32,7 @@ func (v *Verifier) Check(ctx context.Context, d *database.Database,
 	}
 	d.Counts.DamagedPages.Add(float64(found.Count()))
 	first := slices.Min(slices.Collect(maps.Keys(found.Damaged)))
-	d.Logger.Error("damage found: something else than its database has changed the file, or the disk fails",
+	d.Logger.Error("damage found: the file was modified outside SQLite, or the disk is failing",
 		"database", d.Name, "path", d.Path, "pages", found.Count(), "first", first, "what", found.Damaged[first])
 	d.Events.Add(events.Event{
 		Type: events.Repair, Change: events.ChangeDamaged, Database: d.Name, Pages: found.Count(),
@@ -56,7 +56,7 @@ func (v *Verifier) Check(ctx context.Context, d *database.Database,
 			return found, false, ctx.Err()
 		}
 	}
-	d.Logger.Error("DAMAGE IS NOT REPAIRED: it is tried again at the next look",
+	d.Logger.Error("DAMAGE IS NOT REPAIRED; retrying at the next verification",
 		"database", d.Name, "path", d.Path, "pages", remaining.Count(), "error", err)
 	d.Events.Add(events.Event{
 		Type: events.Repair, Change: events.ChangeFailed, Database: d.Name, Pages: remaining.Count(), Reason: reasonOf(err),
@@ -110,6 +110,6 @@ func (v *Verifier) auditThrottle(ctx context.Context, _ time.Duration) {
 // ExamineWritten checks and repairs a replica that another process has written to.
 func (v *Verifier) ExamineWritten(ctx context.Context, d *database.Database) {
 	if _, _, err := v.Check(ctx, d, dbfile.AtHalfSpeed); err != nil && ctx.Err() == nil {
-		v.Shared.Logger.Warn("examine a file that somebody has written to", "database", d.Name, "error", err)
+		v.Shared.Logger.Warn("cannot verify a file that was modified externally", "database", d.Name, "error", err)
 	}
 }

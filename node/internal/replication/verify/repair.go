@@ -27,7 +27,8 @@ type pagesResponse struct {
 }
 
 // errSole reports that a primary's file cannot be repaired because no other node can take over.
-var errSole = errors.New("no other node can take over, and repair this one's file: lsnode rollback puts the database back as the archive has it")
+var errSole = errors.New("no other node can take over as primary and repair this node's file; " +
+	"run lsnode rollback to restore the database from the archive")
 
 // repair starts the repair of damaged pages. A file can be repaired only while no application writes to it,
 // so a primary just hands its role to another node and is repaired later as a follower. A follower passes
@@ -66,7 +67,7 @@ func (v *Verifier) HandlePages(ctx context.Context, _ string, body []byte) (_ an
 	}
 	d := v.Databases.Known(request.Database)
 	if d == nil {
-		return nil, rpc.Errorf(rpc.CodeBadRequest, "%s: not known here", request.Database)
+		return nil, rpc.Errorf(rpc.CodeBadRequest, "database %s is unknown on this node", request.Database)
 	}
 	s, err := d.Snapshot(ctx)
 	if err != nil {

@@ -146,7 +146,7 @@ func (v *Verifier) verifyOn(ctx context.Context, id string, request verifyReques
 			cancel()
 		}
 		if ctx.Err() != nil {
-			err = fmt.Errorf("it has not answered in time: %w", ctx.Err())
+			err = fmt.Errorf("the node did not respond in time: %w", ctx.Err())
 		}
 		if err != nil {
 			return api.VerifiedNode{Error: err.Error()}, true
@@ -196,11 +196,11 @@ func (v *Verifier) collectState(ctx context.Context, request verifyRequest) (ver
 		return verifyResponse{}, err
 	}
 	if !v.Config.Takes(request.Database) {
-		return verifyResponse{Done: true, Untaken: true, Error: "this read replica does not take it"}, nil
+		return verifyResponse{Done: true, Untaken: true, Error: "this read replica does not replicate the database"}, nil
 	}
 	d := v.Databases.Known(request.Database)
 	if d == nil {
-		return verifyResponse{}, fmt.Errorf("this node has no %s", request.Database)
+		return verifyResponse{}, fmt.Errorf("this node has no database %s", request.Database)
 	}
 	if err := v.Shared.Await(ctx, d.Name, goal); err != nil {
 		return verifyResponse{}, err
