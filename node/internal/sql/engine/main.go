@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"runtime/debug"
 	"strconv"
 
@@ -33,7 +34,7 @@ func Main() error {
 	}
 	_ = f.Close() // FileConn duplicated the descriptor
 	lowerPriority()
-	go maxprocs.Adapt(context.Background()) // runs until the process exits
+	limitProcessors()
 	debug.SetGCPercent(gcPercent)
 	if err := worker.Serve(socket, &handler{server: NewServer()}); !errors.Is(err, io.EOF) && !errors.Is(err, unix.ECONNRESET) &&
 		!errors.Is(err, net.ErrClosed) {
@@ -41,6 +42,17 @@ func Main() error {
 	}
 	os.Exit(0) // Exiting is safe even during a statement: SQLite recovers as after a crash.
 	return nil
+}
+
+// limitProcessors avoids waking a second thread for each short query, which costs more than the query. On a host
+// with two cores, the node needs the other core to serve those queries anyway. Long statements still run in
+// parallel, because a thread that is inside SQLite gives up its processor.
+func limitProcessors() {
+	if runtime.GOMAXPROCS(0) <= 2 {
+		runtime.GOMAXPROCS(1)
+		return
+	}
+	go maxprocs.Adapt(context.Background()) // runs until the process exits
 }
 
 // lowerPriority makes the kernel favor the node process over this worker process for CPU and memory. A
