@@ -14,7 +14,6 @@ import (
 
 // fault describes one kind of failure that can be injected into a cluster.
 type fault struct {
-	section     string // If set, this fault starts a new section of docs/tested.md, with this heading.
 	name        string
 	description string                // human-readable description
 	prepare     func(*setup, Options) // adjusts the cluster's setup; nil for the default
@@ -25,7 +24,8 @@ func (f fault) label() string { return f.name }
 
 // faults lists all faults.
 var faults = []fault{
-	{section: "Killed", name: "kill-primary",
+	// Crashes and shutdowns.
+	{name: "kill-primary",
 		description: "lsnode on the primary's host is killed; its guard and the application live",
 		inject:      (*injector).killPrimary},
 	{name: "kill-host", description: "the primary's host dies: lsnode, guard and application",
@@ -46,7 +46,9 @@ var faults = []fault{
 		inject: (*injector).terminate},
 	{name: "terminate-several", description: "two nodes or all are stopped at the same time",
 		inject: (*injector).terminateSeveral},
-	{section: "Stopped, and let go on", name: "stop-primary",
+
+	// Stalls.
+	{name: "stop-primary",
 		description: "lsnode on the primary stands still for a while, and goes on",
 		inject:      (*injector).stopPrimary},
 	{name: "stop-application", description: "lsnode and application on the primary stand still, and go on",
@@ -55,7 +57,9 @@ var faults = []fault{
 		inject: (*injector).stopHost},
 	{name: "stop-follower", description: "a follower stands still, and goes on",
 		inject: (*injector).stopFollower},
-	{section: "Cut off", name: "cut-primary", description: "all packets of the primary are dropped",
+
+	// Network faults and outages.
+	{name: "cut-primary", description: "all packets of the primary are dropped",
 		inject: (*injector).cutPrimary},
 	{name: "cut-follower", description: "all packets of a follower are dropped",
 		inject: (*injector).cutFollower},
@@ -73,7 +77,9 @@ var faults = []fault{
 		prepare: (*setup).withNATS, inject: (*injector).natsDown},
 	{name: s3Down, description: "the archive's store dies or hangs, and perhaps a node too",
 		prepare: (*setup).withArchive, inject: (*injector).storeDown},
-	{section: "Filled and spoiled disks", name: "full-primary", description: "the primary's disk is full for a while",
+
+	// Full and damaged disks.
+	{name: "full-primary", description: "the primary's disk is full for a while",
 		prepare: (*setup).withDisks, inject: (*injector).fullPrimary},
 	{name: "full-follower", description: "a follower's disk is full for a while",
 		prepare: (*setup).withDisks, inject: (*injector).fullFollower},
@@ -83,7 +89,9 @@ var faults = []fault{
 		inject: (*injector).wipeFollower},
 	{name: "seeding", description: "a node is killed again and again while it gets its first copy",
 		prepare: (*setup).withBulk, inject: (*injector).killWhileSeeding},
-	{section: "Files that people displace", name: "file-removed", description: "somebody removes a database's file",
+
+	// Removed and replaced files.
+	{name: "file-removed", description: "somebody removes a database's file",
 		prepare: (*setup).withSupervisor, inject: displace(fileRemoved)},
 	{name: "file-moved", description: "somebody puts another file in its place with `mv`",
 		prepare: (*setup).withSupervisor, inject: displace(fileMoved, fileMovedOver)},
@@ -101,16 +109,22 @@ var faults = []fault{
 		prepare: (*setup).withSupervisor, inject: displace(fileGone)},
 	{name: "data-gone", description: "the file is there when a node starts, and its data dir is gone",
 		prepare: (*setup).withSupervisor, inject: displace(dataGone)},
-	{section: "Hosts that change", name: "readdressed", description: "all hosts come up with one another's addresses",
+
+	// Host changes.
+	{name: "readdressed", description: "all hosts come up with one another's addresses",
 		inject: (*injector).readdress},
 	{name: "cloned", description: "a host is cloned, and the clone runs beside it",
 		prepare: (*setup).withSpare, inject: (*injector).clone},
 	{name: "replaced", description: "a host is lost for good, and a new one takes its name",
 		inject: (*injector).replaceHost},
-	{section: "Several at once", name: "several",
+
+	// Combined faults.
+	{name: "several",
 		description: "the network is bad, and something is killed or stands still meanwhile",
 		inject:      (*injector).several},
-	{section: "Two hosts and an archive that votes", name: "two-kill-primary", description: "the primary's lsnode is killed",
+
+	// Two hosts and a voting archive.
+	{name: "two-kill-primary", description: "the primary's lsnode is killed",
 		prepare: (*setup).withTwo, inject: two((*injector).killPrimary)},
 	{name: "two-kill-host", description: "the primary's host dies",
 		prepare: (*setup).withTwo, inject: two((*injector).killPrimaryHost)},

@@ -32,29 +32,6 @@ type Plan struct {
 // String returns "WORKLOAD/FAULT", as accepted by the -only flag of chaos/run.
 func (p Plan) String() string { return p.Workload + "/" + p.Fault }
 
-// Description describes a fault or a workload for the documentation.
-type Description struct {
-	Part string // heading of the section that starts with this entry, if any
-	Name string
-	Does string
-}
-
-// Faults describes all faults, in the order in which they are defined.
-func Faults() (all []Description) {
-	for _, f := range faults {
-		all = append(all, Description{f.section, f.name, f.description})
-	}
-	return all
-}
-
-// Workloads describes all workloads.
-func Workloads() (all []Description) {
-	for _, w := range workloads {
-		all = append(all, Description{Name: w.name, Does: w.description})
-	}
-	return all
-}
-
 // Plans returns the given number of plans in random order. Every selected combination of workload and fault
 // occurs once before any is repeated. If runs is 0, each occurs exactly once.
 //

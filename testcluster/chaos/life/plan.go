@@ -26,21 +26,6 @@ type Plan struct {
 	Steps   []Step   // if not empty, the exact steps to run
 }
 
-// Act describes an action for the documentation.
-type Act struct {
-	Name string
-	Does string
-	Not  string // the cluster configuration in which the action is skipped, if any
-}
-
-// Acts describes all actions, in the order of the table.
-func Acts() (all []Act) {
-	for _, a := range actions {
-		all = append(all, Act{a.name, a.description, a.skipIn})
-	}
-	return all
-}
-
 // Plans returns one plan for each scenario run. The arguments lives and acts are the number of runs and the
 // number of actions per run. Any further arguments name the actions to choose from. The first plan has the
 // given seed, and the other plans' seeds are derived from it.
