@@ -20,7 +20,7 @@ set_up() {
 	sh /old/hosts.sh --db app=$db --user app --port 3000 --timing wan --archive "$archive" --env "$1" --writable /var/log/app \
 		--exec-dir /srv/app --exec 'printenv GREETING >/var/log/app/greeting && exec python3 app.py' web1 web2 "${2:-web3}"
 }
-greets() { [ "$(ssh root@$1 cat /var/log/app/greeting)" = 'a "b" $c \d' ] || fail "the application on $1 has the wrong environment"; }
+greets() { until_true ssh root@$1 test -s /var/log/app/greeting && [ "$(ssh root@$1 cat /var/log/app/greeting)" = 'a "b" $c \d' ] || fail "the application on $1 has the wrong environment"; }
 leftovers() { each '! ls -d /etc/lsnode /etc/systemd/system/lsnode* /etc/systemd/system/*/lsnode* /var/cache/lsnode* /usr/bin/lsnode 2>/dev/null | grep .'; }
 
 echo "== mistakes change no host"
