@@ -23,7 +23,7 @@ func TestDatedAhead(t *testing.T) {
 		archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\nraw 2-3 4-200 201-202")
 		source, target := restore.NewSource(st, "app"), restore.Target{Time: archivetest.Time(9)}
 		time.Sleep(time.Until(archivetest.Time(10)))
-		if _, err := source.Plan(t.Context(), target); !errors.Is(err, restore.ErrBetween) || !strings.Contains(err.Error(), "transaction 3, of") || !strings.Contains(err.Error(), "transaction 200, of") {
+		if _, err := source.Plan(t.Context(), target); !errors.Is(err, restore.ErrBetween) || !strings.Contains(err.Error(), "transaction 3 at") || !strings.Contains(err.Error(), "transaction 200 at") {
 			t.Errorf("%v", err)
 		}
 		time.Sleep(time.Until(archivetest.Time(190)))
@@ -71,15 +71,15 @@ func TestMomentsBetween(t *testing.T) {
 		before, after string // Restore points that the error must name; empty if no error is expected.
 		want          walstream.TXID
 	}{
-		{"within a segment", hole, restore.Target{TXID: 5}, "transaction 3, of", "transaction 6, of", 3},
+		{"within a segment", hole, restore.Target{TXID: 5}, "transaction 3 at", "transaction 6 at", 3},
 		{"a time within a segment", hole, restore.Target{Time: half(5)}, "", "", 3},
-		{"in a hole", hole, restore.Target{TXID: 9}, "transaction 6, of", "transaction 12, of", 6},
-		{"a time in a hole", hole, restore.Target{Time: half(9)}, "transaction 6, of", "transaction 12, of", 6},
+		{"in a hole", hole, restore.Target{TXID: 9}, "transaction 6 at", "transaction 12 at", 6},
+		{"a time in a hole", hole, restore.Target{Time: half(9)}, "transaction 6 at", "transaction 12 at", 6},
 		{"behind a hole", hole, restore.Target{Time: half(12)}, "", "", 12},
-		{"in a hole at a branch", hole, restore.Target{TXID: 17}, "transaction 14, of", "transaction 20, of", 14},
-		{"a time in a hole at a branch", hole, restore.Target{Time: half(17)}, "transaction 14, of", "transaction 20, of", 14},
+		{"in a hole at a branch", hole, restore.Target{TXID: 17}, "transaction 14 at", "transaction 20 at", 14},
+		{"a time in a hole at a branch", hole, restore.Target{Time: half(17)}, "transaction 14 at", "transaction 20 at", 14},
 		{"at the end", hole, restore.Target{Time: half(22)}, "", "", 22},
-		{"behind a segment that is lost", "epoch 1\nsnapshot 1\nraw 2-3 5-6\nsnapshot 8", restore.Target{Time: half(4)}, "transaction 3, of", "transaction 8, of", 3},
+		{"behind a segment that is lost", "epoch 1\nsnapshot 1\nraw 2-3 5-6\nsnapshot 8", restore.Target{Time: half(4)}, "transaction 3 at", "transaction 8 at", 3},
 		{"a snapshot follows at once", "epoch 1\nsnapshot 1\nraw 2-3\nsnapshot 4\nraw 5-6", restore.Target{Time: half(3)}, "", "", 3},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

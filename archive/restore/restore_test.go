@@ -218,13 +218,13 @@ func TestPlanNamesWhatIsMissing(t *testing.T) {
 		says         string
 	}{
 		{"no database", "", "", restore.Target{}, restore.ErrNoDatabase, "app"},
-		{"a hole", "epoch 1\nsnapshot 1\nraw 2-3 5-6", "", restore.Target{}, restore.ErrMissing, "app/0000000000000001/0000/0000000000000004-….ltx: no object contains transactions 4 to 4; the newest state before it is transaction 3"},
+		{"a hole", "epoch 1\nsnapshot 1\nraw 2-3 5-6", "", restore.Target{}, restore.ErrMissing, "app/0000000000000001/0000/0000000000000004-….ltx: no object contains transactions 4 to 4; the newest restorable state before the gap is transaction 3"},
 		{"a hole at the branch", "epoch 1\nsnapshot 1\nraw 2-3 4-5\nepoch 2 parent 1 branch 4\nraw 5-6", "", restore.Target{}, restore.ErrMissing, "app/0000000000000001/0000/0000000000000004-….ltx"},
 		{"a hole after the branch", "epoch 1\nsnapshot 1\nraw 2-4\nepoch 2 parent 1 branch 4\nraw 6-6", "", restore.Target{}, restore.ErrMissing, "app/0000000000000002/0000/0000000000000005-….ltx"},
 		{"no snapshot", "epoch 1\nraw 2-3", "", restore.Target{}, restore.ErrMissing, "app/0000000000000001/0009/…: there is no snapshot"},
 		{"before the snapshot", "epoch 1\nraw 2-3\nsnapshot 3", "", restore.Target{TXID: 2}, restore.ErrTooEarly, "the oldest snapshot (app/0000000000000001/0009/…) is at transaction 3"},
 		{"after the end", twoEpochs, "", restore.Target{TXID: 21}, restore.ErrTooLate, "transaction 21; the archive ends with transaction 20 at 2026-01-02T03:04:25Z"},
-		{"after the end of a parent", "epoch 1\nsnapshot 1\nraw 2-3\nepoch 2 parent 1 branch 3", "", restore.Target{TXID: 4}, restore.ErrTooLate, "transaction 4; the archive ends with transaction 3, of 2026-01-02T03:04:08Z"},
+		{"after the end of a parent", "epoch 1\nsnapshot 1\nraw 2-3\nepoch 2 parent 1 branch 3", "", restore.Target{TXID: 4}, restore.ErrTooLate, "transaction 4; the archive ends with transaction 3 at 2026-01-02T03:04:08Z"},
 		{"still to come", twoEpochs, "", restore.Target{Time: time.Now().Add(time.Hour)}, restore.ErrTooLate, "the archive ends with transaction 20 at 2026-01-02T03:04:25Z"},
 		{"no manifest", twoEpochs, "app/0000000000000003/epoch.json", restore.Target{}, restore.ErrMissing, "app/0000000000000003/epoch.json"},
 		{"no manifest of the parent", twoEpochs, "app/0000000000000001/epoch.json", restore.Target{TXID: 11}, restore.ErrMissing, "app/0000000000000001/epoch.json"},

@@ -47,7 +47,7 @@ func TestRestoreCommand(t *testing.T) {
 		{"latest", []string{url + "/app", "-o", path}, 9, "is the database after transaction 9 of 2026-01-02T03:04:14Z"},
 		{"there is a file", []string{url + "/app", "-o", path}, 0, "a file already exists at the output path: " + path + " (--force replaces it)"},
 		{"by number", []string{url + "/app", "-o", path, "--force", "--txid", "5"}, 5, "after transaction 5"},
-		{"within a segment", []string{url + "/app", "-o", path, "--force", "--txid", "8"}, 0, "transaction 5, of"},
+		{"within a segment", []string{url + "/app", "-o", path, "--force", "--txid", "8"}, 0, "transaction 5 at"},
 		{"the one before", []string{url + "/app", "-o", path, "--force", "--txid", "8", "--or-before"}, 5, "after transaction 5"},
 		{"by time", []string{url + "/app", "-o", path, "--force", "--timestamp", "2026-01-02T03:04:09.5Z"}, 3, "after transaction 3"},
 		{"time within a segment", []string{url + "/app", "-o", path, "--force", "--timestamp", "2026-01-02T03:04:12Z"}, 5, "warning: the archive has no restore point for exactly"},

@@ -11,7 +11,7 @@ import (
 // If the endpoint's host name includes the bucket, the listing error suggests the correct endpoint.
 func TestEndpointWithBucket(t *testing.T) {
 	for endpoint, want := range map[string]string{
-		"https://backup.example.com": "name it as https://example.com: ",
+		"https://backup.example.com": "(use https://example.com instead): ",
 		"https://example.com":        "",
 	} {
 		s := &Store{options: Options{Bucket: "backup", Endpoint: endpoint}}
