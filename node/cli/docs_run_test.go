@@ -37,7 +37,8 @@ func (h host) run(t *testing.T, b block) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	cmd.Env = append(os.Environ(), "TEST_PROGRAM="+self)
+	// The manual omits --data-dir, because commands find the node of an installed host without it.
+	cmd.Env = append(os.Environ(), "TEST_PROGRAM="+self, "LSNODE_DATA_DIR="+h.mapPaths("/var/lib/lsnode"))
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("%w: %s", err, out)
