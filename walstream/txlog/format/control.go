@@ -75,7 +75,7 @@ func ParseControl(b []byte) (kind byte, body []byte, err error) {
 	}
 	if b[4] != controlVersion || b[5] == 0 || b[5] > KindRoster {
 		return 0, nil,
-			fmt.Errorf("control frame: %w: %d, type %d (supported: version %d, types up to %d); upgrade this node",
+			fmt.Errorf("control frame: %w: %d, type %d (supported up to %d, with types up to %d); upgrade this node",
 				walstream.ErrVersion, b[4], b[5], controlVersion, KindRoster)
 	}
 	return b[5], body, nil
