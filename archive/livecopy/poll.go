@@ -2,6 +2,7 @@ package livecopy
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -63,6 +64,9 @@ func (d *destination) poll(ctx context.Context, fingerprints []restore.Fingerpri
 		if a.continues = len(fingerprints) > 0 && a.head.Fingerprints[0] == fingerprints[0]; !a.continues {
 			a.continues, a.err = d.trail.Continues(ctx, fingerprints)
 		}
+	}
+	if errors.Is(a.err, restore.ErrNoDatabase) {
+		a.err = fmt.Errorf("%w; check the URL and, for a directory, that its disk is mounted", a.err)
 	}
 	return a
 }
