@@ -59,22 +59,37 @@ func (s Search) Newest(ctx context.Context, places []Place, name string,
 		point, err := p.find(ctx, name, target)
 		return point, err == nil, err
 	})
-	var index int
+	var found []*Point
 	for i, r := range results {
 		switch {
 		case r.err != nil && len(places) == 1:
 			return nil, nil, r.err
 		case r.err != nil:
 			rest = append(rest, fmt.Errorf("%s: %w", places[i].URL, r.err))
-		case best == nil || r.value.head(target).Compare(best.head(target)) > 0:
-			best, index = r.value, i
+		default:
+			r.value.target, r.value.search, r.value.others = target, s, slices.Delete(slices.Clone(places), i, i+1)
+			found = append(found, r.value)
 		}
 	}
-	if best == nil {
+	if len(found) == 0 {
 		return nil, nil, errors.Join(rest...)
 	}
-	best.target, best.search, best.others = target, s, slices.Delete(slices.Clone(places), index, index+1)
-	return best, rest, nil
+	slices.SortStableFunc(found, func(a, b *Point) int { return b.head(target).Compare(a.head(target)) })
+	if len(found) > 1 {
+		found[0].spare = found[1]
+	}
+	return found[0], rest, nil
+}
+
+// Query calls query for all destinations concurrently, and returns the values and errors in the order of places.
+// The search's timeout starts when a query first reports that it has found something. A destination that has not
+// responded by then gets the error [ErrNoResponse].
+func Query[T any](ctx context.Context, s Search, places []Place,
+	query func(context.Context, Place) (value T, found bool, err error)) (values []T, errs []error) {
+	for _, r := range gather(ctx, s, places, query) {
+		values, errs = append(values, r.value), append(errs, r.err)
+	}
+	return values, errs
 }
 
 // response is the result of querying one destination.

@@ -118,6 +118,53 @@ func TestUse(t *testing.T) {
 	}
 }
 
+// A download that hangs after the search is abandoned for another destination, later if that one is behind.
+func TestUseStalledDownload(t *testing.T) {
+	const long, short = "epoch 1\nsnapshot 1\nraw 2-5 6-9", "epoch 1\nsnapshot 1\nraw 2-5"
+	for _, tt := range []struct {
+		name, second string
+		pause        time.Duration // how long the first destination hangs
+		txid         walstream.TXID
+		waited       time.Duration
+		says         string
+	}{
+		{"the other is as new", long, time.Hour, 9, restore.ShortPatience, "does not respond"},
+		{"the other is behind", short, time.Hour, 5, 3 * restore.ShortPatience, "only has transaction 5"},
+		{"a short pause is no reason to lose commits", short, 20 * time.Second, 9, 20 * time.Second, ""},
+		{"there is no alternative", "", time.Hour, 9, time.Hour, ""},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				first, second := store.NewMemory(nil), store.NewMemory(nil)
+				archivetest.Build(t, first, "app", long)
+				if tt.second != "" {
+					archivetest.Build(t, second, "app", tt.second)
+				}
+				p, _, err := restore.Newest(t.Context(), []restore.Place{
+					{URL: "first", Open: func(context.Context) (store.Store, error) { return first, nil }},
+					{URL: "second", Open: func(context.Context) (store.Store, error) { return second, nil }},
+				}, "app", restore.Target{}, restore.ShortPatience)
+				if err != nil {
+					t.Fatal(err)
+				}
+				first.Inject(store.Fault{Delay: tt.pause, Times: 1})
+				began, said := time.Now(), ""
+				err = p.Use(t.Context(), func(why error) { said += why.Error() }, func(from *restore.Point) error {
+					p = from
+					_, _, err := p.Write(t.Context(), writerAt(func(b []byte, _ int64) (int, error) { return len(b), nil }), 0, nil)
+					return err
+				})
+				if waited := time.Since(began); err != nil || p.Position.TXID != tt.txid || waited != tt.waited {
+					t.Errorf("restored transaction %d after %s, %v; want %d after %s", p.Position.TXID, waited, err, tt.txid, tt.waited)
+				}
+				if !strings.Contains(said, tt.says) || (said == "") != (tt.says == "") {
+					t.Errorf("fallback reasons %q, want %q", said, tt.says)
+				}
+			})
+		})
+	}
+}
+
 // A search names a silent destination while it waits and when it gives up, and lists the other's databases.
 func TestSearchSilentDestination(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

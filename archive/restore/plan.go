@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -21,6 +22,8 @@ type Plan struct {
 	Inexact *Inexact
 
 	chain Chain // The folders from which the plan was made.
+	// If positive, [Write] fails when a download makes no progress for this long. See [Point.Use].
+	stallLimit time.Duration
 }
 
 // Bytes returns the total size of the plan's objects.

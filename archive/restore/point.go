@@ -24,27 +24,57 @@ type Point struct {
 	target Target
 	search Search  // the search that found the point
 	others []Place // other destinations to fall back to
+	spare  *Point  // the newest point that the search found in others; nil if it found none
 }
 
 // Use calls the function read with p. If that fails because an object is damaged, missing or unreadable,
 // Use retries with the newest point among the other destinations that [Newest] searched. It passes the
 // reasons for each fallback to onFallback.
+//
+// Use also abandons a download that stalls, if another destination responded to the search. The stalled
+// destination remains available as a fallback.
 func (p *Point) Use(ctx context.Context, onFallback func(why error), read func(*Point) error) error {
 	for {
-		err := read(p)
+		err := read(p.withStallLimit())
 		unserved := errors.Is(err, ErrDamaged) || errors.Is(err, ErrMissing) || errors.Is(err, ErrReadFailed)
 		if !unserved || len(p.others) == 0 || ctx.Err() != nil {
 			return err
 		}
-		next, rest, none := p.search.Newest(ctx, p.others, p.Plan.Database, p.target)
-		if none != nil {
-			return errors.Join(err, none)
+		next, rest := p.spare, []error(nil)
+		if !errors.Is(err, errStalled) {
+			var none error
+			if next, rest, none = p.search.Newest(ctx, p.others, p.Plan.Database, p.target); none != nil {
+				return errors.Join(err, none)
+			}
+		}
+		if p.newerThan(next) {
+			err = fmt.Errorf("%w; it has transaction %d, but %s only has transaction %d", err, p.Position.TXID,
+				next.Store.URL(), next.Position.TXID)
 		}
 		for _, why := range append([]error{fmt.Errorf("%s: %w", p.Store.URL(), err)}, rest...) {
 			onFallback(why)
 		}
 		p = next
 	}
+}
+
+// newerThan reports whether p ranks above another result of the same search.
+func (p *Point) newerThan(other *Point) bool {
+	return p.head(p.target).Compare(other.head(p.target)) > 0
+}
+
+// withStallLimit returns p with a plan whose download fails if it stalls, or p itself if there is no spare point.
+// Falling back to an older point loses commits, so in that case the limit is a multiple of the search's timeout.
+func (p *Point) withStallLimit() *Point {
+	if p.spare == nil {
+		return p
+	}
+	point, plan := *p, *p.Plan
+	point.Plan, plan.stallLimit = &plan, ShortPatience
+	if p.newerThan(p.spare) {
+		plan.stallLimit = 3 * max(ShortPatience, p.search.Timeout)
+	}
+	return &point
 }
 
 // Find returns the restore point for a target, as planned by [Source.Plan].

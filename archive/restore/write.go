@@ -68,6 +68,9 @@ type Result struct {
 // not be trusted unless Write returns nil. Errors wrap [ErrMissing] or [ErrDamaged] and name the object, or
 // come from the store or from w.
 func Write(ctx context.Context, st store.Store, p *Plan, w io.WriterAt, o Options) (Result, error) {
+	if p.stallLimit > 0 {
+		st = stallGuard{st, p.stallLimit}
+	}
 	e := &execution{store: st, plan: p, w: w, options: o.withDefaults(),
 		progress: Progress{AllObjects: len(p.Steps), AllBytes: p.Bytes()}}
 	result, err := e.run(ctx)
