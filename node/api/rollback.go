@@ -73,7 +73,7 @@ type RolledBack struct {
 	Bookmark string `json:"bookmark"` // a position that includes the rollback; empty in a preview
 	Pages    int    `json:"pages"`    // number of pages that the rollback changed
 	// Warning is set if the content may lack commits made before the requested time. It names the restore
-	// points on both sides of that time.
+	// points on both sides of that time, or a destination that did not respond.
 	Warning string `json:"warning,omitempty"`
 	// Exact confirms that the node enforced [Point.Exact]. Earlier versions ignore that option.
 	Exact bool `json:"exact,omitempty"`

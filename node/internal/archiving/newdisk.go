@@ -22,8 +22,9 @@ func (a *Archives) SnapshotToNewDisk(ctx context.Context, name string) (api.Snap
 	var initialized []string
 	err := a.WithArchiver(ctx, "initialize a new archive disk for", name, func(ctx context.Context, all *fanout.Archiver) error {
 		empty, unreadable := a.emptyDestinations(ctx)
-		if len(empty) == 0 {
-			return unreadable // the new disk may be among those that could not be read
+		if len(empty) == 0 && unreadable != nil {
+			return fmt.Errorf("no readable destination is empty, and the new disk may be at one that cannot be read; "+
+				"make it reachable and retry: %w", unreadable)
 		}
 		for _, dest := range empty {
 			if err := dest.initialize(ctx, all.At(dest.index)); err != nil {

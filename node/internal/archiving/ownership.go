@@ -52,9 +52,9 @@ type readableDestination struct {
 func FindOwnership(ctx context.Context, o OwnershipOptions) (*Ownership, error) {
 	p := &Ownership{opts: o}
 	var unread []error
-	for _, url := range o.URLs {
-		dest, err := p.read(ctx, url)
-		if err != nil {
+	dests, errs := p.readAll(ctx)
+	for i, dest := range dests {
+		if err := errs[i]; err != nil {
 			unread = append(unread, err)
 			continue
 		}
@@ -79,6 +79,28 @@ func FindOwnership(ctx context.Context, o OwnershipOptions) (*Ownership, error) 
 		}
 	}
 	return p, nil
+}
+
+// readAll reads the owner records of all destinations concurrently. Once one of them belongs to this cluster, it
+// waits at most [restore.ShortPatience] for the others.
+func (p *Ownership) readAll(ctx context.Context) ([]readableDestination, []error) {
+	var places []restore.Place
+	for _, url := range p.opts.URLs {
+		places = append(places, restore.Place{URL: url})
+	}
+	search := restore.Search{Timeout: restore.ShortPatience,
+		OnWait: func(url string) { p.opts.Logger.Info("waiting for an archive destination", "archive", url) }}
+	dests, errs := restore.Query(ctx, search, places,
+		func(ctx context.Context, at restore.Place) (readableDestination, bool, error) {
+			dest, err := p.read(ctx, at.URL)
+			return dest, err == nil && !dest.unowned && dest.owner.ProvedBy(p.opts.Key), err
+		})
+	for i, err := range errs {
+		if errors.Is(err, restore.ErrNoResponse) {
+			errs[i] = fmt.Errorf("%s: %w; it may hold newer commits", places[i].URL, err)
+		}
+	}
+	return dests, errs
 }
 
 func (p *Ownership) read(ctx context.Context, url string) (dest readableDestination, err error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/archiver"
@@ -48,6 +49,9 @@ type rollback struct {
 	term  *role.Session
 	point *restore.Point
 	exact bool // reject a point that may lack commits made before the requested time
+
+	target restore.Target
+	silent []string // an error message for each destination that did not respond to the search for the point
 
 	archives *Archives
 }
@@ -101,9 +105,16 @@ func (r *rollback) describe(from walstream.TXID) api.RolledBack {
 		Database: r.d.Name, From: from.String(), To: r.point.Position.TXID.String(),
 		Time: r.point.Time.UTC().Format(time.RFC3339Nano), Exact: r.exact,
 	}
+	var warnings []string
 	if x := r.point.Plan.Inexact; x != nil {
-		result.Warning = x.String()
+		warnings = append(warnings, x.String())
 	}
+	if r.point.Position.TXID != r.target.TXID { // no destination can do better than the requested transaction
+		for _, why := range r.silent {
+			warnings = append(warnings, why+" and is skipped; it may have a closer restore point")
+		}
+	}
+	result.Warning = strings.Join(warnings, "; ")
 	return result
 }
 
@@ -131,9 +142,16 @@ func (b *Rollbacks) prepare(ctx context.Context, name string, to api.Point) (*ro
 	if err := r.Archiver.Flush(ctx, name); err != nil { // make the latest commits available as restore points
 		return nil, err
 	}
-	p, err := b.archives.Find(ctx, name, restore.Target{TXID: to.TXID, Time: to.Time, Before: to.Before})
-	if err == nil && to.Exact {
-		err = p.Plan.RequireExact()
+	target := restore.Target{TXID: to.TXID, Time: to.Time, Before: to.Before}
+	p, failures, err := b.archives.search(ctx, b.archives.RestoreSources(), name, target, restore.ShortPatience)
+	back := &rollback{d: d, term: r, point: p, target: target, exact: to.Exact, archives: b.archives}
+	for _, why := range failures {
+		if errors.Is(why, restore.ErrNoResponse) {
+			back.silent = append(back.silent, why.Error())
+		}
+	}
+	if err == nil {
+		err = back.checkExact(p)
 	}
 	if errors.Is(err, restore.ErrTooLate) {
 		err = fmt.Errorf("%w: the database is at commit %d: %w", api.ErrRefused, uint64(b.Shared.TXLog.Last(name).TXID), err)
@@ -141,7 +159,20 @@ func (b *Rollbacks) prepare(ctx context.Context, name string, to api.Point) (*ro
 	if errors.Is(err, restore.ErrTooEarly) || errors.Is(err, restore.ErrBetween) || errors.Is(err, restore.ErrNoDatabase) {
 		err = fmt.Errorf("%w: %w", api.ErrRefused, err)
 	}
-	return &rollback{d: d, term: r, point: p, exact: to.Exact, archives: b.archives}, err
+	return back, err
+}
+
+// checkExact returns an error if the request demands an exact point and p may not be one.
+func (r *rollback) checkExact(p *restore.Point) error {
+	if !r.exact {
+		return nil
+	}
+	// The destination that responded may lag behind a silent one, and so end before the requested time.
+	if len(r.silent) > 0 && !r.target.Time.IsZero() && p.Plan.Newest {
+		return fmt.Errorf("%w: %s ends with transaction %d, and %s; select a transaction with --txid, or omit --exact",
+			restore.ErrBetween, p.Store.URL(), p.Position.TXID, strings.Join(r.silent, "; "))
+	}
+	return p.Plan.RequireExact()
 }
 
 // run restores the earlier content and writes it over the database. It returns the position before the
@@ -155,7 +186,7 @@ func (r *rollback) run(ctx context.Context) (before walstream.Position, pages in
 	var h *walstream.Header
 	var sums *restore.PageSums
 	err = r.archives.ReadPoint(ctx, r.point, func(p *restore.Point) (err error) {
-		if err := p.Plan.RequireExact(); r.exact && err != nil {
+		if err := r.checkExact(p); err != nil {
 			return fmt.Errorf("%w: %w", api.ErrRefused, err)
 		}
 		r.point = p

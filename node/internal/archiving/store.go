@@ -26,11 +26,16 @@ func (a *Archives) OpenOwned(ctx context.Context, url string) (store.Store, erro
 	if err != nil {
 		return nil, err
 	}
+	return st, a.checkOwned(ctx, st)
+}
+
+// checkOwned returns an error unless st belongs to this cluster.
+func (a *Archives) checkOwned(ctx context.Context, st store.Store) error {
 	own, err := owner.Read(ctx, st)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return st, own.Check(st, a.Cluster.ID(), a.Cluster.State().Began(), a.Keys()...)
+	return own.Check(st, a.Cluster.ID(), a.Cluster.State().Began(), a.Keys()...)
 }
 
 // newDestinations returns a destination for each configured URL, without opening it.
@@ -51,20 +56,28 @@ func (a *Archives) RestoreSources() (all []restore.Place) {
 	return all
 }
 
-// Find returns the newest restore point of a database at or before target, across all destinations.
-func (a *Archives) Find(ctx context.Context, name string, target restore.Target) (*restore.Point, error) {
-	return a.FindIn(ctx, a.RestoreSources(), name, target, restore.Patience)
-}
-
-// FindIn is like [Archives.Find] but searches the given destinations. Once one has returned a point, it
-// waits up to timeout for the others.
+// FindIn returns the newest restore point of a database at or before target in the given destinations. Once one
+// has returned a point, it waits up to timeout for the others.
 func (a *Archives) FindIn(ctx context.Context, sources []restore.Place, name string, target restore.Target,
 	timeout time.Duration) (*restore.Point, error) {
-	p, failures, err := restore.Newest(ctx, sources, name, target, timeout)
+	p, _, err := a.search(ctx, sources, name, target, timeout)
+	return p, err
+}
+
+// search implements FindIn. It also returns the errors of the destinations that it could not use.
+func (a *Archives) search(ctx context.Context, sources []restore.Place, name string, target restore.Target,
+	timeout time.Duration) (p *restore.Point, failures []error, err error) {
+	search := restore.Search{Timeout: timeout}
+	if len(sources) > 1 {
+		search.OnWait = func(url string) {
+			a.Shared.Logger.Info("waiting for an archive destination", "database", name, "archive", url)
+		}
+	}
+	p, failures, err = search.Newest(ctx, sources, name, target)
 	for _, why := range failures {
 		a.logUnusableDestination(name, why)
 	}
-	return p, err
+	return p, failures, err
 }
 
 // ReadPoint calls read with p. If p's destination turns out to be damaged, it calls read again with a point

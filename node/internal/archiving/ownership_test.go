@@ -1,0 +1,44 @@
+package archiving
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/owner"
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+)
+
+// A bootstrap skips a silent destination with a warning, but only if another one belongs to the cluster.
+func TestOwnershipSilentDestination(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		key := []byte(strings.Repeat("k", 32))
+		stores := map[string]*store.Memory{"silent": store.NewMemory(nil), "healthy": store.NewMemory(nil)}
+		stores["silent"].Inject(store.Fault{Delay: time.Hour})
+		var log strings.Builder
+		find := func() (*Ownership, time.Duration) {
+			began := time.Now()
+			p, err := FindOwnership(t.Context(), OwnershipOptions{URLs: []string{"silent", "healthy"}, Key: key,
+				Open:   func(_ context.Context, url string) (store.Store, error) { return stores[url], nil },
+				Logger: slog.New(slog.NewTextHandler(&log, nil))})
+			dbtest.Must(t, err)
+			return p, time.Since(began)
+		}
+		if _, waited := find(); waited < time.Hour {
+			t.Errorf("gave up after %s on the only destination that may hold the cluster", waited)
+		}
+		dbtest.Must(t, owner.Claim(t.Context(), stores["healthy"], "cluster", key))
+		p, waited := find()
+		if p.Cluster != "cluster" || waited != restore.ShortPatience || len(p.RestoreSources()) != 1 {
+			t.Errorf("cluster %q with %d sources after %s", p.Cluster, len(p.RestoreSources()), waited)
+		}
+		if !strings.Contains(log.String(), "silent: the destination does not respond; it may hold newer commits") {
+			t.Errorf("no warning in the log:\n%s", &log)
+		}
+	})
+}
