@@ -55,7 +55,8 @@ func archiveDestinations(a api.Archive) []api.ArchivePlace {
 type archiveFlags struct {
 	Archive []archiveURL `help:"Where the archive is if no URL is given, as for lsnode run; repeat for its other places: the one that has the newest state and can be read is taken." placeholder:"URL" sep:"none"`
 	identityFlag
-	spool string // directory for restore data that does not fit in memory
+	spool  string   // directory for restore data that does not fit in memory
+	silent []string // URLs of the destinations that timed out; a command waits for each only once
 }
 
 // find locates databases in an archive. The string parameter is a URL, the name of a database in --archive,
@@ -74,7 +75,7 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 	}
 	held := voted{Dir: f.spool, Warn: func(why error) { a.messagef("%v\n", why) }}
 	if named != "" && (len(urls) == 0 || !walstream.ValidName(named)) {
-		p, err := resolveLocation(a.ctx, named, open.Options{Keys: keys})
+		p, err := a.resolveWithNotice(named, open.Options{Keys: keys})
 		if err == nil && !inspect && p.name != "" {
 			p.store, err = held.Open(a.ctx, p.store, p.name)
 		}
@@ -87,12 +88,11 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 	if err != nil {
 		return nil, err
 	}
-	var silent []string // URLs of the destinations that timed out; the command waits for each only once
 	search := restore.Search{
 		Timeout: restore.ShortPatience,
-		OnWait:  func(url string) { a.messagef("waiting for archive destination %s\n", url) },
+		OnWait:  a.noteWaiting,
 		OnTimeout: func(url string) {
-			silent = append(silent, url)
+			f.silent = append(f.silent, url)
 			a.messagef("warning: archive destination %s does not respond and is skipped; it may hold newer commits. "+
 				"To wait for it, pass only that destination\n", url)
 		},
@@ -109,7 +109,7 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 	}
 	var all []*archiveLocation
 	for _, name := range names {
-		places = slices.DeleteFunc(places, func(p restore.Place) bool { return slices.Contains(silent, p.URL) })
+		places = slices.DeleteFunc(places, func(p restore.Place) bool { return slices.Contains(f.silent, p.URL) })
 		in := places
 		if !inspect {
 			in = held.Places(places, name)
@@ -124,6 +124,23 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 		all = append(all, p)
 	}
 	return all, nil
+}
+
+// noteWaiting tells the operator that a destination is slow to respond.
+func (a *app) noteWaiting(url string) { a.messagef("waiting for archive destination %s\n", url) }
+
+// resolveWithNotice calls resolveLocation, and prints a notice if the destination is slow to respond.
+func (a *app) resolveWithNotice(url string, options open.Options) (*archiveLocation, error) {
+	places, err := parseDestinations([]string{url}, options)
+	if err != nil {
+		return nil, err
+	}
+	found, errs := restore.Query(a.ctx, restore.Search{OnWait: a.noteWaiting}, places,
+		func(ctx context.Context, _ restore.Place) (*archiveLocation, bool, error) {
+			p, err := resolveLocation(ctx, url, options)
+			return p, false, err
+		})
+	return found[0], errs[0]
 }
 
 // parseDestinations parses urls into archive destinations without contacting them.

@@ -34,6 +34,9 @@ func (c *changesCmd) Run(a *app) error {
 			c.From)
 	}
 	client, err := c.adminClient()
+	if err != nil && len(nonEmptyURLs(c.Archive)) > 0 {
+		return fmt.Errorf("%w; to read the archive instead of a node, pass --from TIME and --to TIME", err)
+	}
 	if err != nil {
 		return err
 	}

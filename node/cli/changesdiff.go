@@ -21,6 +21,9 @@ import (
 // diffArchive implements "lsnode changes --to". It restores the database at two points in time into
 // temporary files and prints the rows that differ. It needs no running node.
 func (c *changesCmd) diffArchive(a *app) (err error) {
+	if c.From == "" {
+		return usagef("--to requires --from with a time, such as --from 10h")
+	}
 	now := time.Now()
 	from, err := a.parseTime("--from", c.From, now)
 	if err != nil {
@@ -83,7 +86,11 @@ func (c *changesCmd) restoreTemporary(a *app, target restore.Target) (d temporar
 		return d, err
 	}
 	path := filepath.Join(dir, "db")
-	if _, _, d.Result, err = c.restoreTo(a, path, c.Database, target, false, restore.FileOptions{}); err == nil {
+	var point *restore.Point
+	if _, point, d.Result, err = c.restoreTo(a, path, c.Database, target, false, restore.FileOptions{}); err == nil {
+		if point.Plan.Inexact != nil {
+			a.messagef("warning: %s\n", point.Plan.Inexact)
+		}
 		d.file, err = os.Open(path)
 	}
 	if removeErr := os.RemoveAll(dir); err != nil {
