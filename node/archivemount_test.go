@@ -40,6 +40,46 @@ func TestArchiveNotMounted(t *testing.T) {
 	k.wantArchived("1 2")
 }
 
+// A follower that has seen the archive does not start a new one in the empty mount point when it is promoted.
+func TestArchiveNotMountedAfterSwitchover(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("starts real nodes")
+	}
+	k := newTestArchive(t)
+	cfg := k.config()
+	cfg.Timing = "wan"
+	dbtest.CreateTable(t, cfg.Databases[0].Path)
+	n := start(t, cfg)
+	n.waitFor("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
+	var next *testNode
+	for _, name := range []string{"second", "third"} {
+		joining := k.config()
+		joining.Name, joining.Timing, joining.Peers = name, "wan", []string{n.peer()}
+		next = start(t, joining)
+		next.waitFor("the marker file", func() bool {
+			_, err := os.Stat(filepath.Join(joining.DataDir, "archive", "known"))
+			return err == nil
+		})
+	}
+	_, err := k.client(n).SyncArchived(t.Context(), "app", dbtest.Soon)
+	dbtest.Must(t, err)
+	dbtest.Must(t, os.Rename(k.dir, k.dir+"-disk"))
+	dbtest.Must(t, os.Mkdir(k.dir, 0o755))
+	n.waitFor("a switchover", func() bool {
+		_, err := k.client(n).Switchover(t.Context(), "third", dbtest.Soon)
+		return err == nil
+	})
+	next.waitFor("the error", func() bool {
+		return next.state("app") == api.StatePrimary && strings.Contains(next.get("/v1/status"), "held this cluster's archive before")
+	})
+	if left, err := os.ReadDir(k.dir); err != nil || len(left) > 0 {
+		t.Errorf("the mount point contains %v, %v", left, err)
+	}
+	dbtest.Must(t, os.Remove(k.dir))
+	dbtest.Must(t, os.Rename(k.dir+"-disk", k.dir))
+}
+
 // After the archive's disk is replaced by an empty one, an ordinary snapshot fails and names --new-disk. With
 // that option the node archives there again, whether or not it was restarted in between.
 func TestArchiveOnNewDisk(t *testing.T) {

@@ -341,6 +341,10 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	n.disks.Announce = n.cluster.AnnounceDiskFull
 	group.Go(func() error { return n.disks.Run(runCtx) })
 	group.Go(func() error { return n.archives.WatchPrimary(runCtx) })
+	group.Go(func() error {
+		n.archives.ObserveDirectories(runCtx)
+		return nil
+	})
 	if !n.cfg.Witness {
 		n.startDatabaseTasks(runCtx, group)
 	}

@@ -41,7 +41,7 @@ type destination struct {
 // writableStore returns the store after verifying that this cluster may write to it and that it enforces
 // conditional writes. The second check is needed even for an existing archive, which may have been copied
 // from a different store. A destination without an owner is claimed for this cluster, unless a local marker
-// file shows that this node has written to it before.
+// file shows that this node has seen the archive there before.
 func (s *destination) writableStore(ctx context.Context) (store.Store, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -98,7 +98,7 @@ func (s *destination) writableStoreLocked(ctx context.Context, newDisk bool) (_ 
 }
 
 // markerPath returns the path of the marker file for the first destination. A marker file holds the URL of
-// a destination that this node has written to. Earlier versions read only this marker.
+// a destination where this node has written or seen the archive. Earlier versions read only this marker.
 func (s *destination) markerPath() string {
 	return filepath.Join(s.archives.Config.DataDir, "archive", "known")
 }
@@ -109,7 +109,7 @@ func (s *destination) extraMarkerPath(url string) string {
 	return s.markerPath() + "-" + fanout.ID(url)
 }
 
-// findMarker returns the path of the local marker file that shows that this node has written to the store,
+// findMarker returns the path of the local marker file that shows that this node has seen the archive in st,
 // or "" if there is none.
 func (s *destination) findMarker(st store.Store) string {
 	for _, path := range []string{s.markerPath(), s.extraMarkerPath(st.URL())} {
@@ -121,18 +121,18 @@ func (s *destination) findMarker(st store.Store) string {
 }
 
 // explainMissingOwner replaces [owner.ErrNone] with an error for the operator, and returns other errors
-// unchanged. If the marker file shows that this node has written to a destination that now has no owner,
+// unchanged. If the marker file shows that this node has seen the archive at a destination that now has no owner,
 // the disk is unmounted or its content was lost, and new uploads would not continue the archive.
 func explainMissingOwner(st store.Store, err error) error {
 	if !errors.Is(err, owner.ErrNone) {
 		return err
 	}
-	return fmt.Errorf("archive %s is empty, although this node has written there; check that its disk is mounted; "+
+	return fmt.Errorf("archive %s is empty, although it held this cluster's archive before; check that its disk is mounted; "+
 		"archiving is suspended until then; "+
 		`if the disk was replaced or emptied on purpose, run "lsnode snapshot DB --new-disk" on the primary`, st.URL())
 }
 
-// writeMarker durably records that this node writes to st.
+// writeMarker durably records that st holds the archive.
 func (s *destination) writeMarker(st store.Store) error {
 	if s.findMarker(st) != "" {
 		return nil

@@ -1,0 +1,58 @@
+package archiving
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/store"
+)
+
+// maxObserveInterval is the longest pause between two attempts to find the archive in a directory.
+const maxObserveInterval = time.Minute
+
+// ObserveDirectories writes the marker file of each directory destination as soon as this node finds the
+// cluster's archive there. Without it, a follower that is promoted while the disk is not mounted would take the
+// empty mount point for a new destination and start an archive in it.
+//
+// The archive progress in the replicated state cannot serve as that evidence, because the same URL may name a
+// different local directory on each host. ObserveDirectories returns when every marker exists or ctx is canceled.
+func (a *Archives) ObserveDirectories(ctx context.Context) {
+	var all sync.WaitGroup
+	for _, dest := range a.destinations {
+		all.Go(func() { dest.observe(ctx) })
+	}
+	all.Wait()
+}
+
+// observe implements ObserveDirectories for one destination.
+func (s *destination) observe(ctx context.Context) {
+	var st store.Store
+	for pause := 250 * time.Millisecond; ; pause = min(2*pause, maxObserveInterval) {
+		var err error
+		if st == nil {
+			st, err = s.archives.OpenStore(ctx, s.url)
+		}
+		if err != nil {
+			st = nil
+		} else if !st.Directory() || s.findMarker(st) != "" {
+			return
+		} else if err = s.markIfOwned(ctx, st); err == nil {
+			return
+		}
+		s.archives.Shared.Logger.Debug("the archive is not at this destination yet", "archive", s.url, "reason", err)
+		if store.Pause(ctx, pause) != nil {
+			return
+		}
+	}
+}
+
+// markIfOwned writes the marker file if st belongs to this cluster, and otherwise returns an error.
+func (s *destination) markIfOwned(ctx context.Context, st store.Store) error {
+	if err := s.archives.checkOwned(ctx, st); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.writeMarker(st)
+}
