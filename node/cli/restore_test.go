@@ -54,7 +54,7 @@ func TestRestoreCommand(t *testing.T) {
 		{"exact time within a segment", []string{url + "/app", "-o", path, "--force", "--exact", "--timestamp", "2026-01-02T03:04:12Z"}, 0, "the next is transaction 9 at 2026-01-02T03:04:14Z"},
 		{"exact time", []string{url + "/app", "-o", path, "--force", "--exact", "--timestamp", "2026-01-02T04:00:00Z"}, 9, "after transaction 9"},
 		{"since the end", []string{url + "/app", "-o", path, "--force", "--timestamp", "2026-01-02T04:00:00Z"}, 9, "The archive ends with transaction 9, of 2026-01-02T03:04:14Z: "},
-		{"after the end", []string{url + "/app", "-o", path, "--force", "--txid", "10"}, 0, "transaction 10; it ends with transaction 9"},
+		{"after the end", []string{url + "/app", "-o", path, "--force", "--txid", "10"}, 0, "transaction 10; the archive ends with transaction 9"},
 		{"too early", []string{url + "/app", "-o", path, "--force", "--timestamp", "2026-01-02T03:04:05Z"}, 0, "the restore target is older than the archive"},
 		{"no name", []string{url, "-o", path, "--force"}, 0, "name one as the last part of the URL's path: app, b"},
 		{"another name", []string{url + "/c", "-o", path, "--force"}, 0, "neither an archive, nor a database of one, nor a Litestream replica is there"},

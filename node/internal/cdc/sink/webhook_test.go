@@ -126,7 +126,7 @@ func TestAwayForLong(t *testing.T) {
 	w.Commit("INSERT INTO orders VALUES(1,'missed',2)", false)
 	waitFor(t, "word of it", func() bool {
 		is := s.Status("app")
-		return len(is) == 1 && is[0].Err != nil && is[0].Err.Error() == "it answered 503 Service Unavailable" && !is[0].Since.IsZero()
+		return len(is) == 1 && is[0].Err != nil && is[0].Err.Error() == "the webhook responded with 503 Service Unavailable" && !is[0].Since.IsZero()
 	})
 	end()
 	w.Commit("DELETE FROM orders; INSERT INTO orders VALUES(2,'days later',2)", false)
