@@ -8,32 +8,32 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "lsnode on {{ $labels.instance }} doesn't answer"
-          description: "While a majority of the voters is left, the others go on. Look at the log of its service."
+          summary: "lsnode on {{ $labels.instance }} does not respond"
+          description: "The cluster stays available while a majority of the voters is up. Check the service's log."
 
       - alert: LsnodeNoPrimary
         expr: (max by (cluster) (lsnode_role{role="primary"} * on (instance) group_left (cluster) lsnode_info)) < 1
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "No node of cluster {{ $labels.cluster }} is primary: nothing can be written"
-          description: "Either too few voters are alive to elect one, or they can't reach each other: lsnode status on each. If the majority is lost for good: lsnode recover on a survivor."
+          summary: "Cluster {{ $labels.cluster }} has no primary; writes are unavailable"
+          description: "Too few voters are up to elect a primary, or they cannot reach each other. Run lsnode status on each node. If the majority is permanently lost, run lsnode recover on a surviving node."
 
       - alert: LsnodeTwoPrimaries
         expr: count by (cluster) (lsnode_info and on (instance) lsnode_role{role="primary"} == 1 and on (instance) lsnode_lease_remaining_seconds > 0) > 1
         for: 10s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} nodes of cluster {{ $labels.cluster }} say that they may write"
-          description: "This must not be. Keep the data directories, and compare the nodes with lsnode verify."
+          summary: "{{ $value }} nodes of cluster {{ $labels.cluster }} report that they are writable"
+          description: "This should never happen. Preserve the data directories, and compare the nodes with lsnode verify."
 
       - alert: LsnodeOneMoreFailureStopsWriting
         expr: lsnode_hosts_may_fail == 0 and on (instance) lsnode_nodes{voter="true",alive="false"} > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} sees so few voters that one more failure stops all writing"
-          description: "Bring the dead one back. If it is gone for good take it out with lsnode remove NAME while there is a majority, and let a new one join."
+          summary: "{{ $labels.instance }} reports that one more voter failure will stop all writes"
+          description: "Restart the failed node. If it is permanently lost, run lsnode remove NAME while there is still a majority, and add a new node."
 
       - alert: LsnodeDatabaseNotServed
         expr: max by (instance, database) (lsnode_database_state{state=~"primary|streaming"}) == 0
@@ -41,15 +41,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.database }} on {{ $labels.instance }} is neither primary nor streaming"
-          description: "lsnode status there says which state it is in, and why."
+          description: "Run lsnode status on that node to see the state and the reason."
 
       - alert: LsnodeDatabaseError
         expr: lsnode_database_error == 1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Something stands in the way of {{ $labels.database }} on {{ $labels.instance }}"
-          description: "A full disk, say: lsnode status there has the words."
+          summary: "{{ $labels.database }} on {{ $labels.instance }} has an error"
+          description: "Run lsnode status on that node to see the cause, such as a full disk."
 
       - alert: LsnodeDiskAlmostFull
         expr: lsnode_disk_free_bytes < 0.05 * lsnode_disk_size_bytes
@@ -57,7 +57,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanize1024 }}B are left on the disk of {{ $labels.path }} on {{ $labels.instance }}"
-          description: "Once it is full, the application's commits fail there, and a follower stands still. Make room; nothing has to be restarted."
+          description: "When the disk is full, the application's commits fail on that host, and a follower stalls. Free some space; no restart is needed."
 
       - alert: LsnodeDiskFailing
         expr: lsnode_disk_failing == 1
@@ -65,7 +65,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Nothing can be written to the disk of {{ $labels.path }} on {{ $labels.instance }}"
-          description: "It is read-only, fails or doesn't answer: lsnode status there says which, and the kernel's log why. Another node is primary, if one can be. Mend or replace the disk, and start lsnode again."
+          description: "The disk is read-only, failing or hung. Check lsnode status on that node and the kernel log. Another node takes over as primary if possible. Repair or replace the disk, and restart lsnode."
 
       - alert: LsnodeLag
         expr: lsnode_lag_seconds > 10 and on (instance, database) lsnode_database_state{state="primary"} == 0
@@ -73,14 +73,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.database }} on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind"
-          description: "The network or the disk there can't keep up, or it has no connection to the primary."
+          description: "The node's network or disk cannot keep up, or the node is disconnected from the primary."
 
       - alert: LsnodeFailover
         expr: increase(lsnode_role_changes_total{role="primary"}[5m]) > 0
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.instance }} has become primary"
-          description: "Nothing to do if it was planned. Otherwise look why the one before has gone."
+          description: "No action is needed if this was planned. Otherwise, investigate why the previous primary failed."
 
       - alert: LsnodeUnstable
         expr: sum(increase(lsnode_role_changes_total{role="primary"}[30m])) > 3
@@ -94,21 +94,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} commits of {{ $labels.database }} are in quarantine on {{ $labels.instance }}"
-          description: "A failed primary had made them and not shipped them: lsnode quarantine list, then show, export or drop."
+          description: "A failed primary committed them but did not replicate them. Run lsnode quarantine list, then show, export or drop."
 
       - alert: LsnodeDamage
         expr: increase(lsnode_damaged_pages_total[1h]) > 0 or lsnode_unrepaired_pages > 0
         labels: {severity: critical}
         annotations:
-          summary: "Pages of {{ $labels.database }} on {{ $labels.instance }} were not what was written"
-          description: "They are repaired from another node where that is possible. The disk there may be failing: lsnode verify --deep."
+          summary: "Damaged pages were found in {{ $labels.database }} on {{ $labels.instance }}"
+          description: "lsnode repairs them from another node if possible. The disk may be failing; run lsnode verify --deep."
 
       - alert: LsnodeChecksumMismatch
         expr: increase(lsnode_checksum_mismatches_total[1h]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "The copy of {{ $labels.database }} on {{ $labels.instance }} was not what its checksum says"
-          description: "It is repaired from the primary. Something else than lsnode writes that file, or the memory or disk is failing."
+          summary: "The replica of {{ $labels.database }} on {{ $labels.instance }} did not match its checksum"
+          description: "lsnode repairs it from the primary. Either another process writes to the file, or the memory or disk is failing."
 
       - alert: LsnodeNoGuard
         expr: lsnode_guard_alive == 0
@@ -116,15 +116,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "lsnode on {{ $labels.instance }} has no guard"
-          description: "If lsnode alone dies there, applications may go on writing what is never shipped. The status says why it has none."
+          description: "If lsnode dies while the host stays up, applications may continue to make commits that are never replicated. Run lsnode status to see why there is no guard."
 
       - alert: LsnodeArchiveFailing
         expr: max by (instance) (lsnode_archive_state{state="failing"}) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} can't write to the archive, or doesn't know whether it can be restored"
-          description: "Commits go on, and wait in the log: lsnode status says what the store has answered, or what is wrong with the archive."
+          summary: "{{ $labels.instance }} cannot write to the archive, or cannot confirm that it is restorable"
+          description: "Commits continue and are retained in the log. Run lsnode status to see the store's error or the problem with the archive."
 
       # The archive is verified once a day, even if nothing is written.
       - alert: LsnodeArchiveUnproven
@@ -132,8 +132,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "For {{ $value | humanizeDuration }} nobody has seen that {{ $labels.database }} can be restored from the archive"
-          description: "The primary looks at least once a day: lsnode status there says what is in the way."
+          summary: "The archive of {{ $labels.database }} has not passed a completeness check for {{ $value | humanizeDuration }}"
+          description: "The primary checks at least once a day. Run lsnode status on the primary to see the cause."
 
       # The threshold is twice --archive-test-interval, plus one day.
       - alert: LsnodeArchiveUntested
@@ -141,36 +141,36 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.database }} was last restored from the archive to try it out {{ $value | humanizeDuration }} ago"
-          description: "The log of the primary says why it can't be. lsnode archive test does it now; a large archive may need a higher --archive-test-rate."
+          summary: "The last successful test restore of {{ $labels.database }} was {{ $value | humanizeDuration }} ago"
+          description: "Check the primary's log for the cause. Run lsnode archive test to test now; a large archive may need a higher --archive-test-rate."
 
       - alert: LsnodeArchiveBehind
         expr: lsnode_archive_backlog_seconds > 300
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The oldest commit of {{ $labels.database }} that isn't archived is {{ $value | humanizeDuration }} old"
-          description: "Were everything lost now, so much would be missing after a restore. The store is slow or absent."
+          summary: "The oldest unarchived commit of {{ $labels.database }} is {{ $value | humanizeDuration }} old"
+          description: "If all nodes were lost now, a restore would lack the commits of that period. The store is slow or unreachable."
 
       - alert: LsnodeArchivePlaceBehind
         expr: lsnode_archive_place_backlog_seconds > 300
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.place }} lacks commits of {{ $labels.database }} for {{ $value | humanizeDuration }}"
-          description: "One of several places of the archive is slow or away. Until it is back the others are all there is to restore from."
+          summary: "Archive destination {{ $labels.place }} is {{ $value | humanizeDuration }} behind for {{ $labels.database }}"
+          description: "One archive destination is slow or unreachable. Until it catches up, recent commits can be restored only from the other destinations."
 
       - alert: LsnodeLogDroppedEarly
         expr: increase(lsnode_log_early_dropped_commits_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "The log of {{ $labels.instance }} has dropped commits before they were old"
-          description: "With an archive, a part of the past can't be restored. Raise --log-bytes, or see why the archive is behind."
+          summary: "The log on {{ $labels.instance }} reached its size limit and dropped commits early"
+          description: "If an archive is configured, some points in time cannot be restored. Raise --log-bytes, or find out why the archive is behind."
 
       - alert: LsnodeWALGrows
         expr: lsnode_wal_bytes > 1e9 and lsnode_wal_kept_seconds > 300
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A reader keeps the WAL of {{ $labels.database }} on {{ $labels.instance }} from restarting: {{ $value | humanize1024 }}B"
-          description: "A read transaction of an application is open there all that time: end it before the disk is full."
+          summary: "A reader prevents the WAL of {{ $labels.database }} on {{ $labels.instance }} from restarting: {{ $value | humanize1024 }}B"
+          description: "An application has a long-running read transaction on that host. End it before the disk fills up."

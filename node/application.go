@@ -52,7 +52,7 @@ func (h execOnceHost) Eligible() bool {
 // Reclaim implements [once.Reclaimer].
 func (h execOnceHost) Reclaim(ctx context.Context) error {
 	if h.reclaimed.Swap(true) {
-		return errors.New("this node has already requested one")
+		return errors.New("this node has already requested a switchover")
 	}
 	if err := once.ForgetHandover(h.cfg.DataDir); err != nil {
 		return err

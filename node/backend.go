@@ -73,7 +73,7 @@ func (n *Node) Ready() error {
 	for _, name := range slices.Sorted(maps.Keys(n.requiredDatabases())) {
 		d := n.databases.Known(name)
 		if d == nil {
-			errs = append(errs, fmt.Errorf("%s is not opened yet", name))
+			errs = append(errs, fmt.Errorf("%s is not open yet", name))
 			continue
 		}
 		if u := d.Progress.Undecided(); u != nil {
@@ -89,12 +89,12 @@ func (n *Node) Ready() error {
 		}
 	}
 	if len(errs) == 0 && n.roles.Primary() == "" {
-		errs = append(errs, errors.New("no primary answers"))
+		errs = append(errs, errors.New("no primary is reachable"))
 	}
 	if len(notCreated) == 0 {
 		return errors.Join(errs...)
 	}
-	message := "waiting for the application to make " + strings.Join(notCreated, ", ")
+	message := "waiting for the application to create " + strings.Join(notCreated, ", ")
 	if n.roles.Current() != cluster.RolePrimary {
 		message += " on the primary"
 	}
@@ -136,7 +136,7 @@ func (n *Node) requiredDatabases() map[string]bool {
 // Switchover implements [api.Backend].
 func (n *Node) Switchover(ctx context.Context, to string) error {
 	if err := n.initial.Choose(ctx, to); err != nil {
-		return fmt.Errorf("choose the files of node %s: %w", to, err)
+		return fmt.Errorf("select the files for node %s: %w", to, err)
 	}
 	if err := n.cluster.Switchover(ctx, to); err != nil {
 		return toAPIError(err)

@@ -29,7 +29,7 @@ const advanceConcurrency = 4
 func (n *Node) Positions(ctx context.Context, epoch uint64, line state.Line) (map[string]state.Position, error) {
 	n.shared.Gate.Promise(walstream.Epoch(epoch))
 	if err := n.shared.TXLog.Sync(ctx); err != nil {
-		return nil, fmt.Errorf("make the log durable: %w", err)
+		return nil, fmt.Errorf("sync the log to disk: %w", err)
 	}
 	positions := map[string]state.Position{}
 	for _, name := range n.shared.TXLog.Databases() {
@@ -66,7 +66,7 @@ func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Line,
 			}
 			gone := errors.Is(err, database.ErrLost)
 			if err != nil && !gone {
-				return fmt.Errorf("bring %s to %s: %w", name, target.Position, err)
+				return fmt.Errorf("advance %s to %s: %w", name, target.Position, err)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -131,13 +131,13 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 		return err
 	}
 	if last := n.shared.TXLog.Last(d.Name); last != goal {
-		return fmt.Errorf("its log stands at %s", last)
+		return fmt.Errorf("the local log is at %s", last)
 	}
 	return nil
 }
 
 // errBeyondRepair means that a candidate cannot make its database file match its log.
-var errBeyondRepair = errors.New("its file differs from its log, and no other node that has answered can repair it")
+var errBeyondRepair = errors.New("the database file does not match its log, and none of the nodes that responded can repair it")
 
 // fetchTarget fetches the transactions that a database lacks. It tries the nodes in target.From in order
 // until one succeeds. If repair is set, it first repairs the file from that node, or from the local log if

@@ -28,7 +28,7 @@ const guardArgument = "lsnode-guard"
 const workerArgument = "lsnode-sql"
 
 // ErrStopped means that the node has stopped.
-var ErrStopped = errors.New("the node has ended")
+var ErrStopped = errors.New("the node has stopped")
 
 // Guard runs the guard or the SQL worker, and never returns, if a node started by [Start] launched this
 // process for that purpose. Otherwise it returns immediately. Every program that calls Start must call
@@ -216,7 +216,7 @@ func (r *Running) Wait(ctx context.Context, database, bookmark string) error {
 func (r *Running) RotateToken(ctx context.Context, token string) (keyID string, err error) {
 	n := r.node.Load()
 	if n == nil {
-		return "", fmt.Errorf("change the cluster's token: %w", ErrStopped)
+		return "", fmt.Errorf("rotate the cluster's token: %w", ErrStopped)
 	}
 	done, err := n.RotateToken(ctx, api.Rotate{Token: token})
 	return done.KeyID, err

@@ -23,7 +23,7 @@ func (n *Node) Confirm(ctx context.Context, name string, begun int64) (string, e
 	for {
 		synced, err := n.Sync(ctx, name)
 		if d := n.databases.Known(name); err == nil && d != nil && d.ClosedAt.Load() > begun {
-			return "", fmt.Errorf("sync %s: the database was closed to writers since: %w", name, extension.ErrUnknowable)
+			return "", fmt.Errorf("sync %s: the database has been read-only in the meantime: %w", name, extension.ErrUnknowable)
 		}
 		if err == nil {
 			return synced.Bookmark, nil

@@ -15,7 +15,7 @@ import (
 
 // errGuardFenced ends this node's term as primary after the guard process considered the node dead or hung
 // and closed its databases to writers.
-var errGuardFenced = errors.New("the guard has closed the databases to writers: this node had not renewed its lease in time")
+var errGuardFenced = errors.New("the guard fenced the databases because this node did not renew its lease in time")
 
 // guardPollInterval is how often a primary checks whether its guard has fenced the databases.
 const guardPollInterval = 200 * time.Millisecond
@@ -31,14 +31,16 @@ func (n *Node) openGuard() {
 		Logger: n.log,
 	})
 	if err != nil {
-		n.log.Error("this node has no guard: should it die or hang, the others wait until its lease ends, and applications here may write on meanwhile",
+		n.log.Error("this node has no guard; if it dies or hangs, failover waits for its lease to expire, "+
+			"and local applications may continue to write",
 			"error", err)
 		n.guardErr = err
 		return
 	}
 	n.shared.Guard = c
 	if late := c.Status().Late; late.Count > 0 {
-		n.log.Warn("guards of this node have been late to close databases to writers: see quarantine for what was committed here meanwhile",
+		n.log.Warn("this node's guard has fenced databases too late in the past; "+
+			"check the quarantine for commits made during the delay",
 			"times", late.Count, "worst", late.Worst, "last", late.Last)
 	}
 }
@@ -72,7 +74,7 @@ func (n *Node) updateGuardVoters(ctx context.Context) {
 	for {
 		changed := n.cluster.Changed()
 		if err := n.shared.Guard.Voters(n.cluster.Peers()); err != nil {
-			n.log.Warn("tell the guard who the voters are", "error", err)
+			n.log.Warn("cannot send the list of voters to the guard", "error", err)
 		}
 		select {
 		case <-changed:

@@ -40,7 +40,7 @@ func (n *Node) announceTerm(ctx context.Context, r *role.Session, stopped time.T
 
 func (n *Node) recordOpened(ctx context.Context, o state.Opened) {
 	if err := n.cluster.RecordOpened(ctx, o); err != nil && ctx.Err() == nil {
-		n.log.Warn("record how this node became primary", "epoch", o.Epoch, "error", err)
+		n.log.Warn("cannot record the failover in the history", "epoch", o.Epoch, "error", err)
 	}
 }
 
@@ -61,7 +61,7 @@ func (n *Node) reportQuarantined(ctx context.Context) error {
 			})
 			cancel()
 			if reported[e.ID] = err == nil; err != nil && ctx.Err() == nil {
-				n.log.Debug("tell the cluster of commits in quarantine", "id", e.ID, "error", err)
+				n.log.Debug("cannot report quarantined commits to the cluster", "id", e.ID, "error", err)
 			}
 		}
 		select {

@@ -73,7 +73,8 @@ func (n *Node) stepDownOnHookFailure(ctx context.Context) {
 			continue
 		}
 		if since := time.Since(lastStepDown); since < stepDownCooldown {
-			n.log.Error("this node stays primary though its command for that has failed: it handed over for the same reason, and the others have handed back",
+			n.log.Error("the promote hook failed, "+
+				"but this node stays primary because it recently handed over for the same reason",
 				"before", since.Round(time.Second))
 			continue
 		}
@@ -81,10 +82,10 @@ func (n *Node) stepDownOnHookFailure(ctx context.Context) {
 		err := n.cluster.Switchover(switchCtx, "")
 		cancel()
 		if err != nil {
-			n.log.Error("this node stays primary though its command for that has failed: nobody can take over", "error", err)
+			n.log.Error("the promote hook failed, but this node stays primary because no other node can take over", "error", err)
 		} else {
 			lastStepDown = time.Now()
-			n.log.Warn("handed over because the command for the promotion has failed")
+			n.log.Warn("handed the primary role over because the promote hook failed")
 		}
 	}
 }

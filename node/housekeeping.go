@@ -38,7 +38,7 @@ func (n *Node) housekeeping(ctx context.Context) error {
 		// While the disk is still failing a restart would fail too, so the node stays up to report the problem and
 		// exits once the disk works again.
 		if err := n.shared.TXLog.Sync(ctx); errors.Is(err, txlog.ErrFailed) && n.disks.Probe() == nil {
-			return fmt.Errorf("stop: %w: start the node again once the disk is well", err)
+			return fmt.Errorf("stopping: %w; restart the node once the disk is repaired", err)
 		}
 		n.trimLog(ctx)
 	}
@@ -60,14 +60,14 @@ func (n *Node) trimLog(ctx context.Context) {
 	}
 	dropped, err := n.shared.TXLog.Trim(func(string) walstream.Position { return walstream.Position{} }, n.cfg.LogBytes)
 	if err != nil {
-		n.log.Error("trim the log", "error", err)
+		n.log.Error("cannot trim the log", "error", err)
 	}
 	for _, d := range dropped {
 		n.log.Info("dropped old transactions from the log", "database", d.Database, "from", d.From, "to", d.To)
 		n.archives.CountEarlyDrops(d)
 		if b := n.databases.Known(d.Database); b != nil {
 			if err := b.FlushTable(context.Background()); err != nil {
-				n.log.Warn("flush page checksums", "database", d.Database, "error", err)
+				n.log.Warn("cannot flush page checksums", "database", d.Database, "error", err)
 			}
 		}
 	}

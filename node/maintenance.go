@@ -42,12 +42,12 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 		return fmt.Errorf("register %s: %w", name, err)
 	}
 	if st, err := os.Stat(path); !filepath.IsAbs(path) || err != nil || !st.Mode().IsRegular() {
-		return fmt.Errorf("register %s: %w: %q is no file on this node's host: give its whole path", name, api.ErrRefused,
+		return fmt.Errorf("register %s: %w: %q is not a file on this node's host; pass its absolute path", name, api.ErrRefused,
 			path)
 	}
 	wasUnregistered := n.cluster.State().IsUnregistered(name)
 	if n.databases.Known(name) != nil && !wasUnregistered {
-		return fmt.Errorf("register %s: %w: a database of this name is registered already", name, api.ErrRefused)
+		return fmt.Errorf("register %s: %w: a database with this name is already registered", name, api.ErrRefused)
 	}
 	if wasUnregistered {
 		if err := n.others.CheckCanReregister(ctx, name, r.Epoch); err != nil {
@@ -116,7 +116,7 @@ func (n *Node) awaitCaptured(ctx context.Context, r *role.Session, name, path st
 		case <-r.Ctx.Done():
 			return fmt.Errorf("register %s: %w", name, n.roles.NotPrimary())
 		case <-ctx.Done():
-			return fmt.Errorf("register %s: wait until it is captured: %w", name, ctx.Err())
+			return fmt.Errorf("register %s: wait for replication to start: %w", name, ctx.Err())
 		}
 	}
 }
@@ -137,7 +137,8 @@ func (n *Node) Unregister(ctx context.Context, name string) error {
 	}
 	for n.databases.Known(name) != nil {
 		if !backoff.Sleep(ctx, databasePollInterval) {
-			return fmt.Errorf("unregister %s: it is, and wait until it is closed here: %w", name, ctx.Err())
+			return fmt.Errorf("unregister %s: the database is unregistered, but this node has not closed it yet: %w",
+				name, ctx.Err())
 		}
 	}
 	return nil
@@ -153,7 +154,7 @@ func (n *Node) Reseed(ctx context.Context, node string) error {
 		if rpcErr, ok := errors.AsType[*rpc.Error](err); ok {
 			return fmt.Errorf("%s: %w: %s", m.Name, api.ErrRefused, rpcErr.Message)
 		}
-		return fmt.Errorf("ask %s: %w", m.Name, err)
+		return fmt.Errorf("query node %s: %w", m.Name, err)
 	}
 	return nil
 }

@@ -78,13 +78,14 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 	}
 	current.Barrier.CheckReachable = func(have, voters []string) error { return n.checkEnoughReplicas(r.Silent, have, voters) }
 	if current.Archiver, err = n.archives.NewArchiver(current); err != nil {
-		n.log.Error("this node archives nothing in this term", "epoch", r.Epoch, "error", err)
+		n.log.Error("cannot start the archiver; this node will not archive during this term as primary",
+			"epoch", r.Epoch, "error", err)
 	}
 	n.shared.Guard.Await(ctx) // Wait for the guard process to be ready before any database becomes writable.
 	ctx, end := context.WithCancel(ctx)
 	defer end()
 	current.End = func(why error) {
-		n.log.Error("this node's term as primary ends by itself", "epoch", r.Epoch, "error", why)
+		n.log.Error("this node is ending its term as primary because of an error", "epoch", r.Epoch, "error", why)
 		end()
 	}
 	group, ctx := errgroup.WithContext(ctx)
@@ -191,14 +192,15 @@ func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
 			err = n.reregister(ctx, name)
 		}
 		if err != nil {
-			n.log.Warn("a file was made that is called as a database which was unregistered, and is not replicated: lsnode register does that",
+			n.log.Warn("a new file has the name of an unregistered database and is not replicated; "+
+				"run lsnode register to replicate it",
 				"database", name, "path", path, "error", err)
 		}
 	}
 }
 
 // errOldReplicas explains why a recreated file is not registered automatically.
-var errOldReplicas = errors.New("other nodes have copies of that one, or don't answer")
+var errOldReplicas = errors.New("other nodes still have replicas of the old database, or do not respond")
 
 // endTerm closes all databases to writers at the end of this node's term as primary. It does nothing if
 // this node is the only voter, because no other node can then become primary.
@@ -218,7 +220,7 @@ func (n *Node) flushTables(ctx context.Context) {
 	for backoff.SleepAligned(ctx, flushInterval) {
 		for _, d := range n.databases.All() {
 			if err := d.FlushTable(ctx); err != nil && ctx.Err() == nil {
-				n.log.Warn("flush page checksums", "database", d.Name, "error", err)
+				n.log.Warn("cannot flush page checksums", "database", d.Name, "error", err)
 			}
 		}
 	}
@@ -278,8 +280,9 @@ func (n *Node) checkFenced() error {
 	for _, d := range n.databases.All() {
 		if d.Unfenced() {
 			errs = append(errs,
-				fmt.Errorf("close database %s to writers: a write transaction is open on %s, an application's or a backup's; "+
-					"what it commits now is on this node alone, and in quarantine once lsnode runs here again", d.Name, d.Path))
+				fmt.Errorf("fence database %s: an application or a backup has a write transaction open on %s; "+
+					"if it commits, the commit stays on this node only and is quarantined when lsnode next runs here",
+					d.Name, d.Path))
 		}
 	}
 	return errors.Join(errs...)

@@ -35,19 +35,20 @@ func (n *Node) reload(next Config) {
 		err = n.http.reload(next)
 	}
 	if err != nil {
-		n.log.Error("the new configuration can't work: this node goes on with the one that it has", "error", err)
+		n.log.Error("the new configuration is invalid; keeping the current one", "error", err)
 		return
 	}
 	added, moved, gone, err := n.registry.Declare(next.Databases)
 	if err != nil {
-		n.log.Error("some databases are not taken: each file can be one", "error", err)
+		n.log.Error("some databases were not added; a file can belong to only one database", "error", err)
 	}
 	for _, name := range moved {
-		n.log.Warn("a database can't move while its node runs: stop the node, move the files, and start it again",
+		n.log.Warn("cannot change a database's path while the node runs; stop the node, move the files, and start it again",
 			"database", name)
 	}
 	for _, name := range gone {
-		n.log.Warn("a database is named no more and is replicated further: what the cluster has it keeps", "database", name)
+		n.log.Warn("a database was removed from the configuration but is still replicated; "+
+			"run lsnode unregister to stop replicating it", "database", name)
 	}
 	archive := !reflect.DeepEqual(n.archives.Policy(), next.ArchivePolicy)
 	if archive {
@@ -59,9 +60,9 @@ func (n *Node) reload(next Config) {
 			n.log.Info("a setting of the application differs from the node's start; lsnode restart-app applies it", "setting", name)
 			continue
 		}
-		n.log.Warn("a setting can't change while the node runs: it takes effect at the next start", "setting", name)
+		n.log.Warn("a setting cannot change while the node runs; it takes effect at the next start", "setting", name)
 	}
-	n.log.Info("read the configuration again", "databases_added", added, "archive_policy_changed", archive)
+	n.log.Info("reloaded the configuration", "databases_added", added, "archive_policy_changed", archive)
 }
 
 // copyReloaded copies the current values of the reloadable settings into cfg, so that they still apply if

@@ -65,7 +65,7 @@ func TestReload(t *testing.T) {
 	wrong := cfg
 	wrong.Databases, wrong.LogBytes = append(wrong.Databases, Database{Path: second}), 1
 	reload <- wrong
-	n.waitFor("refusal", func() bool { return strings.Contains(log.String(), "goes on with the one that it has") })
+	n.waitFor("refusal", func() bool { return strings.Contains(log.String(), "keeping the current one") })
 	if _, ok := states()["more"]; ok {
 		t.Error("a part of a wrong configuration was applied")
 	}
@@ -81,7 +81,7 @@ func TestReload(t *testing.T) {
 		return n.metric(`lsnode_archive_backlog_transactions{database="app"}`) == 0 && n.metric(`lsnode_archive_txid{database="app"}`) > 0
 	})
 	n.waitFor("word of what can't change", func() bool {
-		return strings.Contains(log.String(), "can't change while the node runs") && strings.Contains(log.String(), "setting=exec\n")
+		return strings.Contains(log.String(), "cannot change while the node runs") && strings.Contains(log.String(), "setting=exec\n")
 	})
 	if strings.Contains(log.String(), "setting=log-bytes") {
 		t.Errorf("the refused configuration counts: %s", log)

@@ -21,7 +21,7 @@ func (n *Node) RotateToken(ctx context.Context, r api.Rotate) (api.Rotated, erro
 	if r.Token != "" {
 		var err error
 		if next, err = secure.ParseToken(r.Token); err != nil {
-			return api.Rotated{}, fmt.Errorf("change the cluster's token: %w: %w", api.ErrRefused, err)
+			return api.Rotated{}, fmt.Errorf("rotate the cluster's token: %w: %w", api.ErrRefused, err)
 		}
 	}
 	keyID, err := n.cluster.Keys.RotateToken(ctx, next, r.Force)
@@ -50,7 +50,8 @@ func (n *Node) leftBehind(keyID string) (names []string) {
 func (n *Node) tokenStatus() api.Token {
 	t := api.Token{KeyID: n.cluster.Token().KeyID()}
 	if n.cluster.Refused() {
-		t.Error = "the other nodes refuse it: the cluster's token was changed without this node: put the new one in its place in the data dir, and start again"
+		t.Error = "the other nodes reject this token because the cluster's token was rotated without this node; " +
+			"replace the token in the data directory with the new one, and restart the node"
 	}
 	s := n.cluster.State()
 	r := s.Rotation()

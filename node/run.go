@@ -79,7 +79,7 @@ func run(ctx context.Context, cfg Config, onServing func(*Node)) (err error) {
 		if !errors.Is(err, cluster.ErrDropped) || ctx.Err() != nil {
 			return err
 		}
-		cfg.Logger.Warn("this node joins anew: what it has and the cluster has not will be kept in quarantine", "reason", err)
+		cfg.Logger.Warn("rejoining the cluster; local commits that the cluster does not have will be quarantined", "reason", err)
 	}
 }
 
@@ -118,7 +118,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	for _, why := range ready.Doubled {
-		n.log.Warn("one file is replicated as two databases, which copies may not survive", "error", why)
+		n.log.Warn("one file is replicated as two databases, which may damage its replicas", "error", why)
 	}
 	n.shared.FileGroup = ready.Group
 	n.shared.Create = apply.CreateOptions{FileMode: n.shared.FileMode, FileGroup: n.shared.FileGroup, DefaultMode: cfg.FileMode}
@@ -179,7 +179,8 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	if n.shared.Watcher.Deaf() {
-		n.log.Warn("other programs of this user have all inotify instances: commits are seen some milliseconds later; raise fs.inotify.max_user_instances")
+		n.log.Warn("this user has no inotify instances left, so commits are detected a few milliseconds later; " +
+			"raise fs.inotify.max_user_instances")
 	}
 	n.openGuard()
 	n.assemble(ready.Seals, ready.ExecEnv)
@@ -232,7 +233,7 @@ func (n *Node) enterCluster(ctx context.Context) (err error) {
 		if peers != nil {
 			closing, cancel := context.WithTimeout(ctx, catalog.FenceWait)
 			if err := n.databases.Fence(closing); err != nil {
-				n.log.Warn("close databases to writers before joining anew", "error", err)
+				n.log.Warn("cannot fence the databases before rejoining", "error", err)
 			}
 			cancel()
 		}
@@ -292,7 +293,7 @@ func (n *Node) registerHandlers() error {
 	n.cluster.Server.Handle(archiving.MethodVerdict, n.archives.HandleVerdict)
 	n.cluster.Handle(role.ProtocolPull, func(conn net.Conn, from string) {
 		if err := pulls.Serve(context.Background(), conn); err != nil {
-			n.log.Debug("serve a pull", "node", from, "error", err)
+			n.log.Debug("cannot serve a pull", "node", from, "error", err)
 		}
 	})
 	n.cluster.Handle(role.ProtocolNATS, n.stream.Serve)
@@ -352,7 +353,8 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 		defer end()
 		err := n.cluster.Run(runCtx, n.clusterData())
 		if errors.Is(err, cluster.ErrRemoved) {
-			n.log.Info("this node is no member any more and stops: its copies stay read-only until they are released with lsnode release PATH; to join again, begin with an empty data dir")
+			n.log.Info("this node is no longer a member and is stopping; " +
+				"its replicas stay read-only until you run lsnode release PATH; to rejoin, start with an empty data directory")
 			return nil
 		}
 		return err

@@ -14,11 +14,11 @@ import (
 func (n *Node) logStartup() {
 	switch {
 	case !n.cluster.Fresh():
-		n.log.Info("starting: this node goes on as a member of its cluster", "node", n.cfg.Name, "data_dir", n.cfg.DataDir)
+		n.log.Info("starting: this node resumes as a member of its cluster", "node", n.cfg.Name, "data_dir", n.cfg.DataDir)
 	case len(n.cfg.Peers) > 0:
 		n.log.Info("starting: this node joins a cluster", "node", n.cfg.Name, "peers", n.cfg.Peers, "data_dir", n.cfg.DataDir)
 	default:
-		n.log.Info("starting: this node begins a cluster", "node", n.cfg.Name, "data_dir", n.cfg.DataDir)
+		n.log.Info("starting: this node bootstraps a new cluster", "node", n.cfg.Name, "data_dir", n.cfg.DataDir)
 	}
 }
 
@@ -44,7 +44,7 @@ func (n *Node) logWhenReady(ctx context.Context) error {
 	}
 	join := joinCommandLine{Address: n.cluster.Address(), HTTP: page, Databases: n.registry.Configured(), Config: &n.cfg,
 		Free: portFree}
-	n.log.Info("this node is alone: to have its databases on another host too, copy the token file there and run the command",
+	n.log.Info("this is the only node; to replicate its databases to another host, copy the token file there and run the command",
 		"token_file", filepath.Join(n.cfg.DataDir, secure.TokenFile), "command", join.String())
 	return nil
 }

@@ -40,13 +40,13 @@ func TestFirstStartExplainsItself(t *testing.T) {
 		Name: "n1", DataDir: filepath.Join(dir, "data"), Databases: []Database{{Name: "app", Path: path}}, Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0",
 		Logger: slog.New(slog.NewTextHandler(&log, nil)),
 	})
-	for _, want := range []string{"begins a cluster", "waiting for the application to create its database", "msg=ready", "page=" + r.url + "/", "lsnode join --name n2"} {
+	for _, want := range []string{"bootstraps a new cluster", "waiting for the application to create its database", "msg=ready", "page=" + r.url + "/", "lsnode join --name n2"} {
 		r.waitFor(want, func() bool { return strings.Contains(log.String(), want) })
 	}
 	if got := log.String(); strings.Contains(got, "level=WARN") {
 		t.Errorf("it warns:\n%s", got)
 	}
-	if got, want := r.get("/readyz"), `{"error":"waiting for the application to make app","unmade":["app"]}`; !strings.Contains(got, want) {
+	if got, want := r.get("/readyz"), `{"error":"waiting for the application to create app","unmade":["app"]}`; !strings.Contains(got, want) {
 		t.Errorf("/readyz says %s, want %s", got, want)
 	}
 	if got := r.database("app").State; got != api.StateUnmade {

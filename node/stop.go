@@ -67,24 +67,24 @@ func (n *Node) handOverBeforeStop() error {
 	if n.cluster.SoleVoter() {
 		return n.archives.FlushOnShutdown(n.handoverTimeLeft())
 	}
-	cause := errors.New("failover is paused: no node is primary until this one is back, or lsnode resume")
+	cause := errors.New("failover is paused, so there is no primary until this node returns or you run lsnode resume")
 	if n.cluster.State().Paused == nil {
 		if cause = n.handOverToAny(); cause == nil {
 			n.recordHandover()
 			return nil
 		}
 	}
-	n.log.Warn("stopping without having handed over: the others elect a primary when the lease has ended", "error", cause)
+	n.log.Warn("stopping without a handover; the other nodes can elect a primary when the lease expires", "error", cause)
 	tailErr, err := n.fenceWithoutHandover()
 	if err != nil {
 		// endTerm tries again to close the databases to writers
-		n.log.Warn("close the databases before the end", "error", err)
+		n.log.Warn("cannot fence the databases before stopping", "error", err)
 		if tailErr == nil && n.cluster.Role() == cluster.RolePrimary {
-			tailErr = fmt.Errorf("it is not known whether the others have the last commits: %w", err)
+			tailErr = fmt.Errorf("cannot confirm that other nodes have the last commits: %w", err)
 		}
 	}
 	if tailErr != nil {
-		return fmt.Errorf("hand over before the end: %w; %w", cause, tailErr)
+		return fmt.Errorf("hand over before stopping: %w; %w", cause, tailErr)
 	}
 	return nil
 }
@@ -126,7 +126,8 @@ func (n *Node) fenceWithoutHandover() (tailErr, err error) {
 		return nil, errors.Join(err, h.Undo(r.Valid))
 	}
 	if behind := n.replicateTail(ctx, r); len(behind) > 0 {
-		tailErr = fmt.Errorf("the last commits of %s are on this node alone: start it again before the others go on without them",
+		tailErr = fmt.Errorf("the last commits of %s are only on this node; "+
+			"restart it before the other nodes continue without them",
 			strings.Join(behind, ", "))
 	} else {
 		tailErr = n.archives.FlushOnShutdown(n.handoverTimeLeft())

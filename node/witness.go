@@ -83,6 +83,7 @@ func (n *Node) checkEnoughReplicas(silent func(id string) bool, have, voters []s
 	}
 	slices.Sort(unreachable)
 	names := strings.Join(unreachable, " and ")
-	return fmt.Errorf("%w: %s does not answer, and the witness keeps none; what was committed is on this host and goes to %s when that is back: "+
-		"start it, or, if it is gone for good, take it out with lsnode remove %s", api.ErrFewCopies, names, names, unreachable[0])
+	return fmt.Errorf("%w: no response from %s, and the witness stores no data; "+
+		"the commits are on this host and will be sent to %s after a reconnect; "+
+		"start the node or, if it is permanently lost, run lsnode remove %s", api.ErrFewCopies, names, names, unreachable[0])
 }

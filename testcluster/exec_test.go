@@ -229,7 +229,7 @@ func TestExecMakesDatabases(t *testing.T) {
 			if text := appLog.read(); strings.Contains(text, n.Name) {
 				t.Fatalf("%s has started its application, and there is nothing to copy:\n%s", n, text)
 			}
-			return strings.Contains(n.LogTail(1<<20), "the application is started once its databases' copies are there")
+			return strings.Contains(n.LogTail(1<<20), "waiting for the replicas before starting the application")
 		}, nil)
 	}
 	w.must(os.WriteFile(begin, nil, 0o644))

@@ -101,7 +101,7 @@ func TestHooksThatFail(t *testing.T) {
 	w.must(os.WriteFile(looked, nil, 0o600))
 	hookLog.await("tried")
 	heir := w.primary(bad)
-	for _, want := range []string{"no address left", "exit status 4", "handed over because the command for the promotion has failed"} {
+	for _, want := range []string{"no address left", "exit status 4", "handed the primary role over because the promote hook failed"} {
 		notes{w, bad.LogFile}.awaitPart(want)
 	}
 	if heir == bad {

@@ -102,7 +102,7 @@ func TestOnce(t *testing.T) {
 	powerOff()
 	<-gone
 	for n, end := range <-ends {
-		if end.status != 1 || !strings.Contains(end.stderr, "was cut off on "+first.Name) {
+		if end.status != 1 || !strings.Contains(end.stderr, "was interrupted on "+first.Name) {
 			t.Errorf("%s: status %d: %s", n.Name, end.status, end.stderr)
 		}
 	}

@@ -94,7 +94,7 @@ func TestUnconfirmedSQLWrite(t *testing.T) {
 	defer body.Close()
 	got, err := io.ReadAll(body)
 	w.must(err)
-	if text := string(got); !strings.Contains(text, hrana.OutcomeUnknown) || strings.Contains(text, "nothing was done") ||
+	if text := string(got); !strings.Contains(text, hrana.OutcomeUnknown) || strings.Contains(text, "nothing was changed") ||
 		strings.Contains(text, "not run") {
 		t.Errorf("got %s", got)
 	}

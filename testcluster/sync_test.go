@@ -220,7 +220,7 @@ func TestSyncNeedsMajority(t *testing.T) {
 	w.must(followers[1].Stop())
 	w.must(add(rows, 1_000_003))
 	a = w.mustSync(primary, time.Second, http.StatusGatewayTimeout)
-	if a.Bookmark != "" || !strings.Contains(a.Error, primary.Name+" has it") {
+	if a.Bookmark != "" || !strings.Contains(a.Error, "it is on "+primary.Name+":") {
 		t.Errorf("without a majority: %+v, want where the commit is", a)
 	}
 	if a.Synced != synced {

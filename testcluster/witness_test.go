@@ -70,7 +70,7 @@ func TestTwoHostsAndWitness(t *testing.T) {
 	}
 	w.must(w.insertItem(path))
 	_, err = heir.Run(w.ctx, "sync", "--timeout", "1m", testcluster.DatabaseName)
-	if err == nil || !strings.Contains(err.Error(), old.Name+" does not answer") || !strings.Contains(err.Error(), "lsnode remove "+old.Name) {
+	if err == nil || !strings.Contains(err.Error(), "no response from "+old.Name) || !strings.Contains(err.Error(), "lsnode remove "+old.Name) {
 		t.Errorf("sync with one copy: %v", err)
 	}
 

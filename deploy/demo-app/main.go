@@ -25,12 +25,12 @@ import (
 
 func main() {
 	var (
-		listen = flag.String("listen", ":8080", "address of the page")
-		path   = flag.String("db", "", "the database, or the copy of it on this node")
-		node   = flag.String("node", "http://127.0.0.1:7480", "endpoints of the node beside this application")
-		peers  = flag.String("peers", "", "the applications of all nodes, NODE=URL,NODE=URL")
-		every  = flag.Duration("every", 0, "write a note this often while the node beside is primary; 0: never")
-		check  = flag.String("check", "", "ask this URL, end with status 0 if it answers 200: for health checks")
+		listen = flag.String("listen", ":8080", "HTTP listen address")
+		path   = flag.String("db", "", "path of the database or its replica on this node")
+		node   = flag.String("node", "http://127.0.0.1:7480", "URL of the local node's HTTP API")
+		peers  = flag.String("peers", "", "application URLs of all nodes, as NODE=URL,NODE=URL")
+		every  = flag.Duration("every", 0, "write a note at this interval while the local node is primary (0 disables)")
+		check  = flag.String("check", "", "health check: request this URL and exit with status 0 if it returns 200")
 	)
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
@@ -60,7 +60,7 @@ func parsePeers(text string) (map[string]string, error) {
 	for _, one := range strings.FieldsFunc(text, func(r rune) bool { return r == ',' }) {
 		node, url, ok := strings.Cut(one, "=")
 		if !ok || node == "" || !strings.HasPrefix(url, "http") {
-			return nil, fmt.Errorf("read peer %q: want NODE=URL", one)
+			return nil, fmt.Errorf("invalid peer %q: expected NODE=URL", one)
 		}
 		peers[node] = strings.TrimSuffix(url, "/")
 	}

@@ -55,7 +55,7 @@ func (n notes) add(ctx context.Context, node, text string) (err error) {
 	}
 	defer tx.Rollback() //nolint:errcheck // it does nothing after the commit
 	if _, err := tx.ExecContext(ctx, schema); err != nil {
-		return fmt.Errorf("make table: %w", err)
+		return fmt.Errorf("create table: %w", err)
 	}
 	at := time.Now().UTC().Format(time.RFC3339Nano)
 	if _, err := tx.ExecContext(ctx, `INSERT INTO notes (node, at, text) VALUES (?, ?, ?)`, node, at, text); err != nil {

@@ -85,7 +85,7 @@ func (a *application) handler() http.Handler {
 func (a *application) readNotes(ctx context.Context, text string) (notesResponse, error) {
 	st, err := a.status(ctx)
 	if err != nil {
-		st = status{Node: "?", Role: "unknown: the node beside doesn't answer"}
+		st = status{Node: "?", Role: "unknown: the local node does not respond"}
 	}
 	out := notesResponse{status: st}
 	out.Count, out.Notes, err = a.notes.read(ctx, 10, text)
@@ -119,9 +119,9 @@ func (a *application) add(w http.ResponseWriter, r *http.Request) {
 	case st.Role == "primary":
 		err = a.notes.add(r.Context(), st.Node, text)
 	case r.FormValue("forwarded") != "":
-		err = fmt.Errorf("%s is not primary any more", st.Node)
+		err = fmt.Errorf("%s is no longer the primary", st.Node)
 	case a.peers[st.Primary] == "":
-		err = fmt.Errorf("there is no primary just now (%q)", st.Primary)
+		err = fmt.Errorf("no primary is available (%q)", st.Primary)
 	default:
 		err = forward(r.Context(), a.peers[st.Primary], text)
 	}
@@ -171,7 +171,7 @@ var pageTemplate = template.Must(template.New("page").Parse(`<!doctype html>
 <title>Notes on {{.Node}}</title>
 <style>:root{color-scheme:light dark}body{font:16px/1.5 system-ui,sans-serif;max-width:40rem;margin:2rem auto;padding:0 1rem}td{padding-right:1rem;vertical-align:top}</style>
 <h1>Notes on {{.Node}}</h1>
-<p>This node: {{.Role}}. Primary: {{.Primary}}. {{.Count}} notes in the copy on this node.</p>
+<p>This node: {{.Role}}. Primary: {{.Primary}}. {{.Count}} notes in this node's replica.</p>
 <form method="post" action="/notes"><label>New note <input name="text" required></label> <button>Add</button></form>
 <table>{{range .Notes}}<tr><td>{{.ID}}<td>{{.Node}}<td>{{.At}}<td>{{.Text}}{{end}}</table>
 </html>

@@ -115,12 +115,14 @@ func (s *Server) requireAuth(needed authLevel, h http.Handler) http.Handler {
 		case needed == needCluster:
 			w.Header().Set("WWW-Authenticate", `Bearer realm="lsnode"`)
 			writeError(w, http.StatusUnauthorized,
-				fmt.Sprintf("%s: what is in the databases needs the header Authorization: Bearer TOKEN with the cluster's token, on this host too",
+				fmt.Sprintf("%s: database contents require the header Authorization: Bearer TOKEN with the cluster's token, "+
+					"even on this host",
 					r.URL.Path))
 		case given && sum.in(s.cfg.Access.current().read):
 			w.Header().Set("WWW-Authenticate", `Bearer realm="lsnode", error="insufficient_scope"`)
 			writeError(w, http.StatusForbidden,
-				fmt.Sprintf("%s: this changes the cluster, and the given token may only read: give the cluster's token or an admin token",
+				fmt.Sprintf("%s: this request changes the cluster, but the token is read-only; "+
+					"use the cluster's token or an admin token",
 					r.URL.Path))
 		default:
 			w.Header().Set("WWW-Authenticate", `Bearer realm="lsnode"`)
@@ -128,7 +130,8 @@ func (s *Server) requireAuth(needed authLevel, h http.Handler) http.Handler {
 			if needed == needRead {
 				which = "a read token of this node, an admin token, or the cluster's token"
 			}
-			writeError(w, http.StatusUnauthorized, fmt.Sprintf("%s: this needs the header Authorization: Bearer TOKEN with %s",
+			writeError(w, http.StatusUnauthorized, fmt.Sprintf("%s: this request requires the header Authorization: "+
+				"Bearer TOKEN with %s",
 				r.URL.Path, which))
 		}
 	})
@@ -159,7 +162,7 @@ func ReadTokens(path string) (tokens []string, err error) {
 		return nil, err
 	}
 	if len(tokens) == 0 {
-		return nil, fmt.Errorf("read tokens: %s has no token: lsnode token new --for-http makes one", path)
+		return nil, fmt.Errorf("read tokens: %s has no token; create one with lsnode token new --for-http", path)
 	}
 	return tokens, nil
 }
@@ -198,11 +201,11 @@ func eachToken(path, createFlag string, add func(line string) error) (err error)
 		return err
 	}
 	if len(body) > maxTokenFile {
-		return fmt.Errorf("%s is larger than %d bytes: is it another file?", path, maxTokenFile)
+		return fmt.Errorf("%s is larger than %d bytes; check that it is a token file", path, maxTokenFile)
 	}
 	for number, line := range tokenLines(body) {
 		if err := add(line); err != nil { // report the line number, never the line, which holds a secret
-			return fmt.Errorf("%s:%d: %w: lsnode token new %s makes one", path, number, err, createFlag)
+			return fmt.Errorf("%s:%d: %w; create a token with lsnode token new %s", path, number, err, createFlag)
 		}
 	}
 	return nil
@@ -211,11 +214,11 @@ func eachToken(path, createFlag string, add func(line string) error) (err error)
 // checkToken rejects a token that is short enough to guess or unsuitable for an HTTP header.
 func checkToken(token string) error {
 	if len(token) < minToken || len(token) > maxToken {
-		return fmt.Errorf("a token of %d characters: want %d to %d", len(token), minToken, maxToken)
+		return fmt.Errorf("the token has %d characters, but must have %d to %d", len(token), minToken, maxToken)
 	}
 	for i := range len(token) {
 		if token[i] <= ' ' || token[i] > '~' {
-			return errors.New("a token with white space or a character beyond ASCII: want one token in a line")
+			return errors.New("the token contains white space or a non-ASCII character (expected one token per line)")
 		}
 	}
 	return nil
@@ -237,7 +240,8 @@ func LoadTokens(adminFile, readFile string) (t Tokens, err error) {
 	admin := digests(t.Admin)
 	for _, d := range digests(t.Read) {
 		if d.in(admin) {
-			return Tokens{}, fmt.Errorf("read tokens: %s and %s have a token in common: who may only read would be an admin",
+			return Tokens{}, fmt.Errorf("read tokens: %s and %s share a token, "+
+				"which would give read-only clients admin access; use different tokens",
 				adminFile, readFile)
 		}
 	}

@@ -108,7 +108,7 @@ func TestEveryEndpointIsGuarded(t *testing.T) {
 		switch {
 		case isReader && (w.Code == 401 || w.Code == 403):
 			t.Errorf("%s with a read token: %d", e.path, w.Code)
-		case !isReader && (w.Code != 403 || b.changes.Load() != before || !strings.Contains(w.Body.String(), "may only read")):
+		case !isReader && (w.Code != 403 || b.changes.Load() != before || !strings.Contains(w.Body.String(), "the token is read-only")):
 			t.Errorf("%s with a read token: %d %s, %d changes", e.path, w.Code, w.Body, b.changes.Load()-before)
 		}
 		for _, token := range []string{testToken, adminToken, oldAdmin} {
@@ -218,10 +218,10 @@ func TestReadTokens(t *testing.T) {
 	}
 	for _, tt := range []struct{ name, text, want string }{
 		{"empty", "\n# none\n", "has no token"},
-		{"short", "good-token-of-enough\nsecret\n", ":2: a token of 6 characters: want 16 to 512"},
+		{"short", "good-token-of-enough\nsecret\n", ":2: the token has 6 characters, but must have 16 to 512"},
 		{"words", secret + " " + secret, "white space"},
-		{"binary", secret + "\x00", "white space or a character beyond ASCII"},
-		{"long", strings.Repeat(secret, 100), "a token of 1900 characters"},
+		{"binary", secret + "\x00", "white space or a non-ASCII character"},
+		{"long", strings.Repeat(secret, 100), "the token has 1900 characters"},
 		{"large", strings.Repeat(secret+"\n", 10000), "is larger than"},
 	} {
 		path := file(tt.name, tt.text)
@@ -232,7 +232,7 @@ func TestReadTokens(t *testing.T) {
 	if _, err := ReadTokens(filepath.Join(dir, "none")); err == nil || !strings.Contains(err.Error(), "no such file") {
 		t.Errorf("no file: %v", err)
 	}
-	if _, err := LoadTokens(admin, file("both", readToken+"\n"+secret)); err == nil || !strings.Contains(err.Error(), "in common") || strings.Contains(err.Error(), secret) {
+	if _, err := LoadTokens(admin, file("both", readToken+"\n"+secret)); err == nil || !strings.Contains(err.Error(), "share a token") || strings.Contains(err.Error(), secret) {
 		t.Errorf("one token in both: %v", err)
 	}
 	if got, err := LoadTokens(admin, file("read", readToken)); err != nil || len(got.Admin) != 2 || len(got.Read) != 1 {

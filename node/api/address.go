@@ -21,7 +21,7 @@ const (
 )
 
 // ErrNoAddress means that no node has recorded its address in the data directory.
-var ErrNoAddress = errors.New("no node has left its address there")
+var ErrNoAddress = errors.New("no node has recorded its address there")
 
 // addressVersion is the format version of addressFile.
 const addressVersion = 1
@@ -95,7 +95,8 @@ func ReadEndpoint(dataDir string) (Endpoint, error) {
 	}
 	if e.Version > addressVersion {
 		return Endpoint{},
-			fmt.Errorf("read http address in %s: version is %d, this program knows %d: the node there is a later lsnode, use its program",
+			fmt.Errorf("read http address in %s: format version %d is not supported (expected %d); "+
+				"use the newer lsnode binary that the node runs",
 				filepath.Join(dataDir, addressFile), e.Version, addressVersion)
 	}
 	if e.Address, err = DialAddress(e.Address); err != nil {
@@ -112,11 +113,11 @@ func ParseURL(text string) (address string, secure bool, err error) {
 		u, err := url.Parse(text)
 		if err != nil || u.Hostname() == "" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "" ||
 			u.User != nil {
-			return "", false, fmt.Errorf("read address %q: want HOST:PORT or https://HOST:PORT", text)
+			return "", false, fmt.Errorf("invalid address %q: expected HOST:PORT or https://HOST:PORT", text)
 		}
 		rest = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), map[bool]string{false: "80", true: "443"}[secure]))
 	} else if strings.Contains(text, "/") {
-		return "", false, fmt.Errorf("read address %q: want HOST:PORT or https://HOST:PORT", text)
+		return "", false, fmt.Errorf("invalid address %q: expected HOST:PORT or https://HOST:PORT", text)
 	}
 	address, err = DialAddress(rest)
 	return address, secure, err
@@ -127,7 +128,7 @@ func ParseURL(text string) (address string, secure bool, err error) {
 func DialAddress(address string) (string, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
-		return "", fmt.Errorf("read address %q: want HOST:PORT", address)
+		return "", fmt.Errorf("invalid address %q: expected HOST:PORT", address)
 	}
 	// A listener on [::] also accepts IPv4, which works even on hosts without an IPv6 loopback address.
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {

@@ -14,26 +14,26 @@ import (
 // and advice.
 var (
 	// ErrNoPrimary means that the cluster currently has no primary. The request can be retried. Status 503.
-	ErrNoPrimary = errors.New("no node is primary at present")
+	ErrNoPrimary = errors.New("the cluster has no primary")
 	// ErrLineLost means that the commit a client is waiting for is not part of the cluster's history, for
 	// example because it was lost in a failover. It will never become visible. Status 410.
-	ErrLineLost = errors.New("the cluster's history has left the line of that commit")
+	ErrLineLost = errors.New("that commit was lost in a failover or recovery")
 	// ErrUnknownDatabase means that this node replicates no database of that name. Status 404.
 	ErrUnknownDatabase = errors.New("no such database")
 	// ErrNotPrimary means that the operation requires the primary and this node is not the primary. Status 421.
 	ErrNotPrimary = errors.New("this node is not the primary")
 	// ErrNotServed means that this node is not currently capturing the database's commits for replication.
 	// Status 503.
-	ErrNotServed = errors.New("the database is not captured at the moment")
+	ErrNotServed = errors.New("the database is not currently being replicated")
 	// ErrUnconfirmed means that this node stopped being primary before it could confirm that the commits are
 	// durable on a quorum. Status 504.
-	ErrUnconfirmed = errors.New("this node is not primary any more")
+	ErrUnconfirmed = errors.New("this node is no longer the primary")
 	// ErrUnknownNode means that the cluster has no member of that name. Status 404.
 	ErrUnknownNode = errors.New("no such node")
 	// ErrFewCopies means that a commit cannot become durable on a quorum, because too few nodes with replicas
 	// respond. The cluster can still have a primary, because a witness votes in elections without storing data.
 	// Status 503.
-	ErrFewCopies = errors.New("too few nodes that keep databases answer")
+	ErrFewCopies = errors.New("too few nodes with replicas are reachable")
 	// ErrRefused means that the cluster's current state does not allow the operation, for example because the
 	// target is behind or the node to remove is alive. The wrapping error says what to do. Status 409.
 	ErrRefused = errors.New("refused")
@@ -178,9 +178,9 @@ func (e *NotSynced) Error() string {
 	}
 	has := ""
 	if e.Reached != 0 {
-		has = fmt.Sprintf(", which has %s", e.Reached)
+		has = fmt.Sprintf(" (which is at %s)", e.Reached)
 	}
-	return fmt.Sprintf("sync %s: transaction %s is not on a majority%s: %s has it: %v", e.Database, e.Position.TXID, has,
+	return fmt.Sprintf("sync %s: transaction %s is not on a majority%s; it is on %s: %v", e.Database, e.Position.TXID, has,
 		have, e.Err)
 }
 

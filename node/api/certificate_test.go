@@ -174,7 +174,7 @@ func TestTLS(t *testing.T) {
 	checkError(t, "another authority", s.remote(t, other.file, "", ""), "certificate signed by unknown authority")
 	checkError(t, "this host's authorities", s.remote(t, "", "", ""), "certificate signed by unknown authority")
 	checkError(t, "local", s.local(t), "")
-	checkError(t, "without TLS", (&Client{Address: s.address}).Ready(t.Context()), "it speaks TLS only: name it as https://")
+	checkError(t, "without TLS", (&Client{Address: s.address}).Ready(t.Context()), "the node requires TLS; use https://")
 
 	elsewhere := startTLSServer(t, ca.server("elsewhere", "lsnode.example.com"), nil, t.TempDir())
 	checkError(t, "another name", elsewhere.remote(t, ca.file, "", ""), "cannot validate certificate for 127.0.0.1")
@@ -184,7 +184,7 @@ func TestTLS(t *testing.T) {
 	if err := WriteEndpoint(elsewhere.dataDir, Endpoint{Address: s.address, Pin: elsewhere.cert.Pin()}); err != nil {
 		t.Fatal(err)
 	}
-	checkError(t, "another key", elsewhere.local(t), "something else listens there")
+	checkError(t, "another key", elsewhere.local(t), "another process is listening at that address")
 
 	old := &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS11, MinVersion: tls.VersionTLS10}
 	checkError(t, "TLS 1.1", (&Client{Address: s.address, TLS: old}).Ready(t.Context()), "protocol version")
@@ -222,7 +222,7 @@ func TestCertificateIsRenewed(t *testing.T) {
 	if n := strings.Count(s.log.String(), "private key does not match public key"); n != 1 || !strings.Contains(s.log.String(), files.Key) {
 		t.Errorf("said %d times: %s", n, s.log)
 	}
-	checkError(t, "a reload of half", s.cert.Reload(), "give a certificate and the key that it was made for")
+	checkError(t, "a reload of half", s.cert.Reload(), "provide a certificate and its matching key")
 	mustWriteFile(t, files.Key, mustReadFile(t, next.Key))
 	expire()
 	checkError(t, "renewed", s.remote(t, second.file, "", ""), "")
@@ -289,7 +289,7 @@ func TestWrongCertificateFiles(t *testing.T) {
 	}{
 		{"no certificate", Files{Cert: none, Key: good.Key, ClientCA: ""}, []string{none, "no such file", "--http-cert"}},
 		{"no key", Files{Cert: good.Cert, Key: none, ClientCA: ""}, []string{none, good.Cert, "no such file", "--http-key"}},
-		{"another key", Files{Cert: good.Cert, Key: other.Key, ClientCA: ""}, []string{good.Cert, other.Key, "private key does not match public key", "give a certificate and the key"}},
+		{"another key", Files{Cert: good.Cert, Key: other.Key, ClientCA: ""}, []string{good.Cert, other.Key, "private key does not match public key", "provide a certificate and its matching key"}},
 		{"no PEM", Files{Cert: text, Key: good.Key, ClientCA: ""}, []string{text, "failed to find any PEM data"}},
 		{"the other way round", Files{Cert: good.Key, Key: good.Cert, ClientCA: ""}, []string{good.Key, "PEM"}},
 		{"no authorities", Files{Cert: good.Cert, Key: good.Key, ClientCA: none}, []string{none, "--http-client-ca"}},
@@ -314,11 +314,11 @@ func TestParseURL(t *testing.T) {
 		{"https://lsnode.example.com", "lsnode.example.com:443", true, ""},
 		{"https://[::]:7480", "127.0.0.1:7480", true, ""},
 		{"https://[::1]", "[::1]:443", true, ""},
-		{"https://", "", false, "want HOST:PORT or https://HOST:PORT"},
-		{"https://n1:7480/v1/status", "", false, "want HOST:PORT or https://HOST:PORT"},
-		{"https://user:secret@n1", "", false, "want HOST:PORT or https://HOST:PORT"},
-		{"ftp://n1", "", false, "want HOST:PORT"},
-		{"n1", "", false, "want HOST:PORT"},
+		{"https://", "", false, "expected HOST:PORT or https://HOST:PORT"},
+		{"https://n1:7480/v1/status", "", false, "expected HOST:PORT or https://HOST:PORT"},
+		{"https://user:secret@n1", "", false, "expected HOST:PORT or https://HOST:PORT"},
+		{"ftp://n1", "", false, "expected HOST:PORT"},
+		{"n1", "", false, "expected HOST:PORT"},
 	} {
 		address, secure, err := ParseURL(tt.text)
 		checkError(t, tt.text, err, tt.err)

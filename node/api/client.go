@@ -93,7 +93,8 @@ func (c *Client) SyncArchived(ctx context.Context, db string, timeout time.Durat
 	query := url.Values{"timeout": {timeout.String()}, "archived": {"true"}}
 	synced, err := postAs[Synced](ctx, c, databasePath(db, "sync"), query)
 	if err == nil && !synced.Archived {
-		err = fmt.Errorf("sync %s: a majority has it, and the node at %s can't tell whether the archive has: it runs an earlier version of lsnode",
+		err = fmt.Errorf("sync %s: the commits are on a majority, "+
+			"but the node at %s runs an earlier version of lsnode and cannot confirm that they are archived",
 			db, c.Address)
 	}
 	return synced, err
@@ -172,10 +173,10 @@ func (c *Client) sendWith(ctx context.Context, token string, q request) (*http.R
 	}
 	r, err := http.NewRequestWithContext(ctx, q.method, u.String(), bytes.NewReader(q.body))
 	if err != nil {
-		return nil, fmt.Errorf("ask node at %s: %w", c.Address, err)
+		return nil, fmt.Errorf("request to node at %s: %w", c.Address, err)
 	}
 	if r.URL, err = r.URL.Parse(q.path); err != nil {
-		return nil, fmt.Errorf("ask node at %s: %w", c.Address, err)
+		return nil, fmt.Errorf("request to node at %s: %w", c.Address, err)
 	}
 	r.URL.RawQuery = q.query.Encode()
 	maps.Copy(r.Header, q.header)
@@ -202,7 +203,7 @@ func (c *Client) sendWith(ctx context.Context, token string, q request) (*http.R
 		if u, ok := errors.AsType[*url.Error](err); ok { // drop the url.Error wrapper, whose message repeats the full URL
 			err = u.Err
 		}
-		return nil, fmt.Errorf("ask node at %s: %w", c.Address, err)
+		return nil, fmt.Errorf("request to node at %s: %w", c.Address, err)
 	}
 	return resp, nil
 }
@@ -248,7 +249,7 @@ func (c *Client) readResponse(resp *http.Response, result any) error {
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponse))
 	if err != nil {
-		return fmt.Errorf("read answer of node at %s: %w", c.Address, err)
+		return fmt.Errorf("read response of node at %s: %w", c.Address, err)
 	}
 	return c.decodeResponse(resp.StatusCode, body, result)
 }
@@ -263,7 +264,7 @@ func (c *Client) decodeResponse(code int, body []byte, result any) error {
 		return nil
 	}
 	if err := json.Unmarshal(body, result); err != nil {
-		return fmt.Errorf("read answer of node at %s: %w", c.Address, err)
+		return fmt.Errorf("read response of node at %s: %w", c.Address, err)
 	}
 	return nil
 }
@@ -274,10 +275,11 @@ func responseError(address string, code int, body []byte) error {
 	var e errorBody
 	if code == http.StatusBadRequest && bytes.Contains(body,
 		[]byte("HTTP request to an HTTPS server")) { // this text comes from net/http's server
-		return fmt.Errorf("ask node at %s: it speaks TLS only: name it as https://%s", address, address)
+		return fmt.Errorf("request to node at %s: the node requires TLS; use https://%s", address, address)
 	}
 	if json.Unmarshal(body, &e) != nil || e.Error == "" {
-		return fmt.Errorf("ask node at %s: it answered %d %s without saying why: is it an lsnode?", address, code,
+		return fmt.Errorf("request to node at %s: unexpected response %d %s; "+
+			"check that this is the HTTP address of an lsnode node", address, code,
 			http.StatusText(code))
 	}
 	return &Error{Code: code, Message: e.Error, Unmade: e.Unmade}

@@ -84,7 +84,7 @@ func TestClientErrors(t *testing.T) {
 		}))
 		address := srv.Listener.Addr().String()
 		err := (&Client{Address: address}).Leave(t.Context(), time.Second)
-		want := "ask node at " + address + ": it answered 404 Not Found without saying why: is it an lsnode?"
+		want := "request to node at " + address + ": unexpected response 404 Not Found; check that this is the HTTP address of an lsnode node"
 		if err == nil || err.Error() != want {
 			t.Errorf("%q: got %v\nwant %s", body, err, want)
 		}
@@ -144,7 +144,7 @@ func TestReadToken(t *testing.T) {
 func TestAddressOfLaterVersion(t *testing.T) {
 	dir := t.TempDir()
 	for text, want := range map[string]string{
-		`{"version":2,"addresses":[]}`:      "version is 2, this program knows 1: the node there is a later lsnode, use its program",
+		`{"version":2,"addresses":[]}`:      "format version 2 is not supported (expected 1); use the newer lsnode binary that the node runs",
 		`{"address":"127.0.0.1:7480"}`:      "",
 		`{"version":1,"address":"[::1]:1"}`: "",
 	} {

@@ -17,7 +17,7 @@ func CheckOrigin(origin string) error {
 	u, err := url.Parse(origin)
 	if err != nil || u.Hostname() == "" || origin != u.Scheme+"://"+strings.ToLower(u.Host) ||
 		strings.Contains(u.Host, "*") || u.Scheme == "https" && u.Port() == "443" || u.Scheme == "http" && u.Port() == "80" {
-		return fmt.Errorf("CORS origin %q: want * or SCHEME://HOST[:PORT] in lower case, without a path, wildcard or "+
+		return fmt.Errorf("CORS origin %q: expected * or SCHEME://HOST[:PORT] in lower case, without a path, wildcard or "+
 			"default port, as in https://app.example.com", origin)
 	}
 	return nil

@@ -63,7 +63,7 @@ func lastEventID(r *http.Request, log *events.Log) (uint64, error) {
 		}
 		id, err := strconv.ParseUint(from.text, 10, 62)
 		if err != nil {
-			return 0, fmt.Errorf("%s=%s: want the ID of an event, or 0 for all that are kept", from.what, from.text)
+			return 0, fmt.Errorf("%s=%s: expected an event ID, or 0 for all retained events", from.what, from.text)
 		}
 		return id, nil
 	}
@@ -110,7 +110,7 @@ func (o *eventWriter) follow(ctx context.Context, log *events.Log, since uint64)
 		}
 		if gap {
 			all = append([]events.Event{{Type: events.Gap, Time: time.Now().UTC(),
-				Reason: "events before this one are not kept any more"}}, all...)
+				Reason: "earlier events are no longer retained"}}, all...)
 		}
 		for _, e := range all {
 			since = max(since, e.ID)

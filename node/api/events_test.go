@@ -112,8 +112,8 @@ func TestEventsAsked(t *testing.T) {
 		{"/v1/events?since=4&tables=notes", "", "id: 7", 200}, // AnyTable matches every filter
 		{"/v1/events?since=4&tables=notes,ORDERS", "", "id: 5", 200},
 		{"/v1/events?since=3&tables=notes", "", "id: 4", 200}, // the table filter applies only to commits
-		{"/v1/events?since=x", "", `{"error":"since=x: want the ID of an event, or 0 for all that are kept"}`, 400},
-		{"/v1/events", "-1", `{"error":"header Last-Event-ID=-1: want the ID of an event, or 0 for all that are kept"}`, 400},
+		{"/v1/events?since=x", "", `{"error":"since=x: expected an event ID, or 0 for all retained events"}`, 400},
+		{"/v1/events", "-1", `{"error":"header Last-Event-ID=-1: expected an event ID, or 0 for all retained events"}`, 400},
 	} {
 		ctx, cancel := context.WithCancel(t.Context())
 		r, err := http.NewRequestWithContext(ctx, "GET", "http://"+c.Address+tt.target, nil)

@@ -76,7 +76,7 @@ func (s *Server) replica(w http.ResponseWriter, r *http.Request) {
 // no limit.
 func replicaProblem(st Status, maxLag time.Duration) string {
 	if st.Role != RoleFollower {
-		return fmt.Sprintf("%s is %s, no follower", st.Node, st.Role)
+		return fmt.Sprintf("%s is %s, not a follower", st.Node, st.Role)
 	}
 	if len(st.Databases) == 0 {
 		return fmt.Sprintf("%s has no database yet", st.Node)
@@ -148,7 +148,8 @@ func (s *Server) acquireWaitSlot(w http.ResponseWriter, what string) (release fu
 	}
 	s.waiting.Add(-1)
 	w.Header().Set("Retry-After", "1")
-	writeError(w, http.StatusServiceUnavailable, fmt.Sprintf("%s: %d requests wait already", what, s.cfg.MaxWaits))
+	writeError(w, http.StatusServiceUnavailable, fmt.Sprintf("%s: too many requests are waiting (limit %d); retry later",
+		what, s.cfg.MaxWaits))
 	return nil, false
 }
 
@@ -177,14 +178,15 @@ func (s *Server) verify(w http.ResponseWriter, r *http.Request) {
 func (s *Server) remove(w http.ResponseWriter, r *http.Request) {
 	node := r.URL.Query().Get("node")
 	if node == "" {
-		writeError(w, http.StatusBadRequest, "remove: name the node with ?node=NAME")
+		writeError(w, http.StatusBadRequest, "remove: specify the node with ?node=NAME")
 		return
 	}
 	if r.URL.Query().Get("force") != "true" {
 		for _, m := range s.cfg.Backend.Status(r.Context()).Nodes {
 			if (m.Name == node || m.ID == node) && m.Voter && m.Alive {
-				writeError(w, http.StatusConflict, fmt.Sprintf("remove %s: it is alive and votes, and removing is for dead nodes: "+
-					"use lsnode leave on its host, or lsnode remove --force here (force=true)", m.Name))
+				writeError(w, http.StatusConflict, fmt.Sprintf("remove %s: the node is a live voter, "+
+					"and remove is meant for dead nodes; "+
+					"run lsnode leave on its host, or lsnode remove --force here (force=true)", m.Name))
 				return
 			}
 		}
@@ -222,7 +224,7 @@ func durationParam(r *http.Request, name string, defaultValue time.Duration) (ti
 	}
 	d, err := units.ParseDuration(text)
 	if err != nil || d < 0 || d > maxTimeout {
-		return 0, fmt.Errorf("%s=%s: want a duration from 0s to %s, such as 500ms or 5s", name, text, maxTimeout)
+		return 0, fmt.Errorf("%s=%s: expected a duration from 0s to %s, such as 500ms or 5s", name, text, maxTimeout)
 	}
 	return d, nil
 }

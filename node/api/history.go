@@ -88,7 +88,7 @@ type Killed struct {
 
 func (s *Server) drill(w http.ResponseWriter, r *http.Request) {
 	if kind := r.URL.Query().Get("kind"); kind != "kill" {
-		writeError(w, http.StatusBadRequest, "drill: name it with ?kind=kill; a switchover is POST /v1/switchover")
+		writeError(w, http.StatusBadRequest, "drill: specify ?kind=kill; for a switchover, use POST /v1/switchover")
 		return
 	}
 	s.runChange(w, r, func(ctx context.Context) (any, error) { return s.cfg.Backend.Drill(ctx) })

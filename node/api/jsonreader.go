@@ -33,7 +33,7 @@ func (in jsonReader) container(open json.Delim, each func(index int) error) erro
 		return err
 	}
 	if token != open {
-		return fmt.Errorf("read JSON: got %v, want %v", token, open)
+		return fmt.Errorf("read JSON: got %v, expected %v", token, open)
 	}
 	return in.members(each)
 }

@@ -54,7 +54,8 @@ func tokenForReads(dataDir string) string {
 }
 
 // errPin means that the server's public key does not match the digest in the data directory.
-var errPin = errors.New("its certificate has another key than the node of the data dir: something else listens there")
+var errPin = errors.New("the server's certificate does not match the key recorded in the data directory; " +
+	"another process is listening at that address")
 
 // pinnedTLS returns a client configuration that accepts only the public key recorded in the data directory.
 // It presents the certificate in clientFile if that file exists.
@@ -97,7 +98,7 @@ func MakeLocalCertificate(dataDir string) (*x509.Certificate, error) {
 		err = replaceFile(filepath.Join(dataDir, clientFile), body, 0o600)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("make a client certificate for this host: %w", err)
+		return nil, fmt.Errorf("create a client certificate for this host: %w", err)
 	}
 	return cert, nil
 }

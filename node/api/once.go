@@ -83,7 +83,7 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	req := Once{ID: query.Get("id"), Command: query.Get("command"), Digest: query.Get("digest"), Databases: query["db"],
 		Retry: query.Get("retry") == "true", UnderExec: query.Get("exec") == "true"}
 	if !ok || req.ID == "" || req.Digest == "" {
-		writeError(w, http.StatusBadRequest, "once: name the release with ?id= and its command with ?command= and ?digest=")
+		writeError(w, http.StatusBadRequest, "once: specify the release with ?id= and its command with ?command= and ?digest=")
 		return
 	}
 	release, ok := s.acquireWaitSlot(w, "run once")
@@ -156,7 +156,8 @@ func (s *Server) endOnce(w http.ResponseWriter, r *http.Request) {
 	attempt, err := strconv.ParseUint(query.Get("attempt"), 10, 64)
 	status, statusErr := strconv.Atoi(query.Get("status"))
 	if !ok || err != nil || statusErr != nil {
-		writeError(w, http.StatusBadRequest, "once: say which one has ended, and how, with ?id=, ?attempt= and ?status=")
+		writeError(w, http.StatusBadRequest, "once: specify the finished attempt and its exit status with ?id=, "+
+			"?attempt= and ?status=")
 		return
 	}
 	end := OnceEnd{ID: query.Get("id"), Attempt: attempt, Status: status, Databases: query["db"]}
@@ -199,7 +200,7 @@ func (c *Client) Once(ctx context.Context, req Once, each func(OnceStep) error) 
 		}
 		var step OnceStep
 		if err := json.Unmarshal(line, &step); err != nil {
-			return fmt.Errorf("read answer of node at %s: %w", c.Address, err)
+			return fmt.Errorf("read response of node at %s: %w", c.Address, err)
 		}
 		if err := each(step); err != nil {
 			return err

@@ -8,7 +8,7 @@ import (
 
 // ErrRevoked is the cause with which a request's context is cancelled when the request's token is rotated or
 // removed.
-var ErrRevoked = errors.New("the token of this request was rotated or removed: repeat the request with a valid token")
+var ErrRevoked = errors.New("the token of this request was rotated or removed; repeat the request with a valid token")
 
 // authorization is a request or an open SQL transaction that may continue only while its token is valid.
 type authorization struct {

@@ -45,11 +45,11 @@ func parsePoint(query url.Values) (p Point, err error) {
 	txid, at := query.Get("txid"), query.Get("timestamp")
 	switch {
 	case (txid == "") == (at == ""):
-		return p, errors.New("name the point with either ?timestamp=RFC3339 or ?txid= and 16 hex digits")
+		return p, errors.New("specify the restore point with either ?timestamp=RFC3339 or ?txid= and 16 hex digits")
 	case txid != "":
 		p.TXID, err = walstream.ParseTXID(txid)
 		if err == nil && p.TXID == 0 {
-			err = errors.New("txid: the first one is 1")
+			err = errors.New("txid must be at least 1")
 		}
 		return p, err
 	}

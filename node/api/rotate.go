@@ -62,7 +62,7 @@ func (s *Server) rotate(w http.ResponseWriter, r *http.Request) {
 	var body rotateBody
 	if err := json.NewDecoder(r.Body).Decode(&body); err != nil && !errors.Is(err, io.EOF) {
 		// Do not include the decoder's error, which may quote the token.
-		writeError(w, http.StatusBadRequest, `token: the body is to be JSON: {"token":"lsn1-…"}, or nothing`)
+		writeError(w, http.StatusBadRequest, `token: the body must be empty or JSON of the form {"token":"lsn1-…"}`)
 		return
 	}
 	query := r.URL.Query()
@@ -85,7 +85,7 @@ func (c *Client) RotateToken(ctx context.Context, r Rotate, timeout time.Duratio
 		var err error
 		body, err = json.Marshal(rotateBody{Token: r.Token})
 		if err != nil {
-			return Rotated{}, fmt.Errorf("change the cluster's token: %w", err)
+			return Rotated{}, fmt.Errorf("rotate the cluster's token: %w", err)
 		}
 	}
 	return call[Rotated](ctx, c, request{method: http.MethodPost, path: "/v1/token/rotate", query: query, body: body})

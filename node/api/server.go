@@ -237,7 +237,7 @@ func notFound(w http.ResponseWriter, r *http.Request) {
 func writeJSON(w http.ResponseWriter, code int, v any) {
 	body, err := json.Marshal(v)
 	if err != nil {
-		code, body = http.StatusInternalServerError, []byte(`{"error":"the answer can't be written as JSON"}`)
+		code, body = http.StatusInternalServerError, []byte(`{"error":"cannot encode the response as JSON"}`)
 	}
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout))
 	w.Header().Set("Content-Type", "application/json")

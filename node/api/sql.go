@@ -140,7 +140,7 @@ func (s *Server) readSQL(w http.ResponseWriter, r *http.Request,
 		status := http.StatusBadRequest
 		if tooLarge := new(http.MaxBytesError); errors.As(err, &tooLarge) {
 			status = http.StatusRequestEntityTooLarge
-			err = fmt.Errorf("the request has more than %d bytes: send it in parts", tooLarge.Limit)
+			err = fmt.Errorf("the request is larger than %d bytes; split it", tooLarge.Limit)
 		}
 		return q, nil, &SQLError{status, "BAD_REQUEST", err.Error()}
 	}
@@ -173,7 +173,7 @@ func (q *SQLRequest) parseHeaders(h http.Header) (err error) {
 	case "no":
 		q.NoWait = true
 	default:
-		return fmt.Errorf("%s: %q: want majority, archive or no", headerCommit, waits)
+		return fmt.Errorf("%s: %q: expected majority, archive or no", headerCommit, waits)
 	}
 	if text := h.Get(headerBookmark); text != "" {
 		if q.Seen, err = walstream.ParseBookmark(text); err != nil {
@@ -182,7 +182,7 @@ func (q *SQLRequest) parseHeaders(h http.Header) (err error) {
 	}
 	if text := h.Get(headerTime); text != "" {
 		if q.Time, err = units.ParseDuration(text); err != nil || q.Time <= 0 || q.Time > maxTimeout {
-			return fmt.Errorf("%s: %q: want a duration up to %s", headerTime, text, maxTimeout)
+			return fmt.Errorf("%s: %q: expected a duration up to %s", headerTime, text, maxTimeout)
 		}
 	}
 	return nil

@@ -89,7 +89,7 @@ func (s *Server) rollBack(q SQLRequest, baton string) {
 		_, err = s.cfg.SQL.Do(ctx, q)
 	}
 	if err != nil {
-		s.cfg.Logger.Warn("roll back the SQL transaction of a revoked token; it ends at its time limit instead",
+		s.cfg.Logger.Warn("cannot roll back the SQL transaction of a revoked token; it will end at its time limit",
 			"database", q.Database, "error", err)
 	}
 }

@@ -56,7 +56,7 @@ func serveSQLVersion(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteSt
 // database by the token instead could run the SQL on another database than the URL names.
 func serveMissingSlash(w http.ResponseWriter, r *http.Request) {
 	writeSQLError(w, &SQLError{http.StatusNotFound, "NO_DATABASE", r.URL.Path + ": the client has dropped the " +
-		"database name from the URL: end the URL with a slash, as in https://HOST:7480/db/app/"})
+		"database name from the URL; end the URL with a slash, as in https://HOST:7480/db/app/"})
 }
 
 // mergeSlashes replaces a double slash in a path below /db/ with a single one. The Rust client appends

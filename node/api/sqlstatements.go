@@ -73,7 +73,7 @@ func (c *statementsResponse) convert() error {
 		c.putError(c.stepError)
 	case c.batchError == nil && !c.autocommit:
 		c.putError(&hrana.Error{Code: hrana.BadRequest,
-			Message: "the request left a transaction open, which was rolled back: send COMMIT in the same request"})
+			Message: "the request left a transaction open, which was rolled back; send COMMIT in the same request"})
 	}
 	for c.written < c.count {
 		c.putError(c.batchError)

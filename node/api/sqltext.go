@@ -24,7 +24,7 @@ func checkText(body []byte) error {
 		return nil
 	}
 	return &SQLError{http.StatusBadRequest, hrana.BadRequest, fmt.Sprintf("read request: the text at byte %d %s, "+
-		"and nothing was executed: convert the text to UTF-8, or send it as a blob", at, problem)}
+		"and nothing was executed; convert the text to UTF-8, or send it as a blob", at, problem)}
 }
 
 // invalidUTF8 returns the offset of the first invalid UTF-8 sequence in text, or -1.

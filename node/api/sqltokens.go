@@ -53,7 +53,7 @@ func ReadSQLTokens(file string) (all SQLTokens, err error) {
 			one.rules = append(one.rules, rule)
 		}
 		if len(one.rules) == 0 {
-			return errors.New("a token that opens nothing: want TOKEN DATABASE:read, :write or :changes")
+			return errors.New("the token grants no access (expected TOKEN DATABASE:read, :write or :changes)")
 		}
 		all = append(all, one)
 		return checkToken(fields[0])
@@ -66,7 +66,7 @@ func parseSQLRule(text string) (sqlRule, error) {
 	_, err := path.Match(pattern, "")
 	oneField := pattern != "" && pattern[0] != '#' && !strings.ContainsFunc(pattern, unicode.IsSpace)
 	if err != nil || !oneField || mode != "read" && mode != "write" && mode != "changes" {
-		return sqlRule{}, errors.New("want DATABASE:read, DATABASE:write or DATABASE:changes, where * matches any text")
+		return sqlRule{}, errors.New("expected DATABASE:read, DATABASE:write or DATABASE:changes, where * matches any text")
 	}
 	return sqlRule{pattern: pattern, write: mode == "write", changes: mode == "changes"}, nil
 }
@@ -128,7 +128,7 @@ func (s *Server) routeChanges(next http.Handler) http.Handler {
 		if !valid() {
 			w.Header().Set("WWW-Authenticate", `Bearer realm="lsnode"`)
 			writeError(w, http.StatusUnauthorized, r.URL.Path+": row changes require the header Authorization: Bearer TOKEN, "+
-				"on this host too, with the cluster's token or one that has DATABASE:changes in --http-sql-token-file")
+				"even on this host, with the cluster's token or one that has DATABASE:changes in --http-sql-token-file")
 			return
 		}
 		ctx, done := s.cfg.Access.whileValid(r.Context(), valid)
@@ -153,7 +153,7 @@ func (s *Server) authorizeSQL(r *http.Request, q *SQLRequest) (valid func() bool
 	}
 	if !given {
 		return refuse(http.StatusUnauthorized, "UNAUTHORIZED",
-			"SQL needs the header Authorization: Bearer TOKEN, with a token of --http-sql-token-file or the cluster's")
+			"SQL requires the header Authorization: Bearer TOKEN, with a token from --http-sql-token-file or the cluster's token")
 	}
 	if q.Time > 0 && !isClusterToken() {
 		return refuse(http.StatusForbidden, "FORBIDDEN",
@@ -169,7 +169,7 @@ func (s *Server) authorizeSQL(r *http.Request, q *SQLRequest) (valid func() bool
 		}
 		if len(accessible) > 1 {
 			return refuse(http.StatusNotFound, "NO_DATABASE",
-				"the token opens several databases: name one in the URL, as in /db/"+accessible[0]+"/")
+				"the token grants access to several databases; specify one in the URL, as in /db/"+accessible[0]+"/")
 		}
 		if len(accessible) == 1 {
 			database = accessible[0]
@@ -178,7 +178,7 @@ func (s *Server) authorizeSQL(r *http.Request, q *SQLRequest) (valid func() bool
 	read, write := permissions(database)
 	if !read || database == "" {
 		return refuse(http.StatusForbidden, "FORBIDDEN",
-			"the token opens no such database here for SQL: see --http-sql-token-file")
+			"the token grants SQL access to no such database on this node; see --http-sql-token-file")
 	}
 	q.Database, q.Write = database, write && r.Header.Get(headerReadOnly) == ""
 	writes := q.Write

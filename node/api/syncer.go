@@ -61,7 +61,7 @@ func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
 		}
 	}
 	return Synced{}, &Error{Code: http.StatusGatewayTimeout,
-		Message: "the database was closed to writers since, and what was committed before may be lost"}
+		Message: "the database has been read-only in the meantime, so earlier commits may be lost"}
 }
 
 // maxSyncAttempts limits the requests that one call to Sync makes. Sync repeats its request if a delayed
@@ -129,7 +129,7 @@ func (s *Syncer) roundTrip() (Synced, error) {
 	if err != nil {
 		_ = conn.Close()
 		s.conn = nil
-		return Synced{}, fmt.Errorf("ask node at %s: connection for syncs: %w", s.client.Address, err)
+		return Synced{}, fmt.Errorf("sync connection to node at %s: %w", s.client.Address, err)
 	}
 	var synced Synced
 	return synced, s.client.decodeResponse(status, body, &synced)

@@ -25,7 +25,7 @@ type ArchiveTested struct {
 func (s *Server) testArchive(w http.ResponseWriter, r *http.Request) {
 	b, ok := s.cfg.Backend.(ArchiveTester)
 	if !ok {
-		writeError(w, http.StatusConflict, "there is no archive here to try out")
+		writeError(w, http.StatusConflict, "test restore: this node has no archive")
 		return
 	}
 	s.runChange(w, r, func(ctx context.Context) (any, error) { return b.TestArchive(ctx, r.PathValue("name")) })

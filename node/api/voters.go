@@ -68,14 +68,14 @@ func (s *Status) SetMissedRecovery() {
 // deadNote returns the advice about dead voters for Voters.Note. spare is how many more voters can fail; it
 // is negative if the quorum is lost.
 func deadNote(dead []string, spare int) string {
-	who, they, removes := dead[0]+" votes and is not alive", "it", "lsnode remove "+dead[0]+" takes it out"
+	who, they, removes := dead[0]+" is a voter and is down", "it", "lsnode remove "+dead[0]
 	if len(dead) > 1 {
-		who, they, removes = strings.Join(dead, ", ")+" vote and are not alive", "they", "lsnode remove NAME takes each out"
+		who, they, removes = strings.Join(dead, ", ")+" are voters and are down", "they", "lsnode remove NAME for each"
 	}
 	may := "no other host may fail now"
 	switch {
 	case spare < 0:
-		return fmt.Sprintf("%s: no majority is left, and nobody can write until one is. If %s can't be started any more: lsnode recover",
+		return fmt.Sprintf("%s: no majority is left, so writes are unavailable. If %s cannot be restarted, run lsnode recover",
 			who, they)
 	case spare == 1:
 		may = "one more host may fail"
@@ -86,6 +86,6 @@ func deadNote(dead []string, spare int) string {
 	if they == "they" {
 		be = "are"
 	}
-	return fmt.Sprintf("%s: %s. If %s %s gone for good, %s, which works only while there is a majority", who, may, they,
+	return fmt.Sprintf("%s: %s. If %s %s permanently lost, run %s, which works only while there is a majority", who, may, they,
 		be, removes)
 }

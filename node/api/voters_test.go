@@ -25,7 +25,7 @@ func TestCountVoters(t *testing.T) {
 		{"v", "", 0, nil, ""},
 		{"vr", VotePossible, 0, nil, ""},
 		{"vvv", "", 1, nil, ""},
-		{"vvx", "", 0, []string{"n3"}, "no other host may fail now. If it is gone for good, lsnode remove n3 takes"},
+		{"vvx", "", 0, []string{"n3"}, "no other host may fail now. If it is permanently lost, run lsnode remove n3,"},
 		{"vvxr", VoteUnneeded, 0, []string{"n3"}, "no other host may fail now"},
 		{"vxx", "", 0, []string{"n2", "n3"}, "no majority is left"},
 		{"vvvvv", "", 2, nil, ""},

@@ -42,7 +42,7 @@ type Ended struct {
 
 // Error implements the error interface.
 func (e *Ended) Error() string {
-	return fmt.Sprintf("the application has ended with status %d", e.Status)
+	return fmt.Sprintf("the application exited with status %d", e.Status)
 }
 
 // Life identifies one run of the application. Requesting a different Life restarts the application. The
@@ -104,7 +104,7 @@ func (c *Child) Halt(ctx context.Context) error {
 		select {
 		case <-change:
 		case <-ctx.Done():
-			return fmt.Errorf("wait for the application's end: %w", context.Cause(ctx))
+			return fmt.Errorf("wait for the application to exit: %w", context.Cause(ctx))
 		}
 	}
 }
@@ -171,7 +171,7 @@ func (c *Child) Run(ctx context.Context) error {
 			case end.err != nil:
 				return end.err
 			default:
-				c.config.Logger.Warn("application has ended by itself: this node ends as well", "status", end.status)
+				c.config.Logger.Warn("the application exited; stopping this node", "status", end.status)
 				return &Ended{Status: end.status}
 			}
 			continue

@@ -64,11 +64,11 @@ func isPipe(info os.FileInfo) bool { return info.Mode()&(os.ModeNamedPipe|os.Mod
 func (o *outputs) open(at **os.File, log *slog.Logger) error {
 	r, w, err := os.Pipe()
 	if err != nil {
-		return fmt.Errorf("make a pipe for its output: %w", err)
+		return fmt.Errorf("create output pipe: %w", err)
 	}
 	to, done := *at, make(chan struct{})
 	out := logwriter.New(to, func(lines int) {
-		log.Warn("lines that the application has written are missing: nobody has read them, or they could not be written",
+		log.Warn("dropped lines of application output because they were not read in time or could not be written",
 			"output", to.Name(), "lines", lines)
 	})
 	var from io.Reader = r

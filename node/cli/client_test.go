@@ -321,7 +321,7 @@ func TestWait(t *testing.T) {
 		err  string
 	}{
 		{"app", 0, ""},
-		{"gone", 1, "lsnode: wait for gone: epoch 2: the cluster's history has left the line of that commit\n"},
+		{"gone", 1, "lsnode: wait for gone: epoch 2: that commit was lost in a failover or recovery\n"},
 		{"slow", 1, "lsnode: wait for slow: transaction 0000000000000002 of slow is not visible within 20ms\n"},
 	} {
 		got := call(t, nil, nil, "wait", tt.db, bookmark, "--timeout", "20ms", "--data-dir", n.dataDir)
@@ -400,8 +400,8 @@ func TestHealth(t *testing.T) {
 	}
 	// A node that is waiting for its database to be created is healthy. Otherwise an orchestrator that waits
 	// for a healthy node would never start the application.
-	n.readyErr = &api.Error{Message: "waiting for the application to make app", Unmade: []string{"app"}}
-	if got := call(t, nil, nil, "health", "--http", n.address); got.code != 0 || got.out != "ready, waiting for the application to make app\n" {
+	n.readyErr = &api.Error{Message: "waiting for the application to create app", Unmade: []string{"app"}}
+	if got := call(t, nil, nil, "health", "--http", n.address); got.code != 0 || got.out != "ready, waiting for the application to create app\n" {
 		t.Errorf("nobody has made the database yet: %+v", got)
 	}
 }

@@ -159,7 +159,7 @@ func TestReloadBySignal(t *testing.T) {
 	configure("db: ["+first+", "+second+"]", "timing: wan", "proxy: 127.0.0.1:0=127.0.0.1:1")
 	hup()
 	awaitLog(`"setting":"timing"`)
-	const taken = `"msg":"read the configuration again"`
+	const taken = `"msg":"reloaded the configuration"`
 	awaitLog(taken)
 	if got := log.String(); !strings.Contains(got, `"setting":"proxy"`) || strings.Contains(got, "proxy-hold") {
 		t.Errorf("a proxy was added, and it says:\n%s", got)

@@ -107,7 +107,7 @@ func TestTokensAndTLS(t *testing.T) {
 	check(0, "", "pause", "--data-dir", data)
 	check(0, "", "resume", "--data-dir", data)
 	check(1, "certificate", remotely(readToken, "status")...)
-	check(1, "it speaks TLS only: name it as https://", "status", "--http", address)
+	check(1, "the node requires TLS; use https://", "status", "--http", address)
 
 	hup := func(want string) {
 		t.Helper()
@@ -122,7 +122,7 @@ func TestTokensAndTLS(t *testing.T) {
 			return nil
 		})
 	}
-	const taken = `"msg":"read the configuration again"`
+	const taken = `"msg":"reloaded the configuration"`
 	writeSelfSignedCert(t, cert, key, "127.0.0.1")
 	hup(taken)
 	check(0, "this node n1 (primary)", "status", "--data-dir", data)
@@ -135,7 +135,7 @@ func TestTokensAndTLS(t *testing.T) {
 	check(0, "this node n1", remotely(adminToken, "status")...)
 	check(0, "the first primary", remotely(readToken, "history")...)
 	check(0, "", remotely(readToken, "sync", "app")...)
-	check(1, "the given token may only read", remotely(readToken, "pause")...)
+	check(1, "the token is read-only", remotely(readToken, "pause")...)
 	check(2, "--http-token-file with an admin token", remotely("", "pause")...)
 	check(0, "", remotely(adminToken, "pause")...)
 	check(0, "", remotely(adminToken, "resume")...)
@@ -150,7 +150,7 @@ func TestTokensAndTLS(t *testing.T) {
 	check(1, "is none of this node's", remotely(readToken, "status")...)
 	check(0, "this node n1", remotely(nextReadToken, "status")...)
 	writeFile(t, at("readers"), "short\n")
-	hup("goes on with the one that it has")
+	hup("keeping the current one")
 	check(0, "this node n1", remotely(nextReadToken, "status")...)
 	check(0, "this node n1", "status", "--data-dir", data)
 }

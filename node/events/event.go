@@ -117,13 +117,13 @@ func (e Event) encode() ([]byte, error) {
 func Decode(b []byte) (Event, error) {
 	var e Event
 	if len(b) > maxEvent {
-		return e, fmt.Errorf("decode event: %d bytes are more than %d", len(b), maxEvent)
+		return e, fmt.Errorf("decode event: %d bytes exceed the limit of %d", len(b), maxEvent)
 	}
 	if err := json.Unmarshal(b, &e); err != nil {
 		return Event{}, fmt.Errorf("decode event: %w", err)
 	}
 	if e.Type == "" {
-		return Event{}, fmt.Errorf("decode event %d: it has no type", e.ID)
+		return Event{}, fmt.Errorf("decode event %d: the type is missing", e.ID)
 	}
 	return e, nil
 }

@@ -297,7 +297,7 @@ func TestFileOfLaterVersion(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := Open(Options{Path: path})
-	if err == nil || !strings.Contains(err.Error(), path+": version is 2, this program knows 1: a later lsnode wrote it, upgrade this one") {
+	if err == nil || !strings.Contains(err.Error(), path+": format version 2 is not supported (expected 1); a newer lsnode wrote the file, so upgrade this node") {
 		t.Errorf("opened with %v", err)
 	}
 	if got, _ := os.ReadFile(path); string(got) != later {

@@ -72,7 +72,8 @@ func parse(in io.Reader) (events []Event, reserved uint64, err error) {
 			Version int `json:"version"`
 		}
 		if json.Unmarshal(line, &head) == nil && head.Version > fileVersion {
-			return nil, 0, fmt.Errorf("version is %d, this program knows %d: a later lsnode wrote it, upgrade this one",
+			return nil, 0, fmt.Errorf("format version %d is not supported (expected %d); "+
+				"a newer lsnode wrote the file, so upgrade this node",
 				head.Version, fileVersion)
 		}
 		var r reservation

@@ -53,7 +53,7 @@ func (t Tables) MarshalJSON() ([]byte, error) {
 func (t *Tables) UnmarshalJSON(b []byte) error {
 	var names []string
 	if err := json.Unmarshal(b, &names); err != nil {
-		return fmt.Errorf("names of tables: %w", err)
+		return fmt.Errorf("decode table names: %w", err)
 	}
 	if *t = ""; names != nil {
 		*t = TablesOf(names)

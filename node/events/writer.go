@@ -79,7 +79,7 @@ func (w *writer) run() {
 		events, newest, closed := w.drain()
 		if !failed {
 			if err := w.write(events, newest); err != nil {
-				w.logger.Warn("events are not kept over a restart any more", "error", err)
+				w.logger.Warn("cannot write the event log; new events will not survive a restart", "error", err)
 				failed = true
 			}
 		}

@@ -89,12 +89,12 @@ func (s *Server) exec(ctx context.Context, conn net.Conn, in *bufio.Reader, requ
 func batchOf(text string, args []any) (*hrana.Batch, error) {
 	pragmas, sql := cutSettings(text)
 	if !utf8.ValidString(sql) {
-		return nil, errors.New("lsnode_exec: the statement is not valid UTF-8: convert it, or pass the bytes as a blob argument")
+		return nil, errors.New("lsnode_exec: the statement is not valid UTF-8; convert it, or pass the bytes as a blob argument")
 	}
 	statement := hrana.Step{Stmt: hrana.Stmt{SQL: &sql}}
 	for i, arg := range args {
 		if text, ok := arg.(string); ok && !utf8.ValidString(text) {
-			return nil, fmt.Errorf("lsnode_exec: argument %d is text that is not valid UTF-8: "+
+			return nil, fmt.Errorf("lsnode_exec: argument %d is text that is not valid UTF-8; "+
 				"convert it, or pass it as a blob and write CAST(? AS TEXT)", i+1)
 		}
 		statement.Stmt.Args = append(statement.Stmt.Args, hrana.ValueOf(arg))

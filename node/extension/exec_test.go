@@ -95,7 +95,7 @@ func TestExec(t *testing.T) {
 	for text, want := range map[string]string{
 		"SELECT lsnode_exec('INSERT INTO t(id) VALUES(5)')": "UNIQUE constraint failed: t.id",
 		"SELECT lsnode_exec('nonsense')":                    "syntax error",
-		"SELECT lsnode_exec()":                              "want a statement",
+		"SELECT lsnode_exec()":                              "expected a statement",
 		"SELECT lsnode_exec('SELECT ?')":                    "no argument",
 	} {
 		if _, err := db.Exec(text); err == nil || !strings.Contains(err.Error(), want) {
@@ -125,7 +125,7 @@ func TestExecWithinWrite(t *testing.T) {
 			t.Fatal(text, err)
 		}
 	}
-	if _, err := db.Exec("SELECT lsnode_exec('INSERT INTO t VALUES(3)')"); err == nil || !strings.Contains(err.Error(), "this transaction has written") {
+	if _, err := db.Exec("SELECT lsnode_exec('INSERT INTO t VALUES(3)')"); err == nil || !strings.Contains(err.Error(), "own write transaction") {
 		t.Errorf("within a transaction that has written: %v", err)
 	}
 }

@@ -42,7 +42,7 @@ type Node interface {
 
 // ErrUnknowable means that the node will never be able to determine whether a commit is durable or was
 // lost.
-var ErrUnknowable = errors.New("whether the commit has survived is not known here")
+var ErrUnknowable = errors.New("this node cannot determine whether the commit survived")
 
 const (
 	// suffix is appended to a database's path to form its socket's path.
@@ -91,7 +91,7 @@ func Listen(node Node, database, path string, limiter *ConnLimiter) (*Server, er
 func (s *Server) listen() error {
 	at := SocketPath(s.path)
 	if is, err := os.Lstat(at); err == nil && is.Mode().Type() != fs.ModeSocket {
-		return errors.New("there is a file that lsnode has not made: move it")
+		return errors.New("the path is occupied by a file that lsnode did not create; move it away")
 	}
 	dir, err := os.OpenFile(filepath.Dir(at), unix.O_PATH|unix.O_DIRECTORY, 0)
 	if err != nil {
@@ -195,7 +195,7 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn) {
 			return // the client disconnected or sent an overlong line
 		}
 		text, value, err := "", "",
-			fmt.Errorf("%d connections of applications are open already, which is as many as a node answers", maxConnections)
+			fmt.Errorf("too many application connections to this node (limit %d)", maxConnections)
 		if request := string(line); !full && strings.HasPrefix(request, "exec ") {
 			if value, err = s.exec(ctx, conn, in, request); errors.Is(err, errGarbled) {
 				return
@@ -230,12 +230,12 @@ func formatResponse(text string, err error) string {
 func parseRequest(line string) (words []string, timeout time.Duration, err error) {
 	words = strings.Fields(line)
 	if len(words) < 2 {
-		return nil, 0, fmt.Errorf("question %q: want WORDS MILLISECONDS", line)
+		return nil, 0, fmt.Errorf("request %q: expected WORDS MILLISECONDS", line)
 	}
 	ms, err := strconv.Atoi(words[len(words)-1])
 	timeout = time.Duration(ms) * time.Millisecond
 	if err != nil || ms < 0 || timeout > maxTimeout {
-		return nil, 0, fmt.Errorf("question %q: want milliseconds up to an hour at its end", line)
+		return nil, 0, fmt.Errorf("request %q: the last field must be a timeout in milliseconds, at most one hour", line)
 	}
 	return words[:len(words)-1], timeout, nil
 }
@@ -261,13 +261,13 @@ func (s *Server) handle(ctx context.Context, line string) (string, error) {
 	case words[0] == "primary":
 		return s.node.Status(ctx).Primary, nil
 	}
-	return "", fmt.Errorf("question %q is not known: this lsnode is of another version than the extension", line)
+	return "", fmt.Errorf("unknown request %q; the node and the extension are from different versions of lsnode", line)
 }
 
 func (s *Server) sync(ctx context.Context, where, since string) (string, error) {
 	begun, err := strconv.ParseInt(since, 10, 64)
 	if err != nil || where != "majority" && where != "archive" {
-		return "", fmt.Errorf("sync %s %s: want majority or archive, and since when", where, since)
+		return "", fmt.Errorf("sync %s %s: expected majority or archive, and a start time", where, since)
 	}
 	bookmark, err := s.node.Confirm(ctx, s.database, begun)
 	if err == nil && where == "archive" {

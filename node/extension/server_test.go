@@ -109,7 +109,7 @@ func TestQuestions(t *testing.T) {
 		{"sync majority 5 1000", "+" + at},
 		{"sync archive 5 1000", "-no archive"},
 		{"sync majority -5 1000", "!long ago: " + ErrUnknowable.Error()},
-		{"sync all 5 1000", "-sync all 5: want majority or archive, and since when"},
+		{"sync all 5 1000", "-sync all 5: expected majority or archive, and a start time"},
 		{"wait " + at + " 1000", "+" + at},
 		{"wait " + walstream.Position{Epoch: 2, TXID: 1}.Bookmark() + " 1000", "-wait for transaction 0000000000000001 of app: another place"},
 		{"bookmark 1000", "+" + at},
@@ -158,7 +158,7 @@ func TestRoom(t *testing.T) {
 	if got := dial(t, path)("role 5"); got != "+primary" {
 		t.Error(got)
 	}
-	if got := dial(t, path)("role 5"); !strings.Contains(got, "connections of applications are open already") {
+	if got := dial(t, path)("role 5"); !strings.Contains(got, "too many application connections") {
 		t.Error(got)
 	}
 }

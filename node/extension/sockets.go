@@ -117,7 +117,7 @@ func (a *Sockets) listen(ctx context.Context, name, path string) (*socket, error
 	a.all.Go(func() {
 		defer end()
 		if err := server.Serve(ctx); err != nil {
-			a.log.Error("applications can't ask about a database any more", "database", name, "error", err)
+			a.log.Error("the extension socket of a database stopped accepting connections", "database", name, "error", err)
 		}
 	})
 	return s, nil
@@ -130,7 +130,8 @@ func (a *Sockets) logOnce(name string, err error) {
 		text = err.Error()
 	}
 	if text != "" && text != a.failed[name] {
-		a.log.Warn("applications that load lsnode.so can't wait for their commits", "database", name, "error", err)
+		a.log.Warn("cannot open the extension socket; applications that load lsnode.so cannot wait for their commits",
+			"database", name, "error", err)
 	}
 	a.failed[name] = text
 }

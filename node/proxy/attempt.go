@@ -35,9 +35,9 @@ const markTimeout = 5 * time.Second
 const applicationHost = "application"
 
 var (
-	errRefused        = errors.New("the primary's proxy has not handed it on")
-	errBroken         = errors.New("the primary's application has not answered")
-	errPrimaryChanged = errors.New("the node that was primary is primary no longer")
+	errRefused        = errors.New("the primary's proxy did not forward the request")
+	errBroken         = errors.New("the primary's application did not respond")
+	errPrimaryChanged = errors.New("the primary has changed")
 )
 
 // attempt is one attempt to deliver a request to an application.

@@ -11,7 +11,7 @@ import (
 const maxReplay = 1 << 20
 
 // errBodyGone means that a request cannot be retried because its body exceeded maxReplay.
-var errBodyGone = errors.New("the request's body is too large to be sent again")
+var errBodyGone = errors.New("the request body is too large to resend")
 
 // replay is a request body that can be reread from the start, unless more than maxReplay bytes have been
 // read. It is safe for concurrent use, because a transport may still be reading for an attempt that has

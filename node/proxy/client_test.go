@@ -64,12 +64,12 @@ func TestNobodyAnswersForTheApplication(t *testing.T) {
 		return func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 	})
 	for _, name := range []string{"n1", "n2"} {
-		w.client().do(name, "POST", "/", "x").want(t, http.StatusBadGateway, "It may have done")
+		w.client().do(name, "POST", "/", "x").want(t, http.StatusBadGateway, "It may have processed")
 	}
 	// A GET that makes the application abort is retried only a limited number of times (maxDeliveries).
 	before := w.node("n1").requests()
 	w.node("n1").proxy.cfg.Rules.Hold = 10 * time.Second
-	w.client().do("n1", "GET", "/", "").want(t, http.StatusBadGateway, "It may have done")
+	w.client().do("n1", "GET", "/", "").want(t, http.StatusBadGateway, "It may have processed")
 	if got := w.node("n1").requests() - before; got > 2*maxDeliveries { // net/http's transport may retry each attempt once
 		t.Errorf("a request that breaks the application was sent %d times", got)
 	}

@@ -9,9 +9,9 @@ import (
 var (
 	// ErrLost is wrapped by [Cluster.Reach] if the client's bookmark is not part of the cluster's history, for
 	// example because its commit was lost in a failover.
-	ErrLost = errors.New("the cluster's history has left the line of the client's bookmark")
+	ErrLost = errors.New("the commit of the client's bookmark was lost in a failover or recovery")
 	// ErrDeposed is wrapped by [Cluster.Committed] if this node is no longer primary in the given epoch.
-	ErrDeposed = errors.New("this node is not primary any more")
+	ErrDeposed = errors.New("this node is no longer the primary")
 )
 
 // View is a snapshot of the cluster state that routing depends on.

@@ -25,12 +25,12 @@ type Route struct {
 func ParseRoute(s string) (Route, error) {
 	listen, target, ok := strings.Cut(s, "=")
 	if !ok {
-		return Route{}, fmt.Errorf("parse proxy %q: want LISTEN=TARGET, such as :8080=127.0.0.1:3000", s)
+		return Route{}, fmt.Errorf("parse proxy %q: expected LISTEN=TARGET, such as :8080=127.0.0.1:3000", s)
 	}
 	if strings.Contains(target, "://") {
 		u, err := url.Parse(target)
 		if err != nil || u.Scheme != "http" || (u.Path != "" && u.Path != "/") || u.RawQuery != "" || u.User != nil {
-			return Route{}, fmt.Errorf("parse proxy %q: target: want HOST:PORT or http://HOST:PORT", s)
+			return Route{}, fmt.Errorf("parse proxy %q: the target must be HOST:PORT or http://HOST:PORT", s)
 		}
 		if target = u.Host; u.Port() == "" {
 			target = net.JoinHostPort(u.Hostname(), "80")
@@ -47,11 +47,11 @@ func ParseRoute(s string) (Route, error) {
 func (r Route) Validate() error {
 	_, port, err := net.SplitHostPort(r.Listen)
 	if _, e := net.LookupPort("tcp", port); err != nil || e != nil {
-		return errors.New("address to listen on: want HOST:PORT or :PORT")
+		return errors.New("the listen address must be HOST:PORT or :PORT")
 	}
 	host, port, err := net.SplitHostPort(r.Target)
 	if n, e := net.LookupPort("tcp", port); err != nil || host == "" || e != nil || n == 0 {
-		return errors.New("target: want HOST:PORT of the application")
+		return errors.New("the target must be the application's HOST:PORT")
 	}
 	return nil
 }
@@ -84,7 +84,7 @@ func (r Rules) withDefaults() Rules {
 func (r Rules) Validate() error {
 	for _, pattern := range slices.Concat(r.AlwaysPrimary, r.Passthrough) {
 		if !strings.HasPrefix(pattern, "/") && !strings.HasPrefix(pattern, "*") {
-			return fmt.Errorf("path pattern %q: want it to begin with / or *", pattern)
+			return fmt.Errorf("path pattern %q must start with / or *", pattern)
 		}
 	}
 	return nil

@@ -9,10 +9,10 @@ import (
 )
 
 var (
-	errNoPrimary     = errors.New("no node is primary with its databases open at present")
-	errBehind        = errors.New("the copy on this node has not reached what the client has seen, and no primary answers")
-	errNoApplication = errors.New("the application on this node is not up, and no primary answers")
-	errTooMany       = errors.New("too many requests are held already")
+	errNoPrimary     = errors.New("the cluster has no writable primary")
+	errBehind        = errors.New("this node's replica is behind the client's bookmark, and no primary is reachable")
+	errNoApplication = errors.New("the application on this node is not running, and no primary is reachable")
+	errTooMany       = errors.New("too many requests are waiting")
 	errUnconfirmed   = errors.New("a majority has not confirmed the commits")
 )
 

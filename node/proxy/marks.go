@@ -58,7 +58,7 @@ func ParseMarks(text, sole string) (Marks, error) {
 	case text == unknownText:
 		return Marks{Unknown: true}, nil
 	case len(text) > maxMarks:
-		return Marks{}, fmt.Errorf("parse marks: %d bytes, more than %d", len(text), maxMarks)
+		return Marks{}, fmt.Errorf("parse bookmarks: %d bytes exceed the limit of %d", len(text), maxMarks)
 	}
 	m := Marks{At: map[string]walstream.Position{}}
 	for part := range strings.SplitSeq(text, "&") {
@@ -68,10 +68,10 @@ func ParseMarks(text, sole string) (Marks, error) {
 		}
 		pos, err := walstream.ParseBookmark(bookmark)
 		if err != nil {
-			return Marks{}, fmt.Errorf("parse marks: %w", err)
+			return Marks{}, fmt.Errorf("parse bookmarks: %w", err)
 		}
 		if !walstream.ValidName(name) {
-			return Marks{}, fmt.Errorf("parse marks %q: the name of a database is missing: want NAME=BOOKMARK", text)
+			return Marks{}, fmt.Errorf("parse bookmarks %q: the database name is missing; expected NAME=BOOKMARK", text)
 		}
 		if have := m.At[name]; pos.Compare(have) > 0 {
 			m.At[name] = pos

@@ -69,7 +69,8 @@ func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	number, err := strconv.Atoi(r.Header.Get(headerNumber))
 	if err != nil || number < 0 || number >= len(s.proxies) {
 		failPeer(w, failedRefused,
-			fmt.Errorf("it has %d proxies, and number %q, counted from 0, is asked for: give --proxy on all nodes, in the same order",
+			fmt.Errorf("the node has %d proxies, but index %q (counted from 0) was requested; "+
+				"pass the same --proxy flags in the same order on all nodes",
 				len(s.proxies), r.Header.Get(headerNumber)))
 		return
 	}

@@ -147,12 +147,13 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r, end := tolerateHalfClose(r)
 	defer end()
 	if r.Method == http.MethodConnect {
-		p.refuse(w, http.StatusMethodNotAllowed, "CONNECT: this is no proxy for other hosts")
+		p.refuse(w, http.StatusMethodNotAllowed, "CONNECT is not supported; this is not a forward proxy")
 		return
 	}
 	if slices.Contains(r.Header.Values(headerVia), p.viaID()) {
 		p.refuse(w, http.StatusLoopDetected,
-			"the request has come through this application's proxy already: the target of --proxy, or what the application calls, leads back to it")
+			"proxy loop: the request has already passed through this proxy; "+
+				"check the target of --proxy and the URLs that the application calls")
 		return
 	}
 	marks, err := requestMarks(r, p.soleDatabase())
@@ -203,20 +204,22 @@ func (p *Proxy) fail(w http.ResponseWriter, r *http.Request, t *delivery, err er
 	if r.Context().Err() != nil {
 		panic(http.ErrAbortHandler)
 	}
-	p.cfg.Logger.Warn("a request was not answered by the application", "method", r.Method, "path", r.URL.Path,
+	p.cfg.Logger.Warn("proxied request failed", "method", r.Method, "path", r.URL.Path,
 		"sent", t.sent, "held", time.Since(t.began).Round(time.Millisecond), "error", err)
 	switch {
 	case errors.Is(err, ErrDeposed), errors.Is(err, errUnconfirmed):
 		http.Error(w,
-			fmt.Sprintf("lsnode: %s %s: the application has answered, but its commits may be lost: %v. Look before you try again.",
+			fmt.Sprintf("lsnode: %s %s: the application responded, but its commits may be lost: "+
+				"%v. Check the outcome before you retry.",
 				r.Method, r.URL.Path, err), http.StatusBadGateway) // not 503, which many clients retry automatically
 	case t.sent:
 		http.Error(w,
-			fmt.Sprintf("lsnode: %s %s: the application has not answered: %v. It may have done what was asked: look before you try again.",
+			fmt.Sprintf("lsnode: %s %s: the application did not respond: %v. It may have processed the request; "+
+				"check the outcome before you retry.",
 				r.Method, r.URL.Path, err), http.StatusBadGateway)
 	default:
 		w.Header().Set("Retry-After", "1")
-		http.Error(w, fmt.Sprintf("lsnode: %s %s: no application has got the request: %v. It can be tried again.",
+		http.Error(w, fmt.Sprintf("lsnode: %s %s: no application received the request: %v. It is safe to retry.",
 			r.Method, r.URL.Path, err), http.StatusServiceUnavailable)
 	}
 }

@@ -155,7 +155,7 @@ func TestHoldEnds(t *testing.T) {
 	w := newFakeCluster(t, Rules{Hold: 30 * time.Millisecond}, counter)
 	w.elect("")
 	a := w.client().do("n2", "POST", "/", "x")
-	a.want(t, 503, "It can be tried again")
+	a.want(t, 503, "It is safe to retry")
 	if a.header.Get("Retry-After") != "1" {
 		t.Errorf("header %v", a.header)
 	}
@@ -195,7 +195,7 @@ func TestBrokenOff(t *testing.T) {
 				counter(n)(rw, r)
 			}
 		})
-		w.client().do(node, "POST", "/", "x").want(t, 502, "may have done")
+		w.client().do(node, "POST", "/", "x").want(t, 502, "may have processed")
 		if got := w.node("n1").requests(); got != 1 {
 			t.Errorf("%s: the application got it %d times", node, got)
 		}
@@ -213,9 +213,9 @@ func TestApplicationNotUp(t *testing.T) {
 	w.client().do("n2", "GET", "/", "").want(t, 200, "n1 reads 1")
 	w.node("n1").app.Close()
 	for _, node := range []string{"n1", "n2"} {
-		w.client().do(node, "POST", "/", "x").want(t, 503, "It can be tried again")
+		w.client().do(node, "POST", "/", "x").want(t, 503, "It is safe to retry")
 	}
-	w.client().do("n2", "GET", "/", "").want(t, 503, "It can be tried again")
+	w.client().do("n2", "GET", "/", "").want(t, 503, "It is safe to retry")
 }
 
 // A write fails with 502 and is not retried if the node stops being primary before it has captured the
@@ -312,5 +312,5 @@ func TestSettle(t *testing.T) {
 	<-done
 	<-settled
 	w.elect("")
-	w.client().do("n1", "POST", "/", "").want(t, 503, "It can be tried again")
+	w.client().do("n1", "POST", "/", "").want(t, 503, "It is safe to retry")
 }

@@ -95,7 +95,7 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 		return Marks{}, err
 	case err != nil:
 		// The write is committed locally and will be captured, but its position is not known yet.
-		t.p.cfg.Logger.Warn("the answer of a write has no bookmark: its client reads on the primary until it has one",
+		t.p.cfg.Logger.Warn("the response to a write has no bookmark; the client's reads go to the primary until it receives one",
 			"error", err)
 		marks = Marks{Unknown: true}
 	}
@@ -109,7 +109,7 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 // It fails if the positions are unknown.
 func (t *delivery) sync(ctx context.Context, marks Marks) error {
 	if marks.Unknown {
-		return fmt.Errorf("%w: they can't be captured at the moment", errUnconfirmed)
+		return fmt.Errorf("%w: they cannot currently be replicated", errUnconfirmed)
 	}
 	for name, pos := range marks.At {
 		if pos.Compare(t.before.At[name]) <= 0 {

@@ -83,17 +83,17 @@ func TestNoLoops(t *testing.T) {
 	w := newFakeCluster(t, Rules{Hold: 50 * time.Millisecond}, counter)
 	n2 := w.node("n2")
 	n2.proxy.cfg.Route.Target = strings.TrimPrefix(n2.front.URL, "http://")
-	w.client().do("n2", "GET", "/", "").want(t, http.StatusLoopDetected, "come through")
+	w.client().do("n2", "GET", "/", "").want(t, http.StatusLoopDetected, "already passed through")
 	n2.proxy.cfg.Route.Target = strings.TrimPrefix(w.node("n3").front.URL, "http://")
 	w.node("n3").proxy.cfg.Route.Target = strings.TrimPrefix(n2.front.URL, "http://")
-	w.client().do("n2", "GET", "/", "").want(t, http.StatusLoopDetected, "come through")
+	w.client().do("n2", "GET", "/", "").want(t, http.StatusLoopDetected, "already passed through")
 
 	near, far := net.Pipe()
 	go n2.peers.Offer(far)
 	defer near.Close()
 	go io.WriteString(near, "POST / HTTP/1.1\r\nHost: x\r\nLsnode-Proxy: 0\r\nContent-Length: 0\r\n\r\n")
 	resp, err := http.ReadResponse(bufio.NewReader(near), nil)
-	if err != nil || resp.StatusCode != 503 || !strings.HasPrefix(resp.Header.Get(headerFailed), "refused: no node is primary") {
+	if err != nil || resp.StatusCode != 503 || !strings.HasPrefix(resp.Header.Get(headerFailed), "refused: the cluster has no writable primary") {
 		t.Errorf("%+v, %v", resp, err)
 	}
 	if got := w.node("n1").requests(); got != 0 {

@@ -44,7 +44,7 @@ func (s *Service) awaitDurable(ctx context.Context, q api.SQLRequest, out *outco
 		return outcomeUnknown(fmt.Errorf("it was committed on the primary, but no quorum confirmed the commit: %w", err))
 	case !kept:
 		return &hrana.Error{Code: hrana.TransactionLost,
-			Message: "the commit was lost in a failover, and none of its changes remain: retry the whole transaction"}
+			Message: "the commit was lost in a failover, and none of its changes remain; retry the whole transaction"}
 	}
 	return nil
 }

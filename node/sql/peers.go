@@ -83,7 +83,7 @@ func (s *Service) Run(ctx context.Context) error {
 	server := &http.Server{Handler: s, ErrorLog: slog.NewLogLogger(s.Shared.Logger.Handler(), slog.LevelDebug)}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 	if err := server.Serve(s.conns); ctx.Err() == nil {
-		return fmt.Errorf("answer SQL of other nodes: %w", err)
+		return fmt.Errorf("serve SQL for other nodes: %w", err)
 	}
 	return nil
 }
@@ -116,7 +116,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		q := requestOf(v, body)
 		run = func(ctx context.Context) (*outcome, error) { return s.runLocal(ctx, q, v.Get("open") == "true") }
 	} else if age, _ := time.ParseDuration(v.Get("age")); time.Since(s.began) < age+time.Second {
-		http.Error(w, "lsnode was started since", http.StatusInternalServerError)
+		http.Error(w, "lsnode has restarted since the request was sent", http.StatusInternalServerError)
 		return
 	}
 	out, err := s.runOnce(v.Get("number"), run)
@@ -298,7 +298,7 @@ func (s *Service) interrupt(ctx context.Context, node string, v url.Values) {
 }
 
 // errUnsent means that no connection was established, so the request was not sent.
-var errUnsent = fmt.Errorf("%w: it can't be reached", errRefused)
+var errUnsent = fmt.Errorf("%w: the primary is unreachable", errRefused)
 
 // send sends one request to another node, and aborts it if that node appears to be dead.
 func (s *Service) send(ctx context.Context, node, path string, v url.Values, body []byte) (*outcome, error) {

@@ -30,7 +30,7 @@ func decodingCost(body []byte, memory int64) (int64, error) {
 	values, limit := int64(fastjson.Summarize(body).Values), max(memory, decodingBudget)/bytesPerValue
 	if values > limit {
 		return 0, &api.SQLError{Status: http.StatusRequestEntityTooLarge, Code: hrana.BadRequest,
-			Message: fmt.Sprintf("the request has more than %d JSON values: send it in parts, or raise --sql-memory", limit)}
+			Message: fmt.Sprintf("the request has more than %d JSON values; split it, or raise --sql-memory", limit)}
 	}
 	return 2*int64(len(body)) + values*bytesPerValue, nil
 }
@@ -47,7 +47,7 @@ func (s *Service) reserve(ctx context.Context, pipeline []byte, open bool) (rele
 	cost = min(cost, decodingBudget)
 	if s.largeRequests.Acquire(ctx, cost) != nil {
 		return nil, &api.SQLError{Status: http.StatusServiceUnavailable, Code: hrana.Busy,
-			Message: "too many large requests are in progress, and this one was not run: retry it"}
+			Message: "too many large requests are in progress, and this one was not run; retry it"}
 	}
 	return func() { s.largeRequests.Release(cost) }, nil
 }

@@ -240,7 +240,8 @@ func atPrimary[T any](ctx context.Context, s *Service, do func(primary string) (
 			if errors.Is(err, mux.ErrProtocol) && time.Since(began) > startupGrace {
 				return got, &api.SQLError{Status: http.StatusServiceUnavailable, Code: hrana.NoPrimary,
 					Message: fmt.Sprintf("the primary, %s, runs an earlier version of lsnode, "+
-						"which takes no SQL from other nodes, and nothing was done: upgrade it", s.Cluster.NameOf(primary))}
+						"which does not accept forwarded SQL, so nothing was changed; upgrade that node",
+						s.Cluster.NameOf(primary))}
 			}
 			why = err
 		}
@@ -248,7 +249,8 @@ func atPrimary[T any](ctx context.Context, s *Service, do func(primary string) (
 		case <-tick.C:
 		case <-held.Done():
 			return got, &api.SQLError{Status: http.StatusServiceUnavailable, Code: hrana.NoPrimary,
-				Message: fmt.Sprintf("no primary has taken this within %s, and nothing was done: %v: try again", primaryTimeout, why)}
+				Message: fmt.Sprintf("no primary accepted the request within %s, and nothing was changed: %v; retry it",
+					primaryTimeout, why)}
 		}
 	}
 }

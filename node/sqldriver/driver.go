@@ -141,7 +141,7 @@ func check(by any, v *driver.NamedValue) error {
 func (c *conn) BeginTx(ctx context.Context, o driver.TxOptions) (driver.Tx, error) {
 	b, ok := c.Conn.(driver.ConnBeginTx)
 	if !ok {
-		return nil, fmt.Errorf("begin: %T can't with a context", c.Conn)
+		return nil, fmt.Errorf("begin: %T does not support contexts", c.Conn)
 	}
 	t, err := b.BeginTx(ctx, o)
 	if err := c.checkReadOnly(err); err != nil {
@@ -200,7 +200,7 @@ func (c *conn) QueryContext(ctx context.Context, query string, args []driver.Nam
 func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, error) {
 	p, ok := c.Conn.(driver.ConnPrepareContext)
 	if !ok {
-		return nil, fmt.Errorf("prepare: %T can't with a context", c.Conn)
+		return nil, fmt.Errorf("prepare: %T does not support contexts", c.Conn)
 	}
 	s, err := p.PrepareContext(ctx, query)
 	if err != nil {

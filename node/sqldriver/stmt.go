@@ -26,7 +26,7 @@ func (s *stmt) CheckNamedValue(v *driver.NamedValue) error {
 func (s *stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (driver.Result, error) {
 	e, ok := s.Stmt.(driver.StmtExecContext)
 	if !ok {
-		return nil, fmt.Errorf("execute: %T can't with a context", s.Stmt)
+		return nil, fmt.Errorf("execute: %T does not support contexts", s.Stmt)
 	}
 	result, err := e.ExecContext(ctx, args)
 	return result, s.c.afterCommit(ctx, err)
@@ -36,7 +36,7 @@ func (s *stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (drive
 func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driver.Rows, error) {
 	q, ok := s.Stmt.(driver.StmtQueryContext)
 	if !ok {
-		return nil, fmt.Errorf("query: %T can't with a context", s.Stmt)
+		return nil, fmt.Errorf("query: %T does not support contexts", s.Stmt)
 	}
 	r, err := q.QueryContext(ctx, args)
 	return s.c.rows(ctx, s.query, r, err)

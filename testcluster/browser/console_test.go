@@ -68,7 +68,7 @@ func TestPageShowsRows(t *testing.T) {
 	s.open(strings.TrimPrefix(server.URL, "http://"))
 	s.wait("summary", "n1 is primary")
 	s.enter("rows-token", "lsn1-another-token-of-nobody")
-	s.wait("rows-outcome", "the token opens no such database")
+	s.wait("rows-outcome", "the token grants SQL access to no such database")
 	s.enter("rows-token", clusterToken)
 	s.wait("rows-outcome", "1 table")
 	eval[bool](s, `document.querySelector("#rows-body button").click(); true`)

@@ -162,8 +162,8 @@ func TestPage(t *testing.T) {
 	first.Kill()
 	heir, err := s.WaitPrimary(s.ctx, first)
 	s.must(err)
-	s.wait("summary", heir.Name+" is primary", "n1 votes and is not alive")
-	s.wait("failovers", heir.Name+" after n1", "out for", "last sign of life of n1", "open for writing", "first commit")
+	s.wait("summary", heir.Name+" is primary", "n1 is a voter and is down")
+	s.wait("failovers", heir.Name+" after n1", "outage: ", "last contact with n1", "became writable", "first commit")
 	s.wait("events", heir.Name+" is primary after n1", "n1: dead")
 	s.wait("nodes", "n1\t–\tyes\tno")
 	s.auditViews("failover")
@@ -183,7 +183,7 @@ func TestPage(t *testing.T) {
 // that no host may fail when the archive is unreachable.
 func TestPageWithArchiveVote(t *testing.T) {
 	s := newFixture(t, 2, "--archive-votes")
-	s.wait("vote", "third voter and not needed now: one host may fail")
+	s.wait("vote", "third voter, on standby: one host may fail")
 	s.wait("nodes", "archive\tthird voter\tyes\tyes")
 	s.auditViews("archive-votes")
 	first := s.Nodes[0]
@@ -198,7 +198,7 @@ func TestPageWithArchiveVote(t *testing.T) {
 	archive := filepath.Join(s.Dir, "archive")
 	s.must(os.Rename(archive, archive+"-away"))
 	s.must(os.WriteFile(archive, nil, 0o600)) // a regular file prevents recreating the directory
-	s.wait("vote", "can't be reached", "No host may fail now")
+	s.wait("vote", "is unreachable", "No host may fail now")
 	s.wait("nodes", "archive\tthird voter\tyes\tno")
 	s.wait("summary", "no host may fail now")
 	for _, wrong := range s.page.Problems() {
@@ -242,11 +242,11 @@ func (s *fixture) switchover(to *testcluster.Node) {
 		s.must(s.page.Press(token + kb.Enter))
 	}
 	submit("lsn1-wrong")
-	s.wait("outcome", "The token is not this cluster's.")
+	s.wait("outcome", "The token is not valid for this cluster.")
 	submit(strings.TrimSpace(string(token)))
 	s.wait("outcome", to.Name+" is primary.")
 	s.wait("summary", to.Name+" is primary")
-	s.wait("failovers", to.Name+" after", "keeps writers out")
+	s.wait("failovers", to.Name+" after", "blocked writes")
 }
 
 // checkEscaping fails the test if the page renders text from a node as HTML.

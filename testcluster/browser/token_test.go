@@ -77,12 +77,12 @@ func TestPageAsksForAToken(t *testing.T) {
 	defer end() // end the event streams first, or Close blocks
 	s := &fixture{t: t, ctx: ctx}
 	s.open(strings.TrimPrefix(server.URL, "http://"))
-	s.wait("summary", "This node answers only with a token.")
+	s.wait("summary", "This node requires a token.")
 	if text := s.wait("nodes"); strings.Contains(text, "n1") {
 		t.Errorf("without a token it shows %q", text)
 	}
 	s.enter("reader", "lsh1-another-token-of-nobody")
-	s.wait("signin-outcome", "The node does not know this token.")
+	s.wait("signin-outcome", "The node rejected this token.")
 	s.enter("reader", readToken)
 	s.wait("summary", "n1 is primary")
 	s.wait("live", "live")
@@ -100,7 +100,7 @@ func TestPageAsksForAToken(t *testing.T) {
 	}
 
 	eval[bool](s, `document.querySelector("#switchover button").click(); true`)
-	s.wait("outcome", "The token may only read.")
+	s.wait("outcome", "The token is read-only.")
 	if n := backend.switched.Load(); n != 0 {
 		t.Errorf("%d switchovers with a read token", n)
 	}

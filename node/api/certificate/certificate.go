@@ -113,7 +113,7 @@ func (c *Certificate) config() *tls.Config {
 // CA in pool.
 func verifyClient(chain []*x509.Certificate, pool *x509.CertPool, local *x509.Certificate) error {
 	if len(chain) == 0 {
-		return errors.New("verify client: it has no certificate")
+		return errors.New("verify client: no certificate was presented")
 	}
 	if local != nil && chain[0].Equal(local) {
 		return nil
@@ -139,10 +139,10 @@ func (c *Certificate) reloadIfChangedLocked() {
 	}
 	c.stamps = now
 	if err := c.readLocked(); err != nil {
-		c.log.Error("read the HTTP certificate again: this node goes on with the one that it has", "error", err)
+		c.log.Error("cannot reload the HTTP certificate; keeping the current one", "error", err)
 		return
 	}
-	c.log.Info("read the HTTP certificate again", "file", c.files.Cert, "expires", c.pair.Leaf.NotAfter)
+	c.log.Info("reloaded the HTTP certificate", "file", c.files.Cert, "expires", c.pair.Leaf.NotAfter)
 }
 
 func (c *Certificate) stampsLocked() (all [3]stamp) {
@@ -171,7 +171,7 @@ func (c *Certificate) readLocked() error {
 		return err
 	}
 	if time.Now().After(pair.Leaf.NotAfter) {
-		c.log.Warn("the HTTP certificate has expired: clients that check it refuse it", "file", c.files.Cert,
+		c.log.Warn("the HTTP certificate has expired; clients that verify it will reject it", "file", c.files.Cert,
 			"expired", pair.Leaf.NotAfter)
 	}
 	c.pair, c.pool = pair, pool
@@ -182,16 +182,16 @@ func (c *Certificate) readLocked() error {
 func readPair(files Files) (*tls.Certificate, error) {
 	cert, err := os.ReadFile(files.Cert)
 	if err != nil {
-		return nil, fmt.Errorf("read HTTP certificate: %w: name its file with --http-cert", err)
+		return nil, fmt.Errorf("read HTTP certificate: %w; check --http-cert", err)
 	}
 	key, err := os.ReadFile(files.Key)
 	if err != nil {
-		return nil, fmt.Errorf("read key of HTTP certificate %s: %w: name its file with --http-key", files.Cert, err)
+		return nil, fmt.Errorf("read key of HTTP certificate %s: %w; check --http-key", files.Cert, err)
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
 		return nil,
-			fmt.Errorf("read HTTP certificate %s with key %s: %w: give a certificate and the key that it was made for, both as PEM",
+			fmt.Errorf("read HTTP certificate %s with key %s: %w; provide a certificate and its matching key, both in PEM format",
 				files.Cert, files.Key, err)
 	}
 	return &pair, nil
@@ -205,11 +205,11 @@ func ReadPool(path, flag string) (*x509.CertPool, error) {
 	}
 	body, err := os.ReadFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("read authorities: %w: name their file with %s", err, flag)
+		return nil, fmt.Errorf("read CA certificates: %w; check %s", err, flag)
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(body) {
-		return nil, fmt.Errorf("read authorities: %s has no certificate: give one or more as PEM with %s", path, flag)
+		return nil, fmt.Errorf("read CA certificates: %s has no certificate; pass a PEM file with at least one to %s", path, flag)
 	}
 	return pool, nil
 }

@@ -53,8 +53,8 @@ func source(name string) []byte {
 }
 
 // ErrNoCompiler is returned when the extension must be compiled but no C compiler is available.
-var ErrNoCompiler = errors.New("this program was built without the extension, and there is no C compiler to build it with now: " +
-	"install one (gcc, clang), name it in CC, or take a released lsnode")
+var ErrNoCompiler = errors.New("this binary was built without the extension, and no C compiler is available to build it; " +
+	"install gcc or clang, set CC, or use a release of lsnode")
 
 // Load returns lsnode.so, compiling it if this binary does not embed it.
 func Load(ctx context.Context) ([]byte, error) {

@@ -57,7 +57,7 @@ func (p *Proxies) Open(ctx context.Context) (serve []func(context.Context) error
 	for i, route := range p.Config.Proxies {
 		listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", route.Listen)
 		if err != nil {
-			return nil, fmt.Errorf("listen for the clients of %s on %s: %w", route.Target, route.Listen,
+			return nil, fmt.Errorf("start the proxy for %s on %s: %w", route.Target, route.Listen,
 				config.WithPortHint(err))
 		}
 		listeners = append(listeners, listener)

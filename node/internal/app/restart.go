@@ -18,7 +18,7 @@ import (
 const restartPollInterval = 5 * time.Millisecond
 
 var (
-	errRestarting = errors.New("the application is already being restarted: wait for that to finish")
+	errRestarting = errors.New("the application is already being restarted; wait for that to finish")
 	errStopping   = errors.New("the node is stopping")
 	errInOnce     = errors.New("lsnode once has not finished")
 )
@@ -37,9 +37,10 @@ func (a *Supervisor) reread() (cfg config.Config, _ child.Program, err error) {
 	}
 	switch {
 	case (cfg.Exec == "") != (a.Config.Exec == ""):
-		return cfg, child.Program{}, errors.New("exec was added to or removed from the configuration: restart lsnode on that host")
+		return cfg, child.Program{}, errors.New("exec was added to or removed from the configuration; " +
+			"restart lsnode on that host")
 	case cfg.Exec != "" && !slices.Equal(cfg.Proxies, a.Config.Proxies):
-		return cfg, child.Program{}, errors.New("proxy was changed in the configuration: restart lsnode on that host")
+		return cfg, child.Program{}, errors.New("proxy was changed in the configuration; restart lsnode on that host")
 	}
 	env, err := cfg.PrepareExec()
 	return cfg, programOf(cfg, env), err
@@ -120,7 +121,7 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 		switch {
 		case s.Failures > 0:
 			return rollout.Result{Output: s.Output(),
-				Error: s.Failure + "; lsnode keeps retrying it there: fix the release and run lsnode restart-app again"}
+				Error: s.Failure + "; lsnode keeps retrying it there; fix the release and run lsnode restart-app again"}
 		case healthy && !s.Trial:
 			return rollout.Result{Took: h.since.Sub(began)}
 		}

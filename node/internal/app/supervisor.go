@@ -135,7 +135,7 @@ func (a *Supervisor) startWhenReady(ctx context.Context) {
 			break
 		}
 		if !logged {
-			a.Shared.Logger.Info("the application is started once its databases' copies are there", "databases", missing)
+			a.Shared.Logger.Info("waiting for the replicas before starting the application", "databases", missing)
 		}
 		if !backoff.Sleep(ctx, catalog.WritablePollInterval) {
 			return
@@ -210,7 +210,7 @@ func (a *Supervisor) Halt(ctx context.Context) {
 		return
 	}
 	if err := a.child.Halt(ctx); err != nil {
-		a.Shared.Logger.Warn("hand over while the application runs still", "error", err)
+		a.Shared.Logger.Warn("cannot hand over before stopping the application", "error", err)
 	}
 }
 

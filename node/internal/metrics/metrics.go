@@ -58,18 +58,18 @@ const numBuckets = 14
 // New returns the metrics of a node.
 func New(sources Sources) *Metrics {
 	logSync := prometheus.NewHistogram(prometheus.HistogramOpts{
-		Namespace: "lsnode", Name: "log_sync_seconds", Buckets: buckets(), Help: "Time that an fsync of the node's log took.",
+		Namespace: "lsnode", Name: "log_sync_seconds", Buckets: buckets(), Help: "Duration of fsync calls on the node's log.",
 	})
 	m := &Metrics{
 		LogSync: logSync, GuardFences: counter("guard_fences_total",
-			"Times that the guard has closed the databases to writers in this node's stead."),
-		RoleChanges:     counterVec("role_changes_total", "Roles that this node has taken up.", "role"),
-		EarlyDrops:      counter("log_early_dropped_commits_total", "Commits dropped from the log because of its bound on bytes."),
+			"Times the guard fenced the databases on behalf of this node."),
+		RoleChanges:     counterVec("role_changes_total", "Role changes of this node, by new role.", "role"),
+		EarlyDrops:      counter("log_early_dropped_commits_total", "Commits dropped from the log because of its size limit."),
 		ArchiveRequests: NewRequests(),
-		ProxyRequests:   counterVec("proxy_requests_total", "Requests to this node's proxies, by who answered them.", "result"),
-		SQLRequests: counterVec("sql_requests_total", "Requests of SQL clients to this node, by what they came to.",
+		ProxyRequests:   counterVec("proxy_requests_total", "Requests to this node's proxies, by outcome.", "result"),
+		SQLRequests: counterVec("sql_requests_total", "SQL client requests to this node, by outcome.",
 			"result"),
-		SQLWorkers: counter("sql_workers_started_total", "Processes that this node has started to run clients' SQL."),
+		SQLWorkers: counter("sql_workers_started_total", "SQL worker processes started by this node."),
 		registry:   prometheus.NewRegistry(),
 		databases:  newDatabaseCollector(),
 	}
@@ -79,7 +79,7 @@ func New(sources Sources) *Metrics {
 	}
 	m.registry.MustRegister(m.RoleChanges, m.EarlyDrops, m.ArchiveRequests, m.ProxyRequests, m.SQLRequests, m.SQLWorkers,
 		gauge("lease_remaining_seconds",
-			"Time for which this node may write still; 0 when it is not primary, +Inf when no other node could be.",
+			"Time left on this node's write lease; 0 if it is not primary, +Inf if no other node can become primary.",
 			sources.Lease),
 		gauge("log_bytes", "Size of the node's log on disk.", func() float64 { return float64(sources.LogBytes()) }))
 	m.registry.MustRegister(m.databases, logSync, m.GuardFences, newStatusCollector(sources),

@@ -41,9 +41,9 @@ func TestViewSince(t *testing.T) {
 		{"archive", func(v *view) { v.archive = api.ArchiveFailing }, "archive state ok>failing"},
 		{"guard restarts between looks", func(v *view) { v.guard.Restarts = 1 }, "guard alive"},
 		{"guard was late", func(v *view) { v.guard.Late, v.guard.LateMS, v.guard.LateAt = 2, 31.25, "2026-01-02T03:04:05Z" },
-			"guard late another node may have opened its copies before the guard had closed these (2 in all, by 31.2 ms at worst): what was committed here meanwhile is in quarantine once this node follows"},
+			"guard late the guard fenced the databases late, so another node may already have been writable (2 in total, by up to 31.2 ms); commits made during the delay are quarantined when this node becomes a follower"},
 		{"guard is gone", func(v *view) { v.guard = api.Guard{State: api.GuardAbsent, Error: "no memory"} }, "guard dead no memory"},
-		{"token is changed", func(v *view) { v.token = tokenView{to: "B", phase: "accept", keyID: "A"} }, "token begun accept the cluster's token is changed to B"},
+		{"token is changed", func(v *view) { v.token = tokenView{to: "B", phase: "accept", keyID: "A"} }, "token begun accept rotating the cluster's token to B"},
 		{"token was changed between looks", func(v *view) { v.token.keyID = "B" }, "token done the cluster's token is B"},
 	} {
 		before, now := baseView(), baseView()
@@ -57,7 +57,7 @@ func TestViewSince(t *testing.T) {
 	for to, want := range map[tokenView]string{
 		{to: "B", phase: "use", keyID: "A"}: "token state accept>use",
 		{keyID: "B"}:                        "token done accept> the cluster's token is B",
-		{keyID: "A"}:                        "token failed accept> the change was cancelled: the cluster's token is A",
+		{keyID: "A"}:                        "token failed accept> the rotation was cancelled; the cluster's token is A",
 	} {
 		now := baseView()
 		now.token = to

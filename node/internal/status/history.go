@@ -18,26 +18,26 @@ func Failover(f state.Failover) api.Failover {
 		Timeline: []api.Step{}, Candidates: []api.Candidate{}, Quarantined: []api.Quarantined{},
 	}
 	old := cmp.Or(f.WasName, "the former primary")
-	fenced := old + " has closed its databases"
+	fenced := old + " fenced its databases"
 	if f.Cause == state.CauseGuard {
-		fenced = "the guard of " + old + " has closed its databases"
+		fenced = "the guard of " + old + " fenced its databases"
 	}
 	step := func(at time.Time, name, text string) {
 		if !at.IsZero() {
 			out.Timeline = append(out.Timeline, api.Step{At: at, Step: name, Text: text})
 		}
 	}
-	step(f.Contact, "contact", "last sign of life of "+old)
+	step(f.Contact, "contact", "last contact with "+old)
 	if f.Stopped != f.Contact {
-		step(f.Stopped, "stopped", old+" keeps writers out")
+		step(f.Stopped, "stopped", old+" blocked writes")
 	}
 	step(f.Fenced, "fenced", fenced)
-	step(f.Elected, "elected", f.Name+" is elected by Raft")
-	step(f.Candidacy, "candidacy", fmt.Sprintf("its candidacy is committed: epoch %d", f.Epoch))
+	step(f.Elected, "elected", f.Name+" won the Raft election")
+	step(f.Candidacy, "candidacy", fmt.Sprintf("candidacy committed for epoch %d", f.Epoch))
 	step(f.Answered, "answered", describePromises(len(f.Candidates)))
-	step(f.Advanced, "advanced", f.Name+" has everything that these had")
-	step(f.Promoted, "promoted", f.Name+" is promoted")
-	step(f.Opened, "opened", "its databases are open for writing")
+	step(f.Advanced, "advanced", f.Name+" caught up with those voters")
+	step(f.Promoted, "promoted", f.Name+" was promoted")
+	step(f.Opened, "opened", "databases became writable")
 	step(f.Wrote, "wrote", "first commit")
 	// Sort the steps by time, because one database may receive its first write before the last database is
 	// opened for writes.
@@ -59,7 +59,7 @@ func Failover(f state.Failover) api.Failover {
 
 func describePromises(voters int) string {
 	if voters == 1 {
-		return "1 voter has promised and said where it stands"
+		return "1 voter accepted the epoch and reported its position"
 	}
-	return fmt.Sprintf("%d voters have promised and said where they stand", voters)
+	return fmt.Sprintf("%d voters accepted the epoch and reported their positions", voters)
 }

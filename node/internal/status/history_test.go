@@ -29,7 +29,7 @@ func TestFailoverOf(t *testing.T) {
 02 fenced: the guard of n1 has closed its databases
 03 elected: n2 is elected by Raft
 04 candidacy: its candidacy is committed: epoch 3
-05 answered: 2 voters have promised and said where they stand
+05 answered: 2 voters accepted the epoch and reported their positions
 06 advanced: n2 has everything that these had
 07 promoted: n2 is promoted
 08 opened: its databases are open for writing
@@ -52,7 +52,7 @@ func TestFailoverOf(t *testing.T) {
 
 // describePromises uses the singular for one voter and the plural for two.
 func TestPromised(t *testing.T) {
-	for voters, want := range map[int]string{1: "1 voter has promised and said where it stands", 2: "2 voters have promised and said where they stand"} {
+	for voters, want := range map[int]string{1: "1 voter accepted the epoch and reported its position", 2: "2 voters accepted the epoch and reported their positions"} {
 		if got := describePromises(voters); got != want {
 			t.Errorf("%d: %q", voters, got)
 		}

@@ -131,7 +131,7 @@ func (o *Overviews) gather(ctx context.Context) []api.NodeOverview {
 		calls.Go(func() {
 			var response api.NodeOverview
 			if err := o.Cluster.Call(ctx, m.ID, replication.MethodOverview, struct{}{}, &response); err != nil {
-				o.Shared.Logger.Debug("ask a node what it says of itself", "node", m.Name, "error", err)
+				o.Shared.Logger.Debug("cannot fetch a node's status", "node", m.Name, "error", err)
 				return
 			}
 			response.Name = m.Name // use the name from the cluster state, not from the response

@@ -62,7 +62,7 @@ func (t *tableTracker) startBuild(ctx context.Context, d *database.Database, kno
 		if names, err := readNames(ctx, d, known); err == nil {
 			l.names = names
 		} else {
-			d.Logger.Debug("which tables commits touch is not known", "database", d.Name, "error", err)
+			d.Logger.Debug("cannot determine which tables the commits changed", "database", d.Name, "error", err)
 		}
 		l.since, _ = d.Progress.Position()
 		l.took = time.Since(begun)

@@ -107,9 +107,9 @@ func (v view) tokenChanges(was view) []events.Event {
 	case now.phase == "" && before.phase == "" || now.phase == "" && now.keyID == before.to:
 		e.Change, e.Reason = events.ChangeDone, "the cluster's token is "+now.keyID
 	case now.phase == "":
-		e.Change, e.Reason = events.ChangeFailed, "the change was cancelled: the cluster's token is "+now.keyID
+		e.Change, e.Reason = events.ChangeFailed, "the rotation was cancelled; the cluster's token is "+now.keyID
 	case before.to != now.to:
-		e.Change, e.Reason = events.ChangeBegun, "the cluster's token is changed to "+now.to
+		e.Change, e.Reason = events.ChangeBegun, "rotating the cluster's token to "+now.to
 	default:
 		e.Change = events.ChangeState
 	}
@@ -122,7 +122,8 @@ func (v view) lateGuard() events.Event {
 	// on error the time is zero, and the event gets the current time
 	at, _ := time.Parse(time.RFC3339Nano, v.guard.LateAt)
 	return events.Event{Type: events.Guard, Change: events.ChangeLate, Time: at, Reason: fmt.Sprintf(
-		"another node may have opened its copies before the guard had closed these (%d in all, by %.1f ms at worst): what was committed here meanwhile is in quarantine once this node follows",
+		"the guard fenced the databases late, so another node may already have been writable (%d in total, "+
+			"by up to %.1f ms); commits made during the delay are quarantined when this node becomes a follower",
 		v.guard.Late, v.guard.LateMS)}
 }
 

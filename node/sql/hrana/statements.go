@@ -72,7 +72,7 @@ func (s *Stmt) readParams(text []byte) error {
 			s.NamedArgs = append(s.NamedArgs, NamedArg{Name: name, Value: v})
 		}
 	default:
-		return fmt.Errorf("params: want an array or an object")
+		return fmt.Errorf("params: expected an array or an object")
 	}
 	return nil
 }
@@ -98,7 +98,7 @@ func plainValue(v any) (Value, error) {
 			return blob, err
 		}
 	}
-	return Value{}, errors.New(`want null, a boolean, a number, a string or {"base64": "…"}`)
+	return Value{}, errors.New(`expected null, a boolean, a number, a string or {"base64": "…"}`)
 }
 
 // writeStatements encodes a response in the older protocol.
@@ -120,7 +120,7 @@ func writeStatements(a *Answer) ([]byte, error) {
 		}
 		got, ok := a.Results[i].Response.Result.(*StmtResult)
 		if !ok {
-			return nil, fmt.Errorf("a %T is no result of a statement", a.Results[i].Response.Result)
+			return nil, fmt.Errorf("unexpected statement result of type %T", a.Results[i].Response.Result)
 		}
 		all[i].Results = &results{Columns: []string{}, Rows: make([][]any, len(got.Rows)), Written: got.Affected}
 		for _, col := range got.Cols {

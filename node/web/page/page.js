@@ -47,8 +47,8 @@ async function refresh() {
   } catch (e) {
     state.failed = e.message;
     if (e instanceof Refused) {
-      state.failed = "it wants a token";
-      askToken(access.token ? "The node does not know this token." : "");
+      state.failed = "a token is required";
+      askToken(access.token ? "The node rejected this token." : "");
     }
   }
   state.asked = Date.now();
@@ -78,13 +78,13 @@ function show() {
 // summarise describes the cluster's health in one sentence.
 function summarise() {
   const o = state.overview;
-  if (access.wanted) { set($("summary"), "This node answers only with a token.", "warn"); return; }
-  if (state.failed) { set($("summary"), `This node does not answer: ${state.failed}`, "bad"); return; }
+  if (access.wanted) { set($("summary"), "This node requires a token.", "warn"); return; }
+  if (state.failed) { set($("summary"), `This node does not respond: ${state.failed}`, "bad"); return; }
   if (!o) return;
   const st = o.status;
   const dead = st.nodes.filter((n) => !n.alive).map((n) => n.name);
   const bad = st.databases.filter((d) => d.state !== "unmade" && (d.state === "refused" || d.error)).map((d) => d.name);
-  const parts = [st.primary ? `${st.primary} is primary` : "There is no primary: nobody can write"];
+  const parts = [st.primary ? `${st.primary} is primary` : "There is no primary: writes are unavailable"];
   let mark = st.primary ? "ok" : "bad";
   const worse = () => { if (mark === "ok") mark = "warn"; };
   if (new Set(st.nodes.filter((n) => n.alive && n.version).map((n) => n.version)).size > 1) {
@@ -92,8 +92,8 @@ function summarise() {
     worse();
   }
   if (st.voters && st.voters.note) { parts.push(st.voters.note); worse(); }
-  else if (dead.length) { parts.push(`${dead.join(", ")} ${dead.length === 1 ? "is" : "are"} not alive`); worse(); }
-  else parts.push(st.nodes.length === 1 ? "it is alone" : `all ${st.nodes.length} nodes are alive`);
+  else if (dead.length) { parts.push(`${dead.join(", ")} ${dead.length === 1 ? "is" : "are"} down`); worse(); }
+  else parts.push(st.nodes.length === 1 ? "it is the only node" : `all ${st.nodes.length} nodes are alive`);
   if (bad.length) { parts.push(`${bad.join(", ")} not replicated on ${st.node}`); worse(); }
   for (const text of concerns(o)) { parts.push(text); worse(); }
   for (const d of st.disks.filter((d) => d.error)) { parts.push(`nothing can be written to the disk of ${d.path} on ${st.node}`); mark = "bad"; }
@@ -116,7 +116,7 @@ function concerns(o) {
   for (const d of st.disks) if (d.free_bytes < fullBelow) all.push(`the disk of ${d.path} on ${st.node} is full`);
   if (st.paused) all.push("failover is paused");
   if (st.clock) all.push("the clocks disagree");
-  if (st.token && st.token.error) all.push(`the other nodes refuse the token of ${st.node}`);
+  if (st.token && st.token.error) all.push(`the other nodes reject the token of ${st.node}`);
   const stalled = (c) => c && (c.error || (c.receivers || []).some((r) => r.error));
   if (st.databases.some((d) => stalled(d.changes))) all.push(`change data capture has stalled on ${st.node}`);
   for (const n of st.nodes.filter((n) => n.alive && st.primary)) {
@@ -159,7 +159,7 @@ function showNodes(st) {
   drawNodes($("picture"), nodes, st.primary);
   const rows = nodes.map((n) => make("tr", [
     make("th", [make("span", n.name, { class: "state", "data-state": n.state })], { scope: "row" }),
-    cell("Role", n.alive ? n.role : "–"), cell("Votes", n.voter ? "yes" : "no"), cell("Alive", n.alive ? "yes" : "no"),
+    cell("Role", n.alive ? n.role : "–"), cell("Voter", n.voter ? "yes" : "no"), cell("Alive", n.alive ? "yes" : "no"),
     cell("Lag", n.note || "–", { class: "num" }), cell("Version", n.version || "–", { class: "break" }), cell("Address", n.address, { class: "break" }),
   ]));
   $("nodes").replaceChildren(...rows, ...voteRow(st.archive));
@@ -179,10 +179,10 @@ function timingText(t) {
 const votes = {
   possible: "could be the third voter, so that one of the two hosts may fail: start a node with --archive-votes",
   waiting: "is not yet the third voter",
-  unneeded: "has no vote: enough hosts vote",
-  ready: "is the third voter and not needed now",
-  needed: "is needed now: writes go on with one host and the archive",
-  unreachable: "is the third voter, and can't be reached",
+  unneeded: "has no vote, because enough hosts are voters",
+  ready: "is the third voter, on standby",
+  needed: "is needed now: writes continue with one host and the archive",
+  unreachable: "is the third voter, but is unreachable",
 };
 
 const noneMayFail = (vote) => Boolean(vote) && vote.state !== "possible" && !vote.may_fail;
@@ -190,7 +190,7 @@ const noneMayFail = (vote) => Boolean(vote) && vote.state !== "possible" && !vot
 function voteText(vote) {
   if (!vote) return "";
   const may = vote.state === "ready" && vote.may_fail ? ": one host may fail" : "";
-  return `The archive ${votes[vote.state] || vote.state}${may}.` + (noneMayFail(vote) ? " No host may fail now." : "") + (vote.error ? ` Its vote: ${vote.error}` : "");
+  return `The archive ${votes[vote.state] || vote.state}${may}.` + (noneMayFail(vote) ? " No host may fail now." : "") + (vote.error ? ` Voting error: ${vote.error}` : "");
 }
 
 // voteRow returns a row for the archive in the table of nodes, or no rows if the archive is not a voter.
@@ -199,7 +199,7 @@ function voteRow(archive) {
   if (!vote || !marks[vote.state]) return [];
   return [make("tr", [
     make("th", [make("span", "archive", { class: "state", "data-state": marks[vote.state] })], { scope: "row" }),
-    cell("Role", vote.state === "needed" ? "needed now" : "third voter"), cell("Votes", "yes"), cell("Alive", vote.state === "unreachable" ? "no" : "yes"),
+    cell("Role", vote.state === "needed" ? "needed now" : "third voter"), cell("Voter", "yes"), cell("Alive", vote.state === "unreachable" ? "no" : "yes"),
     cell("Lag", "–", { class: "num" }), cell("Version", "–", { class: "break" }), cell("Address", (archive.places || [archive])[0].url, { class: "break" }),
   ])];
 }
@@ -244,16 +244,16 @@ function showDatabases(st) {
     const a = st.archive.databases.find((a) => a.name === d.name);
     const r = state.overview.restorable.find((r) => r.database === d.name);
     const mark = marks[d.state] === "ok" && (d.error || d.damaged_pages) ? "warn" : marks[d.state] || "warn";
-    const what = [make("span", d.state === "unmade" ? "not made yet" : d.state, { class: "state", "data-state": mark })];
+    const what = [make("span", d.state === "unmade" ? "not created yet" : d.state, { class: "state", "data-state": mark })];
     if (d.progress) what.push(make("span", progress(d.progress), { class: "why" }));
     if (d.error) what.push(make("span", d.error, { class: "why" }));
     if (d.quarantined) what.push(make("span", `${plural(d.quarantined, "commit")} in quarantine`, { class: "why" }));
     if (d.damaged_pages) what.push(make("span", `${plural(d.damaged_pages, "damaged page")}`, { class: "why" }));
     return make("tr", [
-      make("th", d.name, { scope: "row" }), cell("State here", [make("span", what)]),
+      make("th", d.name, { scope: "row" }), cell("Local state", [make("span", what)]),
       cell("Commit", number(d.txid), { class: "num", title: `epoch ${d.epoch}` }), cell("On a majority", number(d.synced_txid), { class: "num" }),
       cell("Size", size(d.size_bytes), { class: "num" }), cell("WAL", size(d.wal_bytes), { class: "num" }),
-      cell("Archive", archived(st.archive, a)), cell("Can be restored", [restorable(st.archive, r), ...proofs(a)]),
+      cell("Archive", archived(st.archive, a)), cell("Restore window", [restorable(st.archive, r), ...proofs(a)]),
     ]);
   });
   if (!rows.length) rows.push(make("tr", [make("td", "No database yet.", { colspan: "8" })]));
@@ -273,25 +273,25 @@ function archived(archive, a) {
   if (archive.state === "off") return "off";
   if (a && a.error) return a.error;
   if (!a || !a.txid) return "nothing yet";
-  return a.backlog ? `up to ${number(a.txid)}, ${plural(a.backlog, "commit")} to come` : `up to ${number(a.txid)}`;
+  return a.backlog ? `up to ${number(a.txid)}, ${plural(a.backlog, "commit")} pending` : `up to ${number(a.txid)}`;
 }
 
 function restorable(archive, r) {
   if (archive.state === "off") return "–";
-  if (!r) return "not looked yet";
+  if (!r) return "not checked yet";
   return r.error || (r.from ? `${stamp(r.from)} to ${stamp(r.to)}` : "nothing yet");
 }
 
 // proofs shows when the archive was last checked for completeness, and when the last test restore ran.
 function proofs(a) {
   const of = (what, txid, at) => at ? [make("span", `${what} ${stamp(at)}, up to ${number(txid)}`, { class: "note" })] : [];
-  return a ? [...of("looked through", a.proven_txid, a.proven_at), ...of("restored to try it", a.tested_txid, a.tested_at)] : [];
+  return a ? [...of("checked", a.proven_txid, a.proven_at), ...of("test restore", a.tested_txid, a.tested_at)] : [];
 }
 
 const causes = {
-  start: "the first primary", restart: "the same node again", switchover: "switchover",
-  guard: "lsnode had died or hung; its guard closed the databases", fenced: "the old primary had lost its lease, or was stopped",
-  lost: "nothing was heard of the old primary",
+  start: "the first primary", restart: "restart of the same node", switchover: "switchover",
+  guard: "lsnode died or hung; its guard fenced the databases", fenced: "the old primary lost its lease or was stopped",
+  lost: "the old primary stopped responding",
 };
 
 // showFailovers updates the list of recent failovers, preserving which entries are expanded.
@@ -310,7 +310,7 @@ function showFailovers() {
     if (d.content !== content) {
       d.content = content;
       d.querySelector("summary").replaceChildren(make("span", [make("b", f.primary), f.was && f.was !== f.primary ? ` after ${f.was}` : ""]),
-        make("span", f.outage_ms ? "out for " + duration(f.outage_ms) : "", { class: "num" }));
+        make("span", f.outage_ms ? "outage: " + duration(f.outage_ms) : "", { class: "num" }));
       d.querySelector("div").replaceChildren(...failover(f));
     }
     return d;
@@ -343,7 +343,7 @@ function showTargets(st) {
   if (select.key === key) return;
   select.key = key;
   const chosen = select.value;
-  select.replaceChildren(make("option", "the best placed one", { value: "" }), ...names.map((n) => make("option", n, { value: n })));
+  select.replaceChildren(make("option", "automatic", { value: "" }), ...names.map((n) => make("option", n, { value: n })));
   if (names.includes(chosen)) select.value = chosen;
 }
 
@@ -354,10 +354,10 @@ function describe(e) {
     case "role": return [`${e.node} is ${e.role}${e.was === e.role ? "" : ", was " + e.was}${reason}`, e.role === "fenced" ? "warn" : ""];
     case "primary": return [`${e.primary} is primary${e.was && e.was !== e.primary ? ` after ${e.was}` : ""}, epoch ${e.epoch}`, "ok"];
     case "member": return [`${e.member}: ${e.change}`, e.change === "dead" ? "bad" : e.change === "alive" ? "ok" : ""];
-    case "fence": return [`${e.database} is ${e.change === "opened" ? "open for writing" : "closed to writing"}`, ""];
-    case "quarantine": return [`${plural(e.commits || 0, "commit")} of ${e.database} ${reason.slice(2) || "kept"}`, "bad"];
+    case "fence": return [`${e.database} is ${e.change === "opened" ? "writable" : "read-only"}`, ""];
+    case "quarantine": return [`${plural(e.commits || 0, "commit")} of ${e.database} ${reason.slice(2) || "quarantined"}`, "bad"];
     case "timing": return [`the level is ${e.state}, was ${e.was}${reason}`, e.change === "stall" || e.change === "slow" ? "warn" : ""];
-    case "gap": return ["Some events before are not kept any more", ""];
+    case "gap": return ["Earlier events are no longer retained", ""];
   }
   const mark = e.change === "failed" || e.change === "damaged" || e.change === "late" || e.change === "fenced" || e.state === "failing" ? "bad" : e.state === "refused" || e.change === "dead" ? "warn" : "";
   const words = [e.database, e.change === "state" ? "" : e.change, e.state, e.was ? `was ${e.was}` : "", e.pages ? plural(e.pages, "page") : ""];
@@ -424,14 +424,14 @@ $("switchover").addEventListener("submit", async (e) => {
   e.preventDefault();
   const button = e.target.querySelector("button"), outcome = $("outcome");
   button.disabled = true;
-  set(outcome, "Handing over …", "");
+  set(outcome, "Switching over …", "");
   try {
     const query = $("to").value ? "?to=" + encodeURIComponent($("to").value) : "";
     const token = $("token").value.trim() || access.token;
     const answer = await fetch("/v1/switchover" + query, { method: "POST", headers: { Authorization: "Bearer " + token } });
     const body = await answer.json();
-    if (answer.status === 403) throw new Error("The token may only read.");
-    if (!answer.ok) throw new Error(answer.status === 401 ? "The token is not this cluster's." : body.error);
+    if (answer.status === 403) throw new Error("The token is read-only.");
+    if (!answer.ok) throw new Error(answer.status === 401 ? "The token is not valid for this cluster." : body.error);
     set(outcome, `${body.primary} is primary.`, "ok");
   } catch (err) {
     set(outcome, err.message, "bad");

@@ -70,11 +70,11 @@ function link(svg, x1, y1, x2, y2, n) {
 
 function box(svg, n, x, y, w, h, primary) {
   const g = draw(svg, "g", {});
-  draw(g, "title", {}, `${n.name}: ${n.role}${n.alive ? "" : ", not alive"}`);
+  draw(g, "title", {}, `${n.name}: ${n.role}${n.alive ? "" : ", down"}`);
   const state = primary ? " primary" : n.alive ? (n.state === "ok" ? "" : " warn") : " dead";
   draw(g, "rect", { class: "node" + state, x: x - w / 2, y, width: w, height: h, rx: 9 });
   draw(g, "text", { class: "name", x, y: y + 25, "text-anchor": "middle" }, clip(n.name, Math.floor(w / 9)));
-  const role = n.alive ? n.role + (n.voter ? "" : ", no vote") : "not alive";
+  const role = n.alive ? n.role + (n.voter ? "" : ", non-voter") : "down";
   draw(g, "text", { class: "soft", x, y: y + 44, "text-anchor": "middle" }, clip(role, Math.floor(w / 6.5)));
 }
 
@@ -124,6 +124,6 @@ function drawLag(svg, series, marks) {
     draw(path, "title", {}, s.name);
   }
   if (!series.some((s) => s.values.some((v) => v >= 0))) {
-    draw(svg, "text", { class: "soft", x: (left + right) / 2, y: (top + bottom) / 2, "text-anchor": "middle" }, "no follower answers");
+    draw(svg, "text", { class: "soft", x: (left + right) / 2, y: (top + bottom) / 2, "text-anchor": "middle" }, "no data from followers");
   }
 }

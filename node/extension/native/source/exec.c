@@ -160,9 +160,9 @@ void exec(sqlite3_context *ctx, sqlite3 *db, struct node *n, int timeout, int co
 	const char *wrong = NULL;
 	char reply[LINE_MAX_BYTES], pragmas[SETTINGS], *value = NULL;
 	size_t length = 0, size = 0;
-	if (count < 1 || sqlite3_value_type(args[0]) != SQLITE_TEXT) wrong = "lsnode_exec: want a statement, and its arguments";
+	if (count < 1 || sqlite3_value_type(args[0]) != SQLITE_TEXT) wrong = "lsnode_exec: expected a statement followed by its arguments";
 	else if (!n) wrong = "lsnode_exec: the database is in memory";
-	else if (writes) wrong = "lsnode_exec: this transaction has written, and the statement would wait for its end: run it as any other, or after COMMIT";
+	else if (writes) wrong = "lsnode_exec: the statement would wait for this connection's own write transaction; run it directly, or after COMMIT";
 	if (wrong) {
 		sqlite3_result_error(ctx, wrong, -1);
 		return;

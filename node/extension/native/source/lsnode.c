@@ -180,7 +180,7 @@ static void hook(struct connection *c) {
 	void *was = sqlite3_wal_hook(c->db, committed, c);
 	if (was == c) return;
 	c->checkpoint = (uintptr_t)was <= INT_MAX ? (int)(uintptr_t)was : 0;
-	if ((uintptr_t)was > INT_MAX) sqlite3_log(SQLITE_WARNING, "lsnode: another sqlite3_wal_hook of this connection is not called any more");
+	if ((uintptr_t)was > INT_MAX) sqlite3_log(SQLITE_WARNING, "lsnode: another sqlite3_wal_hook of this connection was replaced and is no longer called");
 }
 
 /* ends is called when a statement finishes or is reset early. A write statement that is reset early commits
@@ -250,7 +250,7 @@ static int timeout_of(sqlite3_context *ctx, sqlite3_value *v, int *timeout) {
 		*timeout = (int)(seconds * 1000);
 		return 1;
 	}
-	sqlite3_result_error(ctx, "the time to wait: want seconds from 0 to 3600", -1);
+	sqlite3_result_error(ctx, "the timeout must be from 0 to 3600 seconds", -1);
 	return 0;
 }
 
@@ -269,7 +269,7 @@ static enum answer answer_of(sqlite3_context *ctx, struct node *n, const char *q
 	if (got == ANSWER_NO || got == ANSWER_NEVER) {
 		sqlite3_result_error(ctx, reply, -1);
 	} else if (got == ANSWER_NOBODY && must) {
-		sqlite3_result_error(ctx, "no lsnode has ever run beside this database", -1);
+		sqlite3_result_error(ctx, "no lsnode node has ever run for this database", -1);
 	} else if (got == ANSWER_NOBODY || !reply[0]) {
 		sqlite3_result_null(ctx);
 	} else {
@@ -341,7 +341,7 @@ static void wait_function(sqlite3_context *ctx, int count, sqlite3_value **args)
 		if (bookmark[i] <= ' ' || bookmark[i] > '~') length = 0; /* white space could inject another request */
 	}
 	if (length == 0 || length > sizeof question - sizeof "wait ") {
-		sqlite3_result_error(ctx, "lsnode_wait: want a bookmark, as lsnode_bookmark() returns it", -1);
+		sqlite3_result_error(ctx, "lsnode_wait: expected a bookmark returned by lsnode_bookmark()", -1);
 		return;
 	}
 	snprintf(question, sizeof question, "wait %s", bookmark);
@@ -352,7 +352,7 @@ static void wait_function(sqlite3_context *ctx, int count, sqlite3_value **args)
 ** UNSET. */
 static enum waits waits_argument(sqlite3_context *ctx, sqlite3_value *v) {
 	enum waits waits = waits_of((const char *)sqlite3_value_text(v));
-	if (waits == UNSET) sqlite3_result_error(ctx, "what a commit waits for: want 'majority', 'archive' or 'no'", -1);
+	if (waits == UNSET) sqlite3_result_error(ctx, "invalid commit wait mode: expected 'majority', 'archive' or 'no'", -1);
 	return waits;
 }
 
@@ -370,7 +370,7 @@ static void transaction_waits_function(sqlite3_context *ctx, int count, sqlite3_
 	(void)count;
 	if (waits == UNSET) return;
 	if (sqlite3_get_autocommit(c->db)) {
-		sqlite3_result_error(ctx, "lsnode_transaction_waits: no transaction is open: BEGIN one first", -1);
+		sqlite3_result_error(ctx, "lsnode_transaction_waits: no transaction is open; run BEGIN first", -1);
 		return;
 	}
 	c->transaction = waits;
@@ -469,12 +469,12 @@ static int define_once(void *arg, int count, char **columns, char **names) {
 /* configure reads the defaults from the environment. It returns an error message, or NULL on success. */
 static const char *configure(struct connection *c) {
 	const char *waits = getenv("LSNODE_COMMIT_WAITS"), *timeout = getenv("LSNODE_COMMIT_TIMEOUT");
-	if (waits && waits[0] && (c->waits = waits_of(waits)) == UNSET) return "lsnode: LSNODE_COMMIT_WAITS: want majority, archive or no";
+	if (waits && waits[0] && (c->waits = waits_of(waits)) == UNSET) return "lsnode: LSNODE_COMMIT_WAITS: expected majority, archive or no";
 	c->timeout = DEFAULT_TIMEOUT;
 	if (timeout && timeout[0]) {
 		char *end;
 		double seconds = strtod(timeout, &end);
-		if (*end || !(seconds >= 0 && seconds <= MAX_SECONDS)) return "lsnode: LSNODE_COMMIT_TIMEOUT: want seconds from 0 to 3600";
+		if (*end || !(seconds >= 0 && seconds <= MAX_SECONDS)) return "lsnode: LSNODE_COMMIT_TIMEOUT: expected seconds from 0 to 3600";
 		c->timeout = (int)(seconds * 1000);
 	}
 	return NULL;
@@ -488,7 +488,7 @@ __attribute__((visibility("default"))) int sqlite3_lsnode_init(sqlite3 *db, char
 		*error = ((char *(*)(const char *, ...))api[AT_mprintf])("lsnode: this process has another copy of SQLite that has loaded this file: give each a copy of the file");
 		return SQLITE_ERROR;
 	}
-	if (sqlite3_libversion_number() < 3014000) wrong = "lsnode: this SQLite is too old: want 3.14 or later";
+	if (sqlite3_libversion_number() < 3014000) wrong = "lsnode: this SQLite is too old; version 3.14 or later is required";
 	struct connection *c = wrong ? NULL : sqlite3_malloc(sizeof *c);
 	if (!wrong && !c) return SQLITE_NOMEM;
 	if (c) {

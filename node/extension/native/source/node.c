@@ -137,7 +137,7 @@ static int again(struct node *n, int err, long long end, char *reply) {
 		poll(0, 0, left(end) < RETRY ? left(end) : RETRY);
 		return 1;
 	}
-	snprintf(reply, LINE_MAX_BYTES, "ask lsnode at %s: %s: is it running, and may this user read and write there?", n->path, strerror(err));
+	snprintf(reply, LINE_MAX_BYTES, "request to lsnode at %s: %s; check that it is running and that this user has read and write access", n->path, strerror(err));
 	return 0;
 }
 
@@ -213,7 +213,7 @@ enum answer node_exec(struct node *n, const char *message, size_t length, int ti
 	sqlite3_free(*value);
 	if (err) {
 		node_hang_up(n);
-		snprintf(reply, LINE_MAX_BYTES, "lsnode was asked to run this, and has not answered: %s: look before you do it again", strerror(err));
+		snprintf(reply, LINE_MAX_BYTES, "lsnode did not respond after the statement was sent: %s; check the outcome before you retry", strerror(err));
 		return ANSWER_NEVER;
 	}
 	err = reply[0] == '-';

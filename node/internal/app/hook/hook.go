@@ -104,7 +104,7 @@ func (r *Runner) Enqueue(e Event) {
 	}
 	r.queue = append(r.queue, e)
 	if excess := len(r.queue) - queueSize; excess > 0 {
-		r.config.Logger.Warn("commands take too long: some are not run", "event", r.queue[0].Kind)
+		r.config.Logger.Warn("hooks are too slow; skipping the oldest queued ones", "event", r.queue[0].Kind)
 		r.queue = r.queue[excess:]
 	}
 	nudge.Send(r.wake)
@@ -152,7 +152,7 @@ func (r *Runner) Run(ctx context.Context) {
 }
 
 // errStopping means that a command was killed or skipped because the node is shutting down.
-var errStopping = errors.New("the node stops, and there is no more time")
+var errStopping = errors.New("the node's shutdown timeout expired")
 
 // runHook runs the command for one event until it exits or ctx is done, and updates the marker file.
 func (r *Runner) runHook(ctx context.Context, e Event) {
@@ -167,7 +167,7 @@ func (r *Runner) runHook(ctx context.Context, e Event) {
 			r.config.Logger.Info("hook says", "event", e.Kind, "line", line)
 		})
 		if err != nil {
-			err = fmt.Errorf("run the command for %s: %w", e.Kind, err)
+			err = fmt.Errorf("run the %s hook: %w", e.Kind, err)
 			r.config.Logger.Error("hook failed", "event", e.Kind, "took", time.Since(began), "error", err)
 			r.config.Failed(e.Kind, err)
 		} else {
@@ -193,6 +193,6 @@ func (r *Runner) setMarker(promoted bool) {
 		err = nil
 	}
 	if err != nil {
-		r.config.Logger.Warn("note for the next start whether this node is promoted", "error", err)
+		r.config.Logger.Warn("cannot record the promotion state for the next start", "error", err)
 	}
 }

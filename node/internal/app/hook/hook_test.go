@@ -172,7 +172,7 @@ func TestFailure(t *testing.T) {
 	// The demote command succeeds but leaves a background process, which must not count as a failure.
 	b.r.Enqueue(Event{Kind: Demote})
 	b.output()
-	if want := []string{"run the command for promote: exit status 3"}; !slices.Equal(b.failed, want) {
+	if want := []string{"run the promote hook: exit status 3"}; !slices.Equal(b.failed, want) {
 		t.Errorf("failed %q, want %q", b.failed, want)
 	}
 }

@@ -25,7 +25,7 @@ const (
 // but not the shell's children.
 func run(ctx context.Context, command string, env []string, timeout time.Duration, onLine func(line string)) error {
 	if ctx.Err() != nil {
-		return fmt.Errorf("it was not run: %w", context.Cause(ctx))
+		return fmt.Errorf("not started: %w", context.Cause(ctx))
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -43,9 +43,9 @@ func run(ctx context.Context, command string, env []string, timeout time.Duratio
 	out.flush()
 	switch {
 	case errors.Is(context.Cause(ctx), errStopping):
-		return fmt.Errorf("it was killed: %w", errStopping)
+		return fmt.Errorf("killed: %w", errStopping)
 	case ctx.Err() != nil:
-		return fmt.Errorf("it was killed after %s: it has to be faster, or --hook-timeout longer", timeout)
+		return fmt.Errorf("killed after %s; make the hook faster, or raise --hook-timeout", timeout)
 	case errors.Is(err, exec.ErrWaitDelay):
 		return nil // the command succeeded but left a process that holds its output open
 	}

@@ -34,30 +34,31 @@ const (
 func decide(v view) (action, string) {
 	t, tried := v.state.Task(v.req.ID)
 	if tried && t.Digest != v.req.Digest {
-		return fail, fmt.Sprintf("release %s stands for another command already, %q of %s: give this one another --id", t.ID,
+		return fail, fmt.Sprintf("release %s is already used for another command, %q on %s; pass a different --id", t.ID,
 			t.Command, t.Name)
 	}
 	switch {
 	case t.End == state.TaskDone:
-		return done, fmt.Sprintf("%s has run it (%s)", t.Name, formatTime(t.Ended))
+		return done, fmt.Sprintf("already run on %s (%s)", t.Name, formatTime(t.Ended))
 	case v.state.TaskRuns(t):
-		return wait, fmt.Sprintf("%s runs it since %s", t.Name, formatTime(t.Began))
+		return wait, fmt.Sprintf("running on %s since %s", t.Name, formatTime(t.Began))
 	case t.End == state.TaskFailed && t.Attempt > v.seen, t.End != "" && !v.writable && !v.req.Retry:
 		return fail, describeFailure(t)
 	case v.writable:
 		return decideOnPrimary(v, t, tried)
 	case v.primary == "":
-		return wait, "no node is primary at present: a majority of the voters has to run"
+		return wait, "the cluster has no primary; a majority of the voters must be running"
 	}
 	return wait,
-		fmt.Sprintf("it runs on the primary, %s, once lsnode once is called there; to run it here instead: lsnode switchover --to %s",
+		fmt.Sprintf("the command runs on the primary, %s, when lsnode once is called there; "+
+			"to run it here instead, run lsnode switchover --to %s",
 			v.primary, v.self)
 }
 
 // decideOnPrimary returns the next action when this node is primary and the task is not running.
 func decideOnPrimary(v view, t state.Task, tried bool) (action, string) {
 	if rival, ok := v.state.TaskRival(v.req.ID, nameSet(v.req.Databases)); ok {
-		return wait, fmt.Sprintf("%s runs %q first, since %s", rival.Name, rival.Command, formatTime(rival.Began))
+		return wait, fmt.Sprintf("%s is running %q first (started %s)", rival.Name, rival.Command, formatTime(rival.Began))
 	}
 	if tried && !v.req.Retry {
 		return beginIfUnchanged, describeFailure(t)
@@ -68,9 +69,9 @@ func decideOnPrimary(v view, t state.Task, tried bool) (action, string) {
 // describeFailure describes an attempt that failed or was interrupted.
 func describeFailure(t state.Task) string {
 	if t.End == state.TaskFailed {
-		return fmt.Sprintf("%q has failed on %s with status %d (%s)", t.Command, t.Name, t.Status, formatTime(t.Ended))
+		return fmt.Sprintf("%q failed on %s with status %d (%s)", t.Command, t.Name, t.Status, formatTime(t.Ended))
 	}
-	return fmt.Sprintf("%q was cut off on %s, where it began %s", t.Command, t.Name, formatTime(t.Began))
+	return fmt.Sprintf("%q was interrupted on %s (started %s)", t.Command, t.Name, formatTime(t.Began))
 }
 
 func formatTime(at time.Time) string { return at.Local().Format("2006-01-02 15:04:05") }

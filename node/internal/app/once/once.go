@@ -125,13 +125,14 @@ func awaitReplicas(ctx context.Context, h Host, req api.Once, report func(api.On
 	for db, bookmark := range t.After {
 		pos, err := walstream.ParseBookmark(bookmark)
 		if err != nil {
-			return fmt.Errorf("read what task %s has left: %w", t.ID, err)
+			return fmt.Errorf("read the result of task %s: %w", t.ID, err)
 		}
 		for {
 			err := h.Wait(ctx, db, pos)
 			if errors.Is(err, api.ErrLineLost) {
 				return report(api.OnceStep{Step: api.OnceFailed,
-					Text: why + ", but what it did to " + db + " was lost when the cluster was recovered: to run it again give it another --id"})
+					Text: why + ", but its changes to " + db + " were lost when the cluster was recovered; " +
+						"to run it again, pass a different --id"})
 			}
 			if err == nil {
 				break
@@ -195,7 +196,7 @@ func (r *attempt) try(ctx context.Context, onlyIfUnchanged bool, why string) (be
 		if err := r.h.EndTask(ctx, state.EndTask{ID: old.ID, Attempt: old.Attempt, End: state.TaskCutOff}); err != nil {
 			return false, permanentError(ctx, err)
 		}
-		return true, r.report(failedStep(r.h, r.req, why+", and the databases have changed since it began"))
+		return true, r.report(failedStep(r.h, r.req, why+", and the databases have changed since it started"))
 	}
 	note, archived := r.archiveBefore(ctx, bookmarks)
 	task := state.Task{ID: r.req.ID, Command: r.req.Command, Digest: r.req.Digest, Attempt: old.Attempt + 1,
@@ -242,7 +243,7 @@ func (r *attempt) awaitEnd(ctx context.Context, task state.Task) error {
 // reportStop tells the client to stop the command.
 func (r *attempt) reportStop() error {
 	return r.report(api.OnceStep{Step: api.OnceStop,
-		Text: "this node is primary no more, and its databases are closed to writers"})
+		Text: "this node is no longer the primary, and its databases are read-only"})
 }
 
 // recordInterrupted records in the cluster state that the attempt was interrupted because its client is
@@ -266,10 +267,10 @@ func (r *attempt) archiveBefore(ctx context.Context, before map[string]string) (
 		}
 		hasArchive, err := r.h.Archive(ctx, db)
 		if err != nil {
-			return fmt.Sprintf("the archive has not got yet what %s holds now: %v", db, err), true
+			return fmt.Sprintf("the current state of %s is not archived yet: %v", db, err), true
 		}
 		if !hasArchive {
-			return "there is no archive, so that the databases can't be put back to what they hold now: see --archive", false
+			return "no archive is configured, so the databases cannot be rolled back to their current state; see --archive", false
 		}
 		archived = true
 	}
@@ -292,7 +293,8 @@ func End(ctx context.Context, h Host, e api.OnceEnd) (map[string]string, error) 
 	t, ok := h.State().Task(e.ID)
 	if !ok || t.Attempt != e.Attempt || !h.State().TaskRuns(t) {
 		return nil,
-			fmt.Errorf("end task %s: %w: attempt %d was cut off: this node is not primary any more, or was not for a while",
+			fmt.Errorf("finish task %s: %w: attempt %d was interrupted because this node lost the primary role, "+
+				"at least temporarily",
 				e.ID, api.ErrRefused, e.Attempt)
 	}
 	end := state.EndTask{ID: e.ID, Attempt: e.Attempt, End: state.TaskFailed, Status: e.Status}
@@ -306,7 +308,7 @@ func End(ctx context.Context, h Host, e api.OnceEnd) (map[string]string, error) 
 		}
 		after, err := r.bookmarks(ctx, databases)
 		if err != nil {
-			return nil, fmt.Errorf("end task %s: %w", e.ID, err)
+			return nil, fmt.Errorf("finish task %s: %w", e.ID, err)
 		}
 		for db, bookmark := range after {
 			if bookmark != "" {
@@ -314,14 +316,15 @@ func End(ctx context.Context, h Host, e api.OnceEnd) (map[string]string, error) 
 			}
 			if delete(after, db); len(e.Databases) > 0 {
 				return nil,
-					fmt.Errorf("end task %s: %w: the command has succeeded, and there is no database %s: is that the name it has in lsnode run, and the path that the command writes to?",
+					fmt.Errorf("finish task %s: %w: the command succeeded, but database %s does not exist; "+
+						"check its name in lsnode run and the path that the command writes to",
 						e.ID, api.ErrRefused, db)
 			}
 		}
 		end.End, end.After = state.TaskDone, fingerprintOf(after).bookmarks
 	}
 	if err := h.EndTask(ctx, end); err != nil {
-		return nil, fmt.Errorf("end task %s: %w", e.ID, err)
+		return nil, fmt.Errorf("finish task %s: %w", e.ID, err)
 	}
 	return end.After, nil
 }

@@ -217,7 +217,7 @@ func TestOnce(t *testing.T) {
 		n2, n1, n3, twin := w.call(t, "n2", api.Once{}), w.call(t, "n1", api.Once{}), w.call(t, "n3", api.Once{}), w.call(t, "n1", api.Once{})
 		n1.want(api.OnceRun, "")
 		for _, c := range []*call{n2, n3, twin} {
-			c.want(api.OnceWaiting, "n1 runs it")
+			c.want(api.OnceWaiting, "running on n1")
 		}
 		if got := n1.last().Points["app"]; got != walstream.TXID(1).String() {
 			t.Errorf("the point to go back to is %q", got)
@@ -226,7 +226,7 @@ func TestOnce(t *testing.T) {
 		w.write("new")
 		n1.finish(0)
 		for _, c := range []*call{n2, n3, twin, w.call(t, "n1", api.Once{})} {
-			c.want(api.OnceDone, "n1 has run it")
+			c.want(api.OnceDone, "already run on n1")
 			if got := c.last().Bookmarks; len(got) != 2 {
 				t.Errorf("bookmarks %v", got)
 			}
@@ -235,7 +235,7 @@ func TestOnce(t *testing.T) {
 	runCase(t, "no primary yet", func(t *testing.T, w *fakeCluster) {
 		w.state = state.New()
 		n1 := w.call(t, "n1", api.Once{})
-		n1.want(api.OnceWaiting, "no node is primary")
+		n1.want(api.OnceWaiting, "has no primary")
 	})
 	runCase(t, "only followers", func(t *testing.T, w *fakeCluster) {
 		w.call(t, "n2", api.Once{}).want(api.OnceWaiting, "lsnode switchover --to n2")
@@ -244,7 +244,7 @@ func TestOnce(t *testing.T) {
 		n1, n2 := w.call(t, "n1", api.Once{Command: "make it"}), w.call(t, "n2", api.Once{Retry: true})
 		w.write("app")
 		n1.finish(3)
-		n2.want(api.OnceFailed, `"make it" has failed on n1 with status 3`)
+		n2.want(api.OnceFailed, `"make it" failed on n1 with status 3`)
 		w.call(t, "n3", api.Once{}).want(api.OnceFailed, "status 3")
 		w.call(t, "n1", api.Once{}).want(api.OnceFailed, "the databases have changed")
 		w.call(t, "n1", api.Once{Retry: true}).want(api.OnceRun, "")
@@ -257,9 +257,9 @@ func TestOnce(t *testing.T) {
 		n1, n2, n3 := w.call(t, "n1", api.Once{}), w.call(t, "n2", api.Once{}), w.call(t, "n3", api.Once{})
 		w.write("app")
 		w.promote(t, "n2")
-		n1.want(api.OnceStop, "primary no more")
-		n2.want(api.OnceFailed, "was cut off on n1")
-		n3.want(api.OnceFailed, "was cut off on n1")
+		n1.want(api.OnceStop, "no longer the primary")
+		n2.want(api.OnceFailed, "was interrupted on n1")
+		n3.want(api.OnceFailed, "was interrupted on n1")
 		if got := n2.last().Points["app"]; got != walstream.TXID(1).String() {
 			t.Errorf("the point to go back to is %q", got)
 		}
@@ -278,23 +278,23 @@ func TestOnce(t *testing.T) {
 		n1, n2 := w.call(t, "n1", api.Once{}), w.call(t, "n2", api.Once{})
 		w.write("app")
 		n1.cancel()
-		n2.want(api.OnceFailed, "was cut off on n1")
+		n2.want(api.OnceFailed, "was interrupted on n1")
 	})
 	runCase(t, "two releases", func(t *testing.T, w *fakeCluster) {
 		first, second := w.call(t, "n1", api.Once{Command: "one"}), w.call(t, "n1", api.Once{ID: "v2"})
-		second.want(api.OnceWaiting, `n1 runs "one" first`)
+		second.want(api.OnceWaiting, `n1 is running "one" first`)
 		first.finish(0)
 		second.want(api.OnceRun, "")
 	})
 	runCase(t, "one name for two commands", func(t *testing.T, w *fakeCluster) {
 		w.call(t, "n1", api.Once{Digest: "a", Command: "one"}).finish(0)
-		w.call(t, "n1", api.Once{Digest: "b"}).want(api.OnceFailed, `stands for another command already, "one" of n1`)
+		w.call(t, "n1", api.Once{Digest: "b"}).want(api.OnceFailed, `is already used for another command, "one" on n1`)
 	})
 	runCase(t, "a database that is not there", func(t *testing.T, w *fakeCluster) {
 		c := w.call(t, "n1", api.Once{Databases: []string{"shop"}})
 		c.want(api.OnceRun, "")
 		_, err := End(t.Context(), c.node, api.OnceEnd{ID: "v1", Attempt: 1, Databases: c.req.Databases})
-		if !errors.Is(err, api.ErrRefused) || !strings.Contains(err.Error(), "there is no database shop") {
+		if !errors.Is(err, api.ErrRefused) || !strings.Contains(err.Error(), "database shop does not exist") {
 			t.Errorf("ends with %v", err)
 		}
 		w.write("shop")

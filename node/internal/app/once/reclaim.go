@@ -77,7 +77,7 @@ func (w *reclaimWatch) step(ctx context.Context, h Host, req api.Once, report fu
 	if err := r.Reclaim(ctx); err != nil {
 		self, _ := h.Names()
 		return report(api.OnceStep{Step: api.OnceWaiting,
-			Text: fmt.Sprintf("the switchover failed: %v; to try again: lsnode switchover --to %s", err, self)})
+			Text: fmt.Sprintf("the switchover failed: %v; to retry, run lsnode switchover --to %s", err, self)})
 	}
 	return nil
 }

@@ -57,13 +57,13 @@ func ReleaseOf(dir string, command, more []string) (Release, error) {
 	fmt.Fprintln(r.sum, Digest(command))
 	for _, path := range more {
 		if _, err := os.Stat(resolvePath(dir, path)); err != nil {
-			return Release{}, fmt.Errorf("read what the release is made of: %w", err)
+			return Release{}, fmt.Errorf("compute the release ID: %w", err)
 		}
 	}
 	paths := slices.Concat(command, more)
 	found, err := findMigrations(dir)
 	if err != nil {
-		return Release{}, fmt.Errorf("look for migrations in %s: %w: name the release with --id", dir, err)
+		return Release{}, fmt.Errorf("search for migrations in %s: %w; identify the release with --id", dir, err)
 	}
 	seen := map[string]bool{}
 	for _, path := range append(paths, found...) {
@@ -72,7 +72,7 @@ func ReleaseOf(dir string, command, more []string) (Release, error) {
 		}
 		seen[path] = true
 		if err := r.add(path); err != nil {
-			return Release{}, fmt.Errorf("read what the release is made of: %w: name it with --id", err)
+			return Release{}, fmt.Errorf("compute the release ID: %w; identify the release with --id", err)
 		}
 	}
 	return Release{ID: hex.EncodeToString(r.sum.Sum(nil)[:8]), Files: r.files}, nil
@@ -91,7 +91,7 @@ func findMigrations(dir string) (found []string, err error) {
 	seen := 0
 	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if seen++; seen > 10*maxFiles {
-			return errors.New("there are too many files")
+			return errors.New("too many files")
 		}
 		if err != nil || !d.IsDir() || path == dir {
 			return nil // Skip files, dir itself and unreadable entries, which the user's command could not read either.
@@ -161,7 +161,7 @@ func (r *hasher) addFile(path, name string) (err error) {
 	}
 	r.files++
 	if r.bytes += st.Size(); r.files > maxFiles || r.bytes > maxBytes {
-		return fmt.Errorf("%s: there are more than %d files or %d bytes", path, maxFiles, maxBytes)
+		return fmt.Errorf("%s: more than %d files or %d bytes", path, maxFiles, maxBytes)
 	}
 	fmt.Fprintf(r.sum, "%s\n%d\n", name, st.Size())
 	r.sum.Write(head[:n])

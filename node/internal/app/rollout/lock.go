@@ -11,7 +11,7 @@ import (
 const lockTTL = 10 * time.Second
 
 // ErrPrimaryChanged means that the epoch of a rollout has ended.
-var ErrPrimaryChanged = errors.New("the primary has changed during the restart: run lsnode restart-app again")
+var ErrPrimaryChanged = errors.New("the primary has changed during the restart; run lsnode restart-app again")
 
 // LockRequest acquires, renews or releases a [Lock].
 type LockRequest struct {
@@ -37,7 +37,7 @@ func (l *Lock) Apply(req LockRequest, epoch uint64) error {
 	case req.Epoch != epoch:
 		return ErrPrimaryChanged
 	case l.holder.Owner != req.Owner && l.holder.Epoch == epoch && time.Now().Before(l.expires):
-		return fmt.Errorf("another restart, requested on %s, is in progress: wait for it to finish", l.holder.Node)
+		return fmt.Errorf("another restart, requested on %s, is in progress; wait for it to finish", l.holder.Node)
 	case req.Release:
 		l.expires = time.Time{}
 	default:

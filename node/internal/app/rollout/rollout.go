@@ -33,7 +33,7 @@ const (
 )
 
 // ErrUnsupported is returned by a [Cluster] for a node whose version cannot restart the application.
-var ErrUnsupported = errors.New("it runs an older version of lsnode, or is still starting: upgrade lsnode there first")
+var ErrUnsupported = errors.New("it runs an older version of lsnode, or is still starting; upgrade lsnode there first")
 
 // Host is a member of the cluster.
 type Host struct {
@@ -84,7 +84,7 @@ func Run(ctx context.Context, c Cluster, self string, req api.RestartApp, report
 	primary, epoch := c.Primary()
 	at := slices.IndexFunc(hosts, func(h Host) bool { return h.ID == primary })
 	if at < 0 {
-		return failure("no node is primary: see lsnode status; nothing was restarted")
+		return failure("the cluster has no primary, so nothing was restarted; see lsnode status")
 	}
 	r := &rollout{cluster: c, primary: hosts[at], report: report, lock: LockRequest{Owner: rand.Text(), Node: self, Epoch: epoch}}
 	hosts, err := selectHosts(hosts, primary, req.Node)
@@ -111,7 +111,7 @@ func Run(ctx context.Context, c Cluster, self string, req api.RestartApp, report
 	}
 	switch {
 	case len(down) > 0:
-		return failure("cannot reach %s: run lsnode restart-app --node NAME for each such node when it is back", names(down))
+		return failure("cannot reach %s; run lsnode restart-app --node NAME for each such node when it is back", names(down))
 	case len(targets) == 0 && req.Node != "":
 		return failure("%s runs no application: it was started without --exec", hosts[0].Name)
 	case len(targets) == 0:
@@ -187,7 +187,7 @@ func (r *rollout) restart(ctx context.Context, h Host, timeout time.Duration) Re
 	result, err := r.cluster.Restart(ctx, h.ID, Restart{Epoch: r.lock.Epoch, Timeout: timeout})
 	switch {
 	case err != nil:
-		result.Error = fmt.Sprintf("the outcome is unknown: %v: see lsnode status there", err)
+		result.Error = fmt.Sprintf("the outcome is unknown: %v; see lsnode status there", err)
 	case result.Error != "":
 	case result.Skipped != "":
 		r.report(api.RestartStep{Step: api.RestartSkipped, Node: h.Name, Text: result.Skipped})

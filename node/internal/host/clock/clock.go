@@ -119,7 +119,8 @@ func (c *Clock) CheckHost() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if now, wall := c.nowLocked(); !near(now, wall) {
-		return fmt.Errorf("this host's clock is %s the time of commits, which is %s", describeOffset(wall, now),
+		return fmt.Errorf("this host's clock is %s the clock used for commit timestamps, which reads %s",
+			describeOffset(wall, now),
 			now.UTC().Format(time.RFC3339))
 	}
 	return nil
@@ -160,12 +161,13 @@ func (c *Clock) CheckSkew() error {
 	}
 	if len(why) == 0 && !near(now, wall) {
 		why = append(why,
-			describeOffset(wall, now)+" the time that has passed since lsnode was started (if it is right now, restart lsnode)")
+			describeOffset(wall, now)+" the time expected from lsnode's uptime (if the clock is correct now, restart lsnode)")
 	}
 	if len(why) == 0 {
 		return nil
 	}
 	slices.Sort(why)
-	return fmt.Errorf("this host's clock is %s: until they agree nothing is deleted from the archive; set the wrong one right",
+	return fmt.Errorf("this host's clock is %s; nothing is deleted from the archive until the clocks agree; "+
+		"correct the wrong clock",
 		strings.Join(why, ", and "))
 }

@@ -29,7 +29,7 @@ func (s *Server) streamDump(ctx context.Context, t worker.Task, rows Cursor) err
 	_ = dump.Write(rows.Stream(), func(sql string, row func([]any) error) error {
 		err := r.conn.query(sql, row)
 		if err != nil && time.Since(start) >= limit {
-			return fmt.Errorf("it took more than %s", limit)
+			return fmt.Errorf("timed out after %s", limit)
 		}
 		return err
 	})

@@ -234,7 +234,7 @@ func TestSilentClient(t *testing.T) {
 	other.task.Time = 0
 	// This blocks until the idle transaction times out and releases the write lock.
 	other.want("3", "INSERT INTO t(name) VALUES('next')", "SELECT count(*) FROM t")
-	c.fails(hrana.TransactionTimeout, "nothing came for", "COMMIT")
+	c.fails(hrana.TransactionTimeout, "was idle for", "COMMIT")
 	c.want("3", "ROLLBACK", "SELECT count(*) FROM t")
 }
 
@@ -250,7 +250,7 @@ func TestEndlessStatement(t *testing.T) {
 	c.fails(hrana.TransactionTimeout, "was rolled back", "INSERT INTO t(name) "+endless+"SELECT i FROM n")
 	c.want("2", "ROLLBACK", "SELECT count(*) FROM t")
 	c.task.Time = 0
-	c.fails(hrana.ResponseTooLarge, "ask for fewer", endless+"SELECT i FROM n")
+	c.fails(hrana.ResponseTooLarge, "select fewer", endless+"SELECT i FROM n")
 	c.fails(hrana.ResponseTooLarge, "nothing was changed", "INSERT INTO t(name) WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT 400000) SELECT 'n'||i FROM n RETURNING id, name")
 	c.want("2", "SELECT count(*) FROM t")
 	if got := c.run("SELECT randomblob(100000000)"); !strings.HasPrefix(got, "SQLITE_TOOBIG") {

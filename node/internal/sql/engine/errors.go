@@ -44,7 +44,7 @@ func isCode(err error, code int) bool {
 // Errors for a whole pipeline, which then had no effect.
 var (
 	errNeedsPrimary = errors.New("the request must run on the primary")
-	errBusy         = errors.New("too many SQL requests are running or waiting on this node; the request was not run: retry it")
+	errBusy         = errors.New("too many SQL requests are running or waiting on this node, and this one was not run; retry it")
 	errTooLong      = errors.New("the request has too many statements")
 )
 
@@ -54,9 +54,10 @@ var (
 	errInterrupted = &sqliteError{code: codeInterrupt, message: "interrupted"}
 	errReadonly    = &sqliteError{code: codeReadonly, message: "attempt to write a readonly database"}
 	errTooLarge    = &hrana.Error{Code: hrana.ResponseTooLarge,
-		Message: fmt.Sprintf("the response would exceed %d bytes, and nothing was changed: ask for fewer rows, with LIMIT", maxResponse)}
+		Message: fmt.Sprintf("the response would exceed %d bytes, and nothing was changed; select fewer rows with LIMIT",
+			maxResponse)}
 	errNoMemory = &hrana.Error{Code: hrana.Busy,
-		Message: "other responses are using the memory for SQL, and nothing was changed: retry, or raise --sql-memory"}
+		Message: "other responses are using the memory for SQL, and nothing was changed; retry, or raise --sql-memory"}
 )
 
 // buildTags enable the SQLite features in optionalFeatures.

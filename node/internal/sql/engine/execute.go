@@ -258,11 +258,12 @@ func (r *request) handleFailure(err error, open, timedOut bool, limit time.Durat
 	case open && timedOut:
 		r.disconnect()
 		r.markLost(hrana.TransactionTimeout,
-			fmt.Sprintf("the transaction took more than %s and was rolled back: send ROLLBACK, and retry in smaller parts", limit))
+			fmt.Sprintf("the transaction took more than %s and was rolled back; send ROLLBACK, and retry in smaller parts",
+				limit))
 		return r.lost
 	case open && r.conn.autocommit():
 		r.markLost(hrana.TransactionLost,
-			fmt.Sprintf("SQLite has rolled the transaction back: %.150s: send ROLLBACK, and retry the whole transaction", err))
+			fmt.Sprintf("SQLite has rolled the transaction back: %.150s; send ROLLBACK, and retry the whole transaction", err))
 		r.rolledBack = true
 	case timedOut:
 		return fmt.Errorf("%w: it took more than %s", err, limit)

@@ -19,7 +19,7 @@ import (
 )
 
 // ErrNotStarted is returned by Main if the process was not started by a node.
-var ErrNotStarted = errors.New("the worker for SQL is started by its node, not by hand")
+var ErrNotStarted = errors.New("the SQL worker is started by the node and cannot be run manually")
 
 // gcPercent makes collections rare while the heap is small. The handler sets a memory limit for large heaps.
 const gcPercent = 400

@@ -118,7 +118,7 @@ func (r *request) awaitTurn() error {
 		return nil
 	}
 	if !r.joinQueue() {
-		return &hrana.Error{Code: hrana.Busy, Message: "too many requests are waiting to write, and nothing was changed: retry"}
+		return &hrana.Error{Code: hrana.Busy, Message: "too many requests are waiting to write, and nothing was changed; retry"}
 	}
 	select {
 	case r.queue.turn <- struct{}{}:

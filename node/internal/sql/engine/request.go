@@ -183,7 +183,7 @@ func (r *request) charge(n int) error {
 func (r *request) addResult() error {
 	if r.results++; r.results > r.memory.limit/resultSize {
 		return &hrana.Error{Code: hrana.ResponseTooLarge,
-			Message: "the script has too many statements, and this one was not run: split it, or raise --sql-memory"}
+			Message: "the script has too many statements, and this one was not run; split it, or raise --sql-memory"}
 	}
 	if !r.reserve(resultSize) {
 		return errNoMemory
@@ -212,12 +212,13 @@ func (r *request) text(sql *string, id *int32) (string, error) {
 	case sql != nil && id == nil:
 		return *sql, nil
 	case id == nil || sql != nil:
-		return "", &hrana.Error{Code: hrana.BadRequest, Message: "want either sql or sql_id"}
+		return "", &hrana.Error{Code: hrana.BadRequest, Message: "expected either sql or sql_id"}
 	}
 	stored, ok := r.texts[*id]
 	if !ok {
 		return "", &hrana.Error{Code: hrana.SQLNotStored,
-			Message: fmt.Sprintf("no SQL is stored as sql_id %d, or the stream has expired or moved to another node: store it again", *id)}
+			Message: fmt.Sprintf("no SQL is stored as sql_id %d, or the stream has expired or moved to another node; "+
+				"store it again", *id)}
 	}
 	return stored, nil
 }
@@ -225,15 +226,16 @@ func (r *request) text(sql *string, id *int32) (string, error) {
 // store saves an SQL text for later requests in the stream.
 func (r *request) store(q *hrana.Request) error {
 	if q.SQL == nil || q.SQLID == nil {
-		return &hrana.Error{Code: hrana.BadRequest, Message: "want sql and sql_id"}
+		return &hrana.Error{Code: hrana.BadRequest, Message: "expected sql and sql_id"}
 	}
 	if _, used := r.texts[*q.SQLID]; used {
 		return &hrana.Error{Code: hrana.BadRequest,
-			Message: fmt.Sprintf("sql_id %d is already in use: send close_sql first, or use another ID", *q.SQLID)}
+			Message: fmt.Sprintf("sql_id %d is already in use; send close_sql first, or use another ID", *q.SQLID)}
 	}
 	if len(r.texts) >= maxTexts || len(*q.SQL) > maxText {
 		return &hrana.Error{Code: hrana.BadRequest,
-			Message: fmt.Sprintf("a stream can store %d texts of %d bytes each: send the SQL with the statement instead", maxTexts, maxText)}
+			Message: fmt.Sprintf("a stream can store %d texts of %d bytes each; send the SQL with the statement instead",
+				maxTexts, maxText)}
 	}
 	if r.texts == nil {
 		r.texts = map[int32]string{}

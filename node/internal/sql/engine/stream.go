@@ -90,7 +90,7 @@ func (s *Server) checkOut(ctx context.Context, text string, t worker.Task) (*str
 		st = &stream{session: sessionOf(baton), path: t.Path, write: t.Write}
 		if baton.Transaction {
 			st.markLost(hrana.TransactionLost, "the transaction was lost with the node that held it, and had no effect "+
-				"unless an earlier COMMIT got no response: send ROLLBACK, and retry the whole transaction")
+				"unless an earlier COMMIT got no response; send ROLLBACK, and retry the whole transaction")
 		}
 	case st.conn != nil && !st.inTransaction() && (st.conn.discard.Load() || st.conn.files != statFiles(st.path)):
 		s.disconnect(st) // Its temporary objects are lost with the file.
@@ -176,7 +176,7 @@ func (s *Server) retain(st *stream, t worker.Task) {
 	var evicted stream
 	if victim := s.excessConnLocked(st); victim != nil {
 		evicted = victim.abandon(hrana.TransactionLost, fmt.Sprintf("the transaction was rolled back because more than %d "+
-			"were open on this node: send ROLLBACK, and retry the whole transaction", maxOpen))
+			"were open on this node; send ROLLBACK, and retry the whole transaction", maxOpen))
 	}
 	for len(s.streams) > maxStreams || s.textBytes > budgetFor(t) {
 		victim := s.oldestLocked(func(other *stream) bool { return other.conn == nil })
@@ -251,8 +251,8 @@ func (s *Server) expire(id string, since time.Time, after time.Duration) {
 	}
 	s.removeLocked(st)
 	open := st.inTransaction()
-	held := st.abandon(hrana.TransactionTimeout, fmt.Sprintf("the transaction was rolled back because nothing came for %s "+
-		"or it took too long: send ROLLBACK, and retry the whole transaction", after.Round(time.Millisecond)))
+	held := st.abandon(hrana.TransactionTimeout, fmt.Sprintf("the transaction was rolled back because it was idle for %s "+
+		"or took too long; send ROLLBACK, and retry the whole transaction", after.Round(time.Millisecond)))
 	if open {
 		s.storeLocked(st, streamTTL)
 	}

@@ -34,7 +34,8 @@ func (r *run) dotCommand(ctx context.Context, line string) error {
 		return nil
 	case ".tables", ".schema":
 		if strings.HasPrefix(pattern, "-") {
-			return fmt.Errorf("%s does not support the option %s: pass only a table name or pattern", name, strings.Fields(pattern)[0])
+			return fmt.Errorf("%s does not support the option %s; pass only a table name or pattern",
+				name, strings.Fields(pattern)[0])
 		}
 		if name == ".schema" {
 			return r.schema(ctx, pattern)
@@ -42,7 +43,7 @@ func (r *run) dotCommand(ctx context.Context, line string) error {
 		return r.printQuery(ctx, `SELECT name, type FROM sqlite_schema WHERE type IN ('table', 'view')
 			AND name NOT LIKE 'sqlite\_%' ESCAPE '\' AND `+tableMatches(pattern)+" ORDER BY name")
 	}
-	return fmt.Errorf("the dot command %s is not supported: lsnode sql has .tables, .schema, .help and .quit", name)
+	return fmt.Errorf("the dot command %s is not supported; lsnode sql has .tables, .schema, .help and .quit", name)
 }
 
 // tableMatches returns an SQL condition for the rows of sqlite_schema whose table matches pattern. As in

@@ -30,7 +30,7 @@ const (
 
 var (
 	errInterrupted = errors.New("interrupted")
-	errInvalidLine = errors.New("the input has a control character or is not valid UTF-8, and was not run: " +
+	errInvalidLine = errors.New("the input has a control character or is not valid UTF-8, and was not run; " +
 		"check the terminal's encoding, or run it from a file")
 )
 

@@ -21,9 +21,9 @@ func decodeScript(r io.Reader) (io.Reader, error) {
 	case len(head) < 2:
 		return in, nil
 	case bytes.Equal(head, []byte("SQLi")):
-		return nil, errors.New("the input is a database file, not SQL: convert it with \"sqlite3 FILE .dump\"")
+		return nil, errors.New("the input is a database file, not SQL; convert it with \"sqlite3 FILE .dump\"")
 	case len(head) == 4 && (head[0]|head[1] == 0 || head[2]|head[3] == 0):
-		return nil, errors.New("the input is UTF-32 or binary data: convert it to UTF-8")
+		return nil, errors.New("the input is UTF-32 or binary data; convert it to UTF-8")
 	case head[0] == 0xff && head[1] == 0xfe, head[1] == 0:
 		return &utf16Reader{in: in, order: binary.LittleEndian}, nil
 	case head[0] == 0xfe && head[1] == 0xff, head[0] == 0:

@@ -18,7 +18,7 @@ const (
 )
 
 // errAbandoned rejects statements while [Session.abandoned] is set.
-var errAbandoned = errors.New("the transaction was interrupted by a failed request: enter ROLLBACK, then start it again")
+var errAbandoned = errors.New("the transaction was interrupted by a failed request; enter ROLLBACK, then start it again")
 
 // statementError is the failure that stopped a run.
 type statementError struct {

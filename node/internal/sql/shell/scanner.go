@@ -199,7 +199,7 @@ func (s *scanner) finish(st statement) (statement, error) {
 	for r, size := utf8.DecodeRuneInString(rest); r != utf8.RuneError || size > 1; r, size = utf8.DecodeRuneInString(rest) {
 		rest = rest[size:]
 	}
-	return st, fmt.Errorf("byte 0x%02X on line %d is not valid UTF-8: convert the script, for example with "+
+	return st, fmt.Errorf("byte 0x%02X on line %d is not valid UTF-8; convert the script, for example with "+
 		"\"iconv -f WINDOWS-1252 -t UTF-8\", or write the value as CAST(x'…' AS TEXT)",
 		rest[0], st.line+strings.Count(st.text[:len(st.text)-len(rest)], "\n"))
 }
@@ -207,7 +207,7 @@ func (s *scanner) finish(st statement) (statement, error) {
 // read appends the next byte to the statement and returns it. It returns false once s.err is set.
 func (s *scanner) read() (c byte, ok bool) {
 	if s.err == nil && len(s.text) >= maxStatement {
-		s.err = fmt.Errorf("the statement is longer than %d MiB: check for an unclosed quote, or split it", maxStatement>>20)
+		s.err = fmt.Errorf("the statement is longer than %d MiB; check for an unclosed quote, or split it", maxStatement>>20)
 	}
 	if s.err != nil {
 		return 0, false
@@ -286,7 +286,7 @@ func (s *scanner) comment(start int) {
 		s.readThrough('\n')
 		// SQLite would take the rest of such a file for part of the comment, and silently skip it.
 		if errors.Is(s.err, io.EOF) && bytes.ContainsRune(bytes.TrimSpace(s.text[start:]), '\r') {
-			s.err = errors.New("the script has CR line endings, which do not end a comment: convert them to LF")
+			s.err = errors.New("the script has CR line endings, which do not end a comment; convert them to LF")
 		}
 	} else {
 		for s.readThrough('*') && !s.skip("/") {

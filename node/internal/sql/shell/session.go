@@ -74,7 +74,7 @@ func (s *Session) RunScript(ctx context.Context, script io.Reader) error {
 	case err != nil && !errors.Is(err, errQuit):
 		return err
 	case s.open:
-		return fmt.Errorf("the script ended inside a transaction: end it with COMMIT\n%s", r.progress.account(s.open, nil))
+		return fmt.Errorf("the script ended inside a transaction; end it with COMMIT\n%s", r.progress.account(s.open, nil))
 	}
 	return nil
 }
