@@ -56,7 +56,7 @@ func TestRecoverLostMajority(t *testing.T) {
 	}
 	out, err := survivor.Run(w.ctx, "recover", "--yes")
 	w.must(err)
-	for _, want := range []string{survivor.Name, primary.Name, testcluster.DatabaseName, "does not answer"} {
+	for _, want := range []string{survivor.Name, primary.Name, testcluster.DatabaseName, "not responding"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is not in what is shown:\n%s", want, out)
 		}

@@ -124,7 +124,7 @@ func (u *upgradeCluster) checkVersionWarnings(n *testcluster.Node, differ bool, 
 	if got := strings.Contains(out, fmt.Sprintf("The nodes run different versions: %s, %s", oldVersion, newVersion)); got != differ {
 		u.t.Errorf("%s says that versions differ: %v\n%s", n.Name, got, out)
 	}
-	loud := "UPGRADE THIS NODE: " + strings.Join(newer, ", ") + " has a newer one"
+	loud := "UPGRADE THIS NODE: " + strings.Join(newer, ", ") + " runs a newer version"
 	if got := strings.Contains(out, "UPGRADE THIS NODE"); got != (newer != nil) || got && !strings.Contains(out, loud) {
 		u.t.Errorf("%s does not say %q rightly:\n%s", n.Name, loud, out)
 	}

@@ -14,16 +14,16 @@ import (
 // archiveCmd groups the commands that inspect and test an archive, and the command that generates its
 // encryption key.
 type archiveCmd struct {
-	List   archiveListCmd   `cmd:"" help:"Show to where the databases of an archive can be restored, and what it holds of them."`
-	Check  archiveCheckCmd  `cmd:"" help:"Read every object of an archive whole, and tell what is missing or damaged."`
-	Test   archiveTestCmd   `cmd:"" help:"Have the cluster restore a database's newest archived state for real, into nothing, now: status shows it, and damage is made good."`
-	Keygen archiveKeygenCmd `cmd:"" help:"Make a key for an encrypted archive: show the recipient, for --archive-recipient, and keep the private key in a file, for --archive-identity and --identity."`
+	List   archiveListCmd   `cmd:"" help:"List the restorable ranges, epochs and snapshots of each database in an archive."`
+	Check  archiveCheckCmd  `cmd:"" help:"Read every object in an archive and report missing or damaged ones."`
+	Test   archiveTestCmd   `cmd:"" help:"Run a test restore of a database's latest state in the cluster. It writes no file, repairs archive damage, and reports the result in status."`
+	Keygen archiveKeygenCmd `cmd:"" help:"Create an archive encryption key. It prints the public key for --archive-recipient and writes the private key to a file for --archive-identity and --identity."`
 }
 
 type archiveListCmd struct {
 	jsonFlag
 	archiveFlags
-	URL string `arg:"" optional:"" name:"url" help:"The archive's URL, or with a database's name as the last part of its path, or that of a Litestream v0.5 replica; or only the database's name, or nothing, of the archive of --archive."`
+	URL string `arg:"" optional:"" name:"url" help:"URL of an archive, of a database in it (URL/DATABASE) or of a Litestream v0.5 replica, or the name of a database in --archive. Default: all databases in --archive."`
 }
 
 // Run implements "lsnode archive list".
@@ -120,17 +120,17 @@ func describeCreated(e restore.ListedEpoch) string {
 type archiveCheckCmd struct {
 	jsonFlag
 	archiveFlags
-	URL         string `arg:"" optional:"" name:"url" help:"The archive's URL, or with a database's name as the last part of its path, or that of a Litestream v0.5 replica; or only the database's name, or nothing, of the archive of --archive."`
-	Parallelism int    `help:"Objects read at once, 1 to 16." default:"6" placeholder:"N"`
+	URL         string `arg:"" optional:"" name:"url" help:"URL of an archive, of a database in it (URL/DATABASE) or of a Litestream v0.5 replica, or the name of a database in --archive. Default: all databases in --archive."`
+	Parallelism int    `help:"Number of objects to read concurrently, 1 to 16." default:"6" placeholder:"N"`
 }
 
 // errBadArchive indicates that "archive check" found at least one problem.
-var errBadArchive = errors.New("the archive is not as it should be")
+var errBadArchive = errors.New("the archive has problems")
 
 // Run implements "lsnode archive check".
 func (c *archiveCheckCmd) Run(a *app) error {
 	if c.Parallelism < 1 || c.Parallelism > 16 {
-		return usagef("--parallelism %d: want 1 to 16", c.Parallelism)
+		return usagef("--parallelism %d: must be between 1 and 16", c.Parallelism)
 	}
 	locations, err := c.find(a, c.URL, restore.Target{}, true)
 	if err != nil {
@@ -167,16 +167,16 @@ func (c *archiveCheckCmd) Run(a *app) error {
 
 // writeChecked prints the result of checking one database as text.
 func writeChecked(w io.Writer, name string, c *restore.Checked) {
-	fmt.Fprintf(w, "%s: %s, %s, read whole: %s\n", printable(name), pluralize(c.Objects, "object"), formatSize(c.Bytes),
+	fmt.Fprintf(w, "%s: %s, %s, read in full: %s\n", printable(name), pluralize(c.Objects, "object"), formatSize(c.Bytes),
 		pluralize(len(c.Problems), "problem"))
 	for _, p := range c.Problems {
 		unread := ""
 		if p.Unread {
-			unread = " (no restore reads it)"
+			unread = " (not needed for any restore)"
 		}
 		fmt.Fprintf(w, "  %s%s\n", printable(p.Text), unread)
 	}
 	for _, key := range c.Strays {
-		fmt.Fprintf(w, "  not of an archive, and left alone: %s\n", printable(key))
+		fmt.Fprintf(w, "  not an archive object, ignored: %s\n", printable(key))
 	}
 }

@@ -53,7 +53,7 @@ func archiveDestinations(a api.Archive) []api.ArchivePlace {
 
 // archiveFlags specify the archive to use when a command is not given a URL, and the keys to decrypt it.
 type archiveFlags struct {
-	Archive []archiveURL `help:"Where the archive is if no URL is given, as for lsnode run; repeat for its other places: the one that has the newest state and can be read is taken." placeholder:"URL" sep:"none"`
+	Archive []archiveURL `help:"Archive to use if no URL is passed, as for lsnode run. If repeated, the readable destination with the newest state is used." placeholder:"URL" sep:"none"`
 	identityFlag
 	spool  string   // directory for restore data that does not fit in memory
 	silent []string // URLs of the destinations that timed out; a command waits for each only once
@@ -82,7 +82,7 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 		return []*archiveLocation{p}, err
 	}
 	if len(urls) == 0 {
-		return nil, usagef("no archive is named: give its URL, or --archive as for lsnode run")
+		return nil, usagef("no archive specified; pass its URL or --archive")
 	}
 	places, err := parseDestinations(urls, open.Options{Keys: keys})
 	if err != nil {
@@ -104,7 +104,7 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 			return nil, err
 		}
 		if len(names) == 0 {
-			return nil, fmt.Errorf("look at %s: %w", strings.Join(urls, ", "), restore.ErrNoDatabase)
+			return nil, fmt.Errorf("read %s: %w", strings.Join(urls, ", "), restore.ErrNoDatabase)
 		}
 	}
 	var all []*archiveLocation
@@ -166,7 +166,7 @@ func (a *app) newestLocation(search restore.Search, places []restore.Place, name
 	}
 	for _, why := range rest {
 		if !errors.Is(why, restore.ErrNoResponse) { // search.OnTimeout has reported these
-			a.messagef("%s is read from %s, since another place does not serve: %v\n", name, point.Store.URL(), why)
+			a.messagef("reading %s from %s because another destination failed: %v\n", name, point.Store.URL(), why)
 		}
 	}
 	return &archiveLocation{url: point.Store.URL(), store: point.Store, name: name, point: point}, nil
@@ -199,7 +199,7 @@ func (f *archiveFlags) findOne(a *app, named string, target restore.Target) (*ar
 		for _, p := range all {
 			names = append(names, p.name)
 		}
-		return nil, usagef("the archive holds several databases: name one: %s", strings.Join(names, ", "))
+		return nil, usagef("the archive contains several databases; specify one of: %s", strings.Join(names, ", "))
 	}
 	return all[0], nil
 }

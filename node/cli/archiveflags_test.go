@@ -40,11 +40,11 @@ func TestArchiveWithoutURL(t *testing.T) {
 	}{
 		{"the newest", restore(append(both, "app")...), 0, "after transaction 9 "},
 		{"as the node's configuration says", restore("app", "--config", config), 0, "after transaction 9 "},
-		{"one is gone", restore("app", "--archive", "file://"+gone, "--archive", newer), 0, "app is read from " + newer + ", since another place does not serve: file://" + gone},
+		{"one is gone", restore("app", "--archive", "file://"+gone, "--archive", newer), 0, "reading app from " + newer + " because another destination failed:  file://" + gone},
 		{"all are gone", restore("app", "--archive", "file://"+gone), 1, gone},
-		{"several databases", restore(both...), 2, "name one: app, b"},
+		{"several databases", restore(both...), 2, "specify one of: app, b"},
 		{"a URL comes first", restore(append(both, "file://"+older+"/app")...), 0, "after transaction 3 "},
-		{"nothing is named", restore(), 2, "no archive is named"},
+		{"nothing is named", restore(), 2, "no archive specified"},
 		{"list", append([]string{"archive", "list"}, both...), 0, "to 9 ("},
 		{"check one", append([]string{"archive", "check", "b"}, both...), 0, "b: 1 object, "},
 	} {

@@ -12,7 +12,7 @@ type archiveTestCmd struct {
 	localFlags
 	jsonFlag
 	DB      string        `arg:"" name:"db" help:"Name of the database."`
-	Timeout time.Duration `help:"How long to wait for it, an hour at most; it goes on then, and status shows when it was done." default:"1h"`
+	Timeout time.Duration `help:"How long to wait, at most 1h. The test continues after a timeout, and status shows its result." default:"1h"`
 }
 
 // Run implements "lsnode archive test".
@@ -26,5 +26,5 @@ func (c *archiveTestCmd) Run(a *app) error {
 		return err
 	}
 	return c.showLine(a, tested,
-		fmt.Sprintf("%s can be restored up to commit %s: all of that was read and compared", c.DB, decimal(tested.TXID)))
+		fmt.Sprintf("%s can be restored up to commit %s: the test restore succeeded", c.DB, decimal(tested.TXID)))
 }

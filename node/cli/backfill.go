@@ -14,7 +14,7 @@ type backfillCmd struct {
 	jsonFlag
 	DB      string        `arg:"" name:"db" help:"Name of the database."`
 	Sink    string        `required:"" help:"Name of the sink, as in --changes-to." placeholder:"NAME"`
-	Table   []string      `required:"" help:"Table to send again; repeat for more." placeholder:"TABLE" sep:"none"`
+	Table   []string      `required:"" help:"Table to send again; repeatable." placeholder:"TABLE" sep:"none"`
 	Timeout time.Duration `help:"How long to wait until the cluster has stored the request." default:"30s"`
 }
 

@@ -16,11 +16,11 @@ import (
 type changesCmd struct {
 	localFlags
 	archiveFlags
-	Database string   `arg:"" help:"Name of the database; with --to also the URL of what an archive has of it, or of a Litestream v0.5 replica." placeholder:"NAME"`
-	Table    []string `help:"Only rows of this table; repeat for more." placeholder:"TABLE" sep:"none"`
-	From     string   `help:"Begin after this bookmark, or the ID of a change; 'start': with all rows. Default: with what comes next." placeholder:"BOOKMARK"`
-	To       string   `help:"Show what has changed between two points in time, by the archive alone, and end: 'now', or a time as for restore; --from is one too." placeholder:"TIME"`
-	JSON     bool     `name:"json" help:"Print each change as a line of JSON, for programs."`
+	Database string   `arg:"" help:"Name of the database. With --to, also the URL of an archived database or of a Litestream v0.5 replica." placeholder:"NAME"`
+	Table    []string `help:"Show only rows of this table; repeatable." placeholder:"TABLE" sep:"none"`
+	From     string   `help:"Start after this bookmark or change ID, or use 'start' to get all rows first. Default: new changes only." placeholder:"BOOKMARK"`
+	To       string   `help:"Show the changes between the time --from and this time, using only the archive, and exit. Accepts 'now' or a time as for restore." placeholder:"TIME"`
+	JSON     bool     `name:"json" help:"Print each change as a line of JSON."`
 }
 
 // Run implements "lsnode changes". Without --to it streams changes until it is interrupted, and reconnects
@@ -30,7 +30,8 @@ func (c *changesCmd) Run(a *app) error {
 		return c.diffArchive(a)
 	}
 	if !isChangeCursor(c.From) {
-		return usagef("--from %q is no bookmark and no ID of a change: to see what has changed since a time give --to now as well, and --archive",
+		return usagef("--from %q is not a bookmark or change ID; to see the changes since a time, "+
+			"also pass --to now and --archive",
 			c.From)
 	}
 	client, err := c.adminClient()

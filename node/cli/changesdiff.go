@@ -47,10 +47,11 @@ func (c *changesCmd) diffArchive(a *app) (err error) {
 	}
 	defer func() { err = errors.Join(err, after.close()) }()
 	was, is := before.Result, after.Result
-	a.messagef("Between transaction %d, of %s, and %d, of %s:\n", was.Position.TXID, was.Time.Local().Format(time.DateTime),
+	a.messagef("Changes between transaction %d (%s) and %d (%s):\n", was.Position.TXID, was.Time.Local().Format(time.DateTime),
 		is.Position.TXID, is.Time.Local().Format(time.DateTime))
 	if was.PageSize != is.PageSize {
-		return fmt.Errorf("compare the two states: the database had pages of %d bytes, and of %d later: choose two moments on one side of that",
+		return fmt.Errorf("compare the two states: the page size changed from %d to %d bytes; "+
+			"choose two times both before or both after that change",
 			was.PageSize, is.PageSize)
 	}
 	// Compare in another goroutine, because a signal cannot interrupt a write to a full pipe. Closing the
@@ -59,7 +60,7 @@ func (c *changesCmd) diffArchive(a *app) (err error) {
 	go func() {
 		count, err := c.printDiff(a, pagesOf(before.file, was), pagesOf(after.file, is), uint64(is.Position.TXID))
 		if err == nil && count == 0 {
-			a.messagef("no row has changed\n")
+			a.messagef("no rows changed\n")
 		}
 		done <- err
 	}()
@@ -146,7 +147,7 @@ func (c *changesCmd) printDiff(a *app, before, after filePages, txid uint64) (co
 func (c *changesCmd) warnUnknownTables(a *app, tables []*rows.Table) {
 	for _, name := range c.Table {
 		if !slices.ContainsFunc(tables, func(t *rows.Table) bool { return !t.Internal && strings.EqualFold(t.Name, name) }) {
-			a.messagef("lsnode: warning: neither state has an ordinary table %q: check the name\n", name)
+			a.messagef("lsnode: warning: neither state has an ordinary table %q; check the name\n", name)
 		}
 	}
 }

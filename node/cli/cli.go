@@ -30,7 +30,7 @@ type cli struct {
 	Wait       waitCmd       `cmd:"" help:"Wait until a node has applied a bookmark's commit."`
 	SQL        sqlCmd        `cmd:"" name:"sql" help:"Run SQL through any node. Reads run on its replica. Writes run on the primary and return once they are durable on a majority."`
 	Once       onceCmd       `cmd:"" help:"Run a command, such as a migration, once per cluster. It runs on the primary's host, and the other hosts that call it wait until they have its commits."`
-	RestartApp restartAppCmd `cmd:"" name:"restart-app" help:"Restart the application of --exec on all hosts, one at a time and without a failover, to deploy a release."`
+	RestartApp restartAppCmd `cmd:"" name:"restart-app" help:"Restart the application on all hosts to deploy a release. It restarts the --exec command on one host at a time, without a failover."`
 	Switchover switchoverCmd `cmd:"" help:"Make another node the primary. No commit is lost."`
 	History    historyCmd    `cmd:"" help:"Show past failovers and switchovers. Each has its cause, its steps and the length of the write outage."`
 	Drill      drillCmd      `cmd:"" help:"Test a real failover and report how it went. It performs a switchover, or kills lsnode on the primary."`
@@ -142,6 +142,7 @@ func (a *app) parser(c *cli) (*kong.Kong, error) {
 		return nil, fmt.Errorf("build command line: %w", err)
 	}
 	addExamples(parser.Model)
+	sortNodeFlags(parser.Model)
 	return parser, nil
 }
 

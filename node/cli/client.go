@@ -34,22 +34,22 @@ type (
 
 // hostCmd is the stub for a command that a client-only build does not support.
 type hostCmd struct {
-	Args []string `arg:"" optional:"" passthrough:"" help:"What the command takes on Linux."`
+	Args []string `arg:"" optional:"" passthrough:"" help:"The command's arguments on Linux."`
 }
 
 // Run returns an error that explains what the command requires and how to get it.
 func (hostCmd) Run(ctx *kong.Context) error {
-	const works = "restore, archive, status --http and whatever else asks a node elsewhere works here"
+	const works = "restore, archive, and commands for a remote node, such as status --http, work in this build"
 	if runtime.GOOS == "linux" {
-		return fmt.Errorf("%s: this program was built without a C compiler, and so without SQLite: "+
-			"install one (gcc and libc6-dev on Debian) and build again, or use the package of a release; %s",
+		return fmt.Errorf("%s: this binary was built without a C compiler and does not include SQLite; "+
+			"install a compiler (gcc and libc6-dev on Debian) and rebuild, or use a release package; %s",
 			ctx.Selected().Path(), works)
 	}
 	command := ctx.Selected().Path()
 	if command == "run" {
 		command += " --db app=/srv/app/app.db --http 0.0.0.0:7480"
 	}
-	return fmt.Errorf("%s: it takes Linux, and this is %s. A container has that, here with the databases of ./data:\n"+
+	return fmt.Errorf("%s requires Linux, and this is %s. To run it in a container with the databases in ./data:\n"+
 		"  docker run --rm -p 7480:7480 -v \"$PWD/data:/srv/app\" ghcr.io/lsnode/lsnode %s\n%s", ctx.Selected().Path(),
 		runtime.GOOS, command, works)
 }

@@ -168,7 +168,7 @@ func tableStatus() api.Status {
 // Status warns if the nodes run different versions, and asks to upgrade this node if another one is newer.
 func TestStatusVersions(t *testing.T) {
 	st := tableStatus()
-	differ, loud := "The nodes run different versions: v1.2.3, v1.10.0", "UPGRADE THIS NODE: n3 has a newer one"
+	differ, loud := "The nodes run different versions: v1.2.3, v1.10.0", "UPGRADE THIS NODE: n3 runs a newer version"
 	for _, tt := range []struct {
 		other       string
 		newer       []string
@@ -259,7 +259,7 @@ app       288       -   -        -        -       -
 func TestStatusShowsNATS(t *testing.T) {
 	for _, tt := range []struct{ wrong, want string }{
 		{"", ""},
-		{"publish on nats://n:4222: no", "\nthe NATS server does not serve this node: publish on nats://n:4222: no\n"},
+		{"publish on nats://n:4222: no", "\nthis node cannot use the NATS server: publish on nats://n:4222: no\n"},
 	} {
 		n := startNode(t, "lsn1-a", api.Status{NATS: &api.NATS{URL: "nats://n:4222", Error: tt.wrong}})
 		got := call(t, nil, nil, "status", "--data-dir", n.dataDir)
@@ -336,13 +336,13 @@ func TestChanges(t *testing.T) {
 	for _, tt := range []struct{ args, done, out, err string }{
 		{"switchover --to n2", "switchover n2", "n1\n", ""},
 		{"switchover", "switchover ", "n1\n", ""},
-		{"remove n2", "remove n2", "", "n2 is no member any more. Its copies stay read-only until \"lsnode release PATH\" on its host.\n"},
-		{"pause", "pause", "", "Failover is paused: if the primary dies, no other node takes over until lsnode resume.\n"},
+		{"remove n2", "remove n2", "", "n2 is no longer a member. Its replicas stay read-only until you run \"lsnode release PATH\" on its host.\n"},
+		{"pause", "pause", "", "Failover is paused: if the primary fails, no other node takes over until you run lsnode resume.\n"},
 		{"resume", "resume", "", ""},
 		{"reseed n2", "reseed n2", "", ""},
 		{"register main=/srv/m.db", "register main /srv/m.db", "main\n", ""},
-		{"unregister app", "unregister app", "", "app is replicated no more. Its copies stay read-only, on all nodes; to make one an ordinary database again:\n  lsnode release /srv/app.db\n"},
-		{"leave", "leave", "", "n1 has left the cluster. Its copies stay read-only; to make one an ordinary database again:\n" +
+		{"unregister app", "unregister app", "", "app is no longer replicated. Its files stay read-only on all nodes; to make one an ordinary database again, run:\n  lsnode release /srv/app.db\n"},
+		{"leave", "leave", "", "n1 has left the cluster. Its replicas stay read-only; to make one an ordinary database again, run:\n" +
 			"  lsnode release /srv/app.db\n  lsnode release /srv/b.db\n  lsnode release /srv/c.db\n  lsnode release /srv/d.db\n"},
 	} {
 		before := len(n.recorded())
@@ -354,7 +354,7 @@ func TestChanges(t *testing.T) {
 	wrong := writeFile(t, filepath.Join(t.TempDir(), "token"), "lsn1-b")
 	before := len(n.recorded())
 	got := call(t, nil, nil, "leave", "--http", n.address, "--token-file", wrong)
-	if got.code != 1 || !strings.HasSuffix(got.err, "the token is another cluster's\n") || len(n.recorded()) != before {
+	if got.code != 1 || !strings.HasSuffix(got.err, "the token belongs to another cluster\n") || len(n.recorded()) != before {
 		t.Errorf("with another token: %+v", got)
 	}
 	n.onOperation = func(what string) error { return fmt.Errorf("%s: %w: n2 is behind", what, api.ErrRefused) }
@@ -373,13 +373,13 @@ func TestRollback(t *testing.T) {
 		code     int
 		out, err string
 	}{
-		{"--timestamp 2026-05-06T07:10:00Z", "yes\n", []string{preview, really}, 0, "lsb1-x\n", "app stands at commit 18. It would get the content that it had after commit 16,"},
+		{"--timestamp 2026-05-06T07:10:00Z", "yes\n", []string{preview, really}, 0, "lsb1-x\n", "app is at commit 18. Rolling back to commit 16 ("},
 		{"--timestamp 2026-05-06T07:10:00Z", "no\n", []string{preview}, 1, "", "2 commits"},
-		{"--timestamp 2026-05-06T07:10:00Z", "", []string{preview}, 1, "", "it was not confirmed"},
-		{"--txid 16 --yes", "", []string{really}, 0, "lsb1-x\n", "commit 19 has changed 4 pages. To undo that, roll back to commit 18."},
-		{"--yes", "", nil, 2, "", "give --timestamp T or --txid X"},
-		{"--yes --txid 1 --timestamp 1h", "", nil, 2, "", "both given"},
-		{"--yes --txid x", "", nil, 2, "", "commit \"x\": want 16 hex digits or a decimal number"},
+		{"--timestamp 2026-05-06T07:10:00Z", "", []string{preview}, 1, "", "not confirmed"},
+		{"--txid 16 --yes", "", []string{really}, 0, "lsb1-x\n", "commit 19 changed 4 pages. To undo this, roll back to commit 18."},
+		{"--yes", "", nil, 2, "", "pass --timestamp T or --txid X"},
+		{"--yes --txid 1 --timestamp 1h", "", nil, 2, "", "cannot be used together"},
+		{"--yes --txid x", "", nil, 2, "", "invalid transaction ID \"x\"; use 16 hex digits or a decimal number"},
 	} {
 		before := len(n.recorded())
 		got := callWithInput(t, tt.in, nil, nil, append(strings.Fields("rollback app "+tt.args), "--data-dir", n.dataDir)...)
@@ -420,7 +420,7 @@ func TestTokenNew(t *testing.T) {
 	if _, err := secure.LoadToken(path); err != nil {
 		t.Error(err)
 	}
-	if got := call(t, nil, nil, "token", "new", "-o", path); got.code != 0 || got.out != "" || !strings.Contains(got.err, "holds a token already") {
+	if got := call(t, nil, nil, "token", "new", "-o", path); got.code != 0 || got.out != "" || !strings.Contains(got.err, "already contains a token") {
 		t.Errorf("again: %+v", got)
 	}
 }
@@ -456,11 +456,11 @@ func TestNodeIsNotRunning(t *testing.T) {
 	}
 	_ = ln.Close()
 	got := call(t, nil, nil, "status", "--data-dir", dir)
-	if got.code != 1 || !strings.HasSuffix(got.err, "connection refused: the node of "+dir+" is not running\n") {
+	if got.code != 1 || !strings.HasSuffix(got.err, "connection refused; the node of "+dir+" is not running\n") {
 		t.Errorf("%+v", got)
 	}
 	got = call(t, nil, nil, "status", "--http", ln.Addr().String())
-	if got.code != 1 || !strings.HasSuffix(got.err, "no node listens there: give its --data-dir, or its address with --http\n") {
+	if got.code != 1 || !strings.HasSuffix(got.err, "no node is listening there, so pass the node's --data-dir or its --http address\n") {
 		t.Errorf("%+v", got)
 	}
 }

@@ -19,7 +19,7 @@ import (
 )
 
 type configCmd struct {
-	Check configCheckCmd `cmd:"" help:"Read a configuration file as --config would, and say what is wrong with it. Nothing is started."`
+	Check configCheckCmd `cmd:"" help:"Validate a configuration file without starting a node."`
 }
 
 type configCheckCmd struct {

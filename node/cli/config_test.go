@@ -24,11 +24,11 @@ func TestExpand(t *testing.T) {
 		{"${A_2}", "${BUCKET}", ""}, // expansion is not recursive
 		{"echo $HOME $(date) $$ $", "echo $HOME $(date) $$ $", ""},
 		{"a $${BUCKET} b", "a ${BUCKET} b", ""},
-		{"${MISSING}", "", "${MISSING}: no such variable is set in the environment"},
-		{"${EMPTY}${MISSING}${2}", "", "${MISSING}: no such variable"},
-		{"${}", "", `read "${}": want ${NAME}`},
-		{"${BUCKET", "", `read "${BUCKET": want ${NAME}`},
-		{"${BUCKET:-x}", "", `read "${BUCKET:-x}": want ${NAME}`},
+		{"${MISSING}", "", "${MISSING}: environment variable is not set"},
+		{"${EMPTY}${MISSING}${2}", "", "${MISSING}: environment variable is not set"},
+		{"${}", "", `invalid variable reference "${}"; use ${NAME}`},
+		{"${BUCKET", "", `invalid variable reference "${BUCKET"; use ${NAME}`},
+		{"${BUCKET:-x}", "", `invalid variable reference "${BUCKET:-x}"; use ${NAME}`},
 	} {
 		got, err := expand(tt.text, environ)
 		if tt.err == "" && (err != nil || got != tt.want) || tt.err != "" && (err == nil || !strings.Contains(err.Error(), tt.err)) {
@@ -45,7 +45,7 @@ func TestExpandedConfig(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	got = call(t, []string{"NODE=n7"}, nil, "run", "--config", path)
-	if want := path + ":3: db: line 4: ${DIR}: no such variable is set in the environment"; got.code != 2 || !strings.Contains(got.err, want) {
+	if want := path + ":3: db: line 4: ${DIR}: environment variable is not set"; got.code != 2 || !strings.Contains(got.err, want) {
 		t.Errorf("%+v, want %s", got, want)
 	}
 }
@@ -59,25 +59,25 @@ func TestConfigCheck(t *testing.T) {
 		{"unknown key", "name: n1\nlisen: :7400\n", `:2: unknown key "lisen"; did you mean "listen"?`},
 		{"value of a flag", "\n\narchive-interval: soon\n", `:3: --archive-interval: `},
 		{"word of a few", "timing: fast\n", `:1: --timing must be one of "auto","lan","wan" but got "fast"`},
-		{"missing variable", "archive: s3://${NO_BUCKET}/x\n", `:1: archive: ${NO_BUCKET}: no such variable is set in the environment`},
+		{"missing variable", "archive: s3://${NO_BUCKET}/x\n", `:1: archive: ${NO_BUCKET}: environment variable is not set`},
 		{"what can't work together", "archive-compaction: [1h, 5m]\n", `archive compaction [1h0m0s 5m0s]: intervals must ascend`},
-		{"address", "listen: somewhere\n", `listen address "somewhere": want HOST:PORT`},
+		{"address", "listen: somewhere\n", `listen address "somewhere": expected HOST:PORT`},
 		{"peer", "peers: [7400]\n", `peer "7400": expected HOST:PORT`},
 		{"key of another command", "name: n1\nport: 3000\n", `:2: "lsnode run" ignores "port": to serve an application, use "proxy`},
 		{"home directory", "db: app=~/app.db\n", `:1: db: "~" is not expanded in ~/app.db`},
-		{"token twice", "token: x\ntoken-file: y\n", "--token and --token-file are both given"},
+		{"token twice", "token: x\ntoken-file: y\n", "--token and --token-file cannot be used together"},
 		// The remaining cases cover checks that a node performs at startup, most of which depend on the host.
 		// "config check" must perform them too.
 		{"token", "token: x\n", "token"},
 		{"address of another host", "listen: 203.0.113.9:7400\n", "--listen 203.0.113.9:7400"},
-		{"data dir", "data-dir: /proc/version/x\n", "/proc/version is no directory"},
-		{"one port for two", "http: :7400\n", "--listen 0.0.0.0:7400 and --http :7400 are one port"},
+		{"data dir", "data-dir: /proc/version/x\n", "/proc/version is not a directory"},
+		{"one port for two", "http: :7400\n", "--listen 0.0.0.0:7400 and --http :7400 use the same port"},
 		{"witness", "peers: [n1:7400]\nwitness: true\n", " is valid. It sets: peers, witness.\n\"lsnode join\" also needs --data-dir, --token-file.\n"},
 		{"directory as a database", "db: [/usr]\n", "database /usr is a directory"},
 		{"archive in a file", "archive: file:///proc/version\n", "archive file:///proc/version: /proc/version can't be written"},
 		{"key of the archive's server", "archive: sftp://u@h/x?key=/nowhere/key\n", "/nowhere/key: no such file"},
 		{"group", "file-group: nobody-has-this\n", "group nobody-has-this"},
-		{"directory of databases", "db-dir: /nowhere/at/all\n", "make the directory of --db-dir first"},
+		{"directory of databases", "db-dir: /nowhere/at/all\n", "create the --db-dir directory first"},
 		{"tokens for HTTP", "http-read-token-file: /nowhere/readers\n", "/nowhere/readers"},
 		{"certificate", "http-cert: /nowhere/c\nhttp-key: /nowhere/k\n", "/nowhere/c"},
 		{"seed for NATS", "nats: nats://n:4222\nnats-nkey: /nowhere/seed\n", "/nowhere/seed"},

@@ -20,7 +20,7 @@ func (a *app) confirmWith(flag, question string) error {
 		answer = strings.TrimSpace(scanner.Text())
 	}
 	if !strings.EqualFold(answer, "yes") {
-		return fmt.Errorf("it was not confirmed: nothing was done (%s does it without asking)", flag)
+		return fmt.Errorf("not confirmed, so nothing was done; pass %s to skip the prompt", flag)
 	}
 	return nil
 }

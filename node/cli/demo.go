@@ -8,16 +8,16 @@ import (
 )
 
 type demoCmd struct {
-	Two  bool   `help:"Show two hosts whose archive is the third voter, in place of three nodes."`
-	Keep bool   `help:"Leave the nodes' files, and say where they are."`
-	Dir  string `help:"Put the nodes' files into this new directory. Default: a temporary one." placeholder:"DIR"`
+	Two  bool   `help:"Use two nodes and an archive as the third voter, instead of three nodes."`
+	Keep bool   `help:"Keep the nodes' files and print their location."`
+	Dir  string `help:"Create the nodes' files in this new directory. Default: a temporary directory." placeholder:"DIR"`
 }
 
 // Run implements "lsnode demo".
 func (c *demoCmd) Run(a *app) error {
 	binary, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("find this program, to start it as several nodes: %w", err)
+		return fmt.Errorf("locate the lsnode binary: %w", err)
 	}
 	return a.program.Demo.Run(a.ctx, DemoOptions{
 		Binary: binary, Out: a.out, Terminal: isTerminal(a.out), Two: c.Two, Keep: c.Keep, Dir: c.Dir,

@@ -13,16 +13,16 @@ import (
 type drillCmd struct {
 	localFlags
 	jsonFlag
-	Kill       bool          `help:"Kill the primary's lsnode, as a crash would. Something has to start it again: its supervisor, or you." xor:"kind"`
-	Switchover bool          `help:"Hand the primary's role over." xor:"kind"`
-	To         string        `help:"With --switchover: node to hand over to. Default: the best placed one." placeholder:"NODE"`
-	Yes        bool          `help:"Do it without asking."`
-	Timeout    time.Duration `help:"How long it may take." default:"60s"`
+	Kill       bool          `help:"Kill lsnode on the primary to simulate a crash. You or its supervisor must restart it." xor:"kind"`
+	Switchover bool          `help:"Hand the primary role over to another node." xor:"kind"`
+	To         string        `help:"With --switchover, the node to promote. Default: the best candidate." placeholder:"NODE"`
+	Yes        bool          `help:"Do not ask for confirmation."`
+	Timeout    time.Duration `help:"How long to wait." default:"60s"`
 }
 
 // Help returns the detailed help text of the command.
 func (drillCmd) Help() string {
-	return `It does the real thing in the running cluster, and shows what came of it, step by step, as "lsnode history" does.`
+	return `The drill affects the running cluster. It reports each step, as "lsnode history" does.`
 }
 
 const (
@@ -36,10 +36,10 @@ const (
 // Run implements "lsnode drill".
 func (c *drillCmd) Run(a *app) error {
 	if !c.Kill && !c.Switchover {
-		return usagef("drill: say which: --switchover or --kill")
+		return usagef("drill: pass --switchover or --kill")
 	}
 	if c.Kill && c.To != "" {
-		return usagef("drill: --to goes with --switchover: after a kill the cluster elects")
+		return usagef("drill: --to requires --switchover; after a kill, the cluster elects the primary")
 	}
 	client, err := c.adminClient()
 	if err != nil {
@@ -56,7 +56,8 @@ func (c *drillCmd) Run(a *app) error {
 	}
 	watchers := c.watchers(ctx, client, before)
 	if len(watchers) == 0 {
-		return fmt.Errorf("drill: %s is to be killed and no other node's endpoints can be reached from here: run this on a follower",
+		return fmt.Errorf("drill: cannot observe the failover from %s because no other node's HTTP API is reachable; "+
+			"run this on a follower",
 			before.Primary)
 	}
 	if !c.Yes {
@@ -82,10 +83,10 @@ func (c *drillCmd) Run(a *app) error {
 
 func (c *drillCmd) question(st api.Status) string {
 	if c.Switchover {
-		return fmt.Sprintf("Hand over from %s? Applications can't write for a moment. No commit is lost.", st.Primary)
+		return fmt.Sprintf("Hand over from %s? Writes are briefly interrupted. No commit is lost.", st.Primary)
 	}
-	return fmt.Sprintf("Kill lsnode on %s? Applications can't write until another node is primary, a second or two. "+
-		"Commits that have not left %s by then go to quarantine. Something has to start its lsnode again.", st.Primary,
+	return fmt.Sprintf("Kill lsnode on %s? Writes fail for a second or two, until another node is primary. "+
+		"Commits that %s has not yet replicated are quarantined. You or a supervisor must restart lsnode there.", st.Primary,
 		st.Primary)
 }
 
@@ -158,7 +159,7 @@ func awaitFailover(ctx context.Context, watchers []*api.Client, epoch uint64) (a
 			if found.Epoch != 0 {
 				return found, nil
 			}
-			return found, errors.Join(fmt.Errorf("wait for another primary to be open for writing: %w", ctx.Err()), last)
+			return found, errors.Join(fmt.Errorf("wait for a new writable primary: %w", ctx.Err()), last)
 		case <-time.After(drillPollInterval):
 		}
 	}

@@ -17,9 +17,9 @@ import (
 
 type eventsCmd struct {
 	localFlags
-	JSON  bool     `name:"json" help:"Print each event as a line of JSON, for programs."`
-	Since *int64   `help:"Begin after the event of this ID; 0: with the oldest that is kept. Default: with what comes next." placeholder:"ID"`
-	Types []string `help:"Only events of these types: ${enum}." enum:"started,stopped,role,primary,member,database,commit,fence,guard,archive,quarantine,repair,hook,timing" placeholder:"TYPE"`
+	JSON  bool     `name:"json" help:"Print each event as a line of JSON."`
+	Since *int64   `help:"Start after this event ID, or use 0 for the oldest retained event. Default: new events only." placeholder:"ID"`
+	Types []string `help:"Show only these event types: ${enum}." enum:"started,stopped,role,primary,member,database,commit,fence,guard,archive,quarantine,repair,hook,timing" placeholder:"TYPE"`
 }
 
 // reconnectDelay is the pause before reconnecting to a node that ended a stream.
@@ -44,7 +44,7 @@ func (c *eventsCmd) Run(a *app) error {
 			since = int64(e.ID)
 		}
 		if e.Type == events.Gap {
-			a.messagef("lsnode: some events before the next one are not kept any more\n")
+			a.messagef("lsnode: some earlier events are no longer retained\n")
 			return nil
 		}
 		if len(c.Types) > 0 && !slices.Contains(c.Types, string(e.Type)) {
@@ -76,7 +76,7 @@ func (a *app) followStream(f *localFlags, what string, stream func(received func
 			return a.request(f, 0, func(context.Context) error { return fmt.Errorf("follow %s: %w", what, err) })
 		case !lost:
 			lost = true
-			a.messagef("lsnode: the node ended the stream (%v): connecting again\n", err)
+			a.messagef("lsnode: the node closed the stream (%v); reconnecting\n", err)
 		}
 		select {
 		case <-a.ctx.Done():
@@ -111,11 +111,11 @@ func describeEvent(e events.Event) string {
 	case events.Role:
 		what = fmt.Sprintf("%s is %s, was %s (epoch %d)", e.Node, e.Role, e.Was, e.Epoch)
 	case events.Primary:
-		what = fmt.Sprintf("%s is primary, before it %s (epoch %d)", e.Primary, cmp.Or(e.Was, "none that is known"), e.Epoch)
+		what = fmt.Sprintf("%s is primary, previously %s (epoch %d)", e.Primary, cmp.Or(e.Was, "unknown"), e.Epoch)
 	case events.Member:
 		what = fmt.Sprintf("%s: %s", e.Member, e.Change)
 	case events.Commit:
-		what = fmt.Sprintf("%s stands at commit %s", e.Database, decimal(e.TXID))
+		what = fmt.Sprintf("%s is at commit %s", e.Database, decimal(e.TXID))
 		if e.Commits > 0 {
 			what += fmt.Sprintf(", %d more", e.Commits)
 		}
@@ -124,10 +124,10 @@ func describeEvent(e events.Event) string {
 		}
 	case events.Fence:
 		what = fmt.Sprintf("%s is %s", e.Database, map[string]string{
-			events.ChangeOpened: "open for writing", events.ChangeClosed: "closed to writing",
+			events.ChangeOpened: "writable", events.ChangeClosed: "read-only",
 		}[e.Change])
 	case events.Timing:
-		what = fmt.Sprintf("the level is %s, was %s", e.State, e.Was)
+		what = fmt.Sprintf("timing level is %s, was %s", e.State, e.Was)
 	case events.Quarantine:
 		what = fmt.Sprintf("%s: %d commits are in quarantine", e.Database, e.Commits)
 	default:

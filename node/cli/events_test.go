@@ -57,11 +57,11 @@ func TestEvents(t *testing.T) {
 	text := runEvents(t, 7, "--data-dir", n.dataDir, "--since", "0")
 	stamp := at.Local().Format("2006-01-02 15:04:05.000")
 	want := strings.ReplaceAll(`1      AT  role        n1 is primary, was candidate (epoch 4): promoted
-2      AT  commit      app stands at commit 10, 3 more
+2      AT  commit      app is at commit 10, 3 more
 3      AT  member      n2?[2J: dead
 4      AT  repair      app damaged, 2 pages: torn
-5      AT  fence       app is closed to writing
-6      AT  primary     n2 is primary, before it none that is known (epoch 5)
+5      AT  fence       app is read-only
+6      AT  primary     n2 is primary, previously unknown (epoch 5)
 7      AT  guard       alive
 `, "AT", stamp)
 	if text != want {
@@ -75,7 +75,7 @@ func TestEvents(t *testing.T) {
 
 func TestEventsNodeUnreachable(t *testing.T) {
 	o := call(t, nil, nil, "events", "--http", "127.0.0.1:1")
-	if o.code != 1 || !strings.Contains(o.err, "no node listens there") {
+	if o.code != 1 || !strings.Contains(o.err, "no node is listening there") {
 		t.Errorf("%d %s", o.code, o.err)
 	}
 }

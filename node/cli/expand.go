@@ -32,10 +32,10 @@ func expand(text string, environ []string) (string, error) {
 		switch {
 		case failed != nil:
 		case !closed || !variableName.MatchString(name):
-			failed = fmt.Errorf("read %q: want ${NAME}, the name of an environment variable; write $${ for the characters ${",
+			failed = fmt.Errorf("invalid variable reference %q; use ${NAME} for an environment variable, or $${ for a literal ${",
 				found)
 		case !set:
-			failed = fmt.Errorf("${%s}: no such variable is set in the environment", name)
+			failed = fmt.Errorf("${%s}: environment variable is not set", name)
 		}
 		return value
 	})

@@ -15,7 +15,7 @@ import (
 
 type extensionCmd struct {
 	jsonFlag
-	Output string `short:"o" help:"Write it to this file. Default: one in this user's cache directory." placeholder:"FILE"`
+	Output string `short:"o" help:"Output file. Default: a file in the user's cache directory." placeholder:"FILE"`
 }
 
 // Run implements "lsnode extension". It prints only the path of the file, for use in scripts.
@@ -50,7 +50,7 @@ func (c *extensionCmd) path() (string, error) {
 	}
 	cache, err := os.UserCacheDir()
 	if err != nil {
-		return "", errors.New("write extension: this user has no cache directory: say where with -o FILE")
+		return "", errors.New("write extension: this user has no cache directory; pass -o FILE")
 	}
 	dir := filepath.Join(cache, "lsnode")
 	if err := os.MkdirAll(dir, 0o755); err != nil {

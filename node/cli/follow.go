@@ -22,7 +22,7 @@ import (
 // returns.
 func (c *restoreCmd) follow(a *app) error {
 	if c.FollowInterval < 10*time.Millisecond || c.FollowInterval > time.Hour {
-		return usagef("--follow-interval %s: want 10ms to 1h", c.FollowInterval)
+		return usagef("--follow-interval %s: must be between 10ms and 1h", c.FollowInterval)
 	}
 	c.defaultToInstalled(a, c.URL)
 	keys, err := c.keys()
@@ -57,7 +57,7 @@ func (c *restoreCmd) promote(a *app, f *livecopy.Follower) error {
 		return err
 	}
 	_, err := fmt.Fprintf(a.out,
-		"%s is an ordinary database, as of transaction %d: connections opened from now on can write.\n", printable(c.Out),
+		"%s is now an ordinary database at transaction %d. New connections can write.\n", printable(c.Out),
 		f.Status().Position.TXID)
 	return err
 }
@@ -88,7 +88,7 @@ func (c *restoreCmd) followSources(a *app, options open.Options) (name string, a
 	}
 	if c.URL == "" || len(urls) == 0 {
 		return "", nil,
-			usagef("name the database that is to be followed: by its URL, or by its name in the archive of --archive")
+			usagef("--follow needs a database; pass its URL, or its name and --archive")
 	}
 	places, err := parseDestinations(urls, options)
 	if c.Promote {

@@ -4,8 +4,8 @@ import "time"
 
 // followFlags are the flags of "lsnode restore --follow".
 type followFlags struct {
-	Follow         bool          `short:"f" help:"Go on: keep the file at the archive's newest state, as a read-only copy, until interrupted. The next call goes on with it."`
-	FollowInterval time.Duration `help:"How long to wait, following, after something new has come. While nothing comes the pauses grow to 60 times that." default:"1s" placeholder:"DURATION"`
-	Promote        bool          `help:"With --follow: take what the archive has once more, and make the copy an ordinary database, to which applications can write."`
-	HTTP           string        `name:"http" help:"Following, answer /readyz, /replica, /metrics and /v1/status there, to whoever reaches it. Default: nowhere." placeholder:"HOST:PORT"`
+	Follow         bool          `short:"f" help:"Keep the file up to date as a read-only replica until interrupted. Running the command again resumes."`
+	FollowInterval time.Duration `help:"With --follow, how often to poll the archive. While nothing changes, the interval grows to 60 times this value." default:"1s" placeholder:"DURATION"`
+	Promote        bool          `help:"With --follow, catch up once more and turn the replica into an ordinary writable database."`
+	HTTP           string        `name:"http" help:"With --follow, serve /readyz, /replica, /metrics and /v1/status at this address, without authentication." placeholder:"HOST:PORT"`
 }

@@ -15,7 +15,7 @@ import (
 // guardCmd runs the guard: a process that each node starts, and that blocks writes to the databases if the
 // node dies or hangs. Its --data-dir flag shows in a process listing which node it belongs to.
 type guardCmd struct {
-	DataDir string `help:"The node's data dir." placeholder:"DIR"`
+	DataDir string `help:"The node's data directory." placeholder:"DIR"`
 }
 
 // Run implements "lsnode guard".

@@ -36,7 +36,10 @@ var synonyms = map[string]string{
 // printHelp is the [kong.HelpPrinter]. It prints the overview of all commands itself, and leaves the help of
 // a single command to kong.
 func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
-	if ctx.Selected() != nil {
+	if command := ctx.Selected(); command != nil {
+		if runsNode(command) {
+			return printNodeHelp(options, ctx)
+		}
 		return kong.DefaultHelpPrinter(options, ctx)
 	}
 	var b strings.Builder
@@ -52,6 +55,55 @@ func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
 	b.WriteString("\nFlags for all commands: --config FILE, --log-level LEVEL, --help\n" +
 		"Run \"lsnode help <command>\" for a command's flags and examples.\n")
 	_, err := fmt.Fprint(ctx.Stdout, b.String())
+	return err
+}
+
+// nodeFlagOrder is the order of the flags of "run" and "join": first the essential flags, which have no group,
+// and then the groups by title.
+var nodeFlagOrder = []string{
+	"name", "data-dir", "db", "peers", "token-file", "archive", "listen", "http",
+	"Databases:", "Cluster membership and failover:", "Backup:", "Running the application:", "Application proxy:", "Hooks:",
+	"SQL over HTTP:", "Change data capture:", "HTTP security:", "External NATS server:",
+}
+
+// runsNode reports whether command is "run" or "join".
+func runsNode(command *kong.Node) bool { return command.Path() == "run" || command.Path() == "join" }
+
+// sortNodeFlags sorts the flags of "run" and "join" by nodeFlagOrder, for the help and the man pages. Flags and
+// groups that are not listed there come last.
+func sortNodeFlags(model *kong.Application) {
+	rank := func(f *kong.Flag) int {
+		key := f.Name
+		if f.Group != nil {
+			key = f.Group.Title
+		}
+		if i := slices.Index(nodeFlagOrder, key); i >= 0 {
+			return i
+		}
+		return len(nodeFlagOrder)
+	}
+	for _, command := range model.Children {
+		if runsNode(command) {
+			slices.SortStableFunc(command.Flags, func(a, b *kong.Flag) int { return rank(a) - rank(b) })
+		}
+	}
+}
+
+// printNodeHelp prints the help of "run" or "join" with the command's own flags first, followed by the global
+// flags and the examples. kong has no option for this order, so the function rearranges the model, which is not
+// used again after the help is printed.
+func printNodeHelp(options kong.HelpOptions, ctx *kong.Context) error {
+	command, global := ctx.Selected(), &kong.Group{Key: "global", Title: "Global flags:"}
+	for _, f := range ctx.Model.Flags {
+		f.Group = global
+	}
+	command.Flags, ctx.Model.Flags = append(command.Flags, ctx.Model.Flags...), nil
+	examples := command.Detail
+	command.Detail = ""
+	if err := kong.DefaultHelpPrinter(options, ctx); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintf(ctx.Stdout, "\n%s\n", examples)
 	return err
 }
 

@@ -34,3 +34,23 @@ func TestHelpCommand(t *testing.T) {
 		}
 	}
 }
+
+// The help of "run" and "join" starts with the essential flags, ends with the examples, and lists every flag.
+func TestNodeHelpStartsWithEssentialFlags(t *testing.T) {
+	for _, name := range []string{"run", "join"} {
+		help := call(t, nil, nil, name, "--help").out
+		rest := help
+		for _, want := range []string{"--name=", "--data-dir=", "--db=", "--token-file=", "--archive=", "--listen=", "--http=",
+			"\nDatabases:", "\nGlobal flags:", "--config=", "\nExamples:"} {
+			var found bool
+			if _, rest, found = strings.Cut(rest, want); !found {
+				t.Fatalf("%s --help: %q is missing or out of order:\n%s", name, want, help)
+			}
+		}
+		for _, f := range commandNamed(t, parserOf(t).Model, name).Flags {
+			if !f.Hidden && !strings.Contains(help, "  --"+f.Name) {
+				t.Errorf("%s --help does not list --%s", name, f.Name)
+			}
+		}
+	}
+}

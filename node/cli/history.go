@@ -16,7 +16,7 @@ import (
 type historyCmd struct {
 	localFlags
 	jsonFlag
-	Epoch uint64 `arg:"" optional:"" help:"Show the change of primary to this epoch. Default: all in short, and the newest."`
+	Epoch uint64 `arg:"" optional:"" help:"Show the change of primary that started this epoch. Default: list all, with details of the latest."`
 }
 
 // Run implements "lsnode history".
@@ -32,7 +32,7 @@ func (c *historyCmd) Run(a *app) error {
 	if c.Epoch != 0 {
 		i := slices.IndexFunc(h.Failovers, func(f api.Failover) bool { return f.Epoch == c.Epoch })
 		if i < 0 {
-			return fmt.Errorf("get history: no change of primary to epoch %d is kept", c.Epoch)
+			return fmt.Errorf("get history: no change of primary is recorded for epoch %d", c.Epoch)
 		}
 		h = api.History{Failovers: h.Failovers[i : i+1]}
 	}
@@ -54,7 +54,7 @@ func (c *historyCmd) Run(a *app) error {
 // writeHistory writes a table with one row for each change of primary.
 func writeHistory(b *strings.Builder, p palette, h api.History) {
 	if len(h.Failovers) == 0 {
-		b.WriteString("no change of primary is kept\n")
+		b.WriteString("no change of primary is recorded\n")
 		return
 	}
 	table := newTable(p, "EPOCH", "WHEN", "PRIMARY", "BEFORE", "CAUSE", "OUTAGE", "QUARANTINED")
@@ -91,11 +91,11 @@ func formatQuarantined(f api.Failover) string {
 // causes maps each failover cause to its description.
 var causes = map[string]string{
 	"start":      "the first primary",
-	"restart":    "the same node again",
+	"restart":    "the same node became primary again",
 	"switchover": "a switchover",
-	"guard":      "lsnode had died or hung, and its guard closed the databases",
-	"fenced":     "the former primary had lost its lease, or was stopped",
-	"lost":       "nothing was heard of the former primary any more",
+	"guard":      "lsnode crashed or hung, and its guard fenced the databases",
+	"fenced":     "the former primary lost its lease or was stopped",
+	"lost":       "the former primary stopped responding",
 }
 
 // writeFailover writes the details of one change of primary, including a timeline of its steps. Each step
@@ -105,7 +105,7 @@ func writeFailover(b *strings.Builder, f api.Failover) {
 	if f.Was != "" && f.Was != f.Primary {
 		fmt.Fprintf(b, " after %s", printable(f.Was))
 	}
-	fmt.Fprintf(b, ": %s\n", cmp.Or(causes[f.Cause], printable(f.Cause), "cause not known"))
+	fmt.Fprintf(b, ": %s\n", cmp.Or(causes[f.Cause], printable(f.Cause), "cause unknown"))
 	table := newTable(false)
 	table.indent = "  "
 	var first time.Time
@@ -127,7 +127,7 @@ func writeFailover(b *strings.Builder, f api.Failover) {
 		fmt.Fprintf(b, "  %s had: %s\n", printable(c.Node), printable(cmp.Or(strings.Join(at, ", "), "nothing")))
 	}
 	if f.OutageMS > 0 {
-		fmt.Fprintf(b, "  nobody could write for %s\n", formatOutage(f))
+		fmt.Fprintf(b, "  writes were unavailable for %s\n", formatOutage(f))
 	}
 	for _, q := range f.Quarantined {
 		least := "at least "

@@ -34,20 +34,20 @@ const sampleHistoryTable = `EPOCH  WHEN                 PRIMARY  BEFORE  CAUSE  
 
 `
 
-const sampleHistorySteps = `epoch 3: n2 after n1: lsnode had died or hung, and its guard closed the databases
+const sampleHistorySteps = `epoch 3: n2 after n1: lsnode crashed or hung, and its guard fenced the databases
   07:08:09.000  +0 ms    last sign of life of n1
   07:08:09.700  +700 ms  n2 is promoted
   07:08:09.712  +712 ms  its databases are open for writing?
   07:08:24.300  +15.3s   first commit
   n2 had: app at commit 16 of epoch 1, log at commit 10 of epoch 1, and 2 more
   n3 had: nothing
-  nobody could write for 712 ms
+  writes were unavailable for 712 ms
   at least 4 commits of app are in quarantine on n1: x-app
 `
 
 func TestHistory(t *testing.T) {
 	n := startNode(t, "t", api.Status{})
-	if o := call(t, nil, nil, "history", "--http", n.address); o.out != "no change of primary is kept\n" || o.code != 0 {
+	if o := call(t, nil, nil, "history", "--http", n.address); o.out != "no change of primary is recorded\n" || o.code != 0 {
 		t.Errorf("%+v", o)
 	}
 	n.history = sampleHistory()
@@ -61,7 +61,7 @@ func TestHistory(t *testing.T) {
 			t.Errorf("history %s: %d %s\n%s\nwant\n%s", tt.args, o.code, o.err, o.out, tt.want)
 		}
 	}
-	if o := call(t, nil, nil, "history", "2", "--http", n.address); o.code != 1 || !strings.Contains(o.err, "no change of primary to epoch 2 is kept") {
+	if o := call(t, nil, nil, "history", "2", "--http", n.address); o.code != 1 || !strings.Contains(o.err, "no change of primary is recorded for epoch 2") {
 		t.Errorf("%+v", o)
 	}
 	var h api.History
@@ -84,7 +84,7 @@ func TestDrill(t *testing.T) {
 		{"asked and not confirmed", "no\n", []string{"--kill"}, 1, "", "Kill lsnode on n1? ", ""},
 		{"kill", "yes\n", []string{"--kill"}, 0, sampleHistorySteps, "", "drill"},
 		{"switchover", "", []string{"--switchover", "--to", "n2", "--yes"}, 0, sampleHistorySteps, "", "switchover n2"},
-		{"kill whom", "", []string{"--kill", "--to", "n2"}, 2, "", "--to goes with --switchover", ""},
+		{"kill whom", "", []string{"--kill", "--to", "n2"}, 2, "", "--to requires --switchover", ""},
 		{"what", "", nil, 2, "", "--kill", ""},
 		{"both", "", []string{"--kill", "--switchover"}, 2, "", "--kill", ""},
 	} {
@@ -104,7 +104,7 @@ func TestDrill(t *testing.T) {
 	// The drill times out if no new primary appears.
 	n.status.Node, n.status.Epoch = "n2", 3
 	o = call(t, nil, nil, "drill", "--kill", "--yes", "--timeout", "300ms", "--data-dir", n.dataDir)
-	if o.code != 1 || !strings.Contains(o.err, "wait for another primary to be open for writing") {
+	if o.code != 1 || !strings.Contains(o.err, "wait for a new writable primary") {
 		t.Errorf("%+v", o)
 	}
 }

@@ -83,10 +83,10 @@ func TestCommandsFindInstalledArchive(t *testing.T) {
 	dir := t.TempDir()
 	installed := installation{config: writeFile(t, filepath.Join(dir, "lsnode.yml"), "archive: ${BACKUP}\n"),
 		environment: writeFile(t, filepath.Join(dir, "environment"), "BACKUP="+url+"\n")}
-	for _, args := range [][]string{{"archive", "list"}, {"restore", "app", "-o", filepath.Join(dir, "out.db")}} {
+	for want, args := range map[string][]string{"app: ": {"archive", "list"}, "after transaction 9 ": {"restore", "app", "-o", filepath.Join(dir, "out.db")}} {
 		var out bytes.Buffer
 		a := &app{ctx: t.Context(), out: &out, err: &out, settings: &settings{}, installed: installed}
-		if code := a.main(args); code != 0 || !strings.Contains(out.String(), "app") {
+		if code := a.main(args); code != 0 || !strings.Contains(out.String(), want) {
 			t.Errorf("%v: status %d: %s", args, code, &out)
 		}
 	}

@@ -9,11 +9,11 @@ import (
 )
 
 type joinCmd struct {
-	Peers           []string `help:"Nodes of the cluster. One that answers is enough. dns:NAME:PORT stands for every address of a name, srv:NAME for its SRV records." placeholder:"HOST:PORT"`
-	BootstrapExpect int      `help:"If no peer knows a cluster, begin one together with the others, once N nodes are there, this one included. Start all N alike, with one token: exactly one cluster comes out." placeholder:"N" group:"Between the nodes:"`
-	Witness         bool     `help:"Vote and keep no databases: for a small third machine beside two hosts that have them. A witness is never primary, and never counts as a copy." group:"Role:"`
+	Peers           []string `help:"Addresses of cluster members; one reachable member is enough. dns:NAME:PORT uses all addresses of a name, and srv:NAME its SRV records." placeholder:"HOST:PORT"`
+	BootstrapExpect int      `help:"If no cluster exists, bootstrap one once N nodes, including this one, are up. Start all with the same N and token." placeholder:"N" group:"Cluster membership and failover:"`
+	Witness         bool     `help:"Vote without storing databases, as a small third host. A witness never becomes primary or counts as a replica." group:"Cluster membership and failover:"`
 	nodeFlags
-	Replace bool `help:"If a file lies where a copy is to be, and is not this cluster's copy, put that file aside." group:"Files:"`
+	Replace bool `help:"Move aside an existing file at a replica's path if it is not a replica of this cluster." group:"Databases:"`
 }
 
 // node builds the node configuration from the flags.
@@ -24,7 +24,7 @@ func (c *joinCmd) node(a *app) (node.Config, error) {
 	}
 	if len(c.Peers) == 0 {
 		return cfg,
-			usagef("join a cluster: no node of it is named: give --peers HOST:PORT, with the address of any of its nodes")
+			usagef("join needs --peers HOST:PORT, the address of any cluster member")
 	}
 	cfg.Peers, cfg.Replace, cfg.Expect, cfg.Witness = c.Peers, c.Replace, c.BootstrapExpect, c.Witness
 	return cfg, nil

@@ -11,7 +11,7 @@ import (
 // standard error and in the exit status. Streaming commands, such as events and status --watch, print one
 // value per line instead.
 type jsonFlag struct {
-	JSON bool `name:"json" help:"Print the result as JSON, for programs: one value, fields in snake_case, times in RFC 3339."`
+	JSON bool `name:"json" help:"Print the result as one JSON value, with snake_case fields and RFC 3339 times."`
 }
 
 // show prints result as JSON if --json is set, and otherwise calls printText.

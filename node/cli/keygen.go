@@ -11,7 +11,7 @@ import (
 
 type archiveKeygenCmd struct {
 	jsonFlag
-	Output string `short:"o" help:"Write the private key to this file, which only its owner can read; one that is there already stays." placeholder:"FILE" required:""`
+	Output string `short:"o" help:"Write the private key to this file, readable only by its owner. An existing key is kept." placeholder:"FILE" required:""`
 }
 
 // Run implements "lsnode archive keygen".
@@ -22,7 +22,7 @@ func (c *archiveKeygenCmd) Run(a *app) error {
 	}
 	return c.show(a, map[string]any{"path": c.Output, "made": made, "recipients": recipients}, func() error {
 		if !made {
-			a.messagef("%s holds a key already, which stays.\n", c.Output)
+			a.messagef("%s already contains a key, which was kept.\n", c.Output)
 		}
 		_, err := fmt.Fprintln(a.out, strings.Join(recipients, "\n"))
 		return err
@@ -31,7 +31,7 @@ func (c *archiveKeygenCmd) Run(a *app) error {
 
 // identityFlag adds --identity, the private keys of an encrypted archive, to commands that read an archive.
 type identityFlag struct {
-	Identity []string `help:"Read an encrypted archive with the private keys in this file, of age or SSH; repeat for more." placeholder:"FILE" sep:"none"`
+	Identity []string `help:"File of age or SSH private keys that decrypt the archive; repeatable." placeholder:"FILE" sep:"none"`
 }
 
 // warnIfUnencrypted prints a warning if a decryption key was given but the restore plan reads unencrypted
@@ -47,7 +47,8 @@ func (a *app) warnIfUnencrypted(st store.Store, plan *restore.Plan) error {
 			return err
 		}
 		if !encrypted {
-			a.messagef("%s is not encrypted, and was read: is it from before the archive was? Whoever may write to the archive can put such objects there.\n",
+			a.messagef("%s was read but is not encrypted. Check that it predates encryption: "+
+				"anyone with write access to the archive can add such objects.\n",
 				step.Key())
 			return nil
 		}

@@ -19,7 +19,7 @@ func TestEncryptedArchiveCommands(t *testing.T) {
 	key, other, path := filepath.Join(top, "key"), filepath.Join(top, "other"), filepath.Join(top, "out.db")
 	made := call(t, nil, nil, "archive", "keygen", "-o", key)
 	again := call(t, nil, nil, "archive", "keygen", "-o", key)
-	if made.code != 0 || !strings.HasPrefix(made.out, "age1") || again.out != made.out || !strings.Contains(again.err, "stays") {
+	if made.code != 0 || !strings.HasPrefix(made.out, "age1") || again.out != made.out || !strings.Contains(again.err, "was kept") {
 		t.Fatalf("%+v, then %+v", made, again)
 	}
 	if info, err := os.Stat(key); err != nil || info.Mode().Perm() != 0o600 {
@@ -47,7 +47,7 @@ func TestEncryptedArchiveCommands(t *testing.T) {
 		{[]string{"restore", url + "/more", "-o", path, "--identity", other}, nil, 1, "none of the provided private keys decrypts it"},
 		{[]string{"restore", url + "/more", "-o", path, "--identity", other, "--identity", key}, nil, 0, "after transaction 3"},
 		{[]string{"restore", url + "/more", "-o", path, "--force"}, []string{"LSNODE_IDENTITY=" + key}, 0, "after transaction 3"},
-		{[]string{"restore", url + "/app", "-o", path + "2", "--identity", key}, nil, 0, "is not encrypted, and was read"},
+		{[]string{"restore", url + "/app", "-o", path + "2", "--identity", key}, nil, 0, "was read but is not encrypted"},
 		{[]string{"archive", "list", url}, nil, 1, "with --identity"},
 		{[]string{"archive", "list", url, "--identity", key}, nil, 0, "more: 2 objects"},
 		{[]string{"archive", "check", url, "--identity", key}, nil, 0, "more: 2 objects"},

@@ -11,7 +11,7 @@ import (
 type leaveCmd struct {
 	localFlags
 	jsonFlag
-	Timeout time.Duration `help:"How long it may take." default:"30s"`
+	Timeout time.Duration `help:"How long to wait." default:"30s"`
 }
 
 // Run implements "lsnode leave".
@@ -32,7 +32,8 @@ func (c *leaveCmd) Run(a *app) error {
 	}
 	left := leaveResult{Node: st.Node, Copies: replicaFilesOf(st, "")}
 	return c.show(a, left, func() error {
-		a.messagef("%s has left the cluster. Its copies stay read-only; to make one an ordinary database again:\n", st.Node)
+		a.messagef("%s has left the cluster. Its replicas stay read-only; to make one an ordinary database again, run:\n",
+			st.Node)
 		left.Copies.printReleaseCommands(a)
 		return nil
 	})

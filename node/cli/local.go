@@ -25,14 +25,14 @@ const responseGrace = 5 * time.Second
 // localFlags select the node that a command connects to, by data directory on this host or by address, and
 // the credentials to use.
 type localFlags struct {
-	DataDir        string `help:"Data directory of a node on this host, which has its address and token. Default: that of /etc/lsnode/lsnode.yml, or /var/lib/lsnode." placeholder:"DIR"`
-	HTTP           string `name:"http" help:"Address of a node's endpoints, https://HOST:PORT if they are served over TLS. Default: found in --data-dir, else 127.0.0.1:7480." placeholder:"HOST:PORT"`
-	Token          string `help:"The cluster's token. Default: found in --data-dir." placeholder:"TOKEN"`
-	TokenFile      string `help:"Read the cluster's token from this file." placeholder:"FILE"`
-	HTTPTokenFile  string `name:"http-token-file" help:"Take the first token of this file instead, an admin or read token of the node." placeholder:"FILE"`
-	HTTPCA         string `name:"http-ca" help:"Authorities that may have signed the certificate of a node at https://, PEM. Default: this host's." placeholder:"FILE"`
-	HTTPClientCert string `name:"http-client-cert" help:"Certificate to show to a node that wants one, PEM. None is needed with --data-dir." placeholder:"FILE"`
-	HTTPClientKey  string `name:"http-client-key" help:"The key of --http-client-cert, PEM." placeholder:"FILE"`
+	DataDir        string `help:"Data directory of a local node, which supplies its address and token. Default: the one in /etc/lsnode/lsnode.yml, or /var/lib/lsnode." placeholder:"DIR"`
+	HTTP           string `name:"http" help:"HTTP address of a node; use https://HOST:PORT for TLS. Default: read from the data directory, or 127.0.0.1:7480." placeholder:"HOST:PORT"`
+	Token          string `help:"Cluster token. Default: read from the data directory." placeholder:"TOKEN"`
+	TokenFile      string `help:"Read the cluster token from this file." placeholder:"FILE"`
+	HTTPTokenFile  string `name:"http-token-file" help:"Authenticate with the first admin or read token in this file instead of the cluster token." placeholder:"FILE"`
+	HTTPCA         string `name:"http-ca" help:"PEM authorities to trust for the node's TLS certificate. Default: the system's." placeholder:"FILE"`
+	HTTPClientCert string `name:"http-client-cert" help:"PEM client certificate, if the node requires one. Not needed with --data-dir." placeholder:"FILE"`
+	HTTPClientKey  string `name:"http-client-key" help:"PEM private key for --http-client-cert." placeholder:"FILE"`
 
 	// lockedDir is the installed node's data directory if this user may not read it.
 	lockedDir string
@@ -100,12 +100,13 @@ func (f *localFlags) adminClient() (*api.Client, error) {
 	}
 	if f.DataDir == "" {
 		return nil,
-			usagef("this needs the cluster's token: give --data-dir of a node on this host, or --token-file, or --http-token-file with an admin token")
+			usagef("this command needs the cluster token; pass --data-dir of a local node, --token-file, " +
+				"or --http-token-file with an admin token")
 	}
 	c.TokenFile = filepath.Join(f.DataDir, api.TokenFile)
 	c.Token, err = api.ReadToken(c.TokenFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = fmt.Errorf("%w: %s is the data dir of no node", err, f.DataDir)
+		err = fmt.Errorf("%w; %s is not a node's data directory", err, f.DataDir)
 	}
 	return c, err
 }
@@ -127,7 +128,7 @@ func (f *localFlags) client() (*api.Client, error) {
 			return c, err
 		}
 		if f.HTTP == "" {
-			return nil, fmt.Errorf("find the node of data dir %s: %w: is it running? name it by --http HOST:PORT otherwise",
+			return nil, fmt.Errorf("find the node of data directory %s: %w; check that it is running, or pass --http HOST:PORT",
 				f.DataDir, err)
 		}
 	}
@@ -141,7 +142,7 @@ func (f *localFlags) clientAt(address string) (*api.Client, error) {
 		return nil, usageError{err}
 	}
 	if (f.HTTPClientCert == "") != (f.HTTPClientKey == "") {
-		return nil, usagef("--http-client-cert and --http-client-key belong together: give both")
+		return nil, usagef("--http-client-cert and --http-client-key must be used together")
 	}
 	c := &api.Client{Address: address}
 	if secure {
@@ -166,7 +167,7 @@ func (f *localFlags) connectPeer(ctx context.Context, cluster string, n api.Node
 	}
 	st, err := c.Status(ctx)
 	if err == nil && (st.Node != n.Name || st.Cluster != cluster) {
-		err = fmt.Errorf("ask %s at %s: %s is there", n.Name, n.HTTP, st.Node)
+		err = fmt.Errorf("connect to %s at %s: node %s responded instead", n.Name, n.HTTP, st.Node)
 	}
 	return c, st, err
 }
@@ -179,11 +180,11 @@ func (a *app) request(f *localFlags, timeout time.Duration, do func(ctx context.
 	err := do(ctx)
 	switch answer, answered := errors.AsType[*api.Error](err); {
 	case errors.Is(err, syscall.ECONNREFUSED) && f.DataDir != "":
-		return fmt.Errorf("%w: the node of %s is not running", err, f.DataDir)
+		return fmt.Errorf("%w; the node of %s is not running", err, f.DataDir)
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return fmt.Errorf("%w: no node listens there: give its --data-dir, or its address with --http", err)
+		return fmt.Errorf("%w; no node is listening there, so pass the node's --data-dir or its --http address", err)
 	case answered && answer.Code == http.StatusUnauthorized:
-		return fmt.Errorf("%w: %s", err, f.unauthorizedHint())
+		return fmt.Errorf("%w; %s", err, f.unauthorizedHint())
 	}
 	return withTLSAdvice(err)
 }
@@ -212,30 +213,30 @@ func (a *app) adminRequest(f *localFlags, timeout time.Duration, do func(context
 func (f *localFlags) unauthorizedHint() string {
 	switch {
 	case f.HTTPTokenFile != "":
-		return "the first token of " + f.HTTPTokenFile + " is none of this node's"
+		return "the node does not accept the first token in " + f.HTTPTokenFile
 	case f.Token != "" || f.TokenFile != "":
-		return "the token is another cluster's"
+		return "the token belongs to another cluster"
 	case f.DataDir == "":
-		return "give --data-dir of a node on this host, or --http-token-file with a token of the node"
+		return "pass --data-dir of a local node, or --http-token-file with one of the node's tokens"
 	}
 	if _, err := api.ReadToken(filepath.Join(f.DataDir, api.TokenFile)); err != nil {
-		return fmt.Sprintf("%v: give --http-token-file with a token of the node", err)
+		return fmt.Sprintf("%v; pass --http-token-file with one of the node's tokens", err)
 	}
-	return "the token is another cluster's"
+	return "the token belongs to another cluster"
 }
 
 // withTLSAdvice appends advice to three common TLS errors: an unknown authority, a server without TLS, and
 // an alert from the server. It returns other errors unchanged.
 func withTLSAdvice(err error) error {
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		return fmt.Errorf("%w: give the authority that has signed it with --http-ca", err)
+		return fmt.Errorf("%w; pass the certificate authority with --http-ca", err)
 	}
 	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
-		return fmt.Errorf("%w: it speaks no TLS: name it without https://", err)
+		return fmt.Errorf("%w; the node does not use TLS, so omit https://", err)
 	}
 	// crypto/tls does not export the error type for an alert from the server, so recognize it by the Op field.
 	if remote, ok := errors.AsType[*net.OpError](err); ok && remote.Op == "remote error" {
-		return fmt.Errorf("%w: if the node wants a certificate of its clients, give --http-client-cert and --http-client-key",
+		return fmt.Errorf("%w; if the node requires a client certificate, pass --http-client-cert and --http-client-key",
 			err)
 	}
 	return err
@@ -245,7 +246,7 @@ func withTLSAdvice(err error) error {
 // are empty. Setting both is a usage error.
 func resolveToken(token, file string) (string, error) {
 	if token != "" && file != "" {
-		return "", usagef("--token and --token-file are both given: give one of them")
+		return "", usagef("--token and --token-file cannot be used together")
 	}
 	if file == "" {
 		return token, nil

@@ -76,7 +76,7 @@ func resolveLocation(ctx context.Context, raw string, options open.Options) (*ar
 		return nil, err
 	}
 	if len(p.databases) == 0 {
-		return nil, fmt.Errorf("look at %s: %w: neither an archive, nor a database of one, nor a Litestream replica is there",
+		return nil, fmt.Errorf("read %s: %w; the URL is not an archive, an archived database or a Litestream replica",
 			p.url, restore.ErrNoDatabase)
 	}
 	return p, nil
@@ -88,7 +88,7 @@ func (p *archiveLocation) source() (*restore.Source, error) {
 	case p.litestream:
 		return restore.NewReplica(p.store), nil
 	case p.name == "":
-		return nil, usagef("%s holds several databases or may do so: name one as the last part of the URL's path: %s", p.url,
+		return nil, usagef("%s can contain several databases; append one of these names to the URL's path: %s", p.url,
 			strings.Join(p.databases, ", "))
 	}
 	return restore.NewSource(p.store, p.name), nil

@@ -54,7 +54,7 @@ func (a *app) unblockStderr() {
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	var log *slog.Logger
 	a.err = logwriter.New(a.err, func(lines int) {
-		log.Warn("lines of this log are missing: nobody has read them, or they could not be written", "lines", lines)
+		log.Warn("log lines were dropped because the output was blocked or could not be written", "lines", lines)
 	})
 	log = a.logger()
 }

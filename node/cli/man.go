@@ -11,7 +11,7 @@ import (
 )
 
 type manCmd struct {
-	Dir string `arg:"" placeholder:"DIR" help:"The folder that they go into."`
+	Dir string `arg:"" placeholder:"DIR" help:"Output directory."`
 }
 
 // Run implements "lsnode man", which is used for packaging. It generates an overview page and one page per
@@ -41,7 +41,7 @@ func overviewPage(model *kong.Application) string {
 	for _, n := range model.Leaves(true) {
 		fmt.Fprintf(&b, ".TP\n.BR lsnode\\-%s (1)\n%s\n", escapeTroff(strings.ReplaceAll(n.Path(), " ", "-")), escapeTroff(n.Help))
 	}
-	b.WriteString(".SH FILES\n.TP\n.I /etc/lsnode/lsnode.yml\nSettings: the flags' names as keys.\n" +
+	b.WriteString(".SH FILES\n.TP\n.I /etc/lsnode/lsnode.yml\nConfiguration file. Its keys are the flag names.\n" +
 		".SH SEE ALSO\nhttps://github.com/lsnode/lsnode\n")
 	return b.String()
 }

@@ -21,75 +21,75 @@ import (
 
 // nodeFlags are the flags that "run" and "join" share.
 type nodeFlags struct {
-	Name                    string          `help:"Name of this node, for people. Two live nodes can't have the same. Default: the host's name." placeholder:"NAME"`
-	DataDir                 string          `help:"Directory of this node's own state. It is made if there is none." placeholder:"DIR"`
-	DB                      []string        `name:"db" help:"An SQLite file to replicate; repeat for more. The whole cluster knows it by NAME, or, without one, by the file's name without extension." placeholder:"[NAME=]PATH" sep:"none"`
-	DBDir                   string          `name:"db-dir" help:"Replicate the *.db, *.sqlite and *.sqlite3 files of this directory, also new ones. Copies of other nodes' databases go there, or, without this flag, to DATA-DIR/db." placeholder:"DIR"`
-	DBDirNested             bool            `name:"db-dir-nested" help:"Look through the folders below --db-dir too. TENANT/app.db is called TENANT--app, and lies at the same place on every node with this flag." group:"Files:"`
-	Take                    []string        `help:"On a read replica: keep only the databases whose names match, such as 'eu--*'; repeat for more." placeholder:"PATTERN" sep:"none" group:"Role:"`
-	Listen                  string          `help:"Address for the other nodes, TCP and UDP." placeholder:"HOST:PORT" default:"0.0.0.0:7400"`
-	Advertise               string          `help:"Address by which the other nodes reach this one. Default: --listen, or this host's address." placeholder:"HOST:PORT" group:"Between the nodes:"`
-	HTTP                    string          `name:"http" help:"Address for people, probes, metrics and the other commands." placeholder:"HOST:PORT" default:"127.0.0.1:7480"`
-	HTTPAdminTokenFile      string          `name:"http-admin-token-file" help:"Tokens that may do everything on --http, as the cluster's may, one in each line. Read again on SIGHUP." placeholder:"FILE" group:"HTTP endpoints:"`
-	HTTPReadTokenFile       string          `name:"http-read-token-file" help:"Tokens that may read on --http, one in each line. From then on reading needs one, except /primary, /replica, /readyz and /livez. Read again on SIGHUP." placeholder:"FILE" group:"HTTP endpoints:"`
-	HTTPSQLTokenFile        string          `name:"http-sql-token-file" help:"Tokens that open databases on --http. A line is TOKEN DATABASE:read or TOKEN DATABASE:write for SQL, or TOKEN DATABASE:changes for row changes, where * matches any text. Read again on SIGHUP." placeholder:"FILE" group:"HTTP endpoints:"`
-	HTTPCORSOrigin          []string        `name:"http-cors-origin" help:"Allow web pages from this origin, such as https://app.example.com, to send SQL to --http (CORS); repeat for more, or pass * for all. Requests still need a token." placeholder:"ORIGIN" sep:"none" group:"HTTP endpoints:"`
-	SQLIdle                 time.Duration   `name:"sql-idle" help:"When to roll back a transaction of an SQL client that has written and falls silent. The application on the primary can't write meanwhile." default:"2s" group:"HTTP endpoints:"`
-	SQLTime                 time.Duration   `name:"sql-time" help:"How long a write of an SQL client may last, or a transaction with one." default:"10s" group:"HTTP endpoints:"`
-	SQLMemory               int64           `name:"sql-memory" help:"How many bytes SQLite may use for all SQL clients of this node." type:"size" placeholder:"SIZE" default:"256MB" group:"HTTP endpoints:"`
-	HTTPCert                string          `name:"http-cert" help:"Serve --http over TLS with this certificate, PEM. Read again when it changes." placeholder:"FILE" group:"HTTP endpoints:"`
-	HTTPKey                 string          `name:"http-key" help:"The key of --http-cert, PEM." placeholder:"FILE" group:"HTTP endpoints:"`
-	HTTPClientCA            string          `name:"http-client-ca" help:"Answer only clients that have a certificate of one of these authorities, PEM. Commands with --data-dir on this host need none." placeholder:"FILE" group:"HTTP endpoints:"`
-	Archive                 []archiveURL    `help:"Keep a copy of all databases there: s3://BUCKET/PREFIX?endpoint=…&region=…&path-style=true (credentials as usual for AWS), az://CONTAINER/PREFIX?account=NAME (those of Azure), sftp://USER@HOST/DIR?key=FILE&known-hosts=FILE (default: as ssh has them) or file:///DIR. Repeat for a second place: each gets everything, also while the other is away." placeholder:"URL" sep:"none"`
-	ArchiveVotes            *bool           `help:"With two hosts, let the archive have the third vote: then one host may fail. It must be s3:// or az://, or file:// on a mount that both hosts have. Give this once, on one node; --archive-votes=false takes it back." group:"Archive:"`
-	ArchiveRecipient        []string        `help:"Encrypt the archive for this public key of age (age1…) or SSH; repeat for more. Give the same on every node." placeholder:"KEY" sep:"none" group:"Archive:"`
-	ArchiveIdentity         []string        `help:"Read the encrypted archive with the private keys in this file, of age or SSH; repeat for more." placeholder:"FILE" sep:"none" group:"Archive:"`
-	ArchiveInterval         time.Duration   `help:"How soon after a commit the archive has it." default:"1s" group:"Archive:"`
-	ArchiveCompaction       []time.Duration `help:"How often the archive's segments are merged, level by level." default:"30s,5m,1h" placeholder:"DURATION" group:"Archive:"`
-	ArchiveSnapshotInterval time.Duration   `help:"How often a database that has changed is archived whole." default:"24h" group:"Archive:"`
-	ArchiveRetention        time.Duration   `help:"How far back the archive can restore." default:"30d" group:"Archive:"`
-	ArchiveDetail           []time.Duration `help:"How long segments are kept after they were merged, level by level. Within the first time, a restore is exact to the second." default:"24h,7d" placeholder:"DURATION" group:"Archive:"`
-	ArchiveGrace            time.Duration   `help:"How long the archive still keeps what is no longer needed: longer than a restore lasts." default:"10m" group:"Archive:"`
-	ArchiveTestInterval     time.Duration   `help:"How often the newest state is really restored, into nothing, to see whether the archive works. A follower does it, if there is one; 0: never." default:"7d" group:"Archive:"`
-	ArchiveTestRate         int64           `help:"How many bytes a second such a restore reads at most." type:"size" placeholder:"SIZE" default:"10000000" group:"Archive:"`
-	NATS                    string          `name:"nats" help:"Send commits through this NATS server instead of the built-in one." placeholder:"URL" group:"A NATS server of your own:"`
-	NATSCredentials         string          `name:"nats-credentials" help:"Log in there with this .creds file. It is read again for each connection, like the next two." placeholder:"FILE" group:"A NATS server of your own:"`
-	NATSNkey                string          `name:"nats-nkey" help:"Log in there with the nkey whose seed is in this file." placeholder:"FILE" group:"A NATS server of your own:"`
-	NATSCA                  string          `name:"nats-ca" help:"Trust there only certificates of these authorities, PEM. Default: the system's." placeholder:"FILE" group:"A NATS server of your own:"`
-	Token                   string          `help:"The cluster's token. Default: the one in the data dir; for a new cluster, a new one." placeholder:"TOKEN" group:"Between the nodes:"`
-	TokenFile               string          `help:"Read the cluster's token from this file." placeholder:"FILE"`
-	Nonvoter                bool            `help:"Be a read replica: never vote, and never be primary." group:"Role:"`
-	NoPromote               bool            `help:"Vote, but never be primary: for a small host that helps to make a majority." group:"Role:"`
-	Priority                int             `help:"If several nodes have everything, the one with the highest priority becomes primary." default:"0" placeholder:"N" group:"Role:"`
-	Timing                  enumValue       `help:"How long leases and elections last. auto adapts to hosts that stall or are far apart; lan and wan are fixed: ${enum}." enum:"auto,lan,wan" default:"auto" group:"Between the nodes:"`
-	LogBytes                int64           `help:"How many bytes the log of commits may have on disk. If a node was away for longer than the log reaches back, it compares pages instead." type:"size" placeholder:"SIZE" default:"1GB" group:"Files:"`
-	AuditInterval           time.Duration   `help:"How often every page is read from disk and compared with its checksum; 0: never." default:"24h" group:"Files:"`
-	Exec                    string          `help:"Run this shell command as the application. If it exits, the node exits with the same status, unless --exec-supervise is set." placeholder:"CMD" group:"Application and hooks:"`
-	ExecSupervise           bool            `name:"exec-supervise" help:"Restart the application with back-off when it exits, while the node keeps replicating. A primary hands over if its application keeps failing." group:"Application and hooks:"`
-	ExecDir                 string          `name:"exec-dir" help:"Working directory of the application. Default: that of lsnode." placeholder:"DIR" group:"Application and hooks:"`
-	ExecEnvFile             string          `name:"exec-env-file" help:"Add the NAME=VALUE lines of this file to the application's environment." placeholder:"FILE" group:"Application and hooks:"`
-	ExecHealth              string          `name:"exec-health" help:"A started application is healthy once this path at the target of the first --proxy, or this URL, responds with a status below 400. Default: any response from that target." placeholder:"PATH" group:"Application and hooks:"`
-	Extension               bool            `help:"Answer applications that have loaded lsnode.so, on a socket beside each database: DATABASE-lsnode." group:"Application and hooks:"`
-	Changes                 []string        `help:"Keep a list of the rows that change in this database, for lsnode changes; * stands for any text. The list needs room for a private copy of the database, and for --changes-bytes." placeholder:"NAME" group:"Files:"`
-	ChangesKeep             time.Duration   `help:"How far back each of these lists goes. A reader who was away for longer gets all rows." default:"7d" group:"Files:"`
-	ChangesBytes            int64           `help:"How many bytes each of these lists may have on disk." type:"size" placeholder:"SIZE" default:"1GB" group:"Files:"`
-	ChangesTo               []string        `help:"Send these changes, from the primary, to a webhook: NAME=https://HOST/PATH#secret=FILE, or to a stream of NATS: NAME=nats://HOST:PORT/SUBJECT; repeat for more. Give the same on every node. Read again on SIGHUP." placeholder:"NAME=URL" sep:"none" group:"Files:"`
-	ExecRestart             enumValue       `name:"exec-restart" help:"When to restart the command: never, or when this node becomes primary, once its databases are open. SQLite connections that were opened on a follower stay read-only, unless they have loaded lsnode.so: ${enum}." enum:"never,promote" default:"never" group:"Application and hooks:"`
-	ExecOn                  enumValue       `name:"exec-on" help:"When to run the command: always, or only while this node is primary and its databases are open: ${enum}." enum:"always,primary" default:"always" group:"Application and hooks:"`
-	OnPromote               string          `help:"Run this shell command when this node has become primary and its databases are open. This and the next two get LSNODE_EVENT, LSNODE_NODE, LSNODE_ROLE, LSNODE_EPOCH, LSNODE_PRIMARY, LSNODE_PRIMARY_ADDRESS and LSNODE_PRIMARY_HTTP. They run one at a time, and nothing waits for them." placeholder:"CMD" group:"Application and hooks:"`
-	OnDemote                string          `help:"Run this shell command when this node is not primary any more and its databases are closed. If the node was killed, the command runs at its next start." placeholder:"CMD" group:"Application and hooks:"`
-	OnPrimaryChange         string          `help:"Run this shell command when this node learns of a new primary." placeholder:"CMD" group:"Application and hooks:"`
-	HookTimeout             time.Duration   `help:"When to kill such a command." default:"30s" group:"Application and hooks:"`
-	HookFailure             enumValue       `help:"What to do if --on-promote fails: ignore it, or hand over to another node: ${enum}." enum:"ignore,stepdown" default:"ignore" group:"Application and hooks:"`
-	Proxy                   []string        `help:"Listen at LISTEN for the users of the application at TARGET, on this host. What writes goes to the primary's application. What reads is answered here, once the copy has what the user has seen. Give it on every node; repeat for more applications, in the same order." placeholder:"LISTEN=TARGET" sep:"none" group:"Proxy in front of applications:"`
-	ProxyAlwaysPrimary      []string        `help:"Send requests to these paths to the primary, whatever their method; * stands for any text." placeholder:"PATTERN" group:"Proxy in front of applications:"`
-	ProxyPassthrough        []string        `help:"Answer requests to these paths here, at once, whatever their method: they have nothing to do with a database." placeholder:"PATTERN" group:"Proxy in front of applications:"`
-	ProxyDB                 []string        `name:"proxy-db" help:"Names of the databases that the applications behind the proxies use. Default: all." placeholder:"NAME" group:"Proxy in front of applications:"`
-	ProxyWait               time.Duration   `help:"How long a read waits for the copy here. After that it goes to the primary." default:"250ms" group:"Proxy in front of applications:"`
-	ProxyHold               time.Duration   `help:"How long a request waits while there is no primary." default:"10s" group:"Proxy in front of applications:"`
-	ProxySync               bool            `help:"Answer a write only when a majority has its commits on disk. Then no failover loses what was answered." group:"Proxy in front of applications:"`
-	FileMode                fileMode        `help:"Permission bits of copies, their -wal and -shm. Readers under another user must be able to write the -shm." placeholder:"MODE" default:"0644" group:"Files:"`
-	FileGroup               string          `help:"Group of copies, name or number." placeholder:"GROUP" group:"Files:"`
+	Name                    string          `help:"Node name, unique in the cluster. Default: the hostname." placeholder:"NAME"`
+	DataDir                 string          `help:"Directory for the node's state, created if necessary." placeholder:"DIR"`
+	DB                      []string        `name:"db" help:"SQLite file to replicate; repeatable. NAME defaults to the file name without its extension." placeholder:"[NAME=]PATH" sep:"none"`
+	DBDir                   string          `name:"db-dir" help:"Replicate all *.db, *.sqlite and *.sqlite3 files in this directory, including new ones. Replicas are created here, or without this flag in DATA-DIR/db." placeholder:"DIR" group:"Databases:"`
+	DBDirNested             bool            `name:"db-dir-nested" help:"Include subdirectories of --db-dir. TENANT/app.db is named TENANT--app and has the same path on every node with this flag." group:"Databases:"`
+	Take                    []string        `help:"On a read replica, replicate only databases that match, such as 'eu--*'; repeatable." placeholder:"PATTERN" sep:"none" group:"Cluster membership and failover:"`
+	Listen                  string          `help:"Address for traffic between nodes, TCP and UDP." placeholder:"HOST:PORT" default:"0.0.0.0:7400"`
+	Advertise               string          `help:"Address at which other nodes reach this node. Default: --listen, or this host's address." placeholder:"HOST:PORT" group:"Cluster membership and failover:"`
+	HTTP                    string          `name:"http" help:"Address for the HTTP API, status page, health checks and metrics." placeholder:"HOST:PORT" default:"127.0.0.1:7480"`
+	HTTPAdminTokenFile      string          `name:"http-admin-token-file" help:"File of admin tokens, one per line. Reloaded on SIGHUP." placeholder:"FILE" group:"HTTP security:"`
+	HTTPReadTokenFile       string          `name:"http-read-token-file" help:"File of read-only tokens, one per line, reloaded on SIGHUP. If set, reads require a token, except /primary, /replica, /readyz and /livez." placeholder:"FILE" group:"HTTP security:"`
+	HTTPSQLTokenFile        string          `name:"http-sql-token-file" help:"File of database tokens, reloaded on SIGHUP. Each line is TOKEN DATABASE:read, DATABASE:write or DATABASE:changes, where * is a wildcard." placeholder:"FILE" group:"SQL over HTTP:"`
+	HTTPCORSOrigin          []string        `name:"http-cors-origin" help:"Allow SQL requests from this browser origin (CORS), or * for all; repeatable. Requests still need a token." placeholder:"ORIGIN" sep:"none" group:"SQL over HTTP:"`
+	SQLIdle                 time.Duration   `name:"sql-idle" help:"Roll back a client's write transaction after this idle time. It blocks other writers until then." default:"2s" group:"SQL over HTTP:"`
+	SQLTime                 time.Duration   `name:"sql-time" help:"Time limit for a client's write statement or transaction." default:"10s" group:"SQL over HTTP:"`
+	SQLMemory               int64           `name:"sql-memory" help:"SQLite memory limit for all of this node's SQL clients." type:"size" placeholder:"SIZE" default:"256MB" group:"SQL over HTTP:"`
+	HTTPCert                string          `name:"http-cert" help:"PEM certificate that enables TLS on --http. Reloaded when it changes." placeholder:"FILE" group:"HTTP security:"`
+	HTTPKey                 string          `name:"http-key" help:"PEM private key for --http-cert." placeholder:"FILE" group:"HTTP security:"`
+	HTTPClientCA            string          `name:"http-client-ca" help:"Require client certificates signed by these PEM authorities. Local commands that use the data directory are exempt." placeholder:"FILE" group:"HTTP security:"`
+	Archive                 []archiveURL    `help:"Back up all databases to s3://BUCKET/PREFIX?endpoint=…&region=…&path-style=true, az://CONTAINER/PREFIX?account=NAME, sftp://USER@HOST/DIR?key=FILE&known-hosts=FILE or file:///DIR, with the standard AWS, Azure or SSH credentials. Repeat for independent destinations." placeholder:"URL" sep:"none"`
+	ArchiveVotes            *bool           `help:"Make the archive (S3, Azure or a shared mount) the third voter of a two-host cluster. Set it once, on one node; --archive-votes=false reverts it." group:"Backup:"`
+	ArchiveRecipient        []string        `help:"Encrypt the archive to this age or SSH public key; repeatable. Use the same keys on every node." placeholder:"KEY" sep:"none" group:"Backup:"`
+	ArchiveIdentity         []string        `help:"File of age or SSH private keys that decrypt the archive; repeatable." placeholder:"FILE" sep:"none" group:"Backup:"`
+	ArchiveInterval         time.Duration   `help:"How often new commits are archived." default:"1s" group:"Backup:"`
+	ArchiveCompaction       []time.Duration `help:"Compaction interval for each level of segments." default:"30s,5m,1h" placeholder:"DURATION" group:"Backup:"`
+	ArchiveSnapshotInterval time.Duration   `help:"How often a changed database gets a full snapshot." default:"24h" group:"Backup:"`
+	ArchiveRetention        time.Duration   `help:"How far back point-in-time recovery reaches." default:"30d" group:"Backup:"`
+	ArchiveDetail           []time.Duration `help:"Retention of compacted segments, per level. Within the first period, restores are accurate to the second." default:"24h,7d" placeholder:"DURATION" group:"Backup:"`
+	ArchiveGrace            time.Duration   `help:"Delay before obsolete objects are deleted. It must exceed the duration of a restore." default:"10m" group:"Backup:"`
+	ArchiveTestInterval     time.Duration   `help:"Interval between test restores, which run on a follower if possible; 0 disables them." default:"7d" group:"Backup:"`
+	ArchiveTestRate         int64           `help:"Read limit for test restores, in bytes per second." type:"size" placeholder:"SIZE" default:"10000000" group:"Backup:"`
+	NATS                    string          `name:"nats" help:"Replicate through this NATS server instead of the embedded one." placeholder:"URL" group:"External NATS server:"`
+	NATSCredentials         string          `name:"nats-credentials" help:"NATS credentials file. All NATS files are reread for each connection." placeholder:"FILE" group:"External NATS server:"`
+	NATSNkey                string          `name:"nats-nkey" help:"File with the NATS nkey seed." placeholder:"FILE" group:"External NATS server:"`
+	NATSCA                  string          `name:"nats-ca" help:"PEM authorities to trust for NATS. Default: the system's." placeholder:"FILE" group:"External NATS server:"`
+	Token                   string          `help:"Cluster token. Default: read from the data directory, or generated for a new cluster." placeholder:"TOKEN" group:"Cluster membership and failover:"`
+	TokenFile               string          `help:"Read the cluster token from this file." placeholder:"FILE"`
+	Nonvoter                bool            `help:"Run as a read replica, which never votes or becomes primary." group:"Cluster membership and failover:"`
+	NoPromote               bool            `help:"Vote, but never become primary." group:"Cluster membership and failover:"`
+	Priority                int             `help:"Among up-to-date nodes, the highest priority becomes primary." default:"0" placeholder:"N" group:"Cluster membership and failover:"`
+	Timing                  enumValue       `help:"Lease and election timeouts; auto adapts to stalls and latency: ${enum}." enum:"auto,lan,wan" default:"auto" group:"Cluster membership and failover:"`
+	LogBytes                int64           `help:"Disk limit for the commit log. A node that falls further behind catches up by comparing pages." type:"size" placeholder:"SIZE" default:"1GB" group:"Databases:"`
+	AuditInterval           time.Duration   `help:"How often every page's checksum is verified on disk; 0 disables it." default:"24h" group:"Databases:"`
+	Exec                    string          `help:"Run this shell command as the application. If it exits, the node exits with the same status, unless --exec-supervise is set." placeholder:"CMD" group:"Running the application:"`
+	ExecSupervise           bool            `name:"exec-supervise" help:"Restart the application with back-off when it exits. A primary hands over if its application keeps failing." group:"Running the application:"`
+	ExecDir                 string          `name:"exec-dir" help:"Working directory of the application. Default: lsnode's." placeholder:"DIR" group:"Running the application:"`
+	ExecEnvFile             string          `name:"exec-env-file" help:"Add the NAME=VALUE lines of this file to the application's environment." placeholder:"FILE" group:"Running the application:"`
+	ExecHealth              string          `name:"exec-health" help:"Health check for a started application: a URL, or a path on the first --proxy target, that must return a status below 400. Default: any response from that target." placeholder:"PATH" group:"Running the application:"`
+	Extension               bool            `help:"Serve applications that load lsnode.so, on a socket named DATABASE-lsnode beside each database." group:"Running the application:"`
+	Changes                 []string        `help:"Enable change data capture for this database; * is a wildcard. It needs disk space for a copy of the database plus --changes-bytes." placeholder:"NAME" group:"Change data capture:"`
+	ChangesKeep             time.Duration   `help:"Retention of each change log. A consumer that falls further behind receives all rows again." default:"7d" group:"Change data capture:"`
+	ChangesBytes            int64           `help:"Disk limit for each change log." type:"size" placeholder:"SIZE" default:"1GB" group:"Change data capture:"`
+	ChangesTo               []string        `help:"Send changes to a webhook, NAME=https://HOST/PATH#secret=FILE, or a NATS stream, NAME=nats://HOST:PORT/SUBJECT; repeatable and reloaded on SIGHUP. Use the same sinks on every node." placeholder:"NAME=URL" sep:"none" group:"Change data capture:"`
+	ExecRestart             enumValue       `name:"exec-restart" help:"Whether to restart the application after promotion. Connections opened on a follower stay read-only unless they load lsnode.so: ${enum}." enum:"never,promote" default:"never" group:"Running the application:"`
+	ExecOn                  enumValue       `name:"exec-on" help:"Run the application always, or only while this node is the writable primary: ${enum}." enum:"always,primary" default:"always" group:"Running the application:"`
+	OnPromote               string          `help:"Shell command to run once this node is the writable primary. Hooks run one at a time in the background, with LSNODE_EVENT, LSNODE_NODE, LSNODE_ROLE, LSNODE_EPOCH, LSNODE_PRIMARY, LSNODE_PRIMARY_ADDRESS and LSNODE_PRIMARY_HTTP set." placeholder:"CMD" group:"Hooks:"`
+	OnDemote                string          `help:"Shell command to run once this node is demoted and read-only. After a crash, it runs at the next start." placeholder:"CMD" group:"Hooks:"`
+	OnPrimaryChange         string          `help:"Shell command to run when the primary changes." placeholder:"CMD" group:"Hooks:"`
+	HookTimeout             time.Duration   `help:"Kill a hook after this time." default:"30s" group:"Hooks:"`
+	HookFailure             enumValue       `help:"If --on-promote fails, ignore it or hand over to another node: ${enum}." enum:"ignore,stepdown" default:"ignore" group:"Hooks:"`
+	Proxy                   []string        `help:"Proxy LISTEN to the local application at TARGET: writes go to the primary, and reads stay local with read-your-writes consistency. Repeatable; use the same order on every node." placeholder:"LISTEN=TARGET" sep:"none" group:"Application proxy:"`
+	ProxyAlwaysPrimary      []string        `help:"Send all requests for these paths to the primary; * is a wildcard." placeholder:"PATTERN" group:"Application proxy:"`
+	ProxyPassthrough        []string        `help:"Serve all requests for these paths locally, without waiting for replication." placeholder:"PATTERN" group:"Application proxy:"`
+	ProxyDB                 []string        `name:"proxy-db" help:"Databases that the proxied applications use. Default: all." placeholder:"NAME" group:"Application proxy:"`
+	ProxyWait               time.Duration   `help:"How long a read waits for the local replica before going to the primary." default:"250ms" group:"Application proxy:"`
+	ProxyHold               time.Duration   `help:"How long a request waits while there is no primary." default:"10s" group:"Application proxy:"`
+	ProxySync               bool            `help:"Respond to a write only when a majority has its commits on disk, so that it survives failover." group:"Application proxy:"`
+	FileMode                fileMode        `help:"Permissions of replicas and their -wal and -shm files. Readers need write access to the -shm file." placeholder:"MODE" default:"0644" group:"Databases:"`
+	FileGroup               string          `help:"Group name or ID of replica files." placeholder:"GROUP" group:"Databases:"`
 }
 
 // config builds a node configuration from the flags.
@@ -215,14 +215,16 @@ func (a *app) secretWarnings() (warnings []string) {
 		switch {
 		case arg == "--token" || strings.HasPrefix(arg, "--token="):
 			warnings = append(warnings,
-				"the token is on the command line, where every user of this host can read it: put it into a file for --token-file")
+				"the token is on the command line, where every user of this host can read it; use --token-file instead")
 		case (arg == "--changes-to" || strings.HasPrefix(arg, "--changes-to=")) && strings.Contains(arg+next, "@") ||
 			strings.Contains(arg, "whsec_"):
 			warnings = append(warnings,
-				"the secret of a receiver of changed rows is on the command line, where every user of this host can read it: put it into a file, or the receiver into the configuration file")
+				"a sink's secret is on the command line, where every user of this host can read it; put the secret in a file, "+
+					"or the sink in the configuration file")
 		case (arg == "--nats" || strings.HasPrefix(arg, "--nats=")) && strings.Contains(arg+next, "@"):
 			warnings = append(warnings,
-				"the password of NATS is on the command line, where every user of this host can read it: put the URL into the configuration file or LSNODE_NATS")
+				"the NATS password is on the command line, where every user of this host can read it; "+
+					"put the URL in the configuration file or LSNODE_NATS")
 		}
 	}
 	return warnings
@@ -238,7 +240,7 @@ func (m fileMode) String() string { return fmt.Sprintf("%04o", uint32(m)) }
 func (m *fileMode) UnmarshalText(text []byte) error {
 	n, err := strconv.ParseUint(string(text), 8, 32)
 	if err != nil || n > 0o777 {
-		return errors.New("want permission bits in octal, such as 0660")
+		return errors.New("expected permission bits in octal, such as 0660")
 	}
 	*m = fileMode(n)
 	return nil

@@ -23,11 +23,11 @@ import (
 
 type onceCmd struct {
 	localFlags
-	DB      []string      `name:"db" help:"Name of a database that the command changes; repeat for more. Default: all." placeholder:"NAME" sep:"none"`
-	ID      string        `name:"id" help:"What tells this release from others, such as its version: a command runs once for each. Default: a checksum of the command, the files that it names, and the migrations below the working directory." placeholder:"RELEASE"`
-	Files   []string      `help:"Files and directories that belong into that checksum too." placeholder:"PATH" sep:"none"`
-	Retry   bool          `help:"Run it again where it has failed or was cut off before: for commands that go on where they were, as most tools for migrations do."`
-	Timeout time.Duration `help:"How long to wait for the node, for a primary, and for the host that runs it. The command itself has no limit." default:"15m"`
+	DB      []string      `name:"db" help:"Database that the command changes; repeatable. Default: all." placeholder:"NAME" sep:"none"`
+	ID      string        `name:"id" help:"Release identifier, such as a version; the command runs once per release. Default: a checksum of the command, the files that it names, and the migrations under the working directory." placeholder:"RELEASE"`
+	Files   []string      `help:"Additional files and directories to include in that checksum." placeholder:"PATH" sep:"none"`
+	Retry   bool          `help:"Run the command again if it failed or was interrupted. Use it for commands that can resume, as most migration tools can."`
+	Timeout time.Duration `help:"How long to wait for the node, for a primary, and for the host that runs the command. The command itself has no time limit." default:"15m"`
 	Command []string      `arg:"" help:"The command and its arguments, after --."`
 }
 
@@ -41,7 +41,7 @@ const (
 )
 
 // errNoNode indicates that the node is unreachable. The caller retries.
-var errNoNode = errors.New("no node answers")
+var errNoNode = errors.New("the node is not responding")
 
 // Run implements "lsnode once".
 func (c *onceCmd) Run(a *app) error {
@@ -67,7 +67,7 @@ func (c *onceCmd) Run(a *app) error {
 			if a.ctx.Err() != nil {
 				return fmt.Errorf("run %q once: interrupted while waiting: %s", req.Command, o.waiting)
 			}
-			return fmt.Errorf("run %q once: not within %s: %s", req.Command, c.Timeout, o.waiting)
+			return fmt.Errorf("run %q once: timed out after %s: %s", req.Command, c.Timeout, o.waiting)
 		}
 	}
 }
@@ -96,13 +96,13 @@ func (c *onceCmd) buildRequest(a *app) (api.Once, error) {
 	}
 	dir, err := os.Getwd()
 	if err != nil {
-		return req, fmt.Errorf("find the release: %w: name it with --id", err)
+		return req, fmt.Errorf("identify the release: %w; pass --id", err)
 	}
 	release, err := once.ReleaseOf(dir, c.Command, c.Files)
 	if err != nil {
 		return req, err
 	}
-	a.messagef("lsnode: release %s, by the command and %d files: --id names another\n", release.ID, release.Files)
+	a.messagef("lsnode: release %s, computed from the command and %d files; override it with --id\n", release.ID, release.Files)
 	req.ID = release.ID
 	return req, nil
 }
@@ -157,12 +157,12 @@ func (o *onceRun) attempt(ctx context.Context) error {
 				return err
 			}
 		case api.OnceStop:
-			o.app.messagef("lsnode: the command is ended: %s\n", step.Text)
+			o.app.messagef("lsnode: stopping the command: %s\n", step.Text)
 		case api.OnceDone:
 			o.app.messagef("lsnode: %s\n", printable(step.Text))
 		case api.OnceFailed:
 			if back := o.rollbackHint(step); back != "" {
-				return errors.New(step.Text + back + "; after that, or as it is, --retry runs it again")
+				return errors.New(step.Text + back + "; with or without a rollback, --retry runs the command again")
 			}
 			return errors.New(step.Text)
 		}
@@ -172,7 +172,7 @@ func (o *onceRun) attempt(ctx context.Context) error {
 		return running.outcome()
 	}
 	if answer, ok := errors.AsType[*api.Error](err); ok && answer.Code == 404 {
-		return fmt.Errorf("run %q once: the node at %s runs an earlier version of lsnode, which can't: upgrade it first",
+		return fmt.Errorf("run %q once: the node at %s runs an older lsnode version without this command; upgrade it first",
 			o.req.Command, client.Address)
 	}
 	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
@@ -189,7 +189,7 @@ func (o *onceRun) attempt(ctx context.Context) error {
 
 // reportStart announces that the command runs on this host, and how to roll back its changes.
 func (o *onceRun) reportStart(step api.OnceStep) {
-	o.app.messagef("lsnode: this host is the primary's and runs %s\n", printable(o.req.Command))
+	o.app.messagef("lsnode: this host is the primary; running %s\n", printable(o.req.Command))
 	if step.Text != "" {
 		o.app.messagef("lsnode: %s\n", printable(step.Text))
 	}
@@ -206,7 +206,8 @@ func (o *onceRun) rollbackHint(step api.OnceStep) string {
 		node = " --data-dir " + o.cmd.DataDir
 	}
 	if !step.Since.IsZero() {
-		return "; to go back, on the primary, for each database that it has changed: lsnode rollback NAME --timestamp " + step.Since.Format(time.RFC3339Nano) + node
+		return "; to undo it, run for each changed database: " +
+			"lsnode rollback NAME --timestamp " + step.Since.Format(time.RFC3339Nano) + node
 	}
 	var all []string
 	for _, db := range slices.Sorted(maps.Keys(step.Points)) {
@@ -217,7 +218,7 @@ func (o *onceRun) rollbackHint(step api.OnceStep) string {
 	if len(all) == 0 {
 		return ""
 	}
-	return "; to go back, on the primary: " + strings.Join(all, "; ")
+	return "; to undo it, run: " + strings.Join(all, "; ")
 }
 
 // start starts the command in the background. When the command exits, its status is reported to the node,
@@ -241,7 +242,7 @@ func (o *onceRun) start(client *api.Client, attempt uint64, hangUp func()) (*com
 			return errors.Join(fmt.Errorf("run %q once: %w", o.req.Command, &child.Ended{Status: status}), err)
 		}
 		if err != nil {
-			return fmt.Errorf("run %q once: it has ended well, but counts as cut off: %w", o.req.Command, err)
+			return fmt.Errorf("run %q once: the command succeeded but counts as interrupted: %w", o.req.Command, err)
 		}
 		return nil
 	}

@@ -97,7 +97,8 @@ func (c *command) signal(s syscall.Signal) {
 
 // errCutOff indicates that the command was terminated because the local node is gone or is no longer
 // primary.
-var errCutOff = errors.New("it was ended: this host's node is not primary any more, or is gone; lsnode once says on the next primary how to go on")
+var errCutOff = errors.New("the command was stopped because the local node is no longer primary or has exited; " +
+	"run lsnode once on the new primary for the next step")
 
 // outcome returns the command's result. Call it after the connection to the node has closed. Without that
 // connection another host may start the same command, so if the command is still running, outcome

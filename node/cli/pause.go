@@ -11,7 +11,7 @@ import (
 type pauseCmd struct {
 	localFlags
 	jsonFlag
-	Timeout time.Duration `help:"How long it may take." default:"30s"`
+	Timeout time.Duration `help:"How long to wait." default:"30s"`
 }
 
 // Run implements "lsnode pause".
@@ -23,13 +23,13 @@ func (c *pauseCmd) Run(a *app) error {
 		return fmt.Errorf("pause failover: %w", err)
 	}
 	return c.showMessage(a, map[string]bool{"paused": true},
-		"Failover is paused: if the primary dies, no other node takes over until lsnode resume.\n")
+		"Failover is paused: if the primary fails, no other node takes over until you run lsnode resume.\n")
 }
 
 type resumeCmd struct {
 	localFlags
 	jsonFlag
-	Timeout time.Duration `help:"How long it may take." default:"30s"`
+	Timeout time.Duration `help:"How long to wait." default:"30s"`
 }
 
 // Run implements "lsnode resume".

@@ -14,9 +14,9 @@ import (
 
 // pointFlags select a point in a database's history, by TXID or by time.
 type pointFlags struct {
-	TXID      string `name:"txid" help:"The commit of this number is the last one: 16 hex digits, or a decimal number." placeholder:"X"`
+	TXID      string `name:"txid" help:"Use the state after this transaction ID, in decimal or as 16 hex digits." placeholder:"X"`
 	Timestamp string `help:"Use the state at this time, such as \"2006-01-02 15:04\" in local time, 2006-01-02T15:04:05Z, \"yesterday 14:00\", or 2d for two days ago." placeholder:"T"`
-	OrBefore  bool   `help:"Where the archive has not got just that moment, take the nearest one before it."`
+	OrBefore  bool   `help:"If the archive lacks that exact point, use the nearest earlier one."`
 	Exact     bool   `help:"Fail instead of warning if --timestamp falls between two restore points, so that earlier commits may be missing."`
 }
 
@@ -24,9 +24,9 @@ type pointFlags struct {
 func (f *pointFlags) point(a *app) (txid walstream.TXID, at time.Time, err error) {
 	switch {
 	case f.TXID != "" && f.Timestamp != "":
-		return 0, at, usagef("--txid and --timestamp are both given: give one of them")
+		return 0, at, usagef("--txid and --timestamp cannot be used together")
 	case f.Exact && f.OrBefore:
-		return 0, at, usagef("--exact and --or-before contradict each other: pass only one")
+		return 0, at, usagef("--exact and --or-before cannot be used together")
 	case f.TXID != "":
 		txid, err = parseTXID(f.TXID)
 	case f.Timestamp != "":
@@ -48,7 +48,7 @@ func parseTXID(s string) (walstream.TXID, error) {
 		txid = walstream.TXID(n)
 	}
 	if err != nil || txid == 0 {
-		return 0, fmt.Errorf("commit %q: want 16 hex digits or a decimal number, from 1 on", s)
+		return 0, fmt.Errorf("invalid transaction ID %q; use 16 hex digits or a decimal number, at least 1", s)
 	}
 	return txid, nil
 }

@@ -128,7 +128,7 @@ func TestRelease(t *testing.T) {
 	}
 	other := writeFile(t, filepath.Join(dir, "other"), strings.Repeat("no database\n", 1000))
 	got := call(t, nil, nil, "release", other, db)
-	if got.code != 1 || !strings.Contains(got.err, other) || !strings.Contains(got.err, db+" is an ordinary database") {
+	if got.code != 1 || !strings.Contains(got.err, other) || !strings.Contains(got.err, db+" is now an ordinary database") {
 		t.Errorf("release: %+v", got)
 	}
 	if out, err := sqlite(t, db, write); err != nil || out != "1" {

@@ -19,16 +19,16 @@ import (
 // quarantineCmd groups the commands for quarantined commits: commits that a node saved aside because the
 // cluster continued without them, typically after a failover.
 type quarantineCmd struct {
-	List   quarantineListCmd   `cmd:"" help:"Show what is kept."`
-	Show   quarantineShowCmd   `cmd:"" help:"Show what an entry's commits did and the database has not, as SQL that brings it back."`
-	Export quarantineExportCmd `cmd:"" help:"Write the database as that node had it to a file."`
-	Drop   quarantineDropCmd   `cmd:"" help:"Remove an entry for good."`
+	List   quarantineListCmd   `cmd:"" help:"List quarantine entries."`
+	Show   quarantineShowCmd   `cmd:"" help:"Print SQL that reapplies an entry's changes that the database lacks."`
+	Export quarantineExportCmd `cmd:"" help:"Write the database to a file as it was on this node, with the entry's commits."`
+	Drop   quarantineDropCmd   `cmd:"" help:"Delete an entry permanently."`
 }
 
 // quarantineFlags select the node whose quarantined commits a command works on. The node does not need to
 // be running.
 type quarantineFlags struct {
-	DataDir string `help:"Data dir of the node on this host that keeps it." placeholder:"DIR"`
+	DataDir string `help:"Data directory of the local node. Default: the one in /etc/lsnode/lsnode.yml, or /var/lib/lsnode." placeholder:"DIR"`
 }
 
 // AfterApply is a kong hook that selects the installed node if --data-dir is not set.
@@ -39,7 +39,7 @@ func (f *quarantineFlags) AfterApply(a *app) error {
 
 func (f *quarantineFlags) open() (node.Quarantine, error) {
 	if f.DataDir == "" {
-		return node.Quarantine{}, usagef("whose quarantine is meant: give --data-dir of a node on this host")
+		return node.Quarantine{}, usagef("no local node found; pass --data-dir")
 	}
 	if _, err := os.Stat(f.DataDir); err != nil {
 		return node.Quarantine{}, fmt.Errorf("open quarantine: %w", err)
@@ -132,15 +132,15 @@ func formatUTC(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 type quarantineShowCmd struct {
 	quarantineFlags
 	jsonFlag
-	ID    string `arg:"" name:"id" help:"The entry: its ID, or the beginning of it."`
-	With  string `help:"Compare with this file. Default: the database of this node." placeholder:"PATH"`
-	Limit int    `help:"Rows shown of each table; what is left out is counted." default:"100" placeholder:"N"`
+	ID    string `arg:"" name:"id" help:"Entry ID, or a prefix of it."`
+	With  string `help:"Compare with this file. Default: this node's database." placeholder:"PATH"`
+	Limit int    `help:"Maximum number of rows to show per table. Omitted rows are counted." default:"100" placeholder:"N"`
 }
 
 // Run implements "lsnode quarantine show". It only reads the databases, and only through SQLite.
 func (c *quarantineShowCmd) Run(a *app) (err error) {
 	if c.Limit < 1 {
-		return usagef("--limit %d: want at least 1", c.Limit)
+		return usagef("--limit %d: must be at least 1", c.Limit)
 	}
 	q, entry, err := c.find(c.ID)
 	if err != nil {
@@ -148,7 +148,7 @@ func (c *quarantineShowCmd) Run(a *app) (err error) {
 	}
 	with := cmp.Or(c.With, entry.Path)
 	if with == "" {
-		return usagef("the entry does not say where this node has the database: give --with PATH")
+		return usagef("the entry does not record the database's path; pass --with PATH")
 	}
 	var text strings.Builder
 	out := sqldiff.NewOut(a.out)
@@ -159,7 +159,7 @@ func (c *quarantineShowCmd) Run(a *app) (err error) {
 	out.Comment("quarantine %s: database %s of node %s, epoch %d, after transaction %s to %s: %s commits, made %s",
 		entry.ID, entry.Database, entry.Node, entry.Epoch, txidOf(entry.From), txidOf(entry.To), describeCommits(entry),
 		describeTimeRange(entry))
-	out.Comment("compared with %s as it is now. To bring back what the statements do, on the primary: sqlite3 -bail PATH <FILE",
+	out.Comment("compared with the current state of %s. To reapply these changes, run on the primary: sqlite3 -bail PATH <FILE",
 		with)
 	known := false
 	report, err := sqldiff.Compare(a.ctx, q.Copy(entry), with, out,
@@ -169,7 +169,8 @@ func (c *quarantineShowCmd) Run(a *app) (err error) {
 				out.Comment("%v", err)
 			}
 			if !known {
-				out.Comment("It is not known what the database was before these commits, so who changed a row can't be told: rows are only added, of which some may have been deleted since.")
+				out.Comment("The state before these commits is unknown, so changes cannot be attributed. " +
+					"The statements only add rows, some of which may have been deleted deliberately since.")
 			}
 			return known, a.ctx.Err()
 		}})
@@ -177,7 +178,7 @@ func (c *quarantineShowCmd) Run(a *app) (err error) {
 		return fmt.Errorf("compare %s with %s: %w", entry.ID, with, err)
 	}
 	if report.Equal() {
-		out.Comment("nothing differs")
+		out.Comment("no differences")
 	}
 	differ := quarantineDiff{ID: entry.ID, Database: entry.Database, With: with, Branch: known, Schema: report.Schema,
 		Tables: []tableDiff{}}
@@ -220,9 +221,9 @@ type tableDiff struct {
 type quarantineExportCmd struct {
 	quarantineFlags
 	jsonFlag
-	ID    string `arg:"" name:"id" help:"The entry: its ID, or the beginning of it."`
-	Out   string `name:"output" short:"o" help:"Where the file goes." placeholder:"FILE" required:""`
-	Force bool   `help:"Replace a file that is there."`
+	ID    string `arg:"" name:"id" help:"Entry ID, or a prefix of it."`
+	Out   string `name:"output" short:"o" help:"Output file." placeholder:"FILE" required:""`
+	Force bool   `help:"Overwrite an existing file."`
 }
 
 // Run implements "lsnode quarantine export".
@@ -235,13 +236,13 @@ func (c *quarantineExportCmd) Run(a *app) error {
 		return err
 	}
 	return c.showMessage(a, map[string]string{"id": entry.ID, "database": entry.Database, "node": entry.Node, "path": c.Out},
-		"%s is %s as %s had it, an ordinary database.\n", c.Out, entry.Database, entry.Node)
+		"Wrote %s, an ordinary database with the contents of %s as it was on %s.\n", c.Out, entry.Database, entry.Node)
 }
 
 type quarantineDropCmd struct {
 	quarantineFlags
 	jsonFlag
-	ID  string `arg:"" name:"id" help:"The entry: its ID, or the beginning of it."`
+	ID  string `arg:"" name:"id" help:"Entry ID, or a prefix of it."`
 	Yes bool   `help:"Don't ask."`
 }
 
@@ -252,7 +253,7 @@ func (c *quarantineDropCmd) Run(a *app) error {
 		return err
 	}
 	if !c.Yes {
-		question := fmt.Sprintf("Remove %s, %s commits of %s that are nowhere else, for good?", entry.ID, describeCommits(entry),
+		question := fmt.Sprintf("Permanently delete %s, the only copy of %s commits of %s?", entry.ID, describeCommits(entry),
 			entry.Database)
 		if err := a.confirm(question); err != nil {
 			return fmt.Errorf("drop quarantine entry %s: %w", entry.ID, err)
@@ -262,5 +263,5 @@ func (c *quarantineDropCmd) Run(a *app) error {
 		return err
 	}
 	return c.showMessage(a, map[string]string{"id": entry.ID, "database": entry.Database, "node": entry.Node},
-		"%s is removed.\n", entry.ID)
+		"Deleted %s.\n", entry.ID)
 }

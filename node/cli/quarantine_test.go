@@ -57,7 +57,7 @@ func TestQuarantineCommands(t *testing.T) {
 		t.Errorf("list as JSON: %v, %+v", err, got)
 	}
 	got = call(t, nil, nil, "quarantine", "show", "2027", "--data-dir", data)
-	for _, want := range []string{`INSERT INTO "t"("id", "v") VALUES(2, 'kept');`, "rows are only added", `-- only now: INSERT INTO "t"("id", "v") VALUES(3, 'now');`} {
+	for _, want := range []string{`INSERT INTO "t"("id", "v") VALUES(2, 'kept');`, "only add rows", `-- only now: INSERT INTO "t"("id", "v") VALUES(3, 'now');`} {
 		if got.code != 0 || !strings.Contains(got.out, want) {
 			t.Errorf("show lacks %q: %+v", want, got)
 		}
@@ -110,7 +110,7 @@ func TestQuarantineShowsWhatWasLost(t *testing.T) {
 	// The entry's file "branch" records the database's state before the quarantined commits. If it is damaged,
 	// "show" still succeeds, but its SQL only adds rows.
 	writeFile(t, filepath.Join(data, "quarantine", entry.ID, "branch"), "{}\n")
-	if got := call(t, nil, nil, "quarantine", "show", entry.ID, "--data-dir", data); got.code != 0 || !strings.Contains(got.out, "rows are only added") {
+	if got := call(t, nil, nil, "quarantine", "show", entry.ID, "--data-dir", data); got.code != 0 || !strings.Contains(got.out, "only add rows") {
 		t.Errorf("%+v", got)
 	}
 }
@@ -124,7 +124,7 @@ func TestQuarantineShowWith(t *testing.T) {
 	}
 	show := []string{"quarantine", "show", entry.ID, "--data-dir", data, "--with", other}
 	got := call(t, nil, nil, show...)
-	for text, times := range map[string]int{"compared with " + other: 1, "DELETE FROM": 0, "INSERT INTO": 2, "'of the other'": 2, "'kept'": 0, "'now'": 0, "more row": 0} {
+	for text, times := range map[string]int{"compared with the current state of " + other: 1, "DELETE FROM": 0, "INSERT INTO": 2, "'of the other'": 2, "'kept'": 0, "'now'": 0, "more row": 0} {
 		if n := strings.Count(got.out, text); n != times || got.code != 0 {
 			t.Errorf("%q is there %d times, not %d: %+v", text, n, times, got)
 		}
@@ -133,7 +133,7 @@ func TestQuarantineShowWith(t *testing.T) {
 	if n := strings.Count(got.out, "INSERT INTO"); n != 1 || !strings.Contains(got.out, "1 more row") || got.code != 0 {
 		t.Errorf("one row of two: %+v", got)
 	}
-	if got := call(t, nil, nil, append(show, "--limit", "0")...); got.code != 2 || !strings.Contains(got.err, "--limit 0: want at least 1") {
+	if got := call(t, nil, nil, append(show, "--limit", "0")...); got.code != 2 || !strings.Contains(got.err, "--limit 0: must be at least 1") {
 		t.Errorf("none: %+v", got)
 	}
 }

@@ -14,14 +14,14 @@ import (
 
 type recoverCmd struct {
 	jsonFlag
-	DataDir string `help:"Data dir of the node that is to go on alone. The node must not be running." placeholder:"DIR"`
-	Yes     bool   `help:"Do it without asking."`
+	DataDir string `help:"Data directory of the surviving node, which must be stopped." placeholder:"DIR"`
+	Yes     bool   `help:"Do not ask for confirmation."`
 }
 
 // Run implements "lsnode recover".
 func (c *recoverCmd) Run(a *app) error {
 	if c.DataDir = cmp.Or(c.DataDir, a.installedDataDir()); c.DataDir == "" {
-		return usagef("which node is to go on alone: give its --data-dir")
+		return usagef("no local node found; pass the surviving node's --data-dir")
 	}
 	var (
 		survivor node.Surveyed
@@ -37,14 +37,14 @@ func (c *recoverCmd) Run(a *app) error {
 		if err := showSurvey(a, out, s); err != nil || c.Yes {
 			return err
 		}
-		return a.confirm(fmt.Sprintf("Let %s go on alone?", survivor.Name))
+		return a.confirm(fmt.Sprintf("Continue with %s as the only member?", survivor.Name))
 	})
 	if err != nil {
 		return fmt.Errorf("recover: %w", err)
 	}
 	return c.showMessage(a, all,
-		"%s is the cluster's only member. Start it as before (lsnode run); then let new nodes join.\n"+
-			"Members of before that come back join anew by themselves; what they have more will be in their quarantine.\n",
+		"%s is now the cluster's only member. Start it as before (lsnode run), then join new nodes.\n"+
+			"Former members that return rejoin automatically and quarantine any commits that the cluster lacks.\n",
 		survivor.Name)
 }
 
@@ -87,7 +87,7 @@ func showSurvey(a *app, out io.Writer, s node.Survey) error {
 	for _, n := range s.Nodes {
 		if n.Err != nil {
 			lost = append(lost, n.Name)
-			table.row(n.Name, n.Address, yesNo(n.Voter), "does not answer", "", "", "")
+			table.row(n.Name, n.Address, yesNo(n.Voter), "not responding", "", "", "")
 			continue
 		}
 		for _, db := range s.Databases {
@@ -104,13 +104,14 @@ func showSurvey(a *app, out io.Writer, s node.Survey) error {
 		return err
 	}
 	if len(lost) > 0 {
-		a.messagef("What %s had more than %s is lost, also if a sync was answered for it: every commit after those shown.\n",
+		a.messagef("Commits that %s had and %s lacks will be lost, even if a sync acknowledged them: "+
+			"all commits after those shown.\n",
 			strings.Join(lost, " and "), s.Nodes[0].Name)
 	}
 	if ahead := s.Ahead(); len(ahead) > 0 {
-		a.messagef("%s has more than %s: recover there instead, and less is lost.\n", strings.Join(ahead, " and "),
+		a.messagef("%s has more commits than %s; recover there instead to lose less data.\n", strings.Join(ahead, " and "),
 			s.Nodes[0].Name)
 	}
-	a.messagef("Be sure that the others are not at work somewhere out of this host's sight: two primaries would go different ways.\n")
+	a.messagef("Make sure that the other nodes are stopped, not just unreachable from this host: two primaries would diverge.\n")
 	return nil
 }

@@ -15,8 +15,8 @@ import (
 type registerCmd struct {
 	localFlags
 	jsonFlag
-	DB      string        `arg:"" name:"db" placeholder:"[NAME=]PATH" help:"The file, on the primary's host, and the name that it gets in the whole cluster."`
-	Timeout time.Duration `help:"How long it may take." default:"1m"`
+	DB      string        `arg:"" name:"db" placeholder:"[NAME=]PATH" help:"Database file on the primary's host, and optionally its name in the cluster."`
+	Timeout time.Duration `help:"How long to wait." default:"1m"`
 }
 
 // Run implements "lsnode register": it prints the database's name.

@@ -11,7 +11,7 @@ import (
 
 type releaseCmd struct {
 	jsonFlag
-	Path []string `arg:"" help:"The file, or several."`
+	Path []string `arg:"" help:"Replica files to release."`
 }
 
 // Run implements "lsnode release". If one file cannot be released, it continues with the others.
@@ -31,7 +31,7 @@ func (c *releaseCmd) Run(a *app) error {
 		}
 		all = append(all, releaseResult{Path: path, Released: true})
 		if !c.JSON {
-			a.messagef("%s is an ordinary database: connections opened from now on can write.\n", path)
+			a.messagef("%s is now an ordinary database. New connections can write.\n", path)
 		}
 	}
 	errs = append(errs, c.show(a, all, func() error { return nil }))

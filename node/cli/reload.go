@@ -38,7 +38,7 @@ func (a *app) reloadOnHangup(ctx context.Context, cfg node.Config, stopNode func
 			}
 			cfg, level, err := a.rereadConfig()
 			if err != nil {
-				log.Error("read the configuration again: this node goes on with the one that it has", "error", err)
+				log.Error("configuration reload failed; keeping the current configuration", "error", err)
 				continue
 			}
 			if level != a.level {

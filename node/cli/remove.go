@@ -12,8 +12,8 @@ type removeCmd struct {
 	localFlags
 	jsonFlag
 	Node    string        `arg:"" help:"Name or ID of the node."`
-	Force   bool          `help:"Remove it without asking although it is alive and votes." aliases:"yes"`
-	Timeout time.Duration `help:"How long it may take." default:"30s"`
+	Force   bool          `help:"Remove the node without confirmation, even if it is a live voter." aliases:"yes"`
+	Timeout time.Duration `help:"How long to wait." default:"30s"`
 }
 
 // Run implements "lsnode remove".
@@ -35,7 +35,7 @@ func (c *removeCmd) Run(a *app) error {
 		return fmt.Errorf("remove node %s: %w", c.Node, err)
 	}
 	return c.showMessage(a, map[string]string{"node": c.Node},
-		"%s is no member any more. Its copies stay read-only until \"lsnode release PATH\" on its host.\n", c.Node)
+		"%s is no longer a member. Its replicas stay read-only until you run \"lsnode release PATH\" on its host.\n", c.Node)
 }
 
 // confirmIfLiveVoter asks the user for confirmation if the node to remove is a live voter. It reports
@@ -48,7 +48,7 @@ func (c *removeCmd) confirmIfLiveVoter(a *app, client *api.Client) (asked bool, 
 	for _, n := range st.Nodes {
 		if (n.Name == c.Node || n.ID == c.Node) && n.Alive && n.Voter {
 			return true, a.confirmWith("--force",
-				fmt.Sprintf("%s is alive and votes. Take it out of the cluster all the same? (lsnode leave on its host does it in order.)",
+				fmt.Sprintf("%s is a live voter; lsnode leave on its host removes it cleanly. Remove it anyway?",
 					n.Name))
 		}
 	}

@@ -13,7 +13,7 @@ type reseedCmd struct {
 	localFlags
 	jsonFlag
 	Node    string        `arg:"" help:"Name of the follower."`
-	Timeout time.Duration `help:"How long it may take." default:"10m"`
+	Timeout time.Duration `help:"How long to wait." default:"10m"`
 }
 
 // Run implements "lsnode reseed".
@@ -70,8 +70,8 @@ func (f *localFlags) statusOf(ctx context.Context, client *api.Client, name stri
 			return there, err
 		}
 	}
-	return st, fmt.Errorf("ask %s: %w", name, errNoEndpoints)
+	return st, fmt.Errorf("query %s: %w", name, errNoEndpoints)
 }
 
 // errNoEndpoints indicates that a node's HTTP address is unknown.
-var errNoEndpoints = errors.New("its endpoints are not known here")
+var errNoEndpoints = errors.New("its HTTP address is unknown")

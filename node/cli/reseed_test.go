@@ -34,7 +34,7 @@ func TestReseedShowsProgress(t *testing.T) {
 	if got := shown.String(); !strings.HasSuffix(got, "\n") {
 		t.Errorf("%q", got)
 	}
-	for node, says := range map[string]string{"n3": "n2 is there", "n4": "not known", "n5": "not known"} {
+	for node, says := range map[string]string{"n3": "n2 responded instead", "n4": "address is unknown", "n5": "address is unknown"} {
 		if _, err := new(localFlags).statusOf(t.Context(), client, node); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v", node, err)
 		}

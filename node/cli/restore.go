@@ -13,13 +13,13 @@ import (
 type restoreCmd struct {
 	jsonFlag
 	archiveFlags
-	URL string `arg:"" optional:"" name:"url" help:"The archive's URL with the database's name as the last part of its path (s3://bucket/prefix/DATABASE?…, sftp://user@host/dir/DATABASE, file:///dir/DATABASE), or that of a Litestream v0.5 replica; or only the database's name, of the archive of --archive."`
-	Out string `name:"output" short:"o" help:"Where the file goes." placeholder:"PATH" required:""`
+	URL string `arg:"" optional:"" name:"url" help:"URL of an archived database (s3://bucket/prefix/DATABASE?…, sftp://user@host/dir/DATABASE, file:///dir/DATABASE) or of a Litestream v0.5 replica, or the name of a database in --archive."`
+	Out string `name:"output" short:"o" help:"Output file." placeholder:"PATH" required:""`
 	pointFlags
 	followFlags
-	Epoch       uint64 `help:"Take the line that ends with this epoch, as archive list shows it, where the archive has others beside it." placeholder:"N"`
-	Parallelism int    `help:"Requests at once, 1 to 16." default:"6" placeholder:"N"`
-	Force       bool   `help:"Replace a database that is there. Nothing may have it open."`
+	Epoch       uint64 `help:"If the archive has several timelines, restore the one that ends with this epoch; see archive list." placeholder:"N"`
+	Parallelism int    `help:"Number of concurrent requests, 1 to 16." default:"6" placeholder:"N"`
+	Force       bool   `help:"Overwrite an existing database. No process may have it open."`
 }
 
 // restoreResult is the output of "restore --json".
@@ -47,14 +47,14 @@ func (c *restoreCmd) Run(a *app) error {
 	}
 	target.Before, target.Epoch = c.OrBefore, walstream.Epoch(c.Epoch)
 	if c.Parallelism < 1 || c.Parallelism > 16 {
-		return usagef("--parallelism %d: want 1 to 16", c.Parallelism)
+		return usagef("--parallelism %d: must be between 1 and 16", c.Parallelism)
 	}
 	if c.Promote && !c.Follow {
-		return usagef("--promote makes a copy an ordinary database that --follow has made: give both")
+		return usagef("--promote requires --follow; it makes a replica created by --follow writable")
 	}
 	if c.Follow {
 		if target != (restore.Target{}) || c.Exact || c.Force || c.JSON {
-			return usagef("--follow keeps the newest state, in a file that it makes: leave out --txid, --timestamp, --or-before, --exact, --epoch, --force and --json")
+			return usagef("--follow cannot be used with --txid, --timestamp, --or-before, --exact, --epoch, --force or --json")
 		}
 		return c.follow(a)
 	}
@@ -77,7 +77,7 @@ func (c *restoreCmd) Run(a *app) error {
 	}
 	if point.Plan.Newest && target.Time.After(r.Time) {
 		fmt.Fprintf(a.err,
-			"The archive ends with transaction %d, of %s: what may have been committed from then to %s is not in it.\n",
+			"The archive ends with transaction %d (%s); it does not contain any commits made between then and %s.\n",
 			point.Plan.TXID, r.Time.UTC().Format(time.RFC3339Nano), target.Time.UTC().Format(time.RFC3339Nano))
 	}
 	done := restoreResult{
@@ -104,7 +104,7 @@ func (f *archiveFlags) restoreTo(a *app, path, named string, target restore.Targ
 	if point, err = p.plan(a.ctx, target); err != nil {
 		return "", nil, r, err
 	}
-	onFallback := func(why error) { a.messagef("another place is read, since one does not serve: %v\n", why) }
+	onFallback := func(why error) { a.messagef("trying another archive destination after an error: %v\n", why) }
 	err = point.Use(a.ctx, onFallback, func(from *restore.Point) (err error) {
 		if err := from.Plan.RequireExact(); exact && err != nil {
 			return err

@@ -53,14 +53,14 @@ func TestRestoreCommand(t *testing.T) {
 		{"time within a segment", []string{url + "/app", "-o", path, "--force", "--timestamp", "2026-01-02T03:04:12Z"}, 5, "warning: the archive has no restore point for exactly"},
 		{"exact time within a segment", []string{url + "/app", "-o", path, "--force", "--exact", "--timestamp", "2026-01-02T03:04:12Z"}, 0, "the next is transaction 9 at 2026-01-02T03:04:14Z"},
 		{"exact time", []string{url + "/app", "-o", path, "--force", "--exact", "--timestamp", "2026-01-02T04:00:00Z"}, 9, "after transaction 9"},
-		{"since the end", []string{url + "/app", "-o", path, "--force", "--timestamp", "2026-01-02T04:00:00Z"}, 9, "The archive ends with transaction 9, of 2026-01-02T03:04:14Z: "},
+		{"since the end", []string{url + "/app", "-o", path, "--force", "--timestamp", "2026-01-02T04:00:00Z"}, 9, "The archive ends with transaction 9 (2026-01-02T03:04:14Z); "},
 		{"after the end", []string{url + "/app", "-o", path, "--force", "--txid", "10"}, 0, "transaction 10; the archive ends with transaction 9"},
 		{"too early", []string{url + "/app", "-o", path, "--force", "--timestamp", "2026-01-02T03:04:05Z"}, 0, "the restore target is older than the archive"},
-		{"no name", []string{url, "-o", path, "--force"}, 0, "name one as the last part of the URL's path: app, b"},
-		{"another name", []string{url + "/c", "-o", path, "--force"}, 0, "neither an archive, nor a database of one, nor a Litestream replica is there"},
+		{"no name", []string{url, "-o", path, "--force"}, 0, "append one of these names to the URL's path: app, b"},
+		{"another name", []string{url + "/c", "-o", path, "--force"}, 0, "the URL is not an archive, an archived database or a Litestream replica"},
 		{"no URL", []string{"/a/b", "-o", path}, 0, "invalid archive URL"},
-		{"two points", []string{url + "/app", "-o", path, "--txid", "1", "--timestamp", "1h"}, 0, "both given"},
-		{"parallelism", []string{url + "/app", "-o", path, "--parallelism", "17"}, 0, "--parallelism 17: want 1 to 16"},
+		{"two points", []string{url + "/app", "-o", path, "--txid", "1", "--timestamp", "1h"}, 0, "cannot be used together"},
+		{"parallelism", []string{url + "/app", "-o", path, "--parallelism", "17"}, 0, "--parallelism 17: must be between 1 and 16"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			got := call(t, nil, nil, append([]string{"restore"}, tt.args...)...)
@@ -129,7 +129,7 @@ func TestArchiveCommands(t *testing.T) {
 		}
 	}
 	o = call(t, nil, nil, "archive", "check", url)
-	if o.code != 0 || !strings.Contains(o.out, "app: 5 objects, ") || !strings.Contains(o.out, "read whole: 0 problems") {
+	if o.code != 0 || !strings.Contains(o.out, "app: 5 objects, ") || !strings.Contains(o.out, "read in full: 0 problems") {
 		t.Errorf("check: exit %d, %s%s", o.code, o.out, o.err)
 	}
 	key := "app/0000000000000002/ltx/0/0000000000000006-0000000000000009.ltx"
@@ -138,7 +138,7 @@ func TestArchiveCommands(t *testing.T) {
 	}
 	for _, at := range []string{url, url + "/app"} {
 		o = call(t, nil, nil, "archive", "check", at)
-		if o.code != 1 || !strings.Contains(o.err, "the archive is not as it should be: damaged data in the archive: "+key) {
+		if o.code != 1 || !strings.Contains(o.err, "the archive has problems: damaged data in the archive: "+key) {
 			t.Errorf("check of %s: exit %d, %s%s", at, o.code, o.out, o.err)
 		}
 	}

@@ -14,8 +14,8 @@ type rollbackCmd struct {
 	jsonFlag
 	pointFlags
 	DB      string        `arg:"" name:"db" help:"Name of the database."`
-	Yes     bool          `help:"Do it without asking."`
-	Timeout time.Duration `help:"How long it may take." default:"1h"`
+	Yes     bool          `help:"Do not ask for confirmation."`
+	Timeout time.Duration `help:"How long to wait." default:"1h"`
 }
 
 // Run implements "lsnode rollback". It prints the bookmark of the transaction that performs the rollback.
@@ -26,7 +26,7 @@ func (c *rollbackCmd) Run(a *app) error {
 		return err
 	}
 	if to == (api.Point{}) {
-		return usagef("roll %s back: to when: give --timestamp T or --txid X", c.DB)
+		return usagef("roll back %s: no target specified; pass --timestamp T or --txid X", c.DB)
 	}
 	to.Before, to.Exact = c.OrBefore, c.Exact
 	client, err := c.adminClient()
@@ -45,13 +45,13 @@ func (c *rollbackCmd) Run(a *app) error {
 			return err
 		}
 		if requireExact && !would.Exact {
-			return fmt.Errorf("roll %s back: the node's version does not support --exact: upgrade it, or use --txid", c.DB)
+			return fmt.Errorf("roll back %s: the node's version does not support --exact; upgrade it, or use --txid", c.DB)
 		}
 		warnIfInexact(a, would)
 	}
 	if !c.Yes {
 		if to, err = c.confirm(a, would); err != nil {
-			return fmt.Errorf("roll %s back: %w", c.DB, err)
+			return fmt.Errorf("roll back %s: %w", c.DB, err)
 		}
 	}
 	back, err := rollback(false)
@@ -61,7 +61,8 @@ func (c *rollbackCmd) Run(a *app) error {
 	warnIfInexact(a, back)
 	back.Warning = cmp.Or(back.Warning, would.Warning) // after a confirmation, the request names a TXID
 	return c.show(a, back, func() error {
-		a.messagef("%s is as it was after commit %s, of %s: commit %s has changed %d pages. To undo that, roll back to commit %s.\n",
+		a.messagef("Rolled %s back to commit %s (%s); the new commit %s changed %d pages. To undo this, "+
+			"roll back to commit %s.\n",
 			c.DB, decimal(back.To), localTime(back.Time), decimal(back.TXID), back.Pages, decimal(back.From))
 		_, err := fmt.Fprintln(a.out, back.Bookmark)
 		return err
@@ -87,9 +88,9 @@ func (c *rollbackCmd) confirm(a *app, preview api.RolledBack) (api.Point, error)
 	if err != nil {
 		return api.Point{}, err
 	}
-	a.messagef("%s stands at commit %d. It would get the content that it had after commit %d, of %s: what %d commits, and those that come meanwhile, "+
-		"have changed is undone by one new transaction, on all nodes, while applications go on.\n"+
-		"All of them stay in the archive: lsnode restore and a rollback the other way find them.\n",
+	a.messagef("%s is at commit %d. Rolling back to commit %d (%s) undoes %d commits, and any made in the meantime,\n"+
+		"in one new transaction on all nodes. Applications keep running.\n"+
+		"The undone commits stay in the archive, where lsnode restore or another rollback can recover them.\n",
 		c.DB, uint64(from), uint64(to), localTime(preview.Time), uint64(from-to))
 	return api.Point{TXID: to}, a.confirm(fmt.Sprintf("Roll %s back to commit %d?", c.DB, uint64(to)))
 }

@@ -16,16 +16,16 @@ const maxTokenText = 4096
 type tokenRotateCmd struct {
 	localFlags
 	jsonFlag
-	NewTokenFile string        `help:"Read the new token from this file; - is standard input. Default: a new random one." placeholder:"FILE"`
-	Force        bool          `help:"Go on without members that don't answer: each has to be given the new token by hand before it can come back."`
-	Cancel       bool          `help:"Take back the change that is under way, as long as no node uses the new token."`
-	Timeout      time.Duration `help:"How long to wait until all nodes have done it. The change goes on afterwards." default:"3m"`
+	NewTokenFile string        `help:"Read the new token from this file, or - for standard input. Default: a random token." placeholder:"FILE"`
+	Force        bool          `help:"Continue without unreachable members. You must install the new token on each before it can rejoin."`
+	Cancel       bool          `help:"Cancel the rotation in progress, if no node uses the new token yet."`
+	Timeout      time.Duration `help:"How long to wait for all nodes. The rotation continues after a timeout." default:"3m"`
 }
 
 // Run implements "lsnode token rotate".
 func (c *tokenRotateCmd) Run(a *app) error {
 	if c.Cancel && (c.Force || c.NewTokenFile != "") {
-		return usagef("--cancel takes a change back: give neither --force nor --new-token-file with it")
+		return usagef("--cancel cannot be used with --force or --new-token-file")
 	}
 	wanted := api.Rotate{Force: c.Force, Cancel: c.Cancel}
 	var err error
@@ -42,14 +42,16 @@ func (c *tokenRotateCmd) Run(a *app) error {
 	}
 	return c.show(a, done, func() error {
 		if done.Cancelled {
-			a.messagef("The change is cancelled: the cluster goes by the token that it had (key %s).\n", done.KeyID)
+			a.messagef("The rotation was cancelled. The cluster keeps its previous token (key %s).\n", done.KeyID)
 			return nil
 		}
-		a.messagef("The cluster goes by the new token (key %s) and accepts no other. It is cluster.token in each node's data dir:\n"+
-			"put it where you keep a copy, and wherever nodes are given one (--token-file, the configuration, a secret of Kubernetes).\n",
+		a.messagef("The cluster now accepts only the new token (key %s), "+
+			"stored as cluster.token in each node's data directory.\n"+
+			"Update your backup of the token and every place that supplies it (--token-file, configuration files, "+
+			"Kubernetes secrets).\n",
 			done.KeyID)
 		for _, name := range done.Left {
-			a.messagef("%s was left behind: put the new token in its data dir before it is started again.\n", printable(name))
+			a.messagef("%s was skipped; put the new token in its data directory before you restart it.\n", printable(name))
 		}
 		return nil
 	})

@@ -41,7 +41,7 @@ func TestStatusShowsRotation(t *testing.T) {
 	}}
 	n := startNode(t, "lsn1-a", st)
 	got := call(t, nil, nil, "status", "--data-dir", n.dataDir)
-	for _, want := range []string{"token: rotation under way since", "phase use, waiting for n3, the archive\n", "archive: no route\n", "this node's token: refused\n"} {
+	for _, want := range []string{"token: rotation in progress since", "phase use, waiting for n3, the archive\n", "archive: no route\n", "this node's token: refused\n"} {
 		if !strings.Contains(got.out, want) {
 			t.Errorf("%q is not in\n%s", want, got.out)
 		}

@@ -10,9 +10,9 @@ import (
 
 type runCmd struct {
 	nodeFlags
-	OrJoin       bool `help:"If the cluster that the archive belongs to is alive, join it. So one command is enough for all hosts, also for one whose disk was lost." group:"Archive:"`
-	AdoptArchive bool `help:"Start a cluster with an archive that belongs to another one, or whose token is lost. Its databases are restored and go on in the new cluster. The old one can't write to it any more." group:"Archive:"`
-	Replace      bool `help:"If a file lies where a database is to be restored, put that file aside." group:"Archive:"`
+	OrJoin       bool `help:"Join the archive's cluster if it is running. One command then suits every host, even one that lost its disk." group:"Backup:"`
+	AdoptArchive bool `help:"Start a new cluster by restoring an archive that belongs to another cluster or whose token is lost. The old cluster can no longer write to it." group:"Backup:"`
+	Replace      bool `help:"Move aside an existing file where a database is to be restored." group:"Databases:"`
 }
 
 // node builds the node configuration from the flags.

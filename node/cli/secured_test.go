@@ -126,11 +126,11 @@ func TestTokensAndTLS(t *testing.T) {
 	writeSelfSignedCert(t, cert, key, "127.0.0.1")
 	hup(taken)
 	check(0, "this node n1 (primary)", "status", "--data-dir", data)
-	check(1, "give the authority that has signed it with --http-ca", "status", "--http", "https://"+address)
+	check(1, "pass the certificate authority with --http-ca", "status", "--http", "https://"+address)
 
 	check(0, "ready", remotely("", "health")...) // health checks need no token
-	check(1, "or --http-token-file with a token of the node", remotely("", "status")...)
-	check(1, "is none of this node's", remotely(nextReadToken, "status")...)
+	check(1, "or --http-token-file with one of the node's tokens", remotely("", "status")...)
+	check(1, "does not accept the first token in", remotely(nextReadToken, "status")...)
 	check(0, "this node n1", remotely(readToken, "status")...)
 	check(0, "this node n1", remotely(adminToken, "status")...)
 	check(0, "the first primary", remotely(readToken, "history")...)
@@ -147,7 +147,7 @@ func TestTokensAndTLS(t *testing.T) {
 	check(0, "this node n1", remotely(nextReadToken, "status")...)
 	writeFile(t, at("readers"), nextReadToken+"\n")
 	hup(taken)
-	check(1, "is none of this node's", remotely(readToken, "status")...)
+	check(1, "does not accept the first token in", remotely(readToken, "status")...)
 	check(0, "this node n1", remotely(nextReadToken, "status")...)
 	writeFile(t, at("readers"), "short\n")
 	hup("keeping the current one")
@@ -168,7 +168,7 @@ func TestClientCertificate(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := startNodeTLS(t, served.TLS(), "lsn1-a", tableStatus())
-	const advice = "give --http-client-cert and --http-client-key"
+	const advice = "pass --http-client-cert and --http-client-key"
 	for _, tt := range []struct {
 		args []string
 		code int
@@ -178,8 +178,8 @@ func TestClientCertificate(t *testing.T) {
 		{nil, 1, advice},
 		{[]string{"--http-client-cert", at("other.crt"), "--http-client-key", at("other.key")}, 1, advice},
 		{[]string{"--http-client-cert", at("mine.crt"), "--http-client-key", at("other.key")}, 1, "private key does not match public key"},
-		{[]string{"--http-client-cert", at("mine.crt")}, 2, "belong together"},
-		{[]string{"--http-client-key", at("mine.key")}, 2, "belong together"},
+		{[]string{"--http-client-cert", at("mine.crt")}, 2, "must be used together"},
+		{[]string{"--http-client-key", at("mine.key")}, 2, "must be used together"},
 	} {
 		got := call(t, nil, nil, append([]string{"status", "--http", "https://" + n.address, "--http-ca", at("node.crt")}, tt.args...)...)
 		if got.code != tt.code || !strings.Contains(got.out+got.err, tt.want) {

@@ -130,7 +130,7 @@ func parseFile(path string, body []byte, known, environ []string) (map[string]fi
 			return nil, fmt.Errorf("%s:%d: unknown key %q%s", path, key.Line, key.Value, didYouMean(key.Value, known))
 		}
 		if first, ok := values[key.Value]; ok {
-			return nil, fmt.Errorf("%s:%d: key %q is given twice, first in line %d", path, key.Line, key.Value, first.line)
+			return nil, fmt.Errorf("%s:%d: duplicate key %q, first set on line %d", path, key.Line, key.Value, first.line)
 		}
 		v, err := parseValue(value, environ)
 		if err != nil {
@@ -156,7 +156,7 @@ func parseMapping(path string, body []byte) (*yaml.Node, error) {
 		root = root.Content[0]
 	}
 	if root.Kind != yaml.MappingNode {
-		return nil, fmt.Errorf("%s:%d: want lines of the form KEY: VALUE", path, root.Line)
+		return nil, fmt.Errorf("%s:%d: expected lines of the form KEY: VALUE", path, root.Line)
 	}
 	return root, nil
 }
@@ -172,7 +172,7 @@ func parseValue(n *yaml.Node, environ []string) (fileValue, error) {
 		v := fileValue{list: true}
 		for _, item := range n.Content {
 			if item.Kind != yaml.ScalarNode || item.Tag == "!!null" {
-				return fileValue{}, fmt.Errorf("line %d: want a plain value", item.Line)
+				return fileValue{}, fmt.Errorf("line %d: expected a plain value", item.Line)
 			}
 			value, err := expand(item.Value, environ)
 			if err != nil {
@@ -182,7 +182,7 @@ func parseValue(n *yaml.Node, environ []string) (fileValue, error) {
 		}
 		return v, nil
 	default:
-		return fileValue{}, errors.New("want a plain value or a list of such")
+		return fileValue{}, errors.New("expected a plain value or a list of plain values")
 	}
 }
 
@@ -217,7 +217,7 @@ func (s *settings) Resolve(_ *kong.Context, _ *kong.Path, flag *kong.Flag) (any,
 	case list:
 		return toAnySlice(v.values), nil
 	case v.list:
-		return nil, fmt.Errorf("%s:%d: %s: want one value, not a list", s.path, v.line, flag.Name)
+		return nil, fmt.Errorf("%s:%d: %s: expected one value, not a list", s.path, v.line, flag.Name)
 	default:
 		return v.values[0], nil
 	}
@@ -267,7 +267,8 @@ func (s *settings) misspelledVariables(model *kong.Application) []string {
 			continue
 		}
 		if near := nearest(flag, known); near != "" {
-			warnings = append(warnings, fmt.Sprintf("%s is set and means nothing; did you mean %s?", name, envName(near)))
+			warnings = append(warnings, fmt.Sprintf("unknown environment variable %s is ignored; did you mean %s?",
+				name, envName(near)))
 		}
 	}
 	return warnings

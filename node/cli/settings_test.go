@@ -15,6 +15,7 @@ import (
 
 // comparableConfig clears the fields of cfg that vary between runs or cannot be compared.
 func comparableConfig(cfg node.Config) node.Config {
+	cfg.Reread = nil
 	cfg.Logger, cfg.Version, cfg.Guard, cfg.Worker, cfg.Reload = nil, "", nil, nil, nil
 	return cfg
 }
@@ -115,7 +116,7 @@ func TestConfig(t *testing.T) {
 			if have := comparableConfig(*got.config); !reflect.DeepEqual(have, want) {
 				t.Errorf("got  %+v\nwant %+v", have, want)
 			}
-			if strings.Contains(got.err, "means nothing") {
+			if strings.Contains(got.err, "unknown environment variable") {
 				t.Errorf("warned: %s", got.err)
 			}
 		})
@@ -130,13 +131,13 @@ func TestConfigFileErrors(t *testing.T) {
 		{"key that is not there", "archives: x\n", `FILE:1: unknown key "archives"; did you mean "archive"?`},
 		{"the file in itself", "config: other.yml\n", `FILE:1: unknown key "config"`},
 		{"help", "help: true\n", `FILE:1: unknown key "help"`},
-		{"twice", "name: n1\nlisten: :1\nname: n2\n", `FILE:3: key "name" is given twice, first in line 1`},
+		{"twice", "name: n1\nlisten: :1\nname: n2\n", `FILE:3: duplicate key "name", first set on line 1`},
 		{"no value", "name: n1\nlisten:\n", `FILE:2: listen: value is missing`},
-		{"a list for one", "name: [n1, n2]\n", `FILE:1: name: want one value, not a list`},
-		{"a mapping for one", "name:\n  x: y\n", `FILE:1: name: want a plain value or a list of such`},
-		{"nested list", "db:\n  - app.db\n  - [b.db]\n", `FILE:1: db: line 3: want a plain value`},
-		{"no mapping", "- name\n", `FILE:1: want lines of the form KEY: VALUE`},
-		{"a word", "name\n", `FILE:1: want lines of the form KEY: VALUE`},
+		{"a list for one", "name: [n1, n2]\n", `FILE:1: name: expected one value, not a list`},
+		{"a mapping for one", "name:\n  x: y\n", `FILE:1: name: expected a plain value or a list of plain values`},
+		{"nested list", "db:\n  - app.db\n  - [b.db]\n", `FILE:1: db: line 3: expected a plain value`},
+		{"no mapping", "- name\n", `FILE:1: expected lines of the form KEY: VALUE`},
+		{"a word", "name\n", `FILE:1: expected lines of the form KEY: VALUE`},
 		{"no YAML", "name: [n1\n", `parse FILE: `},
 		{"two documents", "name: n1\n---\nname: n2\n", `parse FILE: `},
 		{"bad switch", "nonvoter: perhaps\ndata-dir: d\n", `bool value must be true, 1, yes, false, 0 or no but got "perhaps"`},
@@ -182,8 +183,8 @@ func FuzzParseFile(f *testing.F) {
 func TestMisspeltVariables(t *testing.T) {
 	got := call(t, []string{"LSNODE_DATADIR=x", "LSNODE_PEER=y", "LSNODE_LONG=1", "PATH=/bin"}, nil, "run", "--name", "n1", "--data-dir", "d")
 	for _, want := range []string{
-		"LSNODE_DATADIR is set and means nothing; did you mean LSNODE_DATA_DIR?",
-		"LSNODE_PEER is set and means nothing; did you mean LSNODE_PEERS?",
+		"unknown environment variable LSNODE_DATADIR is ignored; did you mean LSNODE_DATA_DIR?",
+		"unknown environment variable LSNODE_PEER is ignored; did you mean LSNODE_PEERS?",
 	} {
 		if !strings.Contains(got.err, want) {
 			t.Errorf("no %q in %s", want, got.err)

@@ -13,7 +13,7 @@ type snapshotCmd struct {
 	jsonFlag
 	DB      string        `arg:"" name:"db" help:"Name of the database."`
 	NewDisk bool          `help:"Confirm that the archive's disk was replaced: archive all databases again to every destination that is empty. Mount all archive disks first."`
-	Timeout time.Duration `help:"How long it may take." default:"1h"`
+	Timeout time.Duration `help:"How long to wait." default:"1h"`
 }
 
 // Run implements "lsnode snapshot". It prints the snapshot's TXID in the form that --txid accepts.
@@ -37,7 +37,7 @@ func (c *snapshotCmd) Run(a *app) error {
 		if c.NewDisk && len(made.Initialized) == 0 {
 			a.messagef("No destination was empty, so --new-disk had no effect.\n")
 		}
-		a.messagef("%s is archived whole as of commit %s: restore it with --txid %s\n", c.DB, decimal(made.TXID),
+		a.messagef("Archived a snapshot of %s at commit %s; restore it with --txid %s\n", c.DB, decimal(made.TXID),
 			printable(made.TXID))
 		_, err := fmt.Fprintln(a.out, made.TXID)
 		return err

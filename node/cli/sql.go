@@ -12,7 +12,7 @@ import (
 type sqlCmd struct {
 	localFlags
 	jsonFlag
-	CSV         bool          `name:"csv" help:"Print rows as comma-separated values with a header line. Values are exact, for programs."`
+	CSV         bool          `name:"csv" help:"Print rows as CSV with a header line and unaltered values."`
 	Spreadsheet bool          `help:"Print rows as CSV for a spreadsheet: text such as =1+1 gets a leading apostrophe, so that it is not run as a formula."`
 	ForeignKeys string        `help:"Enforce foreign keys: on or off. Default: on (unlike sqlite3), but DROP TABLE fails if it would change another table's rows." placeholder:"on|off"`
 	Commit      enumValue     `help:"What a write waits for: ${enum}." enum:"majority,archive,no" default:"majority"`

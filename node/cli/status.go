@@ -10,7 +10,7 @@ import (
 type statusCmd struct {
 	localFlags
 	jsonFlag
-	Watch interval `help:"Show it again and again, each second or as often as given (--watch=5s), until interrupted. A terminal is redrawn; elsewhere, and as JSON, what has changed is written, a line of JSON each time."`
+	Watch interval `help:"Refresh every second, or at the given interval (--watch=5s), until interrupted. A terminal is redrawn; other output, including JSON lines, is written when the status changes."`
 }
 
 // Run implements "lsnode status".

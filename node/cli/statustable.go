@@ -23,12 +23,13 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 	b.WriteByte('\n')
 
 	if paused := st.Paused; paused != nil {
-		fmt.Fprintf(&b, "%s since %s, on %s: no node takes over if the primary dies; lsnode resume ends it\n\n",
+		fmt.Fprintf(&b, "%s since %s, on %s: automatic failover is disabled; run lsnode resume to enable it\n\n",
 			p.paint(yellow, "PAUSED"), localTime(paused.Since), printable(paused.By))
 	}
 	if awaits := printable(st.Awaits); awaits != "" {
 		fmt.Fprintf(&b,
-			"%s, which was primary last: it alone may have its newest commits. Start it, or if it is gone for good: lsnode remove %s\n\n",
+			"%s, the last primary, which may have the only copy of its latest commits. Start it, "+
+				"or if it is permanently lost, run: lsnode remove %s\n\n",
 			p.paint(red, "WAITING for "+awaits), awaits)
 	}
 	writeToken(&b, p, st.Token)
@@ -55,16 +56,16 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 	}
 	writeApplication(&b, p, st.Application)
 	if st.Guard.State == api.GuardAbsent {
-		fmt.Fprintf(&b, "\n%s: %s\n", p.paint(red, "this node has no guard at present"),
-			cmp.Or(printable(st.Guard.Error), "it shows no life"))
+		fmt.Fprintf(&b, "\n%s: %s\n", p.paint(red, "this node currently has no guard"),
+			cmp.Or(printable(st.Guard.Error), "the guard is not responding"))
 	}
 	if st.NATS != nil && st.NATS.Error != "" {
-		fmt.Fprintf(&b, "\n%s: %s\n", p.paint(yellow, "the NATS server does not serve this node"), printable(st.NATS.Error))
+		fmt.Fprintf(&b, "\n%s: %s\n", p.paint(yellow, "this node cannot use the NATS server"), printable(st.NATS.Error))
 	}
 	for _, d := range st.Disks {
-		switch free := fmt.Sprintf("%s of %s are free; make room there", formatSize(d.FreeBytes), formatSize(d.SizeBytes)); {
+		switch free := fmt.Sprintf("%s of %s available; free up disk space", formatSize(d.FreeBytes), formatSize(d.SizeBytes)); {
 		case d.Error != "":
-			fmt.Fprintf(&b, "\n%s: %s\n", p.paint(red, "nothing can be written to the disk of "+printable(d.Path)),
+			fmt.Fprintf(&b, "\n%s: %s\n", p.paint(red, "cannot write to the disk of "+printable(d.Path)),
 				printable(d.Error))
 		case d.Full():
 			fmt.Fprintf(&b, "\n%s: %s\n", p.paint(red, "the disk of "+printable(d.Path)+" is full"), free)
@@ -100,7 +101,7 @@ func writeToken(b *strings.Builder, p palette, t api.Token) {
 	if r.Archive {
 		waits = append(waits, "the archive")
 	}
-	fmt.Fprintf(b, "%s since %s, on %s: phase %s, waiting for %s\n", p.paint(yellow, "token: rotation under way"),
+	fmt.Fprintf(b, "%s since %s, on %s: phase %s, waiting for %s\n", p.paint(yellow, "token: rotation in progress"),
 		localTime(r.Since), printable(r.By), printable(r.Phase), strings.Join(waits, ", "))
 	if r.ArchiveError != "" {
 		fmt.Fprintf(b, "archive: %s\n", printable(r.ArchiveError))
@@ -115,10 +116,10 @@ func writeVersions(b *strings.Builder, p palette, st api.Status) {
 	if len(versions) < 2 {
 		return
 	}
-	fmt.Fprintf(b, "\n%s: %s. Bring all to one, the primary's last.\n",
+	fmt.Fprintf(b, "\n%s: %s. Upgrade all nodes to the same version, the primary last.\n",
 		p.paint(yellow, "The nodes run different versions"), printable(strings.Join(versions, ", ")))
 	if len(st.Newer) > 0 {
-		fmt.Fprintf(b, "%s: %s has a newer one. What it writes this node may not be able to read, and then it stops.\n",
+		fmt.Fprintf(b, "%s: %s runs a newer version. This node stops if it receives data that it cannot read.\n",
 			p.paint(red, "UPGRADE THIS NODE"), printable(strings.Join(st.Newer, ", ")))
 	}
 }
@@ -138,14 +139,16 @@ func writeDatabases(b *strings.Builder, p palette, databases []api.Database) {
 			fmt.Fprintf(b, "\n%s: %s\n", printable(db.Name), printable(db.Warning))
 		}
 		if db.DamagedPages > 0 {
-			fmt.Fprintf(b, "\n%s: %d pages are damaged: another node repairs them; if there is none, lsnode rollback does\n",
+			fmt.Fprintf(b, "\n%s: %d pages are damaged and will be repaired from another node; if there is none, "+
+				"use lsnode rollback\n",
 				printable(db.Name), db.DamagedPages)
 		}
 		if db.Changes != nil && db.Changes.Error != "" {
-			fmt.Fprintf(b, "\n%s: the list of changed rows stands still: %s\n", printable(db.Name), printable(db.Changes.Error))
+			fmt.Fprintf(b, "\n%s: change data capture is stalled: %s\n", printable(db.Name), printable(db.Changes.Error))
 		}
 		if db.Quarantined > 0 {
-			fmt.Fprintf(b, "\n%s: %d commits in quarantine: this node had them and the cluster has not\n", printable(db.Name),
+			fmt.Fprintf(b, "\n%s: %d commits in quarantine, which the cluster does not have; see lsnode quarantine list\n",
+				printable(db.Name),
 				db.Quarantined)
 		}
 	}
@@ -153,7 +156,7 @@ func writeDatabases(b *strings.Builder, p palette, databases []api.Database) {
 
 // writeSinks writes the delivery progress and errors of each change data capture sink.
 func writeSinks(b *strings.Builder, p palette, databases []api.Database) {
-	table, waits := newTable(p, "RECEIVER", "DATABASE", "SENT", "OF", "TO"), ""
+	table, waits := newTable(p, "SINK", "DATABASE", "SENT", "OF", "TO"), ""
 	some := false
 	for _, db := range databases {
 		if db.Changes == nil {
@@ -163,7 +166,8 @@ func writeSinks(b *strings.Builder, p palette, databases []api.Database) {
 			some = true
 			table.row(r.Name, db.Name, decimal(r.TXID), decimal(db.Changes.TXID), r.URL)
 			if r.Error != "" {
-				waits += fmt.Sprintf("\n%s: changes of %s wait since %s: %s\n", p.paint(yellow, printable(r.Name)),
+				waits += fmt.Sprintf("\n%s: delivery of changes from %s is stalled since %s: %s\n",
+					p.paint(yellow, printable(r.Name)),
 					printable(db.Name), localTime(r.Since), printable(r.Error))
 			}
 			if r.Warning != "" {
@@ -221,12 +225,12 @@ func writeVote(b *strings.Builder, p palette, v *api.ArchiveVote) {
 		return
 	}
 	text := map[api.VoteState]string{
-		api.VotePossible:    "could be the third voter, so that one of the two hosts may fail: start a node with --archive-votes",
+		api.VotePossible:    "could be the third voter, so that either host may fail; start a node with --archive-votes",
 		api.VoteWaiting:     "is not yet the third voter",
-		api.VoteUnneeded:    "is not needed: enough hosts vote",
+		api.VoteUnneeded:    "is not needed: there are enough voting hosts",
 		api.VoteReady:       "is the third voter",
-		api.VoteNeeded:      "is needed: writes go on with one host and the archive",
-		api.VoteUnreachable: "is the third voter, and can't be reached",
+		api.VoteNeeded:      "is needed: writes continue with one host and the archive",
+		api.VoteUnreachable: "is the third voter, but is unreachable",
 	}[v.State]
 	if v.State == api.VoteReady && v.MayFail > 0 {
 		text += ": one host may fail"
@@ -236,7 +240,7 @@ func writeVote(b *strings.Builder, p palette, v *api.ArchiveVote) {
 		fmt.Fprintf(b, "%s\n", p.paint(red, "NO HOST MAY FAIL NOW"))
 	}
 	if v.Error != "" {
-		fmt.Fprintf(b, "its vote: %s\n", printable(v.Error))
+		fmt.Fprintf(b, "archive vote: %s\n", printable(v.Error))
 	}
 }
 
@@ -261,7 +265,7 @@ func describeState(db api.Database) string {
 }
 
 // notCreatedLabel is the state shown for a database that no application has created yet.
-const notCreatedLabel = "not made yet"
+const notCreatedLabel = "not created yet"
 
 func yesNo(b bool) string {
 	if b {

@@ -11,8 +11,8 @@ import (
 type switchoverCmd struct {
 	localFlags
 	jsonFlag
-	To      string        `help:"Node to hand over to. Default: the best placed one." placeholder:"NODE"`
-	Timeout time.Duration `help:"How long it may take." default:"30s"`
+	To      string        `help:"Node to promote. Default: the best candidate." placeholder:"NODE"`
+	Timeout time.Duration `help:"How long to wait." default:"30s"`
 }
 
 // Run implements "lsnode switchover". It prints the new primary's name.

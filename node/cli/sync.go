@@ -11,7 +11,7 @@ type syncCmd struct {
 	localFlags
 	jsonFlag
 	DB       string        `arg:"" name:"db" help:"Name of the database."`
-	Archived bool          `help:"Wait until the archive has it as well, for those with one host; of several places, one."`
+	Archived bool          `help:"Also wait until at least one archive destination has the commits. Useful with a single host."`
 	Timeout  time.Duration `help:"How long to wait." default:"5s"`
 }
 

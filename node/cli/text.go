@@ -50,12 +50,12 @@ func checkUTF8(args, environ []string) error {
 		if utf8.ValidString(arg) || slices.Contains(localOnly, args[0]) {
 			continue
 		}
-		return fmt.Errorf("argument %d, %+q, is not UTF-8: rename what it names, or reach that by a link whose name is", i+1,
+		return fmt.Errorf("argument %d, %+q, is not UTF-8; rename the file, or use a symbolic link with a UTF-8 name", i+1,
 			arg)
 	}
 	for _, entry := range environ {
 		if name, value, _ := strings.Cut(entry, "="); strings.HasPrefix(name, envName("")) && !utf8.ValidString(value) {
-			return fmt.Errorf("%s=%+q in the environment is not UTF-8: rename what it names, or reach that by a link whose name is",
+			return fmt.Errorf("%s=%+q in the environment is not UTF-8; rename the file, or use a symbolic link with a UTF-8 name",
 				name, value)
 		}
 	}

@@ -1,6 +1,6 @@
 package cli
 
 type tokenCmd struct {
-	New    tokenNewCmd    `cmd:"" help:"Make a token before there is a cluster, to hand it to all nodes."`
-	Rotate tokenRotateCmd `cmd:"" help:"Change the token of a running cluster, without an outage: every node takes the new one, and then refuses the old one. What is begun goes on by itself, also when the command has ended; given again it waits for it."`
+	New    tokenNewCmd    `cmd:"" help:"Create a token. By default it is a cluster token, to distribute to all nodes before they start."`
+	Rotate tokenRotateCmd `cmd:"" help:"Replace the token of a running cluster without downtime. Every node adopts the new token and then rejects the old one. The rotation continues if the command exits; run it again to wait for completion."`
 }

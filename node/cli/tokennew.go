@@ -9,17 +9,17 @@ import (
 
 type tokenNewCmd struct {
 	jsonFlag
-	HTTP    bool     `name:"for-http" help:"Make one for the endpoints: for a file of --http-admin-token-file or --http-read-token-file."`
-	SQL     []string `name:"for-sql" help:"Make one that opens databases for SQL clients, as in app:write or 'shop--*:read', and add it to the file of -o, which is for --http-sql-token-file." placeholder:"DATABASE:MAY"`
-	Changes []string `name:"for-changes" help:"Create a token that may only follow the row changes of this database, and add it to the file of -o, which is for --http-sql-token-file." placeholder:"DATABASE"`
-	Output  string   `short:"o" help:"Write it to this file, which only its owner can read; a token that is there already stays. Default: show it." placeholder:"FILE"`
+	HTTP    bool     `name:"for-http" help:"Create an HTTP token, for --http-admin-token-file or --http-read-token-file."`
+	SQL     []string `name:"for-sql" help:"Create a SQL token with this access, such as app:write or 'shop--*:read', and append it to the -o file, for --http-sql-token-file." placeholder:"DATABASE:ACCESS"`
+	Changes []string `name:"for-changes" help:"Create a token that can only read this database's row changes, and append it to the -o file, for --http-sql-token-file." placeholder:"DATABASE"`
+	Output  string   `short:"o" help:"Write the token to this file, readable only by its owner. An existing token is kept. Default: print it." placeholder:"FILE"`
 }
 
 // addSQL creates a token that grants access to SQL (--for-sql) or row changes (--for-changes), and adds it
 // to the file given with -o. It also prints the token, because the user has to pass it to a client.
 func (c *tokenNewCmd) addSQL(a *app) error {
 	if c.Output == "" || c.HTTP {
-		return usagef("--for-sql and --for-changes need the file to which the token is added, as -o, and no --for-http")
+		return usagef("--for-sql and --for-changes require -o FILE and cannot be used with --for-http")
 	}
 	rules := c.SQL
 	for _, database := range c.Changes {
@@ -51,7 +51,7 @@ func (c *tokenNewCmd) Run(a *app) error {
 	}
 	return c.show(a, map[string]any{"path": c.Output, "made": made}, func() error {
 		if !made {
-			a.messagef("%s holds a token already, which stays.\n", c.Output)
+			a.messagef("%s already contains a token, which was kept.\n", c.Output)
 		}
 		return nil
 	})

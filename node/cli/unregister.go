@@ -12,7 +12,7 @@ type unregisterCmd struct {
 	localFlags
 	jsonFlag
 	DB      string        `arg:"" name:"db" help:"Name of the database."`
-	Timeout time.Duration `help:"How long it may take." default:"30s"`
+	Timeout time.Duration `help:"How long to wait." default:"30s"`
 }
 
 // Run implements "lsnode unregister".
@@ -29,7 +29,8 @@ func (c *unregisterCmd) Run(a *app) error {
 	}
 	left := replicaFilesOf(st, c.DB)
 	return c.show(a, map[string]any{"database": c.DB, "copies": left}, func() error {
-		a.messagef("%s is replicated no more. Its copies stay read-only, on all nodes; to make one an ordinary database again:\n",
+		a.messagef("%s is no longer replicated. Its files stay read-only on all nodes; "+
+			"to make one an ordinary database again, run:\n",
 			c.DB)
 		left.printReleaseCommands(a)
 		return nil

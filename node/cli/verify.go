@@ -17,12 +17,12 @@ type verifyCmd struct {
 	localFlags
 	jsonFlag
 	DB      string        `arg:"" name:"db" optional:"" help:"Name of the database. Default: all."`
-	Deep    bool          `help:"Reread every page from disk on every node, and repair what is damaged."`
-	Timeout time.Duration `help:"How long one database may take." default:"30m"`
+	Deep    bool          `help:"Reread every page from disk on every node, and repair damaged pages."`
+	Timeout time.Duration `help:"Time limit per database." default:"30m"`
 }
 
 // errDiffers indicates that a node differs from the primary, had damaged pages, or could not be verified.
-var errDiffers = errors.New("not all nodes have what the primary has, undamaged")
+var errDiffers = errors.New("not all nodes have an undamaged replica that matches the primary")
 
 // Run implements "lsnode verify". It fails if damage was found, even if the damage has been repaired.
 func (c *verifyCmd) Run(a *app) error {

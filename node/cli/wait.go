@@ -13,7 +13,7 @@ type waitCmd struct {
 	localFlags
 	jsonFlag
 	DB       string        `arg:"" name:"db" help:"Name of the database."`
-	Bookmark string        `arg:"" help:"The bookmark of a commit, as another node gave it."`
+	Bookmark string        `arg:"" help:"Bookmark of the commit, as returned by another node."`
 	Timeout  time.Duration `help:"How long to wait." default:"5s"`
 }
 

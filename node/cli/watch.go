@@ -40,7 +40,7 @@ func (i *interval) Decode(ctx *kong.DecodeContext) error {
 	text := fmt.Sprint(ctx.Scan.Pop().Value)
 	d, err := units.ParseDuration(text)
 	if err != nil || d < minInterval {
-		return fmt.Errorf("want a time from %s on, such as 2s, but got %q", minInterval, text)
+		return fmt.Errorf("expected an interval of at least %s, such as 2s, but got %q", minInterval, text)
 	}
 	*i = interval(d)
 	return nil
@@ -127,7 +127,7 @@ func (v *appendView) show(st api.Status) error {
 
 func (v *appendView) showUnreachable(cause error) error {
 	if !v.outageReported {
-		fmt.Fprintf(v.err, "lsnode: %s: asking again\n", printable(cause.Error()))
+		fmt.Fprintf(v.err, "lsnode: %s; retrying\n", printable(cause.Error()))
 	}
 	v.outageReported = true
 	return nil
@@ -180,7 +180,7 @@ func (v *screenView) show(st api.Status) error {
 }
 
 func (v *screenView) showUnreachable(cause error) error {
-	return v.draw(printable(cause.Error()) + ": asking again")
+	return v.draw(printable(cause.Error()) + "; retrying")
 }
 
 // screenBegin hides the cursor, disables line wrapping and clears the screen. screenEnd restores wrapping
@@ -191,7 +191,7 @@ const (
 )
 
 func (v *screenView) draw(problem string) error {
-	text := fmt.Sprintf("%s, every %s; ends with Ctrl-C\n", time.Now().Format("15:04:05"), v.every)
+	text := fmt.Sprintf("%s, every %s; press Ctrl-C to exit\n", time.Now().Format("15:04:05"), v.every)
 	if problem != "" {
 		text += v.palette.paint(red, problem) + "\n"
 	}

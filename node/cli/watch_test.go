@@ -155,7 +155,7 @@ func TestWatchScreen(t *testing.T) {
 	}
 	frames := strings.Split(b.String(), "\x1b[H")
 	if len(frames) != 3 || strings.Count(frames[1], "\n") != 5 || !strings.Contains(frames[1], "more lines") ||
-		!strings.Contains(frames[2], "connection?refused: asking again") || !strings.Contains(frames[2], "cluster c1") {
+		!strings.Contains(frames[2], "connection?refused; retrying") || !strings.Contains(frames[2], "cluster c1") {
 		t.Errorf("%q", frames)
 	}
 }
@@ -181,15 +181,15 @@ func TestWatchNodeAway(t *testing.T) {
 		}
 		return api.Status{}, away
 	})
-	if err != nil || strings.Count(out.String(), "cluster c1") != 2 || errOut.String() != "lsnode: away?: asking again\n" {
+	if err != nil || strings.Count(out.String(), "cluster c1") != 2 || errOut.String() != "lsnode: away?; retrying\n" {
 		t.Errorf("%v, stdout %s, stderr %s", err, out.String(), errOut.String())
 	}
 }
 
 func TestWatchInterval(t *testing.T) {
 	for args, want := range map[string]string{
-		"--watch=1ms":   "--watch: want a time from 100ms on",
-		"--watch 1ms":   "--watch: want a time from 100ms on",
+		"--watch=1ms":   "--watch: expected an interval of at least 100ms",
+		"--watch 1ms":   "--watch: expected an interval of at least 100ms",
 		"--watch soon":  `such as 2s, but got "soon"`,
 		"--watch":       "refused",
 		"--watch 2s":    "refused",

@@ -55,9 +55,9 @@ func (c Config) Prepare() (p Prepared, err error) {
 	}
 	if c.DBDir != "" {
 		if st, err := os.Stat(c.DBDir); err != nil {
-			errs = append(errs, fmt.Errorf("look for databases: %w: make the directory of --db-dir first", err))
+			errs = append(errs, fmt.Errorf("scan for databases: %w; create the --db-dir directory first", err))
 		} else if !st.IsDir() {
-			errs = append(errs, fmt.Errorf("look for databases: %s is no directory: name single files with --db", c.DBDir))
+			errs = append(errs, fmt.Errorf("--db-dir %s is not a directory; use --db for single files", c.DBDir))
 		}
 	}
 	return p, errors.Join(errs...)
@@ -73,7 +73,7 @@ func (c Config) Check() error {
 	}
 	if c.DataDir != "" { // Validate reports an empty DataDir
 		if err := checkDirCreatable(c.DataDir); err != nil {
-			return fmt.Errorf("data dir %w", err)
+			return fmt.Errorf("data directory %w", err)
 		}
 	}
 	if c, err = c.SettleWitness(); err != nil {
@@ -99,6 +99,6 @@ func (c Config) CheckBootstrap(restored bool) error {
 	if len(c.Databases) > 0 || c.DBDir != "" || restored {
 		return nil
 	}
-	return fmt.Errorf("begin a cluster in %s: no database was named: give --db PATH or --db-dir DIR, "+
+	return fmt.Errorf("bootstrap a cluster in %s: no database specified; pass --db PATH or --db-dir DIR, "+
 		"or join an existing cluster with lsnode join --peers HOST:PORT", c.DataDir)
 }

@@ -185,7 +185,7 @@ func (c Config) WithDefaults() (Config, error) {
 	if c.Name == "" {
 		host, err := os.Hostname()
 		if err != nil {
-			return c, fmt.Errorf("take the host's name as the node's: %w; give --name", err)
+			return c, fmt.Errorf("use the hostname as the node name: %w; pass --name", err)
 		}
 		c.Name = host
 	}
@@ -238,10 +238,10 @@ func (c Config) Validate() error {
 	c, err := c.WithDefaults()
 	errs := []error{err}
 	if !nodeName.MatchString(c.Name) {
-		errs = append(errs, fmt.Errorf("name %q: want 1 to 64 letters, digits, dots, underscores or hyphens", c.Name))
+		errs = append(errs, fmt.Errorf("name %q: must be 1 to 64 letters, digits, dots, underscores or hyphens", c.Name))
 	}
 	if c.DataDir == "" {
-		errs = append(errs, errors.New("data dir is missing: name a directory of this node's own with --data-dir"))
+		errs = append(errs, errors.New("no data directory specified; pass --data-dir with a directory that only this node uses"))
 	}
 	errs = append(errs, c.validateAddresses()...)
 	errs = append(errs, c.validatePorts()...)
@@ -249,22 +249,22 @@ func (c Config) Validate() error {
 	errs = append(errs, c.validateWitness()...)
 	if c.Expect < 0 || c.Expect > 0 && (len(c.Peers) == 0 || c.Token == "" || c.Nonvoter) {
 		errs = append(errs,
-			fmt.Errorf("expected nodes %d: to begin a cluster together all nodes need peers by which they find each other (--peers), "+
-				"one token (--token-file), and votes (no --nonvoter)", c.Expect))
+			fmt.Errorf("--bootstrap-expect %d: every node needs --peers and "+
+				"the same token (--token-file), and must be a voter (no --nonvoter)", c.Expect))
 	}
 	errs = append(errs, oneOf("timing", c.Timing, "auto", "lan", "wan"),
-		oneOf("exec on", c.ExecOn, ExecAlways, ExecPrimary),
-		oneOf("exec restart", c.ExecRestart, RestartNever, RestartPromote),
-		oneOf("hook failure", c.Hooks.Failure, HookIgnore, HookStepDown))
+		oneOf("--exec-on", c.ExecOn, ExecAlways, ExecPrimary),
+		oneOf("--exec-restart", c.ExecRestart, RestartNever, RestartPromote),
+		oneOf("--hook-failure", c.Hooks.Failure, HookIgnore, HookStepDown))
 	if c.Hooks.Timeout < 0 {
-		errs = append(errs, fmt.Errorf("hook timeout %s: want more than none", c.Hooks.Timeout))
+		errs = append(errs, fmt.Errorf("--hook-timeout %s: must be positive", c.Hooks.Timeout))
 	}
 	errs = append(errs, fanout.Validate(c.Archives())...)
 	if c.Archive == "" && len(c.ArchiveAlso) > 0 {
-		errs = append(errs, errors.New("archive: further places are named, and no first one"))
+		errs = append(errs, errors.New("additional archive destinations are set without a first destination"))
 	}
 	if c.Adopt && c.Archive == "" {
-		errs = append(errs, errors.New("an archive is to be adopted and none is named: name it with --archive"))
+		errs = append(errs, errors.New("--adopt-archive requires --archive"))
 	}
 	if c.ArchiveVotes != nil && *c.ArchiveVotes {
 		errs = append(errs, c.validateVote())
@@ -277,11 +277,11 @@ func (c Config) Validate() error {
 	errs = append(errs, c.validateNATS()...)
 	errs = append(errs, c.validateEncryption()...)
 	if c.LogBytes < 1<<20 {
-		errs = append(errs, fmt.Errorf("log bytes %d: want at least 1048576", c.LogBytes))
+		errs = append(errs, fmt.Errorf("--log-bytes %d: must be at least 1MB (1048576 bytes)", c.LogBytes))
 	}
 	if c.FileMode&^0o666 != 0 || c.FileMode&0o600 != 0o600 {
 		errs = append(errs,
-			fmt.Errorf("file mode %#o: want permission bits such as 0660: the owner reads and writes, nobody executes",
+			fmt.Errorf("--file-mode %#o: must let the owner read and write and have no execute bits, such as 0660",
 				uint32(c.FileMode)))
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -293,7 +293,7 @@ func (c Config) Validate() error {
 // oneOf returns an error if value is not in the words list, which must have at least two elements.
 func oneOf(what, value string, words ...string) error {
 	if last := len(words) - 1; !slices.Contains(words, value) {
-		return fmt.Errorf("%s %q: want %s or %s", what, value, strings.Join(words[:last], ", "), words[last])
+		return fmt.Errorf("%s %q: must be %s or %s", what, value, strings.Join(words[:last], ", "), words[last])
 	}
 	return nil
 }
@@ -324,20 +324,20 @@ func (c Config) validateAddresses() (errs []error) {
 func checkAddress(address string, dialled bool) error {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
-		return errors.New("want HOST:PORT")
+		return errors.New("expected HOST:PORT")
 	}
 	n, err := strconv.ParseUint(port, 10, 16)
 	if err != nil {
-		return fmt.Errorf("port %q: want a number up to 65535", port)
+		return fmt.Errorf("port %q: must be a number up to 65535", port)
 	}
 	if !dialled {
 		return nil
 	}
 	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) {
-		return errors.New("want a host that other nodes can reach")
+		return errors.New("the host must be reachable by other nodes")
 	}
 	if n == 0 {
-		return errors.New("want a port other than 0")
+		return errors.New("the port must not be 0")
 	}
 	return nil
 }
@@ -351,16 +351,17 @@ func (c Config) validateDatabases() (errs []error) {
 		}
 		if !walstream.ValidName(db.Name) {
 			errs = append(errs,
-				fmt.Errorf("database %s: name %q: want 1 to 64 letters, digits, dots, underscores or hyphens; name it with NAME=PATH",
+				fmt.Errorf("database %s: name %q: must be 1 to 64 letters, digits, dots, underscores or hyphens; "+
+					"set a name with NAME=PATH",
 					db.Path, db.Name))
 			continue
 		}
 		if other, ok := names[db.Name]; ok {
-			errs = append(errs, fmt.Errorf("databases %s and %s have one name, %q: name one of them otherwise with NAME=PATH",
+			errs = append(errs, fmt.Errorf("databases %s and %s have the same name, %q; rename one with NAME=PATH",
 				other, db.Path, db.Name))
 		}
 		if other, ok := paths[db.Path]; ok && other != db.Name {
-			errs = append(errs, fmt.Errorf("database %s has two names, %q and %q: give it once", db.Path, other, db.Name))
+			errs = append(errs, fmt.Errorf("database %s has two names, %q and %q; specify it only once", db.Path, other, db.Name))
 		}
 		names[db.Name], paths[db.Path] = db.Path, db.Name
 	}

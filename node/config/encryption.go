@@ -13,15 +13,16 @@ func (c Config) validateEncryption() (errs []error) {
 	case len(c.ArchiveRecipients) == 0 && len(c.ArchiveIdentities) == 0:
 		return nil
 	case c.Archive == "":
-		errs = append(errs, errors.New("keys for an archive are given and no archive: name it with --archive"))
+		errs = append(errs, errors.New("--archive-recipient and --archive-identity require --archive"))
 	case len(c.ArchiveIdentities) == 0:
 		errs = append(errs,
-			errors.New("the archive is to be encrypted and this node can't read it, which it does to merge, to restore and to look whether that can be done: "+
-				"name the file with a private key with --archive-identity; "+sealed.KeygenCommand+" makes one"))
+			errors.New("--archive-recipient requires --archive-identity, because the node reads the archive to compact, "+
+				"restore and test it; "+
+				sealed.KeygenCommand+" creates a key"))
 	case len(c.ArchiveRecipients) == 0:
 		errs = append(errs,
-			errors.New("a private key for the archive is given, and not for whom that is encrypted: name the public key with --archive-recipient; "+
-				"lsnode archive keygen -o FILE shows that of a file"))
+			errors.New("--archive-identity requires --archive-recipient, the public key to encrypt to; "+
+				"lsnode archive keygen -o FILE prints the public key of an existing file"))
 	}
 	if err := sealed.CheckRecipients(c.ArchiveRecipients); err != nil {
 		errs = append(errs, fmt.Errorf("archive recipient: %w", err))

@@ -31,7 +31,8 @@ func (c Config) validateExecHealth() error {
 		return nil
 	}
 	if u, err := url.Parse(c.HealthURL()); err != nil || u.Scheme != "http" || u.Host == "" {
-		return fmt.Errorf("--exec-health %q: want a path such as /up together with --proxy, or a URL such as http://127.0.0.1:3000/up",
+		return fmt.Errorf("--exec-health %q: must be a path such as /up together with --proxy, "+
+			"or a URL such as http://127.0.0.1:3000/up",
 			c.ExecHealth)
 	}
 	return nil
@@ -65,7 +66,7 @@ func readEnvFile(path string) ([]string, error) {
 		return nil, err
 	}
 	if !st.Mode().IsRegular() || st.Size() > maxEnvFile {
-		return nil, errors.New("want a regular file of at most 1 MiB")
+		return nil, errors.New("must be a regular file of at most 1 MiB")
 	}
 	text, err := os.ReadFile(path)
 	if err != nil {

@@ -16,7 +16,7 @@ func groupID(group string) (int, error) {
 	}
 	g, err := user.LookupGroup(group)
 	if err != nil {
-		return 0, fmt.Errorf("find group of copies: %w", err)
+		return 0, fmt.Errorf("look up --file-group: %w", err)
 	}
 	return strconv.Atoi(g.Gid)
 }

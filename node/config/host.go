@@ -29,7 +29,7 @@ func (c Config) validatePorts() (errs []error) {
 	for i, one := range all {
 		for _, other := range all[:i] {
 			if overlap(one.address, other.address) {
-				errs = append(errs, fmt.Errorf("%s %s and %s %s are one port: change one of them", other.flag, other.address,
+				errs = append(errs, fmt.Errorf("%s %s and %s %s use the same port; change one of them", other.flag, other.address,
 					one.flag, one.address))
 			}
 		}
@@ -60,7 +60,7 @@ func (c Config) checkHost() (errs []error) {
 		case errors.Is(err, unix.EADDRINUSE):
 			err = nil
 		case errors.Is(err, unix.EADDRNOTAVAIL):
-			err = fmt.Errorf("%w: name an address of this host, or 0.0.0.0 for all of them", err)
+			err = fmt.Errorf("%w; use an address of this host, or 0.0.0.0 for all addresses", err)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s %s: %w", l.flag, l.address, WithPortHint(err)))
@@ -68,7 +68,7 @@ func (c Config) checkHost() (errs []error) {
 	}
 	for _, db := range c.Databases {
 		if st, err := os.Stat(db.Path); err == nil && st.IsDir() {
-			errs = append(errs, fmt.Errorf("database %s is a directory: name the file in it, or the directory with --db-dir",
+			errs = append(errs, fmt.Errorf("database %s is a directory; specify a file, or use --db-dir",
 				db.Path))
 		}
 	}
@@ -84,7 +84,7 @@ func (c Config) checkHost() (errs []error) {
 // unchanged.
 func WithPortHint(err error) error {
 	if errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("%w: a port below 1024 takes root or the capability CAP_NET_BIND_SERVICE, which the unit lsnode.service has",
+		return fmt.Errorf("%w; a port below 1024 requires root or CAP_NET_BIND_SERVICE, which lsnode.service has",
 			err)
 	}
 	return err
@@ -120,7 +120,7 @@ func checkDirCreatable(dir string) error {
 			continue
 		}
 		if err == nil && !st.IsDir() {
-			err = fmt.Errorf("%s is no directory", at)
+			err = fmt.Errorf("%s is not a directory", at)
 		} else if err == nil {
 			err = unix.Access(at, unix.W_OK)
 		}
@@ -128,7 +128,7 @@ func checkDirCreatable(dir string) error {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("%s can't be written: %w: name another directory", dir, err)
+			return fmt.Errorf("%s is not writable: %w; choose another directory", dir, err)
 		}
 		return nil
 	}
@@ -184,13 +184,14 @@ func (c Config) checkDistinct() (doubled []string, err error) {
 	for _, db := range c.Databases {
 		id := FileIdentity(db.Path)
 		if other, ok := known[id]; ok && other.Path != db.Path {
-			refuse(other.Name, db.Name, fmt.Sprintf("databases %s and %s are one file, by a link: name it once", other.Path,
+			refuse(other.Name, db.Name, fmt.Sprintf("databases %s and %s are links to the same file; specify it only once",
+				other.Path,
 				db.Path))
 		}
 		known[id] = db
 		if found := c.watchedName(db.Path); found != "" && found != db.Name {
 			refuse(found, db.Name,
-				fmt.Sprintf("database %s is in --db-dir %s, by which it is called %q, not %q: leave its --db out", db.Path, c.DBDir,
+				fmt.Sprintf("database %s is in --db-dir %s, which names it %q, not %q; remove its --db flag", db.Path, c.DBDir,
 					found, db.Name))
 		}
 	}
@@ -210,7 +211,7 @@ func (c Config) CheckFolders() error {
 			errors.Is(err, fs.ErrPermission) {
 			continue
 		}
-		errs = append(errs, fmt.Errorf("database %s, %s: there is no folder %s: make it, or name the right path with --db",
+		errs = append(errs, fmt.Errorf("database %s, %s: directory %s does not exist; create it, or correct the path in --db",
 			db.Name, db.Path, dir))
 	}
 	return errors.Join(errs...)

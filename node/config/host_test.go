@@ -23,13 +23,13 @@ func TestOneFileTwice(t *testing.T) {
 	}
 	for _, tt := range []struct{ one, other, watched, err string }{
 		{one: "srv/app.db", other: "srv/other.db"},
-		{one: "srv/app.db", other: "file", err: "are one file, by a link: name it once"},
-		{one: "srv/app.db", other: "hard", err: "are one file"},
-		{one: "srv/app.db", other: "folder/app.db", err: "are one file"},
-		{one: "srv/later.db", other: "later", err: "are one file"},
+		{one: "srv/app.db", other: "file", err: "are links to the same file; specify it only once"},
+		{one: "srv/app.db", other: "hard", err: "are links to the same file"},
+		{one: "srv/app.db", other: "folder/app.db", err: "are links to the same file"},
+		{one: "srv/later.db", other: "later", err: "are links to the same file"},
 		{one: "new/sub/a.db", other: "new/sub/b.db"},
 		{one: "circle", other: "srv/app.db"},
-		{one: "srv/one.db", other: "srv/app.db", watched: "folder", err: `by which it is called "app", not "other": leave its --db out`},
+		{one: "srv/one.db", other: "srv/app.db", watched: "folder", err: `which names it "app", not "other"; remove its --db flag`},
 		{one: "srv/one.db", other: "srv/sub/app.db", watched: "folder"},
 		{one: "srv/one.db", other: "hard", watched: "folder"},
 	} {
@@ -65,7 +65,7 @@ func TestMissingFolders(t *testing.T) {
 	dbtest.Must(t, os.WriteFile(filepath.Join(dir, "file"), nil, 0o600))
 	for path, there := range map[string]bool{"app.db": true, "no/app.db": false, "file/app.db": false} {
 		c := Config{DataDir: dir, Databases: []Database{{Name: "app", Path: filepath.Join(dir, path)}}}
-		if err := c.CheckFolders(); (err == nil) != there || err != nil && !strings.Contains(err.Error(), "there is no folder "+filepath.Dir(c.Databases[0].Path)) {
+		if err := c.CheckFolders(); (err == nil) != there || err != nil && !strings.Contains(err.Error(), "directory "+filepath.Dir(c.Databases[0].Path)+" does not exist") {
 			t.Errorf("%s: %v", path, err)
 		}
 		if c.Peers = []string{"n1:7400"}; c.CheckFolders() != nil {

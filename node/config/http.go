@@ -10,12 +10,12 @@ import (
 func (c Config) validateHTTP() (errs []error) {
 	switch {
 	case c.HTTPCert != "" && c.HTTPKey == "":
-		errs = append(errs, fmt.Errorf("http certificate %s has no key: name its file with --http-key", c.HTTPCert))
+		errs = append(errs, fmt.Errorf("--http-cert %s requires --http-key", c.HTTPCert))
 	case c.HTTPCert == "" && c.HTTPKey != "":
-		errs = append(errs, fmt.Errorf("http key %s has no certificate: name its file with --http-cert", c.HTTPKey))
+		errs = append(errs, fmt.Errorf("--http-key %s requires --http-cert", c.HTTPKey))
 	case c.HTTPCert == "" && c.HTTPClientCA != "":
 		errs = append(errs,
-			fmt.Errorf("http client authorities %s: only with TLS do clients show certificates: give --http-cert and --http-key as well",
+			fmt.Errorf("--http-client-ca %s requires TLS; also pass --http-cert and --http-key",
 				c.HTTPClientCA))
 	}
 	for _, origin := range c.HTTPCORSOrigins {
@@ -24,10 +24,10 @@ func (c Config) validateHTTP() (errs []error) {
 		}
 	}
 	if c.SQLIdle < 0 || c.SQLTime < 0 {
-		errs = append(errs, fmt.Errorf("sql idle %s, sql time %s: want more than none", c.SQLIdle, c.SQLTime))
+		errs = append(errs, fmt.Errorf("--sql-idle %s, --sql-time %s: both must be positive", c.SQLIdle, c.SQLTime))
 	}
 	if c.SQLMemory < minSQLMemory {
-		errs = append(errs, fmt.Errorf("sql memory %d: want at least %d bytes", c.SQLMemory, minSQLMemory))
+		errs = append(errs, fmt.Errorf("--sql-memory %d: must be at least %d bytes", c.SQLMemory, minSQLMemory))
 	}
 	return errs
 }

@@ -17,13 +17,13 @@ func (c Config) NATSLogin() stream.Login {
 func (c Config) validateNATS() (errs []error) {
 	if c.NATS == "" {
 		if c.NATSLogin() != (stream.Login{}) {
-			errs = append(errs, errors.New("files for a NATS server are given and no server: name it with --nats"))
+			errs = append(errs, errors.New("--nats-credentials, --nats-nkey and --nats-ca require --nats"))
 		}
 		return errs
 	}
 	u, err := url.Parse(c.NATS)
 	if err != nil || u.Host == "" || (u.Scheme != "nats" && u.Scheme != "tls") {
-		return append(errs, fmt.Errorf("nats %q: want nats://HOST:PORT or tls://HOST:PORT", stream.PublicURL(c.NATS)))
+		return append(errs, fmt.Errorf("--nats %q: must be nats://HOST:PORT or tls://HOST:PORT", stream.PublicURL(c.NATS)))
 	}
 	ways := 0
 	for _, given := range []bool{u.User != nil, c.NATSCredentials != "", c.NATSNkey != ""} {
@@ -33,7 +33,7 @@ func (c Config) validateNATS() (errs []error) {
 	}
 	if ways > 1 {
 		errs = append(errs,
-			errors.New("a NATS server knows this node by one user: give a name and a password in --nats, or --nats-credentials, or --nats-nkey"))
+			errors.New("use only one NATS login: a user and password in --nats, --nats-credentials, or --nats-nkey"))
 	}
 	return errs
 }

@@ -15,12 +15,12 @@ func (c Config) validateProxies() (errs []error) {
 			errs = append(errs, fmt.Errorf("proxy %s=%s: %w", route.Listen, route.Target, err))
 		}
 		if slices.ContainsFunc(c.Proxies[:i], func(r proxy.Route) bool { return r.Listen == route.Listen }) {
-			errs = append(errs, fmt.Errorf("proxy %s: two proxies listen there", route.Listen))
+			errs = append(errs, fmt.Errorf("proxy %s: two proxies listen on this address", route.Listen))
 		}
 	}
 	for _, name := range c.ProxyDatabases {
 		if !walstream.ValidName(name) {
-			errs = append(errs, fmt.Errorf("database of the proxies: %q can't be the name of one", name))
+			errs = append(errs, fmt.Errorf("--proxy-db %q: invalid database name", name))
 		}
 	}
 	return append(errs, c.ProxyRules.Validate())

@@ -25,7 +25,8 @@ const (
 // reconstructed from the database name.
 func UnfitPart(name string) string {
 	if strings.Contains(name, FolderMark) || strings.HasPrefix(name, "-") || strings.HasSuffix(name, "-") {
-		return fmt.Sprintf("%q has %q in it, or - at an end, which separates folders in databases' names: rename it", name,
+		return fmt.Sprintf("%q contains %q, which separates directories in database names, or starts or ends with -; rename it",
+			name,
 			FolderMark)
 	}
 	return ""
@@ -81,21 +82,22 @@ func (c Config) Taken(names []string) []string {
 func (c Config) validateTenants() (errs []error) {
 	if c.DBDirNested && c.DBDir == "" {
 		errs = append(errs,
-			errors.New("nested folders are to be looked through and no directory is named: name it with --db-dir"))
+			errors.New("--db-dir-nested requires --db-dir"))
 	}
 	if len(c.Take) > 0 && !c.Nonvoter {
 		errs = append(errs,
-			fmt.Errorf("take only databases %s: a node that may be primary needs all: make it a read replica with --nonvoter",
+			fmt.Errorf("--take %s requires --nonvoter, because a node that can become primary needs all databases",
 				strings.Join(c.Take, ", ")))
 	}
 	for _, pattern := range c.Changes {
 		if _, err := path.Match(pattern, ""); err != nil || pattern == "" {
-			errs = append(errs, fmt.Errorf("changes of %q: want the name of a database, in which * stands for any text",
+			errs = append(errs, fmt.Errorf("--changes %q: must be a database name, with * as a wildcard",
 				pattern))
 		}
 	}
 	if c.ChangesKeep < 0 || c.ChangesBytes < 1<<20 {
-		errs = append(errs, fmt.Errorf("lists of changed rows that go back %s and have %d bytes: want a time, and at least 1048576",
+		errs = append(errs, fmt.Errorf("--changes-keep %s, --changes-bytes %d: the retention must not be negative, "+
+			"and the size must be at least 1MB",
 			c.ChangesKeep, c.ChangesBytes))
 	}
 	if _, err := sink.ParseReceivers(c.ChangesTo); err != nil {
@@ -103,11 +105,11 @@ func (c Config) validateTenants() (errs []error) {
 	}
 	if len(c.ChangesTo) > 0 && len(c.Changes) == 0 {
 		errs = append(errs,
-			errors.New("there are receivers of changed rows, and no database of which a list of them is kept: name it with --changes"))
+			errors.New("--changes-to requires --changes to enable change data capture for a database"))
 	}
 	for _, pattern := range c.Take {
 		if _, err := path.Match(pattern, ""); err != nil || pattern == "" {
-			errs = append(errs, fmt.Errorf("take databases %q: want a name in which * stands for any text", pattern))
+			errs = append(errs, fmt.Errorf("--take %q: must be a database name, with * as a wildcard", pattern))
 		}
 	}
 	return errs

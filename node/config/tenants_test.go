@@ -32,7 +32,7 @@ func TestTake(t *testing.T) {
 	dbtest.Must(t, valid.Validate())
 	voter, broken := valid, valid
 	voter.Nonvoter, broken.Take = false, []string{"["}
-	for what, cfg := range map[string]Config{"--nonvoter": voter, "want a name": broken} {
+	for what, cfg := range map[string]Config{"--nonvoter": voter, "must be a database name": broken} {
 		if err := cfg.Validate(); err == nil || !strings.Contains(err.Error(), what) {
 			t.Errorf("%v, want %q", err, what)
 		}

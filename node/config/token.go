@@ -53,7 +53,7 @@ func AddSQLToken(path string, opens []string) (token string, err error) {
 	}
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
-		return "", fmt.Errorf("make token: %w", err)
+		return "", fmt.Errorf("generate token: %w", err)
 	}
 	token = NewHTTPToken()
 	writeErr := appendLine(f, token+" "+strings.Join(opens, " "))
@@ -90,7 +90,7 @@ func ensureTokenFile(path, token string, check func() error) (made bool, err err
 		return false, check()
 	}
 	if err != nil {
-		return false, fmt.Errorf("make token: %w", err)
+		return false, fmt.Errorf("generate token: %w", err)
 	}
 	_, writeErr := f.WriteString(token + "\n")
 	if err := errors.Join(writeErr, f.Sync(), f.Close(), durable.SyncDir(filepath.Dir(path))); err != nil {

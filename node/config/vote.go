@@ -9,7 +9,7 @@ import (
 
 // ErrCannotVote means that the archive cannot act as a voter, because its storage lacks a reliable
 // compare-and-swap.
-var ErrCannotVote = errors.New("this archive can't vote")
+var ErrCannotVote = errors.New("this archive cannot vote")
 
 // MayVote returns an error if an archive URL is invalid or names storage that can never act as a voter
 // (SFTP).
@@ -19,7 +19,8 @@ func MayVote(url string) error {
 		return err
 	}
 	if at.Scheme == "sftp" {
-		return fmt.Errorf("%w: an SFTP server can't replace a file only if it is unchanged, so two hosts could both be primary: it takes s3:// or az://, or file:// on a mount that both hosts have",
+		return fmt.Errorf("%w: SFTP has no conditional writes, so two hosts could both become primary; use s3://, az://, "+
+			"or file:// on a mount that both hosts share",
 			ErrCannotVote)
 	}
 	return nil
@@ -28,7 +29,7 @@ func MayVote(url string) error {
 // validateVote checks that an archive is configured and is able to vote.
 func (c Config) validateVote() error {
 	if c.Archive == "" {
-		return errors.New("the archive is to vote and none is named: name it with --archive")
+		return errors.New("--archive-votes requires --archive")
 	}
 	if err := MayVote(c.Archive); errors.Is(err, ErrCannotVote) {
 		return err

@@ -18,7 +18,7 @@ func (c Config) SettleWitness() (Config, error) {
 		return c, nil
 	}
 	if c.Archive != "" || c.NATS != "" {
-		c.Logger.Info("this node is a witness and has no use for an archive or a NATS server")
+		c.Logger.Info("this node is a witness and ignores the archive and NATS settings")
 	}
 	c.Archive, c.ArchiveAlso, c.ArchiveRecipients, c.ArchiveIdentities = "", nil, nil, nil
 	c.NATS, c.NATSCredentials, c.NATSNkey, c.NATSCA = "", "", "", ""
@@ -40,16 +40,17 @@ func (c Config) validateWitness() (errs []error) {
 	} {
 		if f.given {
 			errs = append(errs,
-				fmt.Errorf("witness: it keeps no databases, so that no application can work there: leave %s out, "+
-					"or join with an empty data dir and without --witness", f.flag))
+				fmt.Errorf("a witness stores no databases and cannot serve an application; remove %s, "+
+					"or join with an empty data directory and without --witness", f.flag))
 		}
 	}
 	if c.Nonvoter {
-		errs = append(errs, errors.New("witness: its vote is all that it has: leave --nonvoter out"))
+		errs = append(errs, errors.New("a witness must vote; remove --nonvoter"))
 	}
 	if c.Expect > 0 {
 		errs = append(errs,
-			errors.New("witness: it joins a cluster that others have begun: leave --bootstrap-expect out; it tries again until there is one"))
+			errors.New("a witness cannot bootstrap a cluster; remove --bootstrap-expect, "+
+				"and it retries until the cluster exists"))
 	}
 	return errs
 }

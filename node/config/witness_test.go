@@ -24,7 +24,7 @@ func TestWitnessTakesNoDatabases(t *testing.T) {
 	} {
 		c := plain
 		change(&c)
-		if err := c.Validate(); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "witness: ") || !strings.Contains(err.Error(), "leave "+flag+" out") {
+		if err := c.Validate(); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "a witness ") || !strings.Contains(err.Error(), "remove "+flag) {
 			t.Errorf("%s: %v", flag, err)
 		}
 	}

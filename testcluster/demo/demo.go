@@ -32,7 +32,7 @@ const demoTimeout = 10 * time.Minute
 // an error and the details are on stderr.
 func App(args []string) error {
 	if status := app.Main(args, os.Stdout, os.Stderr); status != 0 {
-		return fmt.Errorf("application ended with status %d", status)
+		return fmt.Errorf("application exited with status %d", status)
 	}
 	return nil
 }
@@ -44,14 +44,14 @@ func Run(ctx context.Context, o Options) (err error) {
 	defer cancel()
 	if o.Dir == "" {
 		if o.Dir, err = os.MkdirTemp("", "lsnode-demo-"); err != nil {
-			return fmt.Errorf("make directory: %w", err)
+			return fmt.Errorf("create directory: %w", err)
 		}
 	} else if err := os.Mkdir(o.Dir, 0o755); err != nil {
-		return fmt.Errorf("make directory for the demonstration: %w", err)
+		return fmt.Errorf("create demo directory: %w", err)
 	}
 	archive := filepath.Join(o.Dir, "archive")
 	if err := os.Mkdir(archive, 0o755); err != nil {
-		return fmt.Errorf("make directory for the archive: %w", err)
+		return fmt.Errorf("create archive directory: %w", err)
 	}
 	size, args := 3, []string{"--archive", "file://" + archive}
 	if o.Two {

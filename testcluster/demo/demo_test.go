@@ -17,15 +17,15 @@ func TestDemo(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs for most of a minute")
 	}
-	checkDemoOutput(t, Options{}, "n2 and n3 joined", "lag", "which tables the commits touch: account, ", "SIGKILL", "took over", "not been shipped: ", "back as a follower", "Equal on all three", "0 lost",
-		"Left: the archive", "has restored the database", "have again what they had", "All checks passed")
+	checkDemoOutput(t, Options{}, "n2 and n3 joined", "lag", "which tables the commits changed: account, ", "SIGKILL", "took over", "Unreplicated commits: ", "back as a follower", "Equal on all three", "0 lost",
+		"Only the archive", "has restored the database", "All three nodes are restored", "All checks passed")
 }
 
 func TestDemoOfTwo(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") == "" {
 		t.Skip("it is the same story, and runs for half a minute more: LSNODE_LONG=1 runs it")
 	}
-	checkDemoOutput(t, Options{Two: true}, "n2 joined", "one of the two hosts may fail", "lag", "SIGKILL", "took over", "in two places", "archive", "back as a follower",
+	checkDemoOutput(t, Options{Two: true}, "n2 joined", "one of the two hosts may fail", "lag", "SIGKILL", "took over", "stored twice", "archive", "back as a follower",
 		"Equal on both hosts", "0 lost", "All checks passed")
 }
 

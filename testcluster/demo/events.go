@@ -40,11 +40,11 @@ func (s *scenario) showChangedTables(ctx context.Context) error {
 		return nil
 	})
 	if err != errReceived {
-		return fmt.Errorf("listen to the commits that readers on %s see: %w", node.Name, err)
+		return fmt.Errorf("read commit events on %s: %w", node.Name, err)
 	}
 	if len(tables) == 0 {
-		return fmt.Errorf("listen to the commits that readers on %s see: they have touched no table", node.Name)
+		return fmt.Errorf("read commit events on %s: no event names a table", node.Name)
 	}
-	s.screen.logf("%s tells whoever listens which tables the commits touch: %s", node.Name, strings.Join(tables, ", "))
+	s.screen.logf("The event stream of %s reports which tables the commits changed: %s", node.Name, strings.Join(tables, ", "))
 	return nil
 }

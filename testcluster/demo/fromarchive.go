@@ -25,7 +25,7 @@ func (s *scenario) recoverFromArchive(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.screen.logf("Killed all three nodes and deleted their databases, logs, all they had. Left: the archive (%d files, %d KB) and the token",
+	s.screen.logf("Killed all three nodes and deleted all their data. Only the archive (%d files, %d KB) and the token remain",
 		objects, bytes>>10)
 	begun := time.Now()
 	for i, n := range s.Nodes {
@@ -52,10 +52,10 @@ func (s *scenario) recoverFromArchive(ctx context.Context) error {
 		return err
 	}
 	if digest.Content != s.digest.Content || digest.Checksum != s.digest.Checksum {
-		return fmt.Errorf("compare with what was deleted: %s, %v; it was %s, %v", digest.Checksum, digest.Rows,
+		return fmt.Errorf("compare with the deleted database: got %s, %v; expected %s, %v", digest.Checksum, digest.Rows,
 			s.digest.Checksum, s.digest.Rows)
 	}
-	s.screen.logf("All three nodes have again what they had, after %s: checksum %s, %d rows in the register. All checks passed",
+	s.screen.logf("All three nodes are restored after %s: checksum %s, %d rows in the register. All checks passed",
 		since(begun), digest.Checksum, digest.Rows["register"])
 	return nil
 }
@@ -75,11 +75,11 @@ func (s *scenario) saveToken(ctx context.Context) (token string, err error) {
 	}
 	text, err := os.ReadFile(filepath.Join(primary.DataDir, "cluster.token"))
 	if err != nil {
-		return "", fmt.Errorf("keep the token: %w", err)
+		return "", fmt.Errorf("save the token: %w", err)
 	}
 	token = filepath.Join(s.Dir, "cluster.token")
 	if err := os.WriteFile(token, text, 0o600); err != nil {
-		return "", fmt.Errorf("keep the token: %w", err)
+		return "", fmt.Errorf("save the token: %w", err)
 	}
 	return token, nil
 }
@@ -95,7 +95,7 @@ func (s *scenario) destroyNodes() error {
 	for _, n := range s.Nodes {
 		for _, dir := range []string{n.DataDir, filepath.Dir(n.DB(testcluster.DatabaseName))} {
 			if err := os.RemoveAll(dir); err != nil {
-				return fmt.Errorf("delete what %s has: %w", n.Name, err)
+				return fmt.Errorf("delete the files of %s: %w", n.Name, err)
 			}
 		}
 	}
@@ -116,7 +116,7 @@ func size(dir string) (files int, bytes int64, err error) {
 		return nil
 	})
 	if err != nil {
-		return 0, 0, fmt.Errorf("look at the archive: %w", err)
+		return 0, 0, fmt.Errorf("inspect the archive: %w", err)
 	}
 	return files, bytes, nil
 }

@@ -40,7 +40,7 @@ func (s *scenario) run(ctx context.Context) error {
 	if err := s.waitArchiveVote(ctx); err != nil {
 		return err
 	}
-	if err := s.work(ctx, "The bank writes on %s; readers check every copy"); err != nil {
+	if err := s.work(ctx, "The bank application writes on %s; readers check every replica"); err != nil {
 		return err
 	}
 	if err := s.showChangedTables(ctx); err != nil {
@@ -53,7 +53,7 @@ func (s *scenario) run(ctx context.Context) error {
 	if err := s.checkSync(ctx); err != nil {
 		return err
 	}
-	if err := s.work(ctx, "The bank goes on, on %s"); err != nil {
+	if err := s.work(ctx, "The bank continues on %s"); err != nil {
 		return err
 	}
 	if err := s.rejoin(ctx, dead); err != nil {
@@ -62,7 +62,7 @@ func (s *scenario) run(ctx context.Context) error {
 	if err := s.waitArchiveVote(ctx); err != nil {
 		return err
 	}
-	if err := s.work(ctx, s.words("All three nodes", "Both hosts")+" are there again; %s is primary"); err != nil {
+	if err := s.work(ctx, s.words("All three nodes", "Both hosts")+" are running again; %s is primary"); err != nil {
 		return err
 	}
 	if err := s.check(ctx, v); err != nil {
@@ -83,8 +83,8 @@ func (s *scenario) start(ctx context.Context) error {
 	if err := s.Cluster.Start(ctx); err != nil {
 		return err
 	}
-	s.screen.logf("n1 began a cluster around the bank's file; "+s.words("n2 and n3 joined and have copies",
-		"n2 joined and has a copy")+", after %s", since(begun))
+	s.screen.logf("n1 started a cluster with the bank's database; "+s.words("n2 and n3 joined and have replicas",
+		"n2 joined and has a replica")+", after %s", since(begun))
 	for _, n := range s.Nodes {
 		if err := s.startApps(n); err != nil {
 			return err
@@ -152,7 +152,7 @@ func (s *scenario) healthy() error {
 			select {
 			case <-c.Exited():
 				_, err := c.Wait()
-				return fmt.Errorf("on node %s: %w", name, errors.Join(err, errors.New("it ended by itself")))
+				return fmt.Errorf("on node %s: %w", name, errors.Join(err, errors.New("it exited unexpectedly")))
 			default:
 			}
 		}
@@ -169,7 +169,7 @@ func (s *scenario) kill(ctx context.Context) (*testcluster.Node, error) {
 	}
 	killed := app.Clock()
 	dead.Kill()
-	s.screen.logf("Killed lsnode on %s (SIGKILL). Its bank knows nothing of it and goes on trying for a moment", dead.Name)
+	s.screen.logf("Killed lsnode on %s (SIGKILL). Its bank application is unaware and briefly keeps trying to write", dead.Name)
 	time.Sleep(appKillDelay)
 	s.killApps(dead.Name)
 	heir, err := s.WaitPrimary(ctx, dead)
@@ -215,7 +215,8 @@ func (s *scenario) rejoin(ctx context.Context, dead *testcluster.Node) error {
 	if err != nil {
 		return err
 	}
-	s.screen.logf("%s is back as a follower after %s. Commits that had not been shipped: %d, each found in its quarantine (it reports at least %d)",
+	s.screen.logf("%s is back as a follower after %s. Unreplicated commits: %d, "+
+		"all found in its quarantine (it reports at least %d)",
 		dead.Name, since(begun), unshipped, status.Database(testcluster.DatabaseName).Quarantined)
 	return s.startApps(dead)
 }
@@ -237,7 +238,7 @@ func (s *scenario) unshipped(ctx context.Context, dead *testcluster.Node) (int, 
 	}
 	lost, err := record.FindIn(ctx, found.Missing, copies)
 	if err == nil && len(lost) > 0 {
-		err = fmt.Errorf("look into quarantine of %s: %d of %d commits that had not been shipped are not there", dead.Name,
+		err = fmt.Errorf("check the quarantine of %s: %d of %d unreplicated commits are missing", dead.Name,
 			len(lost), len(found.Missing))
 	}
 	return len(found.Missing), err
@@ -278,9 +279,9 @@ func (s *scenario) check(ctx context.Context, v *view) (err error) {
 	s.screen.logf("Equal on "+s.words("all three nodes",
 		"both hosts")+": checksum %s, %d pages, %d accounts, %d rows in the register",
 		s.digest.Checksum, s.digest.PageCount, s.digest.Rows["account"], s.digest.Rows["register"])
-	s.screen.logf("Of %d commits that the bank saw succeed %d are on every node, %d in quarantine, 0 lost",
+	s.screen.logf("Of %d successful commits, %d are on every node, %d in quarantine, 0 lost",
 		commits, commits-verdict.Quarantined, verdict.Quarantined)
-	s.screen.logf("The sum of all money was right in each of %d snapshots that readers saw", reads)
+	s.screen.logf("The total balance was correct in all %d snapshots that readers saw", reads)
 	return nil
 }
 

@@ -51,7 +51,7 @@ func (s *scenario) checkSync(ctx context.Context) error {
 		begun := time.Now()
 		locations, err := syncLocations(ctx, primary)
 		if err == nil {
-			s.screen.logf("lsnode sync on %s, after %s: what the bank wrote there is in two places, %s", primary.Name,
+			s.screen.logf("lsnode sync on %s returned after %s: the bank's commits are stored twice, %s", primary.Name,
 				since(begun), strings.Join(locations, " and "))
 			return nil
 		}
@@ -76,7 +76,7 @@ func syncLocations(ctx context.Context, primary *testcluster.Node) ([]string, er
 		Nodes []string `json:"nodes"`
 	}
 	if err := json.Unmarshal([]byte(out), &response); err != nil {
-		return nil, fmt.Errorf("read what sync says on %s: %w", primary.Name, err)
+		return nil, fmt.Errorf("parse the sync response of %s: %w", primary.Name, err)
 	}
 	if len(response.Nodes) < 2 {
 		return nil, fmt.Errorf("sync on %s: the newest commit is on %v only", primary.Name, response.Nodes)
