@@ -164,7 +164,10 @@ func parserOf(t *testing.T) *kong.Kong {
 // checkCall returns an error if a command line has an unknown command or flag. If complete is true, the
 // line must also have all required arguments and valid values, unless it contains "…" or --help.
 func checkCall(t *testing.T, call string, complete bool) error {
-	args := shellWords(call)[1:]
+	args := rewriteHelp(shellWords(call)[1:])
+	if slices.Equal(args, []string{"--help"}) || slices.Equal(args, []string{"COMMAND", "--help"}) {
+		return nil // the general help, or help for a placeholder
+	}
 	if slices.Contains(args, "…") || slices.Contains(args, "--help") {
 		complete = false
 	}
@@ -257,6 +260,7 @@ func TestPagesCommands(t *testing.T) {
 func TestPagesCommandsCanFail(t *testing.T) {
 	p := parsePage("x.md", strings.Join([]string{
 		"Try `lsnode statsu` or `lsnode status --josn`, `lsnode archive cehck`, `lsnode", "config", "check`, `lsnode run --help`.",
+		"See `lsnode help`, `lsnode help COMMAND`, `lsnode help archive check` and `lsnode help restroe`.",
 		"```", "lsnode run … --proxi :1=2   # a wrong flag", "lsnode run --name n1", "    --data-dri d", "lsnode remove --data-dir d  # without a node",
 		"go run ./cmd/lsnode dmo", "lsnode restore 's3://B/app?a=b c' -o \"x y\" --timestamp '2026-01-31 12:00:00'", "```",
 	}, "\n"))
@@ -273,7 +277,7 @@ func TestPagesCommandsCanFail(t *testing.T) {
 		note(c, true)
 	}
 	want := []string{
-		"lsnode statsu", "lsnode status --josn", "lsnode archive cehck", "lsnode run … --proxi :1=2   # a wrong flag",
+		"lsnode statsu", "lsnode status --josn", "lsnode archive cehck", "lsnode help restroe", "lsnode run … --proxi :1=2   # a wrong flag",
 		"lsnode run --name n1 --data-dri d", "lsnode remove --data-dir d  # without a node", "lsnode dmo",
 	}
 	if !slices.Equal(wrong, want) {
