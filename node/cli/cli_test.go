@@ -90,7 +90,7 @@ func TestExitStatus(t *testing.T) {
 		{"run --data-dir d --timing fast", 2, `--timing must be one of "auto","lan","wan" but got "fast"`},
 		{"run --data-dir d --log-level loud", 2, "--log-level must be one of"},
 		{"run --data-dir d --file-mode 0888", 2, "--file-mode: expected permission bits in octal, such as 0660"},
-		{"run --data-dir d --file-mode 0755", 2, "file mode 0755"},
+		{"run --data-dir d --file-mode 0755", 2, "--file-mode 0755"},
 		{"run --data-dir d --peers n2:7400", 2, "unknown flag --peers"},
 		{"run --data-dir d --db a/app.db --db b/app.db", 2, `have the same name, "app"`},
 		{"run --data-dir d --db main=", 2, "path is missing"},

@@ -74,7 +74,7 @@ func TestConfigCheck(t *testing.T) {
 		{"one port for two", "http: :7400\n", "--listen 0.0.0.0:7400 and --http :7400 use the same port"},
 		{"witness", "peers: [n1:7400]\nwitness: true\n", " is valid. It sets: peers, witness.\n\"lsnode join\" also needs --data-dir, --token-file.\n"},
 		{"directory as a database", "db: [/usr]\n", "database /usr is a directory"},
-		{"archive in a file", "archive: file:///proc/version\n", "archive file:///proc/version: /proc/version can't be written"},
+		{"archive in a file", "archive: file:///proc/version\n", "archive file:///proc/version: /proc/version is not writable"},
 		{"key of the archive's server", "archive: sftp://u@h/x?key=/nowhere/key\n", "/nowhere/key: no such file"},
 		{"group", "file-group: nobody-has-this\n", "group nobody-has-this"},
 		{"directory of databases", "db-dir: /nowhere/at/all\n", "create the --db-dir directory first"},

@@ -85,7 +85,7 @@ func TestValidate(t *testing.T) {
 		{"nats files", func(c *Config) { c.NATS, c.NATSCredentials, c.NATSCA = "tls://n:4222", "/c", "/a" }, ""},
 		{"nats files alone", func(c *Config) { c.NATSCA = "/a" }, `--nats-credentials, --nats-nkey and --nats-ca require --nats`},
 		{"nats users", func(c *Config) { c.NATS, c.NATSNkey = "nats://u:geheim@n:4222", "/k" }, `a user and password in --nats, --nats-credentials, or --nats-nkey`},
-		{"timing", func(c *Config) { c.Timing = "fast" }, `timing "fast": want auto, lan or wan`},
+		{"timing", func(c *Config) { c.Timing = "fast" }, `timing "fast": must be auto, lan or wan`},
 		{"exec on", func(c *Config) { c.Exec, c.ExecOn = "app", "follower" }, `--exec-on "follower": must be always or primary`},
 		{"executable", func(c *Config) { c.FileMode = 0o755 }, `--file-mode 0755: must let the owner read and write and have no execute bits, such as 0660`},
 		{"unreadable", func(c *Config) { c.FileMode = 0o060 }, `--file-mode 060: must let the owner read and write and have no execute bits, such as 0660`},
