@@ -105,7 +105,7 @@ func TestStatelessProtocols(t *testing.T) {
 			`[{"code":"OUTCOME_UNKNOWN","error":"m"},{"code":"OUTCOME_UNKNOWN","error":"m"}]`},
 		{"statements without COMMIT", "/db/app", `{"statements":["a"]}`,
 			pipelineResponse(okResult(`{"step_results":[`+cannedRows+`],"step_errors":[null]}`), autocommit("false"), cannedClose), 200,
-			`[` + cannedPlain + `,{"code":"BAD_REQUEST","error":"the request left a transaction open, which was rolled back: ` +
+			`[` + cannedPlain + `,{"code":"BAD_REQUEST","error":"the request left a transaction open, which was rolled back; ` +
 				`send COMMIT in the same request"}]`},
 	} {
 		n.response = tt.response

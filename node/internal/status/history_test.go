@@ -25,14 +25,14 @@ func TestFailoverOf(t *testing.T) {
 		Quarantined: []state.Quarantined{{Name: "n1", Database: "app", Commits: 2}, {Name: "n1", Database: "log", Commits: 3}},
 	}
 	got := Failover(full)
-	if want := `01 contact: last sign of life of n1
-02 fenced: the guard of n1 has closed its databases
-03 elected: n2 is elected by Raft
-04 candidacy: its candidacy is committed: epoch 3
+	if want := `01 contact: last contact with n1
+02 fenced: the guard of n1 fenced its databases
+03 elected: n2 won the Raft election
+04 candidacy: candidacy committed for epoch 3
 05 answered: 2 voters accepted the epoch and reported their positions
-06 advanced: n2 has everything that these had
-07 promoted: n2 is promoted
-08 opened: its databases are open for writing
+06 advanced: n2 caught up with those voters
+07 promoted: n2 was promoted
+08 opened: databases became writable
 09 wrote: first commit
 `; lines(got) != want {
 		t.Errorf("got\n%swant\n%s", lines(got), want)
@@ -41,10 +41,10 @@ func TestFailoverOf(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	switched := state.Failover{Epoch: 2, Name: "n2", WasName: "n1", Cause: state.CauseSwitchover, Contact: at(1), Stopped: at(2), Fenced: at(3), Promoted: at(4)}
-	if got := lines(Failover(switched)); got != `01 contact: last sign of life of n1
-02 stopped: n1 keeps writers out
-03 fenced: n1 has closed its databases
-04 promoted: n2 is promoted
+	if got := lines(Failover(switched)); got != `01 contact: last contact with n1
+02 stopped: n1 blocked writes
+03 fenced: n1 fenced its databases
+04 promoted: n2 was promoted
 ` {
 		t.Errorf("got\n%s", got)
 	}
