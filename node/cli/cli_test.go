@@ -100,7 +100,7 @@ func TestExitStatus(t *testing.T) {
 		{"join --data-dir d", 2, "join needs --peers HOST:PORT"},
 		{"join --data-dir d --peers 7400", 2, `peer "7400": expected HOST:PORT`},
 		{"status --data-dir " + dir, 1, "find the node of data directory " + dir},
-		{"status --http 7480", 2, `read address "7480": want HOST:PORT`},
+		{"status --http 7480", 2, `invalid address "7480": expected HOST:PORT`},
 		{"wait app", 2, `expected "<bookmark>"`},
 		{"wait app lsb1-xyz", 2, "not a bookmark"},
 		{"wait app lsb1-xyz --timeout soon", 2, "--timeout"},
