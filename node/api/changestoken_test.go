@@ -45,6 +45,9 @@ func TestChangesToken(t *testing.T) {
 		if e.auth == needNothing && !strings.Contains(e.path, "pipeline") && !strings.Contains(e.path, "cursor") {
 			continue
 		}
+		if strings.HasPrefix(e.path, "/db/v") { // These paths name no database, and only explain that.
+			continue
+		}
 		target := strings.ReplaceAll(e.path, "{name}", "app")
 		if !e.changes {
 			target += "?changes=app"
