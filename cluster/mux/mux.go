@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/rawio"
 )
 
 var (
@@ -185,7 +186,7 @@ func (m *Mux) acceptLoop() {
 
 // serveConn performs the handshake of an accepted connection and runs its handler.
 func (m *Mux) serveConn(tcp *net.TCPConn, done func()) {
-	conn, err := m.handshake(m.ctx, tcp, tls.Server(&batchConn{Conn: tcp}, m.server), false)
+	conn, err := m.handshake(m.ctx, tcp, tls.Server(&batchConn{Conn: rawio.Wrap(tcp)}, m.server), false)
 	done()
 	if err != nil {
 		// Log at debug level, because anyone who can reach the port can trigger this message.
@@ -250,7 +251,7 @@ func (m *Mux) dial(ctx context.Context, hostport string, config *tls.Config) (*C
 		return nil, err
 	}
 	tcp := raw.(*net.TCPConn)
-	return m.handshake(ctx, tcp, tls.Client(&batchConn{Conn: tcp}, config), true)
+	return m.handshake(ctx, tcp, tls.Client(&batchConn{Conn: rawio.Wrap(tcp)}, config), true)
 }
 
 // handshake authenticates either end of a TCP connection and returns it as a Conn. It closes the connection

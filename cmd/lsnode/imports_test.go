@@ -58,6 +58,7 @@ var allowed = []struct {
 	{"walstream/txlog/format", []string{"walstream itself"}},
 	{"walstream/txlog/index", []string{"walstream itself", "walstream/txlog/format"}},
 	{"walstream", []string{"walstream"}},
+	{"internal", nil},
 	{"testcluster", []string{"testcluster", "node", "cluster", "archive", "walstream"}},
 }
 
@@ -123,6 +124,9 @@ func importViolation(dir, path string) string {
 	}
 	target, ours := strings.CutPrefix(path, module)
 	if !ours {
+		return ""
+	}
+	if within(target, "internal") { // These packages depend on no other part of the module.
 		return ""
 	}
 	if target == "node/internal/sql/engine" && dir != "node/cli" && dir != "node" {

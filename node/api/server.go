@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/rawio"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/internal/host/listener"
 )
@@ -106,6 +107,7 @@ func (s *Server) Run(ctx context.Context, ln net.Listener) error {
 		ErrorLog:          slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug),
 	}
 	listener.LimitConns(srv, s.cfg.MaxConns)
+	ln = rawio.Listener(ln)
 	ended := make(chan error, 1)
 	go func() { // Run waits for this goroutine on both return paths
 		if s.cfg.TLS != nil {

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/rawio"
 	"github.com/lsnode/lsnode/node/internal/host/listener"
 )
 
@@ -41,7 +42,11 @@ type Proxy struct {
 func New(cfg Config) *Proxy {
 	p := &Proxy{cfg: cfg.withDefaults()}
 	p.appTransport = newUpstream(appIdleTimeout, func(ctx context.Context, _ string) (net.Conn, error) {
-		return (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", p.cfg.Route.Target)
+		conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", p.cfg.Route.Target)
+		if err != nil {
+			return nil, err
+		}
+		return rawio.Wrap(conn), nil
 	})
 	p.peerTransport = newUpstream(peerIdleTimeout, func(ctx context.Context, node string) (net.Conn, error) {
 		return p.cfg.Cluster.Dial(ctx, node)
@@ -88,7 +93,7 @@ func run(ctx context.Context, ln net.Listener, h http.Handler, maxConns int, log
 		listener.LimitConns(srv, maxConns)
 	}
 	ended := make(chan error, 1)
-	go func() { ended <- srv.Serve(ln) }() // run waits for this goroutine on both return paths
+	go func() { ended <- srv.Serve(rawio.Listener(ln)) }() // run waits for this goroutine on both return paths
 	select {
 	case err := <-ended:
 		return fmt.Errorf("serve the proxy on %s: %w", ln.Addr(), err)

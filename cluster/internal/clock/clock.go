@@ -5,6 +5,7 @@ package clock
 import (
 	"math"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -14,7 +15,8 @@ import (
 // Now reads the lease clock, CLOCK_BOOTTIME. It never jumps and keeps running while the host is suspended.
 func Now() time.Duration {
 	var ts unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
+	// The call cannot block and requests check the lease often, so bypass the scheduler with a raw system call.
+	if _, _, err := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&ts)), 0); err != 0 {
 		// Linux has had this clock since 2.6.39. Without it, no lease can be granted safely.
 		panic("cluster: read CLOCK_BOOTTIME: " + err.Error())
 	}

@@ -9,6 +9,8 @@ import (
 	"net"
 	"runtime"
 	"sync"
+
+	"github.com/lsnode/lsnode/internal/rawio"
 )
 
 // Frame kinds. A frame is its payload length (4 bytes), a call ID (4 bytes), its kind (1 byte) and the
@@ -65,7 +67,7 @@ type link struct {
 }
 
 func newLink(socket net.Conn) *link {
-	l := &link{socket: socket, queue: make(chan frame, maxQueued), closed: make(chan struct{})}
+	l := &link{socket: rawio.Wrap(socket), queue: make(chan frame, maxQueued), closed: make(chan struct{})}
 	l.in = bufio.NewReaderSize(l, socketBuffer)
 	go l.writeFrames() // exits when the link is closed
 	return l

@@ -1,0 +1,147 @@
+//go:build linux && !race
+
+package rawio
+
+import (
+	"io"
+	"net"
+	"os"
+	"sync"
+	"syscall"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// maxRaw is the largest buffer for a raw system call. The goroutine cannot be preempted during such a call, so
+// larger transfers are left to package net.
+const maxRaw = 64 << 10
+
+// socket is the part of [net.TCPConn] and [net.UnixConn] that a wrapped connection retains.
+type socket interface {
+	net.Conn
+	syscall.Conn
+	CloseWrite() error
+}
+
+// conn is a stream socket whose short reads and writes are raw system calls.
+type conn struct {
+	socket
+	raw     syscall.RawConn
+	in, out transfer
+}
+
+// transfer is the state of the read or write in progress. Storing it in the connection avoids allocating a
+// closure for each call.
+type transfer struct {
+	mu    sync.Mutex            // held for a whole Read or Write; guards buf, n and errno
+	try   func(fd uintptr) bool // the receive or send method of this transfer
+	buf   []byte
+	n     int // bytes transferred
+	errno syscall.Errno
+}
+
+// Wrap returns a connection that uses raw system calls if c is a TCP or Unix stream socket, and otherwise c.
+// Besides the methods of [net.Conn], a wrapped connection has CloseWrite and SyscallConn.
+func Wrap(c net.Conn) net.Conn {
+	s, ok := c.(socket)
+	if !ok {
+		return c
+	}
+	raw, err := s.SyscallConn()
+	if err != nil {
+		return c
+	}
+	w := &conn{socket: s, raw: raw}
+	w.in.try, w.out.try = w.in.receive, w.out.send
+	return w
+}
+
+// Read implements [net.Conn].
+func (c *conn) Read(p []byte) (int, error) {
+	if len(p) == 0 || len(p) > maxRaw {
+		return c.socket.Read(p)
+	}
+	t := &c.in
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.buf, t.n, t.errno = p, 0, 0
+	err := c.raw.Read(t.try)
+	t.buf = nil
+	switch {
+	case err != nil || t.errno != 0:
+		return 0, c.opError("read", err, t.errno)
+	case t.n == 0:
+		return 0, io.EOF
+	}
+	return t.n, nil
+}
+
+// Write implements [net.Conn].
+func (c *conn) Write(p []byte) (int, error) {
+	if len(p) == 0 || len(p) > maxRaw {
+		return c.socket.Write(p)
+	}
+	t := &c.out
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.buf, t.n, t.errno = p, 0, 0
+	err := c.raw.Write(t.try)
+	t.buf = nil
+	if err != nil || t.errno != 0 {
+		return t.n, c.opError("write", err, t.errno)
+	}
+	return t.n, nil
+}
+
+// receive reads once into t.buf. It returns false if the caller must wait until the socket is readable.
+func (t *transfer) receive(fd uintptr) (done bool) {
+	for {
+		n, _, errno := unix.RawSyscall6(unix.SYS_RECVFROM, fd, uintptr(unsafe.Pointer(&t.buf[0])), uintptr(len(t.buf)),
+			unix.MSG_DONTWAIT, 0, 0)
+		if errno == 0 {
+			t.n = int(n)
+			return true
+		}
+		if errno != unix.EINTR {
+			return t.fail(errno)
+		}
+	}
+}
+
+// send writes the rest of t.buf. It returns false if the caller must wait until the socket is writable.
+func (t *transfer) send(fd uintptr) (done bool) {
+	for t.n < len(t.buf) {
+		n, _, errno := unix.RawSyscall6(unix.SYS_SENDTO, fd, uintptr(unsafe.Pointer(&t.buf[t.n])), uintptr(len(t.buf)-t.n),
+			unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL, 0, 0)
+		if errno == 0 {
+			t.n += int(n)
+		} else if errno != unix.EINTR {
+			return t.fail(errno)
+		}
+	}
+	return true
+}
+
+// fail records errno and returns true, unless errno only means that the socket is not ready.
+func (t *transfer) fail(errno syscall.Errno) (done bool) {
+	if errno == unix.EAGAIN {
+		return false
+	}
+	t.errno = errno
+	return true
+}
+
+// opError returns the error that package net would return, because net/http and others inspect it. pollErr is
+// the error of the [syscall.RawConn], such as an expired deadline. If it is nil, errno is the cause.
+func (c *conn) opError(op string, pollErr error, errno syscall.Errno) error {
+	if e, ok := pollErr.(*net.OpError); ok {
+		e.Op = op // instead of "raw-read" or "raw-write"
+		return e
+	}
+	if pollErr != nil {
+		return pollErr
+	}
+	local := c.LocalAddr()
+	return &net.OpError{Op: op, Net: local.Network(), Source: local, Addr: c.RemoteAddr(), Err: os.NewSyscallError(op, errno)}
+}
