@@ -1,5 +1,6 @@
 #include "connection.h"
 #include <stdlib.h>
+#include <sys/prctl.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -39,7 +40,10 @@ static int progress(void *arg) {
 ** a lock. Such locks are usually brief, so it starts with shorter pauses than SQLite's handler. */
 static int busy(void *arg, int attempt) {
 	struct connection *c = arg;
-	if (attempt == 0) c->busy_since = now_ms();
+	if (attempt == 0) {
+		c->busy_since = now_ms();
+		prctl(PR_SET_TIMERSLACK, 50000UL); /* Linux's default; the node may start the worker with coarser timers */
+	}
 	if (must_stop(c) || now_ms() - c->busy_since + c->waited_ms >= c->busy_ms) return 0;
 	usleep(attempt < 6 ? 50 << attempt : 3000);
 	return 1;

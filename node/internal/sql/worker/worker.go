@@ -158,7 +158,7 @@ func (w *Worker) start() (*child, error) {
 	cmd.Stderr = w.Output
 	cmd.ExtraFiles = []*os.File{far} // The child gets this file as descriptor 3 (Socket).
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := errors.Join(cmd.Start(), far.Close()); err != nil {
+	if err := errors.Join(startProcess(cmd), far.Close()); err != nil {
 		return nil, errors.Join(err, socket.Close())
 	}
 	w.Group(cmd.Process.Pid)

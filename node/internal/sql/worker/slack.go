@@ -1,0 +1,34 @@
+package worker
+
+import (
+	"os/exec"
+	"runtime"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// timerSlack is how late the kernel may end a sleep of the worker process. Linux's default is 50 µs.
+const timerSlack = 500 * time.Microsecond
+
+// startProcess starts cmd. On a host with at most two cores, the process gets coarse timers.
+//
+// Whenever an idle worker calls SQLite, the Go runtime's monitor thread wakes up and polls every 20 µs, which
+// costs a fifth of the worker's CPU time for short queries. Timer slack slows that polling down. In return, a
+// long statement can delay other requests for about a millisecond before they move to another thread.
+//
+// On a larger host the worker uses several processors under load, and the scheduler then depends on precise
+// short sleeps to balance them.
+func startProcess(cmd *exec.Cmd) error {
+	if runtime.NumCPU() > 2 {
+		return cmd.Start()
+	}
+	// Changing another thread's slack needs a privilege, so the process inherits the value from this thread.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	old, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
+	if err == nil && unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(timerSlack), 0, 0, 0) == nil {
+		defer func() { _ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(old), 0, 0, 0) }() // The same call has just succeeded.
+	}
+	return cmd.Start()
+}
