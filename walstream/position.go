@@ -152,14 +152,15 @@ var ErrBookmark = errors.New("not a bookmark")
 
 const bookmarkPrefix = "lsb1-"
 
-var bookmarkEncoding = base32.HexEncoding.WithPadding(base32.NoPadding)
+// bookmarkEncoding is base32hex in lower case.
+var bookmarkEncoding = base32.NewEncoding("0123456789abcdefghijklmnopqrstuv").WithPadding(base32.NoPadding)
 
 // Bookmark encodes the position as an opaque token, which an application can pass to another node to read
 // its own writes there. The token includes a CRC, so that a truncated or mistyped one is rejected.
 func (p Position) Bookmark() string {
 	b := AppendPosition(make([]byte, 0, 28), p)
 	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
-	return bookmarkPrefix + strings.ToLower(bookmarkEncoding.EncodeToString(b))
+	return string(bookmarkEncoding.AppendEncode(append(make([]byte, 0, 64), bookmarkPrefix...), b))
 }
 
 // ParseBookmark is the inverse of [Position.Bookmark]. It is case-insensitive.
@@ -168,7 +169,7 @@ func ParseBookmark(s string) (Position, error) {
 	if !ok {
 		return Position{}, fmt.Errorf("parse %q: %w: it must begin with %q", s, ErrBookmark, bookmarkPrefix)
 	}
-	b, err := bookmarkEncoding.DecodeString(strings.ToUpper(text))
+	b, err := bookmarkEncoding.DecodeString(text)
 	if err != nil || len(b) != 28 {
 		return Position{}, fmt.Errorf("parse %q: %w: invalid length or characters", s, ErrBookmark)
 	}

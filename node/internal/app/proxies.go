@@ -176,14 +176,9 @@ func (r *router) names() []string {
 
 // readable reports whether every proxied database has a local replica that readers can use.
 func (r *router) readable() bool {
-	now := time.Now()
 	return !slices.ContainsFunc(r.names(), func(name string) bool {
 		d := r.Databases.Known(name)
-		if d == nil {
-			return true
-		}
-		s := d.Progress.Status(name, d.Path, now)
-		return s.TXID == "" || s.State == api.StateSeeding || !s.State.Replicated()
+		return d == nil || !d.Progress.Readable()
 	})
 }
 
@@ -233,7 +228,7 @@ func (r *router) Committed(ctx context.Context, epoch uint64) (proxy.Marks, erro
 		if d == nil {
 			return marks, fmt.Errorf("capture %s: %w", name, api.ErrUnknownDatabase)
 		}
-		pos, err := d.Flush(ctx)
+		pos, err := d.FlushShared(ctx)
 		if err != nil && (!term.Valid() || term.Ctx.Err() != nil) {
 			err = fmt.Errorf("%w: %w", proxy.ErrDeposed, err)
 		}

@@ -255,6 +255,13 @@ func (p *Progress) Status(name, path string, now time.Time) api.Database {
 	return d
 }
 
+// Readable reports whether the database is replicated and has contents that local readers can use.
+func (p *Progress) Readable() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.visible.IsZero() && p.state != api.StateSeeding && p.state.Replicated()
+}
+
 // lagLocked returns the time since the database last matched the primary's position. It is clamped to zero,
 // because Current may have been updated after the caller read the clock.
 func (p *Progress) lagLocked(now time.Time) time.Duration { return max(0, now.Sub(p.Current)) }
