@@ -57,11 +57,14 @@ func (h *handover) Fence(ctx context.Context, replicated bool) error {
 	var group errgroup.Group
 	group.SetLimit(fenceConcurrency)
 	failed := make([]error, 0, len(h.held))
+	intactAt := make(map[*Database]int64, len(h.held))
 	for d, lock := range h.held {
 		group.Go(func() error {
+			at := d.IntactAt() // before the fence, which stops capture and may close the files
 			err := d.FenceHeld(ctx, lock)
 			h.mu.Lock()
 			defer h.mu.Unlock()
+			intactAt[d] = at
 			failed = append(failed, err)
 			return err
 		})
@@ -71,7 +74,7 @@ func (h *handover) Fence(ctx context.Context, replicated bool) error {
 	}
 	for d := range h.held {
 		if replicated {
-			d.RecordHandover()
+			d.RecordHandover(intactAt[d])
 		}
 		d.Progress.SetState(api.StateFenced, nil)
 	}

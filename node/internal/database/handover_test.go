@@ -1,6 +1,7 @@
 package database
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"golang.org/x/sys/unix"
 )
@@ -81,7 +83,7 @@ func TestHandoverFails(t *testing.T) {
 		apps[i].Insert(1)
 		s.reach(before + 1)
 		s.until("is primary", func() bool { return s.status().State == api.StatePrimary })
-		if _, ok := s.d.HandedSince(time.Now().UnixNano()); ok {
+		if _, ok := s.d.HandedSince(dbfile.Clock()); ok {
 			t.Error("it counts as handed over")
 		}
 	}
@@ -89,6 +91,35 @@ func TestHandoverFails(t *testing.T) {
 	for _, s := range sites {
 		if marked, err := s.d.HasFenceMark(); !marked || err != nil || s.status().State != api.StateFenced {
 			t.Errorf("handed over: marked %t, %v: %+v", marked, err, s.status())
+		}
+	}
+}
+
+// A switchover confirms only commits that it has handed over. Those exclude commits to a file that replaced
+// the database, and commits that start after the fence.
+func TestHandoverCoversOnlyCapturedCommits(t *testing.T) {
+	t.Parallel()
+	for _, replace := range []bool{false, true} {
+		s := newTestNode(t)
+		dbtest.CreateTable(t, s.path)
+		term := &Session{Epoch: 1, Valid: always, AfterSwitchover: true, Sole: func() bool { return false },
+			HandOver: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }}
+		s.leadAs(term)
+		begun := dbfile.Clock()
+		if replace {
+			dbtest.CreateTable(t, s.path+".new")
+			dbtest.Must(t, os.Rename(s.path+".new", s.path))
+			s.until("notices the new file", func() bool { return s.status().State == api.StateRefused })
+		}
+		h := NewHandover()
+		dbtest.Must(t, h.Drain(t.Context(), []*Database{s.d}))
+		term.HandingOver.Store(true)
+		dbtest.Must(t, h.Fence(t.Context(), true))
+		if _, covered := s.d.HandedSince(begun); covered == replace {
+			t.Errorf("file replaced: %t, but the commit counts as handed over: %t", replace, covered)
+		}
+		if _, covered := s.d.HandedSince(dbfile.Clock() + int64(time.Second)); covered {
+			t.Error("a commit after the fence counts as handed over")
 		}
 	}
 }

@@ -33,24 +33,40 @@ func (d *Database) AwaitCapture(ctx context.Context) *capture.Capture {
 	}
 }
 
-// handoverRecord describes a switchover: another node received every commit made between the time since and
-// the position end.
+// handoverRecord describes a switchover: another node received every commit made between the times since and
+// until. The last of them is at the position end.
 type handoverRecord struct {
 	end   walstream.Position
 	since int64 // [Clock] time at which this node last made the database writable
+	until int64 // result of [Database.IntactAt] before the fence
+}
+
+// IntactAt returns the current [Clock] time, or 0 if the database's files were removed or replaced. Commits to
+// the new files are not captured, so no switchover hands them over.
+func (d *Database) IntactAt() int64 {
+	now := Clock()
+	d.content.Lock()
+	defer d.content.Unlock()
+	if d.opened == nil {
+		return 0
+	}
+	if replaced, _ := d.File.Replaced(); replaced { // The result is also true after an error.
+		return 0
+	}
+	return now
 }
 
 // RecordHandover records that another node has everything that was committed here before the database was
-// fenced.
-func (d *Database) RecordHandover() {
-	d.handover.Store(&handoverRecord{end: d.TXLog.Last(d.Name), since: d.ClosedAt.Load()})
+// fenced. until is the result of [Database.IntactAt] while the caller held the write lock.
+func (d *Database) RecordHandover(until int64) {
+	d.handover.Store(&handoverRecord{end: d.TXLog.Last(d.Name), since: d.ClosedAt.Load(), until: until})
 }
 
 // HandedSince returns the position at which a switchover handed the database to another node. It returns
-// false unless that switchover covers every commit made since the given [Clock] time.
+// false unless that switchover covers a commit that started at the given [Clock] time.
 func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 	h := d.handover.Load()
-	if h == nil || h.end.IsZero() || h.since > begun {
+	if h == nil || h.end.IsZero() || h.since > begun || h.until < begun {
 		return end, false
 	}
 	return h.end, true
