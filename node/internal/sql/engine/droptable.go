@@ -36,9 +36,9 @@ func (r *request) guardDrop(s *stmt, run func() error) error {
 	return err
 }
 
-// dropAlone calls run and returns an error if it has changed more rows than the dropped table had.
+// dropAlone calls run and returns an error if it has changed the rows of another table.
 func dropAlone(s *stmt, run func() error) error {
-	c, table := s.c, `"`+strings.ReplaceAll(s.dropped, `"`, `""`)+`"`
+	c := s.c
 	before := c.total()
 	if err := run(); err != nil {
 		return err
@@ -47,15 +47,21 @@ func dropAlone(s *stmt, run func() error) error {
 	if changed == c.changes() { // No foreign key action has changed a row.
 		return nil
 	}
-	// The actions may have deleted only the table's own rows, if it refers to itself. Restore it to count them.
+	// The actions may have changed only the table's own rows, if it refers to itself. Restore it to find out.
 	if err := c.exec("ROLLBACK TO lsnode_drop"); err != nil {
 		return err
 	}
-	rows, err := c.queryInt("SELECT count(*) FROM " + table)
+	rows, err := c.queryInt("SELECT count(*) FROM " + quote(s.dropped, `"`))
 	if err != nil {
 		return err
 	}
-	if changed <= rows {
+	alone := changed <= rows
+	if !alone { // ON DELETE SET NULL changes a row of the table before it is deleted, so the row counts twice.
+		if alone, err = isolated(c, s.dropped); err != nil {
+			return err
+		}
+	}
+	if alone {
 		defer s.reset()
 		_, err := s.step(false)
 		return err
@@ -65,3 +71,36 @@ func dropAlone(s *stmt, run func() error) error {
 		"the transaction (lsnode sql --foreign-keys=off). To apply the ON DELETE actions, run PRAGMA foreign_keys=ON",
 		s.dropped, s.alsoWrites)}
 }
+
+// isolated reports whether deleting the rows of table certainly changes no other table: the table has no
+// triggers, and no row elsewhere refers to it through a foreign key with an action.
+func isolated(c *conn, table string) (bool, error) {
+	name := quote(table, "'") + " COLLATE NOCASE"
+	triggers, err := c.queryInt("SELECT count(*) FROM main.sqlite_schema WHERE type = 'trigger' AND tbl_name = " + name)
+	if err != nil || triggers > 0 || c.hasTemp() {
+		return false, err
+	}
+	var probes []string // for each foreign key, a query that finds a row which uses it
+	err = c.query(`SELECT format('SELECT EXISTS(SELECT 1 FROM "%w" WHERE %s)', t.name,
+			group_concat(format('"%w" NOT NULL', k."from"), ' AND '))
+		FROM main.sqlite_schema t, pragma_foreign_key_list(t.name) k
+		WHERE t.type = 'table' AND t.name <> `+name+` AND k."table" = `+name+`
+			AND (k.on_delete NOT IN ('NO ACTION', 'RESTRICT') OR k.on_update NOT IN ('NO ACTION', 'RESTRICT'))
+		GROUP BY t.name, k.id`, func(row []any) error {
+		probe, _ := row[0].(string)
+		probes = append(probes, probe)
+		return nil
+	})
+	if err != nil {
+		return false, err
+	}
+	for _, probe := range probes {
+		if found, err := c.queryInt(probe); err != nil || found != 0 {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// quote encloses text in the given quotation mark, as SQL requires.
+func quote(text, mark string) string { return mark + strings.ReplaceAll(text, mark, mark+mark) + mark }

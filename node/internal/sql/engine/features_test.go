@@ -38,6 +38,18 @@ func TestDropTable(t *testing.T) {
 	}
 }
 
+// Changes that DROP TABLE makes to the table's own rows are not mistaken for changes to a child table.
+func TestDropTableThatRefersToItself(t *testing.T) {
+	c := newClient(t)
+	c.want("", "CREATE TABLE p(id INTEGER PRIMARY KEY, up REFERENCES p ON DELETE SET NULL)",
+		`CREATE TABLE "c""d"(id REFERENCES P ON DELETE CASCADE)`,
+		"INSERT INTO p VALUES(1, NULL), (2, 1), (3, 1)", `INSERT INTO "c""d" VALUES(2), (NULL)`)
+	c.fails("SQLITE_CONSTRAINT", "foreign_keys", "DROP TABLE p")
+	c.want("", `DELETE FROM "c""d" WHERE id = 2`, "CREATE TRIGGER log AFTER UPDATE ON p BEGIN DELETE FROM t; END")
+	c.fails("SQLITE_CONSTRAINT", "foreign_keys", "DROP TABLE p")
+	c.want("1 2", "DROP TRIGGER log", "DROP TABLE p", `SELECT count(*), (SELECT count(*) FROM t) FROM "c""d"`)
+}
+
 func TestTextThatIsNotUTF8(t *testing.T) {
 	c := newClient(t)
 	c.fails("SQLITE_MISMATCH", "CAST(... AS BLOB)", "SELECT CAST(x'e9' AS TEXT)")
