@@ -1,32 +1,37 @@
 package engine
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"io"
+	"sync"
 	"time"
 
 	"github.com/lsnode/lsnode/node/internal/sql/dump"
 	"github.com/lsnode/lsnode/node/internal/sql/worker"
 )
 
-// streamDump writes the database to rows as SQL text. A dump counts as a streaming cursor and has the time
-// limit of a read transaction. An error means that nothing was written; a later failure is reported in the
-// text.
+// streamDump writes the database to rows as SQL text. A dump has the time limit of a read transaction.
+// An error means that nothing was written; a later failure is reported in the text, or by its missing end.
 func (s *Server) streamDump(ctx context.Context, t worker.Task, rows Cursor) error {
 	r := &request{stream: &stream{path: t.Path}, server: s, ctx: ctx, task: t}
-	if !r.trySlot(s.cursors) {
+	if !r.trySlot(s.dumps) {
 		return errBusy
 	}
 	defer r.releaseSlot()
+	out := new(deadlineWriter)
+	defer out.pending.Wait() // after the snapshot is released
 	if err := r.connect(false); err != nil {
 		return err
 	}
 	defer r.disconnect()
 	limit, start := timeoutsFor(t, true, false).total, time.Now()
+	out.to, out.deadline = rows.Stream(), start.Add(limit)
 	r.conn.limit(limit, 0)
 	defer r.conn.unlimit()
 	// Write reports a read error in the text. After a write error, nobody is left to report to.
-	_ = dump.Write(rows.Stream(), func(sql string, row func([]any) error) error {
+	_ = dump.Write(out, func(sql string, row func([]any) error) error {
 		err := r.conn.query(sql, row)
 		if err != nil && time.Since(start) >= limit {
 			return fmt.Errorf("timed out after %s", limit)
@@ -34,4 +39,35 @@ func (s *Server) streamDump(ctx context.Context, t worker.Task, rows Cursor) err
 		return err
 	})
 	return nil
+}
+
+// stallGrace is how long a write may block once a dump's time is up. It lets a client that is still reading
+// receive the comment that reports the timeout.
+const stallGrace = 100 * time.Millisecond
+
+// deadlineWriter returns errStalled from a Write that is still blocked after the deadline, so that a client
+// which has stopped reading cannot keep the WAL from being reset. The blocked write continues in the
+// background. The caller must not write again, and must wait for pending before it uses the destination.
+type deadlineWriter struct {
+	to       io.Writer
+	deadline time.Time
+	pending  sync.WaitGroup
+}
+
+// Write implements [io.Writer].
+func (w *deadlineWriter) Write(p []byte) (int, error) {
+	chunk, done := bytes.Clone(p), make(chan error, 1)
+	w.pending.Go(func() {
+		_, err := w.to.Write(chunk)
+		done <- err
+	})
+	select {
+	case err := <-done:
+		if err != nil {
+			return 0, err
+		}
+		return len(p), nil
+	case <-time.After(max(time.Until(w.deadline), stallGrace)):
+		return 0, errStalled
+	}
 }

@@ -1,8 +1,11 @@
 package engine
 
 import (
+	"io"
+	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
@@ -17,5 +20,45 @@ func TestDump(t *testing.T) {
 		if !strings.Contains(got, want) || !strings.HasSuffix(got, "\nCOMMIT;\n") {
 			t.Errorf("the dump is incomplete or lacks %s:\n%s", want, got)
 		}
+	}
+}
+
+// A dump whose client has stopped reading releases its snapshot at the time limit, and uses no cursor's slot.
+func TestStalledDump(t *testing.T) {
+	c := newClient(t)
+	c.want("", "UPDATE t SET at = zeroblob(100000)")
+	task := c.task
+	task.Form, task.Time = hrana.FormDump, 300*time.Millisecond
+	in, out := io.Pipe()
+	ended := make(chan error)
+	go func() {
+		_, err := c.server.Execute(t.Context(), task, new(hrana.Pipeline), replyCursor{out})
+		ended <- err
+	}()
+	if _, err := in.Read(make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
+	if n := len(c.server.cursors); n != 0 {
+		t.Errorf("the dump holds %d cursor slots", n)
+	}
+	c.want("", "DELETE FROM t")
+	checkpointer, err := open(task.Path, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer checkpointer.close()
+	for end := time.Now().Add(20 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+		err := checkpointer.exec("PRAGMA wal_checkpoint(TRUNCATE)")
+		if wal, statErr := os.Stat(task.Path + "-wal"); statErr == nil && wal.Size() == 0 {
+			break
+		}
+		if time.Now().After(end) {
+			t.Errorf("the WAL cannot be reset: %v", err)
+			break
+		}
+	}
+	in.Close()
+	if err := <-ended; err != nil {
+		t.Error(err)
 	}
 }

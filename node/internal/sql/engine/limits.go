@@ -20,6 +20,7 @@ const (
 	maxLarge    = 16   // requests that have had to wait for memory and do not count as running
 	maxOpen     = 100  // connections that streams hold between requests without the write lock
 	maxCursors  = 16   // cursor requests that are streaming rows concurrently
+	maxDumps    = 8    // dumps that are streaming concurrently
 	maxStreams  = 1000
 	streamTTL   = 10 * time.Minute // how long an idle stream without a transaction is retained
 )

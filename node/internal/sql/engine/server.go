@@ -20,6 +20,7 @@ type Server struct {
 	waiting  chan struct{} // semaphore for reading requests that wait to run
 	large    chan struct{} // semaphore for requests that have had to wait for memory
 	cursors  chan struct{} // semaphore for streaming cursors
+	dumps    chan struct{} // semaphore for dumps
 	draining chan struct{} // closed by drain, so that no new write transaction can start
 
 	mu        sync.Mutex               // guards the remaining fields
@@ -34,7 +35,8 @@ type Server struct {
 // NewServer returns a Server with no streams.
 func NewServer() *Server {
 	return &Server{running: make(chan struct{}, maxRunning), waiting: make(chan struct{}, maxWaiting),
-		large: make(chan struct{}, maxLarge), cursors: make(chan struct{}, maxCursors), draining: make(chan struct{}),
+		large: make(chan struct{}, maxLarge), cursors: make(chan struct{}, maxCursors),
+		dumps: make(chan struct{}, maxDumps), draining: make(chan struct{}),
 		streams: map[string]*stream{}, streaming: map[string]chan struct{}{}, queues: map[string]*writeQueue{}}
 }
 
