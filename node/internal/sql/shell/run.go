@@ -194,12 +194,22 @@ func (r *run) requestFailed(b batch, err error, outcomes []outcome) error {
 
 // explain adds the location, the statement and an account of the committed work to a script's error.
 func (r *run) explain(e *statementError) error {
-	advice := ""
-	if cause, ok := errors.AsType[*hrana.Error](e.err); ok && (cause.Code == hrana.TransactionTimeout || cause.Code == hrana.TransactionLost) {
-		advice = "\nIf the transaction needs more time, pass --time (at most 1h). Other writers wait while it is open."
-	}
 	return fmt.Errorf("line %d: %w\n  statement %d: %s\n%s%s",
-		e.at.line, e.err, e.at.number, excerpt(e.at.text), r.progress.account(r.open, e), advice)
+		e.at.line, e.err, e.at.number, excerpt(e.at.text), r.progress.account(r.open, e), e.advice())
+}
+
+// advice returns a line break and the user's next step, or "" if the cause says enough.
+func (e *statementError) advice() string {
+	cause, ok := errors.AsType[*hrana.Error](e.err)
+	switch {
+	case !ok:
+	case cause.Code == hrana.TransactionTimeout || cause.Code == hrana.TransactionLost:
+		return "\nIf the transaction needs more time, pass --time (at most 1h). Other writers wait while it is open."
+	case cause.Code == "SQLITE_AUTH" && strings.Contains(strings.ToLower(e.at.text), "writable_schema"):
+		return "\nA dump with virtual tables, such as FTS5 tables, needs PRAGMA writable_schema. Load it on the primary with " +
+			"\"sqlite3 -bail DATABASE-FILE <DUMP\"; \"lsnode status\" shows the primary and the file."
+	}
+	return ""
 }
 
 // excerpt returns the start of a statement on one line.

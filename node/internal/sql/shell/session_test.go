@@ -331,3 +331,10 @@ func TestSchemaMatchesSQLite(t *testing.T) {
 		}
 	}
 }
+
+// The error for a dump with virtual tables says how to load it.
+func TestDumpWithVirtualTables(t *testing.T) {
+	n := startNode(t, "")
+	_, err := n.run(Config{}, "BEGIN;\nCREATE TABLE t(a);\nPRAGMA writable_schema=ON;\nCOMMIT;\n")
+	wantError(t, err, "line 3", "Nothing was committed", "sqlite3 -bail")
+}
