@@ -93,10 +93,13 @@ func TestExec(t *testing.T) {
 	}
 	before := node.calls.Load()
 	for text, want := range map[string]string{
-		"SELECT lsnode_exec('INSERT INTO t(id) VALUES(5)')": "UNIQUE constraint failed: t.id",
-		"SELECT lsnode_exec('nonsense')":                    "syntax error",
-		"SELECT lsnode_exec()":                              "expected a statement",
-		"SELECT lsnode_exec('SELECT ?')":                    "no argument",
+		"SELECT lsnode_exec('INSERT INTO t(id) VALUES(5)')":  "UNIQUE constraint failed: t.id",
+		"SELECT lsnode_exec('nonsense')":                     "syntax error",
+		"SELECT lsnode_exec()":                               "expected a statement",
+		"SELECT lsnode_exec(' begin immediate')":             "cannot span calls",
+		"SELECT lsnode_exec('SAVEPOINT a')":                  "cannot span calls",
+		"SELECT lsnode_exec('SELECT ?', zeroblob(17000000))": "exceed 16 MiB",
+		"SELECT lsnode_exec('SELECT ?')":                     "no argument",
 	} {
 		if _, err := db.Exec(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", text, err, want)
@@ -127,6 +130,22 @@ func TestExecWithinWrite(t *testing.T) {
 	}
 	if _, err := db.Exec("SELECT lsnode_exec('INSERT INTO t VALUES(3)')"); err == nil || !strings.Contains(err.Error(), "own write transaction") {
 		t.Errorf("within a transaction that has written: %v", err)
+	}
+}
+
+// Without a node, too, lsnode_exec rejects a second statement instead of ignoring it.
+func TestExecRunsOneStatementWithoutNode(t *testing.T) {
+	db := simpleConn{connect(t, filepath.Join(t.TempDir(), "app.db"))}
+	if _, err := db.Exec("PRAGMA journal_mode = WAL; CREATE TABLE t(v); SELECT lsnode_exec('INSERT INTO t VALUES(1); -- one')"); err != nil {
+		t.Fatal(err)
+	}
+	_, err := db.Exec("SELECT lsnode_exec('INSERT INTO t VALUES(2); INSERT INTO t VALUES(3)')")
+	if err == nil || !strings.Contains(err.Error(), "more than one statement") {
+		t.Errorf("two statements: %v", err)
+	}
+	var rows int
+	if err := db.QueryRow("SELECT count(*) FROM t").Scan(&rows); err != nil || rows != 1 {
+		t.Errorf("%d rows, %v", rows, err)
 	}
 }
 

@@ -12,6 +12,7 @@
 #include "exec.h"
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 
 enum { HEAD = 24 }; /* maximum size of a value's prefix: type letter, length and colon */
 
@@ -131,11 +132,16 @@ static void give(sqlite3_context *ctx, const char *value, size_t size) {
 /* alone implements lsnode_exec for an unreplicated database: it runs the statement on a second connection. */
 static void alone(sqlite3_context *ctx, sqlite3 *db, const char *pragmas, int timeout, int count, sqlite3_value **args) {
 	sqlite3 *other = NULL;
-	sqlite3_stmt *s = NULL;
+	sqlite3_stmt *s = NULL, *second = NULL;
+	const char *rest = "";
 	int rc = sqlite3_open_v2(sqlite3_db_filename(db, "main"), &other, SQLITE_OPEN_READWRITE | SQLITE_OPEN_PRIVATECACHE, NULL);
 	if (rc == SQLITE_OK) sqlite3_busy_timeout(other, timeout);
 	if (rc == SQLITE_OK) rc = sqlite3_exec(other, pragmas, NULL, NULL, NULL);
-	if (rc == SQLITE_OK) rc = sqlite3_prepare_v2(other, (const char *)sqlite3_value_text(args[0]), -1, &s, NULL);
+	if (rc == SQLITE_OK) rc = sqlite3_prepare_v2(other, (const char *)sqlite3_value_text(args[0]), -1, &s, &rest);
+	if (rc == SQLITE_OK && (sqlite3_prepare_v2(other, rest, -1, &second, NULL) != SQLITE_OK || second)) {
+		sqlite3_result_error(ctx, "lsnode_exec: there is more than one statement; call it once for each", -1);
+		goto done;
+	}
 	for (int i = 1; i < count && rc == SQLITE_OK; i++) rc = sqlite3_bind_value(s, i, args[i]);
 	if (rc == SQLITE_OK && s) {
 		int rows = 0;
@@ -151,8 +157,18 @@ static void alone(sqlite3_context *ctx, sqlite3 *db, const char *pragmas, int ti
 		sqlite3_result_error(ctx, other ? sqlite3_errmsg(other) : "out of memory", -1);
 		sqlite3_result_error_code(ctx, rc);
 	}
+done:
+	sqlite3_finalize(second);
 	sqlite3_finalize(s);
 	sqlite3_close(other);
+}
+
+/* starts_transaction reports whether sql starts with BEGIN or SAVEPOINT. Such a statement would succeed, but its
+** transaction would end with the call, and the caller's next statements would commit one by one. */
+static int starts_transaction(const char *sql) {
+	if (!sql) return 0;
+	sql += strspn(sql, " \t\r\n");
+	return strncasecmp(sql, "BEGIN", 5) == 0 || strncasecmp(sql, "SAVEPOINT", 9) == 0;
 }
 
 void exec(sqlite3_context *ctx, sqlite3 *db, struct node *n, int timeout, int count, sqlite3_value **args) {
@@ -161,6 +177,8 @@ void exec(sqlite3_context *ctx, sqlite3 *db, struct node *n, int timeout, int co
 	char reply[LINE_MAX_BYTES], pragmas[SETTINGS], *value = NULL;
 	size_t length = 0, size = 0;
 	if (count < 1 || sqlite3_value_type(args[0]) != SQLITE_TEXT) wrong = "lsnode_exec: expected a statement followed by its arguments";
+	else if (starts_transaction((const char *)sqlite3_value_text(args[0])))
+		wrong = "lsnode_exec: a transaction cannot span calls; use one statement, or run the transaction on the primary";
 	else if (!n) wrong = "lsnode_exec: the database is in memory";
 	else if (writes) wrong = "lsnode_exec: the statement would wait for this connection's own write transaction; run it directly, or after COMMIT";
 	if (wrong) {

@@ -17,6 +17,9 @@
 ** timeout given to the node. Both are in milliseconds. */
 enum { RETRY = 20, GRACE = 2000 };
 
+/* MAX_EXEC is the node's maxExec, the size limit of an exec request. TOO_BIG is SQLite's result code for it. */
+enum { MAX_EXEC = 16 << 20, TOO_BIG = 18 };
+
 static long long now(void) {
 	struct timespec t;
 	clock_gettime(CLOCK_MONOTONIC, &t);
@@ -207,6 +210,10 @@ enum answer node_exec(struct node *n, const char *message, size_t length, int ti
 	while ((err = dial(n)) != 0) {
 		if (err == ENOENT && !n->seen) return ANSWER_NOBODY;
 		if (!again(n, err, end, reply)) return ANSWER_NO;
+	}
+	if (length > MAX_EXEC) { /* the node would close the connection, which leaves the outcome unknown */
+		snprintf(reply, LINE_MAX_BYTES, "%d lsnode_exec: the statement and its arguments exceed 16 MiB; send less in one call", TOO_BIG);
+		return ANSWER_NO;
 	}
 	err = exchange(n->fd, message, length, left(end), end + GRACE, reply, value, size);
 	if (!err && reply[0] == '+') return ANSWER_YES;

@@ -88,7 +88,7 @@ func (c *conn) checkSchema() {
 
 var (
 	errNoStatement    = &sqliteError{code: codeError, message: "there is no statement"}
-	errManyStatements = &sqliteError{code: codeError, message: "there is more than one statement; send a batch or a sequence"}
+	errManyStatements = &sqliteError{code: codeError, message: "there is more than one statement; send them one at a time, or over HTTP as a batch or a sequence"}
 )
 
 // prepareSingle compiles sql, which must contain exactly one statement.
