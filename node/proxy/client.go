@@ -25,16 +25,20 @@ func withServerContext(ctx context.Context) context.Context {
 // when the server's context ends. The caller must call the returned function to release it.
 func tolerateHalfClose(r *http.Request) (_ *http.Request, end func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
-	late := time.AfterFunc(time.Hour, cancel)
-	late.Stop()
-	stops := []func() bool{late.Stop, context.AfterFunc(r.Context(), func() { late.Reset(halfCloseGrace) })}
+	stopClient := context.AfterFunc(r.Context(), func() {
+		select {
+		case <-time.After(halfCloseGrace):
+			cancel()
+		case <-ctx.Done():
+		}
+	})
+	stopServer := func() bool { return false }
 	if server, ok := r.Context().Value(serverContextKey{}).(context.Context); ok {
-		stops = append(stops, context.AfterFunc(server, cancel))
+		stopServer = context.AfterFunc(server, cancel)
 	}
 	return r.WithContext(ctx), func() {
-		for i := len(stops) - 1; i >= 0; i-- {
-			stops[i]()
-		}
+		stopClient()
+		stopServer()
 		cancel()
 	}
 }

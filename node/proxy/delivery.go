@@ -42,7 +42,7 @@ type delivery struct {
 	deliveries int  // number of attempts that may have reached an application
 	// this node's epoch if it was the writable primary when its application got the request, otherwise 0
 	writable uint64
-	before   Marks // local database positions just before the application got the request
+	before   Marks // local database positions just before the application got the request; only with Rules.Sync
 }
 
 // run delivers the request to an application. It retries as long as that is safe, until Rules.Hold expires.
@@ -96,7 +96,7 @@ func (t *delivery) try(sendBy time.Time, r *http.Request, view View) (Outcome, e
 	drained := t.p.requests.isClosed()
 	switch {
 	case t.class == passthrough, view.Writable != 0:
-		t.writable, t.before = view.Writable, t.p.cfg.Cluster.Seen()
+		t.writable, t.before = view.Writable, t.p.syncBaseline()
 		return Local, t.attempt(sendBy, r, t.p.local, "")
 	case t.class == read && view.Readable && !t.appDown && !drained && t.waitForReplica(r.Context(), sendBy, remotePrimary):
 		t.writable = 0

@@ -38,14 +38,18 @@ func (m Marks) String() string {
 	if m.Unknown {
 		return unknownText
 	}
-	var parts []string
-	for _, name := range slices.Sorted(maps.Keys(m.At)) {
-		parts = append(parts, name+"="+m.At[name].Bookmark())
+	names := slices.AppendSeq(make([]string, 0, 8), maps.Keys(m.At))
+	slices.Sort(names)
+	text := make([]byte, 0, 128)
+	for i, name := range names {
+		if i > 0 {
+			text = append(text, '&')
+		}
+		if text = append(append(append(text, name...), '='), m.At[name].Bookmark()...); len(text) > maxMarks {
+			return unknownText
+		}
 	}
-	if text := strings.Join(parts, "&"); len(text) <= maxMarks {
-		return text
-	}
-	return unknownText
+	return string(text)
 }
 
 // ParseMarks parses database positions as encoded by [Marks.String]. It also accepts a bookmark without a
@@ -104,8 +108,13 @@ func (m Marks) aheadOf(o Marks) bool {
 }
 
 // requestMarks merges the database positions in a request's header and cookies. An invalid header is an
-// error. An invalid cookie is ignored, because the client has no control over it.
-func requestMarks(r *http.Request, sole string) (Marks, error) {
+// error. An invalid cookie is ignored, because the client has no control over it. soleDatabase
+// provides the argument for [ParseMarks].
+func requestMarks(r *http.Request, soleDatabase func() string) (Marks, error) {
+	if r.Header[HeaderBookmark] == nil && r.Header["Cookie"] == nil {
+		return Marks{}, nil
+	}
+	sole := soleDatabase()
 	var all Marks
 	for _, text := range r.Header.Values(HeaderBookmark) {
 		m, err := ParseMarks(strings.TrimSpace(text), sole)
@@ -124,7 +133,7 @@ func requestMarks(r *http.Request, sole string) (Marks, error) {
 	return all, nil
 }
 
-// cookie returns a session cookie that carries the database positions m.
-func cookie(name string, m Marks) *http.Cookie {
-	return &http.Cookie{Name: name, Value: m.String(), Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode}
+// cookie returns a session cookie that carries database positions, as encoded by [Marks.String].
+func cookie(name, marks string) *http.Cookie {
+	return &http.Cookie{Name: name, Value: marks, Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode}
 }

@@ -81,7 +81,7 @@ func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		failPeer(w, failedRefused, errNoPrimary)
 		return
 	}
-	t := &delivery{p: p, w: w, class: primaryRead, fromPeer: true, writable: view.Writable, before: p.cfg.Cluster.Seen()}
+	t := &delivery{p: p, w: w, class: primaryRead, fromPeer: true, writable: view.Writable, before: p.syncBaseline()}
 	if !safe(r.Method) {
 		t.class = write
 	}

@@ -161,7 +161,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 				"check the target of --proxy and the URLs that the application calls")
 		return
 	}
-	marks, err := requestMarks(r, p.soleDatabase())
+	marks, err := requestMarks(r, p.soleDatabase)
 	if err != nil {
 		p.refuse(w, http.StatusBadRequest, err.Error())
 		return

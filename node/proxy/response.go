@@ -69,13 +69,13 @@ func (t *delivery) setBookmark(resp *http.Response, marks Marks) {
 	// true if the positions in the client's cookies are lost or unknown, so the cookies must be replaced
 	renew := t.marksLost || t.marks.Unknown
 	if t.class == write || renew {
-		resp.Header.Add("Set-Cookie", cookie(CookieBookmark, marks).String())
+		resp.Header.Add("Set-Cookie", cookie(CookieBookmark, text).String())
 	}
 	// Do not set the Lsnode-Seen cookie on a response that shared caches may store.
 	shared := strings.Contains(resp.Header.Get("Cache-Control"), "public") ||
 		strings.Contains(resp.Header.Get("Cache-Control"), "s-maxage")
 	if t.class != write && (renew || marks.aheadOf(t.marks)) && !shared {
-		resp.Header.Add("Set-Cookie", cookie(CookieSeen, marks).String())
+		resp.Header.Add("Set-Cookie", cookie(CookieSeen, text).String())
 	}
 }
 
@@ -103,6 +103,14 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 		return marks, t.sync(ctx, marks)
 	}
 	return marks, nil
+}
+
+// syncBaseline returns the positions with which sync later compares, or nothing if Rules.Sync is off.
+func (p *Proxy) syncBaseline() Marks {
+	if !p.cfg.Rules.Sync {
+		return Marks{}
+	}
+	return p.cfg.Cluster.Seen()
 }
 
 // sync waits until every database that has advanced since the request was delivered is durable on a quorum.

@@ -149,13 +149,17 @@ func (r *router) Dial(ctx context.Context, node string) (net.Conn, error) {
 
 // View implements [proxy.Cluster].
 func (r *router) View() proxy.View {
-	v := proxy.View{Changed: r.Cluster.Changed(), Primary: r.Roles.Primary()}
+	v := proxy.View{Changed: r.Cluster.Changed(), Readable: r.readable()}
+	if r.Roles.Current() != cluster.RolePrimary {
+		v.Primary = r.Roles.Primary()
+		return v
+	}
+	v.Primary = r.Cluster.Self() // Roles.Primary would check the lease again.
 	term := r.Roles.Session()
-	if term != nil && r.Roles.Current() == cluster.RolePrimary && !term.Leaving.Load() && term.Valid() && r.Roles.Opened() &&
-		!r.stopping.Load() && r.CanWrite(uint64(term.Epoch)) {
+	if term != nil && !term.Leaving.Load() && term.Valid() && r.Roles.Opened() && !r.stopping.Load() &&
+		r.CanWrite(uint64(term.Epoch)) {
 		v.Writable = uint64(term.Epoch)
 	}
-	v.Readable = r.readable()
 	return v
 }
 

@@ -151,7 +151,8 @@ const Unset Index = "@"
 // IndexText returns two pieces of JSON: the replication_index field with the [Unset] placeholder, and the
 // same field with txid. The node replaces the first with the second in an encoded response.
 func IndexText(txid uint64) (was, is []byte) {
-	return []byte(unset), fmt.Appendf(nil, `"replication_index":"%d"`, txid)
+	is = append(make([]byte, 0, 48), `"replication_index":"`...)
+	return []byte(unset), append(strconv.AppendUint(is, txid, 10), '"')
 }
 
 // UnmarshalJSON implements [json.Unmarshaler].
