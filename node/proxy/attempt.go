@@ -153,6 +153,9 @@ func (p *Proxy) newReverseProxy(transport http.RoundTripper, rewrite func(*httpu
 		Transport: transport, BufferPool: copyBuffers{},
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.Host = hostOf(r.In)
+			// This server sends "100 Continue" when the body is first read. Further hops must not add their own,
+			// because some clients send the body once for each.
+			delete(r.Out.Header, "Expect")
 			// share the trailer map, because it is filled in only after the body has been read
 			r.Out.Trailer = r.In.Trailer
 			r.Out.URL.RawQuery = r.In.URL.RawQuery // preserve the query, including parameters that Go cannot parse
@@ -173,9 +176,24 @@ func (p *Proxy) newReverseProxy(transport http.RoundTripper, rewrite func(*httpu
 			if endless(resp) {
 				a.uncount()
 			}
-			return a.delivery.processResponse(resp)
+			if err := a.delivery.processResponse(resp); err != nil {
+				return err
+			}
+			a.delivery.prepareWriter(resp)
+			return nil
 		},
 		ErrorHandler: func(_ http.ResponseWriter, r *http.Request, err error) { attemptOf(r.Context()).err = err },
+	}
+}
+
+// prepareWriter turns off the defaults of [http.Server] that would change or delay resp.
+func (t *delivery) prepareWriter(resp *http.Response) {
+	if resp.Header["Content-Type"] == nil {
+		t.w.Header()["Content-Type"] = nil // otherwise the server guesses a type, which may be text/html
+	}
+	// To reuse the connection, the server would wait for the rest of the request body and discard it.
+	if resp.Request.ContentLength != 0 && !t.body.complete.Load() && resp.StatusCode != http.StatusSwitchingProtocols {
+		t.w.Header().Set("Connection", "close")
 	}
 }
 

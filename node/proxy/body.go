@@ -23,6 +23,7 @@ type replay struct {
 	err error  // the error that ended src, including io.EOF; guarded by mu
 
 	overflowed atomic.Bool // more than maxReplay bytes were read
+	complete   atomic.Bool // src was read to its end
 }
 
 // reader returns a new reader positioned at the start of the body.
@@ -58,6 +59,7 @@ func (r *replayReader) Read(p []byte) (int, error) {
 	}
 	n, err := b.src.Read(p)
 	b.err = err
+	b.complete.Store(err == io.EOF)
 	if len(b.buf)+n > maxReplay {
 		b.overflowed.Store(true)
 		b.buf = nil

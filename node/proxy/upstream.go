@@ -27,7 +27,7 @@ const (
 //
 // An [http.Transport] hands each request to two other goroutines, which costs more than the rest of the
 // proxy. upstream therefore performs ordinary requests on the calling goroutine, and uses a Transport only
-// for those that must write and read concurrently: uploads, upgrades and "Expect: 100-continue".
+// for those that must write and read concurrently: uploads and upgrades.
 type upstream struct {
 	dial   func(ctx context.Context, host string) (net.Conn, error)
 	idle   idleConns
@@ -42,7 +42,11 @@ func newUpstream(maxIdle time.Duration, dial func(ctx context.Context, host stri
 			if err != nil {
 				return nil, err
 			}
-			return dial(ctx, host)
+			conn, err := dial(ctx, host)
+			if err != nil {
+				return nil, err
+			}
+			return newUploadConn(conn), nil
 		},
 		DisableCompression: true, MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: maxIdle,
 		MaxResponseHeaderBytes: maxResponseHeader,
@@ -97,7 +101,7 @@ func (u *upstream) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // needsDuplex reports whether the server may respond to r while r is still being sent.
 func needsDuplex(r *http.Request) bool {
-	return r.ContentLength < 0 || r.ContentLength > maxDirectBody || r.Header["Upgrade"] != nil || r.Header["Expect"] != nil
+	return r.ContentLength < 0 || r.ContentLength > maxDirectBody || r.Header["Upgrade"] != nil
 }
 
 // exchange sends r on c and reads the response header. It closes c on an error, or as soon as the request's

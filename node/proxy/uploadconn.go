@@ -1,0 +1,53 @@
+package proxy
+
+import (
+	"errors"
+	"net"
+	"sync"
+	"time"
+)
+
+// writeErrorDelay limits how long an uploadConn withholds a write error.
+const writeErrorDelay = time.Second
+
+// uploadConn is a connection that withholds a write error until it is closed, or for writeErrorDelay.
+//
+// A server that rejects an upload often responds and closes the connection without reading the body. An
+// [net/http.Transport] reports whichever it sees first, the response or the failed write. The delay lets it
+// read the response. If there is none, the read fails too, and the Transport closes the connection.
+type uploadConn struct {
+	net.Conn
+	closed     chan struct{}
+	markClosed func()
+}
+
+func newUploadConn(conn net.Conn) *uploadConn {
+	closed := make(chan struct{})
+	return &uploadConn{Conn: conn, closed: closed, markClosed: sync.OnceFunc(func() { close(closed) })}
+}
+
+// Write implements [net.Conn].
+func (c *uploadConn) Write(p []byte) (int, error) {
+	n, err := c.Conn.Write(p)
+	if err != nil {
+		select {
+		case <-c.closed:
+		case <-time.After(writeErrorDelay):
+		}
+	}
+	return n, err
+}
+
+// Close implements [net.Conn].
+func (c *uploadConn) Close() error {
+	c.markClosed()
+	return c.Conn.Close()
+}
+
+// CloseWrite passes on the half-close of an upgraded connection.
+func (c *uploadConn) CloseWrite() error {
+	if conn, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return conn.CloseWrite()
+	}
+	return errors.ErrUnsupported
+}
