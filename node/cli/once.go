@@ -103,6 +103,10 @@ func (c *onceCmd) buildRequest(a *app) (api.Once, error) {
 		return req, err
 	}
 	a.messagef("lsnode: release %s, computed from the command and %d files; override it with --id\n", release.ID, release.Files)
+	if name := printable(release.Unhashed); name != "" {
+		a.messagef("lsnode: warning: the release ID does not cover %s, so a new version of that file will not run; "+
+			"add --files %s when you next change it\n", name, name)
+	}
 	req.ID = release.ID
 	return req, nil
 }

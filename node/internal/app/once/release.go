@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -38,6 +39,10 @@ var sqliteMagic = []byte("SQLite format 3\x00")
 type Release struct {
 	ID    string
 	Files int // number of files hashed into ID
+	// Unhashed is a file that the command mentions inside a longer argument, as in sh -c 'sqlite3 db <m.sql',
+	// and that ID does not cover. It is empty if there is none. Such files are not hashed automatically,
+	// because the command may write to them, and because a changed ID would repeat a completed migration.
+	Unhashed string
 }
 
 // Digest returns a checksum of the command's arguments.
@@ -53,7 +58,7 @@ func Digest(command []string) string {
 // name, the additional paths given, and the migration directories under dir. It ignores SQLite databases
 // and their journal files.
 func ReleaseOf(dir string, command, more []string) (Release, error) {
-	r := hasher{sum: sha256.New()}
+	r := hasher{sum: sha256.New(), visited: map[string]bool{}}
 	fmt.Fprintln(r.sum, Digest(command))
 	for _, path := range more {
 		if _, err := os.Stat(resolvePath(dir, path)); err != nil {
@@ -75,7 +80,21 @@ func ReleaseOf(dir string, command, more []string) (Release, error) {
 			return Release{}, fmt.Errorf("compute the release ID: %w; identify the release with --id", err)
 		}
 	}
-	return Release{ID: hex.EncodeToString(r.sum.Sum(nil)[:8]), Files: r.files}, nil
+	return Release{ID: hex.EncodeToString(r.sum.Sum(nil)[:8]), Files: r.files, Unhashed: r.unhashed(dir, command)}, nil
+}
+
+// scriptName matches the path of a script inside shell or SQL text.
+var scriptName = regexp.MustCompile(`[\pL\pN_./-]+\.(sql|sh|py|rb|js|mjs|ts|php)\b`)
+
+// unhashed returns the first existing script that the command mentions and r has not visited, or "".
+func (r *hasher) unhashed(dir string, command []string) string {
+	for _, name := range scriptName.FindAllString(strings.Join(command, " "), -1) {
+		path := resolvePath(dir, name)
+		if st, err := os.Stat(path); err == nil && st.Mode().IsRegular() && !r.visited[path] {
+			return name
+		}
+	}
+	return ""
 }
 
 func resolvePath(dir, path string) string {
@@ -110,9 +129,10 @@ func findMigrations(dir string) (found []string, err error) {
 
 // hasher adds files to a checksum and enforces maxFiles and maxBytes.
 type hasher struct {
-	sum   hash.Hash
-	files int
-	bytes int64
+	sum     hash.Hash
+	files   int
+	bytes   int64
+	visited map[string]bool // paths passed to addFile
 }
 
 // add hashes a file, or the files under a directory in lexical order, skipping hidden subdirectories and
@@ -141,6 +161,7 @@ func (r *hasher) add(path string) error {
 }
 
 func (r *hasher) addFile(path, name string) (err error) {
+	r.visited[path] = true
 	st, err := os.Stat(path) // Use Stat, not Lstat, so that a symbolic link's target is hashed.
 	if err != nil || !st.Mode().IsRegular() || strings.HasSuffix(path, "-wal") || strings.HasSuffix(path, "-shm") ||
 		strings.HasSuffix(path, "-journal") {

@@ -54,3 +54,25 @@ func TestRelease(t *testing.T) {
 		t.Error("a file that is not there was taken")
 	}
 }
+
+func TestReleaseReportsUnhashedScript(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "m.sql"), nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		command, files []string
+		want           string
+	}{
+		{[]string{"sqlite3", "app.db", ".read m.sql"}, nil, "m.sql"},
+		{[]string{"sh", "-c", "sqlite3 app.db <./m.sql"}, nil, "./m.sql"},
+		{[]string{"migrate", "--file=m.sql"}, nil, "m.sql"},
+		{[]string{"migrate", "--file=m.sql"}, []string{"m.sql"}, ""},
+		{[]string{"migrate", "m.sql"}, nil, ""},
+		{[]string{"echo", "no missing.sql"}, nil, ""},
+	} {
+		if r, err := ReleaseOf(dir, c.command, c.files); err != nil || r.Unhashed != c.want {
+			t.Errorf("%q with --files %q: %+v, %v", c.command, c.files, r, err)
+		}
+	}
+}
