@@ -250,6 +250,8 @@ setup() {
 	esac
 	[ "${1:-}" != --check ] || output="$output
 No host was changed."
+	[ -z "$deployed" ] || output="$output
+The new release is still running on:$deployed. Fix the error and run the same command again, or deploy the previous release."
 	fail "${host#*@}: ${output#lsnode: }"
 }
 
@@ -262,7 +264,7 @@ await() {
 with_role() { for n in $all; do load "$n" && if [ "$role" = "$1" ]; then echo "$n"; fi; done; }
 
 # Inspect all hosts.
-peers='' members='' joining='' others='' configured='' inherited='' cluster_token=''
+peers='' members='' joining='' others='' deployed='' configured='' inherited='' cluster_token=''
 for i in $all; do
 	load "$i"
 	inspect
@@ -328,6 +330,7 @@ if [ -n "$deploying" ]; then
 		load "$i"
 		setup
 		report "$host" "$output"
+		deployed="$deployed ${host#*@}"
 	done
 fi
 

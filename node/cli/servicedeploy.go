@@ -67,7 +67,8 @@ func (s *service) deploy(next systemd.File, dataDir, name string) error {
 		err = restart()
 	}
 	if err != nil {
-		return fmt.Errorf("%w\nRestoring the previous application failed too: %w", failure, err)
+		return fmt.Errorf("%w\nRestoring the previous application failed too: %w\n"+
+			"Check \"lsnode status\" on this host, then deploy again", failure, err)
 	}
 	return errors.Join(fmt.Errorf("%s\nRestored the previous application on this host. The database was not rolled back",
 		retryAdvice.ReplaceAllString(failure.Error(), "")), finishDeploy())
