@@ -35,16 +35,16 @@ func keepsFailing(s child.State, epoch, deployEpoch uint64) bool {
 // stepDownOnFailure tries to hand the primary role over each time that an application which keeps failing
 // fails again. It runs until ctx is done.
 func (a *Supervisor) stepDownOnFailure(ctx context.Context) {
-	var handled, handedOver time.Time // times of the last failure that was considered, and of the last handover
+	var handled time.Time // time of the last failure that was considered
+	var handovers cooldown
 	for {
 		s, changed := a.child.State()
 		if s.BackingOff && !s.Since.Equal(handled) {
 			handled = s.Since
 			if keepsFailing(s, a.epoch(), a.deployEpoch.Load()) {
-				if err := a.stepDown(ctx, handedOver); err != nil {
+				if err := handovers.try(func() error { return a.stepDown(ctx) }); err != nil {
 					a.Shared.Logger.Error("the application keeps failing, but this node stays primary", "reason", err)
 				} else {
-					handedOver = time.Now()
 					a.Shared.Logger.Warn("handed the primary role over, because the application keeps failing")
 				}
 			}
@@ -57,15 +57,26 @@ func (a *Supervisor) stepDownOnFailure(ctx context.Context) {
 	}
 }
 
-// stepDown switches over to a voter whose application is running, or runs only on the primary. last is the
-// time of the previous such handover.
-func (a *Supervisor) stepDown(ctx context.Context, last time.Time) error {
-	s := a.Cluster.State()
-	switch {
-	case s.Paused != nil:
-		return errors.New("failover is paused")
-	case time.Since(last) < stepDownCooldown:
+// cooldown allows one successful handover per stepDownCooldown. The zero value allows one immediately.
+type cooldown struct{ last time.Time }
+
+// try calls handOver, unless a call has succeeded within stepDownCooldown.
+func (c *cooldown) try(handOver func() error) error {
+	if time.Since(c.last) < stepDownCooldown {
 		return errors.New("it has recently handed over for the same reason")
+	}
+	if err := handOver(); err != nil {
+		return err
+	}
+	c.last = time.Now()
+	return nil
+}
+
+// stepDown switches over to a voter whose application is running, or runs only on the primary.
+func (a *Supervisor) stepDown(ctx context.Context) error {
+	s := a.Cluster.State()
+	if s.Paused != nil {
+		return errors.New("failover is paused")
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepDownTimeout)
 	defer cancel()

@@ -1,7 +1,10 @@
 package app
 
 import (
+	"errors"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/lsnode/lsnode/node/child"
 )
@@ -24,4 +27,30 @@ func TestKeepsFailing(t *testing.T) {
 			t.Errorf("%s: %t", name, got)
 		}
 	}
+}
+
+func TestHandoverCooldown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var c cooldown
+		for _, step := range []struct {
+			name   string
+			after  time.Duration
+			result error
+			tried  bool
+		}{
+			{"first attempt", 0, errors.New("no candidate"), true},
+			{"after a failed attempt", 0, nil, true},
+			{"after a handover", 0, nil, false},
+			{"just before the cooldown ends", stepDownCooldown - time.Second, nil, false},
+			{"when it ends", time.Second, nil, true},
+			{"after the second handover", time.Second, nil, false},
+		} {
+			time.Sleep(step.after)
+			tried := false
+			err := c.try(func() error { tried = true; return step.result })
+			if tried != step.tried || (err == nil) != (tried && step.result == nil) {
+				t.Errorf("%s: tried %t, %v", step.name, tried, err)
+			}
+		}
+	})
 }
