@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -78,9 +80,12 @@ func TestUnconfirmedSQLWrite(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 3, Args: calm})
 	first, second, witness := w.Nodes[0], w.Nodes[1], w.Nodes[2]
+	first.Args = append(slices.Clone(first.Args), "--extension")
+	so, err := library()
+	w.must(err)
 	witness.Databases, witness.Args = nil, append(witness.Args, "--witness")
 	w.must(first.Start())
-	_, err := first.WaitFor(w.ctx, "a primary", testcluster.IsPrimary)
+	_, err = first.WaitFor(w.ctx, "a primary", testcluster.IsPrimary)
 	w.must(err)
 	w.must(w.StartNode(second))
 	w.must(w.StartNode(witness))
@@ -90,6 +95,12 @@ func TestUnconfirmedSQLWrite(t *testing.T) {
 	})
 	w.checkSQL(first, "", "CREATE TABLE notes(n)")
 	second.Kill()
+	executed := make(chan []byte, 1)
+	go func() {
+		out, _ := exec.CommandContext(w.ctx, "sqlite3", first.DB(testcluster.DatabaseName), ".load "+so,
+			"SELECT lsnode_exec('INSERT INTO notes VALUES(2)')").CombinedOutput() // The output shows the error.
+		executed <- out
+	}()
 	body := w.post(first, "/db/app/v3/pipeline", `{"requests":[{"type":"execute","stmt":{"sql":"INSERT INTO notes VALUES(1)"}}]}`)
 	defer body.Close()
 	got, err := io.ReadAll(body)
@@ -98,5 +109,35 @@ func TestUnconfirmedSQLWrite(t *testing.T) {
 		strings.Contains(text, "not run") {
 		t.Errorf("got %s", got)
 	}
-	w.checkSQL(first, "n\n1", "SELECT count(*) AS n FROM notes")
+	if out := string(<-executed); !strings.Contains(out, "(28)") || strings.Contains(out, "nothing was changed") {
+		t.Errorf("lsnode_exec: got %q, want code 28", out)
+	}
+	w.checkSQL(first, "n\n2", "SELECT count(*) AS n FROM notes")
+}
+
+// TestDisconnectCancelsForwardedWrite checks that the primary stops a write whose client has disconnected from
+// a follower, and so releases the write lock.
+func TestDisconnectCancelsForwardedWrite(t *testing.T) {
+	t.Parallel()
+	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: calm})
+	primary := w.primary()
+	follower := w.Nodes[(slices.Index(w.Nodes, primary)+1)%len(w.Nodes)]
+	w.checkSQL(primary, "", "CREATE TABLE notes(n)")
+	ctx, disconnect := context.WithCancel(w.ctx)
+	var client sync.WaitGroup
+	defer client.Wait()
+	defer disconnect()
+	client.Go(func() {
+		_, _ = follower.Run(ctx, "sql", "--time", "10m", testcluster.DatabaseName, // It fails when it is killed.
+			"INSERT INTO notes WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n) SELECT count(*) FROM n")
+	})
+	locked := func() bool {
+		out, _ := exec.CommandContext(w.ctx, "sqlite3", primary.DB(testcluster.DatabaseName), ".timeout 500",
+			"BEGIN IMMEDIATE; ROLLBACK").CombinedOutput()
+		return strings.Contains(string(out), "locked")
+	}
+	w.waitUntil("the write holds the lock", locked)
+	disconnect()
+	w.waitUntil("the lock is released", func() bool { return !locked() })
+	w.checkSQL(primary, "n\n0", "SELECT count(*) AS n FROM notes")
 }

@@ -280,10 +280,9 @@ func (s *Service) forward(ctx context.Context, node string, q api.SQLRequest, op
 		time.Sleep(pollInterval)
 	}
 	// If the outcome is still unknown, the request may be running on the other node with no client waiting for
-	// it. Rotating access tokens can cause that, by closing the connection or revoking the client's token.
-	// Cancel the request there, unless ctx was canceled for another reason.
-	abandoned := errors.Is(err, errBroken) && !errors.Is(err, errUnsent)
-	if abandoned && (ctx.Err() == nil || errors.Is(context.Cause(ctx), api.ErrRevoked)) {
+	// it, because the client has disconnected, its token was revoked, or the connection between the nodes broke.
+	// Cancel the request there, so that it releases the write lock.
+	if errors.Is(err, errBroken) && !errors.Is(err, errUnsent) {
 		go s.interrupt(ctx, node, v) // The goroutine ends within interruptWait.
 	}
 	return out, err
