@@ -2,6 +2,8 @@ package extension
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"log/slog"
 	"sync"
 	"time"
@@ -93,6 +95,13 @@ func (a *Sockets) Reconcile(ctx context.Context) {
 		}
 		if err == nil {
 			s.fileExists, err = s.SyncPermissions()
+		}
+		if s != nil && errors.Is(err, fs.ErrNotExist) {
+			// The socket was deleted, for example by "rm app.db*". New connections would treat the database as
+			// unreplicated.
+			s.cancel()
+			delete(a.open, name)
+			_, err = a.listen(ctx, name, d.Path)
 		}
 		a.logOnce(name, err)
 	}
