@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -272,4 +273,57 @@ func TestWritesOverFailovers(t *testing.T) {
 	} else {
 		t.Logf("%+v", v)
 	}
+}
+
+// TestWriteAfterReadOnlyTransaction checks that one pipeline can end a read-only transaction on a follower and
+// then write.
+func TestWriteAfterReadOnlyTransaction(t *testing.T) {
+	t.Parallel()
+	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: calm})
+	primary := w.primary()
+	follower := w.Nodes[(slices.Index(w.Nodes, primary)+1)%len(w.Nodes)]
+	w.checkSQL(follower, "", "CREATE TABLE notes(n)")
+	baton := ""
+	for _, statements := range [][]string{
+		{"BEGIN READONLY", "SELECT count(*) FROM notes"},
+		{"SELECT zeroblob(100000)", "COMMIT", "INSERT INTO notes VALUES(1)"},
+	} {
+		p := hrana.Pipeline{Baton: baton}
+		for _, sql := range statements {
+			p.Requests = append(p.Requests, hrana.Request{Type: "execute", Stmt: &hrana.Stmt{SQL: &sql}})
+		}
+		text, err := json.Marshal(p)
+		w.must(err)
+		body := w.post(follower, "/db/app/v3/pipeline", string(text))
+		var answer hrana.Answer
+		w.must(errors.Join(json.NewDecoder(body).Decode(&answer), body.Close()))
+		if len(answer.Results) != len(statements) || answer.Baton == nil {
+			t.Fatalf("%q: %d results", statements, len(answer.Results))
+		}
+		for i, result := range answer.Results {
+			if result.Error != nil {
+				t.Errorf("%s: %v", statements[i], result.Error)
+			}
+		}
+		baton = *answer.Baton
+	}
+	w.checkSQL(primary, "n\n1", "SELECT count(*) AS n FROM notes")
+}
+
+// TestExtensionSocketIsRecreated checks that a node replaces an extension socket that was deleted. It takes up
+// to 30 seconds.
+func TestExtensionSocketIsRecreated(t *testing.T) {
+	if os.Getenv("LSNODE_LONG") == "" {
+		t.Skip("set LSNODE_LONG=1")
+	}
+	t.Parallel()
+	w := started(t, 2*time.Minute, testcluster.Options{Size: 1, Args: []string{"--extension"}})
+	socket := w.primary().DB(testcluster.DatabaseName) + "-lsnode"
+	exists := func() bool {
+		_, err := os.Lstat(socket)
+		return err == nil
+	}
+	w.waitUntil("the socket exists", exists)
+	w.must(os.Remove(socket))
+	w.waitUntil("the socket exists again", exists)
 }

@@ -125,6 +125,26 @@ func (s *Service) Do(ctx context.Context, q api.SQLRequest) (none api.SQLAnswer,
 		}
 	}
 	summary := fastjson.Summarize(q.Pipeline)
+	if summary.Writes && summary.Baton != "" && q.Write && q.Stream && q.Form == hrana.FormPipeline {
+		if baton := hrana.ParseBaton(summary.Baton); baton.Transaction && baton.ReadOnly && baton.Node != s.Primary() {
+			if _, err := decodingCost(q.Pipeline, s.Config.SQLMemory); err != nil {
+				return none, err
+			}
+			if first, second, ok := splitAfterTransaction(q.Pipeline); ok {
+				return doInParts(ctx, s.doPart, q, first, second)
+			}
+		}
+	}
+	return s.do(ctx, q, summary)
+}
+
+// doPart runs a part of a pipeline without dividing it further.
+func (s *Service) doPart(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error) {
+	return s.do(ctx, q, fastjson.Summarize(q.Pipeline))
+}
+
+// do runs a request, whose body is a pipeline with the given summary, on one node.
+func (s *Service) do(ctx context.Context, q api.SQLRequest, summary fastjson.Summary) (none api.SQLAnswer, err error) {
 	out, err := s.route(ctx, q, summary)
 	if _, refused := errors.AsType[*api.SQLError](err); refused {
 		s.count(resultRefused)

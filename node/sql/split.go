@@ -1,0 +1,162 @@
+package sql
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/sql/hrana"
+)
+
+// rawPipeline is a pipeline whose requests are not decoded.
+type rawPipeline struct {
+	Baton    string            `json:"baton"`
+	Requests []json.RawMessage `json:"requests"`
+}
+
+// endsTransaction matches the usual spellings of a statement that ends a transaction.
+var endsTransaction = regexp.MustCompile(`(?i)^\s*(COMMIT|END|ROLLBACK)(\s+TRANSACTION)?[\s;]*$`)
+
+// splitAfterTransaction divides a pipeline after its first COMMIT or ROLLBACK. It returns false if no request
+// follows that statement.
+//
+// A read-only transaction on a follower must be continued there, but a write that follows it must run on the
+// primary. A stream behaves the same whether its requests arrive in one pipeline or in two, so each part can
+// be routed separately. A batch is never divided, because its steps can depend on each other.
+func splitAfterTransaction(body []byte) (first, second rawPipeline, ok bool) {
+	if json.Unmarshal(body, &first) != nil {
+		return first, second, false
+	}
+	all := first.Requests
+	for i := 0; i < len(all)-1; i++ {
+		var r hrana.Request
+		if json.Unmarshal(all[i], &r) != nil || r.Type == "close" {
+			break
+		}
+		if r.Type == "execute" && r.Stmt != nil && r.Stmt.SQL != nil && endsTransaction.MatchString(*r.Stmt.SQL) {
+			first.Requests, second.Requests = all[:i+1], all[i+1:]
+			return first, second, true
+		}
+	}
+	return first, second, false
+}
+
+// doFunc runs a request, like [Service.Do].
+type doFunc func(context.Context, api.SQLRequest) (api.SQLAnswer, error)
+
+// doInParts runs two pipelines in one stream, and returns a single streamed response with the results of both.
+// A large first response stays in its worker meanwhile.
+func doInParts(ctx context.Context, do doFunc, q api.SQLRequest, first, second rawPipeline) (none api.SQLAnswer, err error) {
+	if q.Pipeline, err = json.Marshal(first); err != nil {
+		return none, badRequest(err)
+	}
+	before, err := do(ctx, q)
+	if err != nil {
+		return none, err
+	}
+	start, err := openResults(before)
+	if err != nil {
+		return none, err
+	}
+	if second.Baton = start.baton; start.baton == "" { // The second part must not run in a new stream.
+		return none, errors.Join(errors.New("the stream was closed before the end of the pipeline"), start.Close())
+	}
+	after, err := doSecond(ctx, do, q, second)
+	var end *resultStream
+	if err == nil {
+		end, err = openResults(after)
+	}
+	if err != nil {
+		return none, errors.Join(err, start.Close())
+	}
+	after.Body, after.Continued = nil, before.Continued
+	after.Rows = &joinedResults{first: start, second: end, Reader: io.MultiReader(
+		bytes.NewReader(end.head), withoutEnd{start.results}, bytes.NewReader([]byte(",")), end.results)}
+	if after.At.IsZero() {
+		after.At = before.At
+	}
+	return after, nil
+}
+
+// doSecond runs the second part of a pipeline. It reports a rejection as the result of each request, because
+// the first part has run.
+func doSecond(ctx context.Context, do doFunc, q api.SQLRequest, second rawPipeline) (a api.SQLAnswer, err error) {
+	if q.Pipeline, err = json.Marshal(second); err != nil {
+		return a, err
+	}
+	a, err = do(ctx, q)
+	rejected, ok := errors.AsType[*api.SQLError](err)
+	if !ok {
+		return a, err
+	}
+	p, err := hrana.FormPipeline.Read(q.Pipeline)
+	if err != nil {
+		return a, badRequest(err)
+	}
+	failed := p.Failed(&hrana.Error{Code: rejected.Code, Message: rejected.Message})
+	a.Body, err = json.Marshal(failed)
+	return a, err
+}
+
+// resultStream is the response to a pipeline, read up to its first result.
+type resultStream struct {
+	io.Closer
+	head    []byte // the text before the first result
+	baton   string
+	results *bufio.Reader // the results, followed by resultsEnd
+}
+
+// resultsEnd is the text after the last result of a response.
+const resultsEnd = "]}"
+
+// openResults reads the start of a response. The results are its last field, and a baton contains no bracket.
+// After an error, the response is closed.
+func openResults(a api.SQLAnswer) (*resultStream, error) {
+	body := a.Rows
+	if body == nil {
+		body = io.NopCloser(bytes.NewReader(a.Body))
+	}
+	s := &resultStream{Closer: body, results: bufio.NewReader(body)}
+	var (
+		fields struct{ Baton string }
+		err    error
+	)
+	if s.head, err = s.results.ReadBytes('['); err == nil {
+		err = json.Unmarshal([]byte(string(s.head)+resultsEnd), &fields)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("read response: %w", err), body.Close())
+	}
+	s.baton = fields.Baton
+	return s, nil
+}
+
+// withoutEnd reads the results of a response and omits the resultsEnd after them.
+type withoutEnd struct{ in *bufio.Reader }
+
+// Read implements [io.Reader].
+func (w withoutEnd) Read(p []byte) (int, error) {
+	text, err := w.in.Peek(max(len(resultsEnd)+1, w.in.Buffered()))
+	if err == io.EOF && string(text) != resultsEnd {
+		err = io.ErrUnexpectedEOF
+	}
+	if err != nil {
+		return 0, err
+	}
+	return w.in.Discard(copy(p, text[:len(text)-len(resultsEnd)]))
+}
+
+// joinedResults is a response that is composed of two others.
+type joinedResults struct {
+	io.Reader
+	first, second io.Closer
+}
+
+// Close closes both responses.
+func (j *joinedResults) Close() error { return errors.Join(j.first.Close(), j.second.Close()) }
