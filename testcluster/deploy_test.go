@@ -32,6 +32,7 @@ func startDeployCluster(t *testing.T) *deployCluster {
 test ! -e crash
 %[1]s once --data-dir %[2]s --id $RELEASE -- sh -c "echo migrate $RELEASE >> %[3]s; $MIGRATION"
 echo start $RELEASE $1 %[4]s >> %[3]s
+test ! -e stall || exec sleep 600
 exec env %[5]s %[6]s web --db %[7]s --listen %[8]s --name %[4]s
 `, w.Binary, n.DataDir, w.notes.path, n.Name, strings.Join(w.Apps.Env, " "), w.Apps.Path, n.DB(testcluster.DatabaseName),
 			w.targets[n]), 0o644))
@@ -113,4 +114,39 @@ func TestDeploy(t *testing.T) {
 	w.primary(primary)
 	w.awaitApplication(primary, "failing", func(a api.Application) bool { return a.State == api.ApplicationFailing })
 	w.must(w.WaitSettled(w.ctx)) // the node keeps replicating
+}
+
+// TestHostDiesDuringDeploy crashes the primary's host while its application is starting. The deploy must fail
+// instead of hanging, leave the other hosts serving, and complete when it is repeated.
+func TestHostDiesDuringDeploy(t *testing.T) {
+	t.Parallel()
+	w := startDeployCluster(t)
+	victim := w.primary()
+	follower := w.another(victim)
+
+	w.install("two", "true", w.Nodes...)
+	w.must(os.WriteFile(w.appFile(victim, "stall"), nil, 0o644))
+	result := make(chan error, 1)
+	go func() {
+		_, err := follower.Run(w.ctx, "restart-app")
+		result <- err
+	}()
+	w.notes.await("start two two " + victim.Name)
+	victim.Crash()
+	if err := <-result; err == nil || !strings.Contains(err.Error(), victim.Name+": the outcome is unknown") ||
+		!strings.Contains(err.Error(), "not restarted: ") {
+		t.Fatalf("deploy during a crash: %v", err)
+	}
+	w.awaitApplication(w.primary(victim), "running", func(a api.Application) bool { return a.State == api.ApplicationRunning })
+
+	w.must(os.Remove(w.appFile(victim, "stall")))
+	w.must(w.StartNode(victim))
+	w.must(w.WaitSettled(w.ctx))
+	w.awaitApplication(victim, "running", func(a api.Application) bool { return a.State == api.ApplicationRunning })
+	before := strings.Count(w.notes.read(), "start two two")
+	_, err := follower.Run(w.ctx, "restart-app")
+	w.must(err)
+	if got := w.notes.read(); strings.Count(got, "start two two") != before+3 {
+		t.Errorf("want three more starts than %d:\n%s", before, got)
+	}
 }
