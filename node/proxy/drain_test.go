@@ -83,7 +83,7 @@ func TestDrainWaitsForRequestsButNotStreams(t *testing.T) {
 			if r.URL.Path == "/events" {
 				w.Header().Set("Content-Type", "text/event-stream")
 				_ = http.NewResponseController(w).Flush()
-				<-r.Context().Done()
+				<-t.Context().Done() // the request's context would last for halfCloseGrace
 				return
 			}
 			close(entered)
