@@ -66,6 +66,17 @@ func lowerPriority() {
 	for _, path := range threads {
 		if id, err := strconv.Atoi(filepath.Base(path)); err == nil {
 			_ = unix.Setpriority(unix.PRIO_PROCESS, id, nice)
+			avoidPreempting(id)
 		}
+	}
+}
+
+// avoidPreempting moves a thread from the default scheduling policy to SCHED_BATCH. The thread gets the same share
+// of the CPU, but does not preempt the node or the application when it wakes up. On a busy host, requests then
+// arrive in larger groups, which cost less.
+func avoidPreempting(thread int) {
+	if attr, err := unix.SchedGetAttr(thread, 0); err == nil && attr.Policy == unix.SCHED_NORMAL {
+		attr.Policy = unix.SCHED_BATCH
+		_ = unix.SchedSetAttr(thread, attr, 0) // only an optimization
 	}
 }
