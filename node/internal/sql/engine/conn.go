@@ -105,11 +105,25 @@ func (c *conn) writing() bool { return c.c.writing != 0 }
 // read-only after the fence is removed.
 func (c *conn) fenced() bool { return !c.readonly && C.connection_read_only(c.c) != 0 }
 
-// takeCommits returns the number of commits since the last call.
+// takeCommits returns the number of commits since the last call. The node confirms only these, so none may be
+// missed. That includes commits to a file that is not in WAL mode, such as one that has just replaced the
+// database, for which SQLite does not call the WAL hook.
 func (c *conn) takeCommits() int {
-	n := int(c.c.commits)
-	c.c.commits = 0
+	n, committing := int(c.c.commits), c.c.committing != 0
+	c.c.commits, c.c.committing = 0, 0
+	if n == 0 && committing && !c.usesWAL() {
+		return 1
+	}
 	return n
+}
+
+// usesWAL reports whether the connection is known to be in WAL mode.
+func (c *conn) usesWAL() (wal bool) {
+	err := c.query("PRAGMA main.journal_mode", func(row []any) error {
+		wal = row[0] == "wal"
+		return nil
+	})
+	return wal && err == nil
 }
 
 // counters returns the client's values of the SQL functions that report on earlier statements.

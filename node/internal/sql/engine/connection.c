@@ -58,6 +58,14 @@ static int committed(void *arg, sqlite3 *db, const char *schema, int frames) {
 	return OK;
 }
 
+/* committing is the commit hook. Unlike the WAL hook, it also runs if the file is not in WAL mode, and if the
+** transaction has changed nothing. */
+static int committing(void *arg) {
+	struct connection *c = arg;
+	c->committing = 1;
+	return OK;
+}
+
 /* observe copies SQLite's state to c. It also reinstalls the busy handler, which PRAGMA busy_timeout replaces. */
 static void observe(struct connection *c) {
 	c->autocommit = sqlite3_get_autocommit(c->db);
@@ -83,6 +91,7 @@ int connection_open(struct connection *c, const char *path, int write, int max_v
 	sqlite3_limit(c->db, LIMIT_THREADS, 0);
 	sqlite3_progress_handler(c->db, PROGRESS_INTERVAL, progress, c);
 	sqlite3_wal_hook(c->db, committed, c);
+	sqlite3_commit_hook(c->db, committing, c);
 	sqlite3_set_authorizer(c->db, authorize, c);
 	if ((rc = register_functions(c)) != OK) return rc;
 	/* Keep temporary data in memory, so that a large sort cannot fill the disk. Commits do not sync, because

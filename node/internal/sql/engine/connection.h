@@ -23,7 +23,8 @@ enum { ROW_UNREADABLE = -1 };
 
 struct connection {
 	sqlite3 *db;
-	int commits;
+	int commits;    /* commits that have written to the WAL */
+	int committing; /* a write transaction has reached its commit, in any journal mode */
 	int internal; /* the engine's own SQL is running, which the authorizer does not check */
 
 	/* The state after the last call that may have changed it. */

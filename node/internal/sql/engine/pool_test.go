@@ -245,3 +245,21 @@ func BenchmarkExecute(b *testing.B) {
 		})
 	}
 }
+
+// A commit is reported to the node even if the file at the path is not in WAL mode. Otherwise the client would
+// get a success that no quorum has confirmed.
+func TestCommitWithoutWAL(t *testing.T) {
+	c := newClient(t)
+	if c.want("", "DELETE FROM t WHERE id = 99"); c.commits != 0 {
+		t.Errorf("%d commits for a statement that changed nothing", c.commits)
+	}
+	c = c.another()
+	c.task.Path += ".plain"
+	c.application("CREATE TABLE plain(a)")
+	c.want("delete", "PRAGMA journal_mode")
+	for _, statements := range [][]string{{"INSERT INTO plain VALUES(1)"}, {"BEGIN", "INSERT INTO plain VALUES(2)", "COMMIT"}} {
+		if c.want("", statements...); c.commits != 1 {
+			t.Errorf("%q: %d commits, want 1", statements, c.commits)
+		}
+	}
+}

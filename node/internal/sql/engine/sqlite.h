@@ -74,6 +74,7 @@ typedef void sql_function(sqlite3_context *, int, sqlite3_value **);
 #pragma weak sqlite3_user_data
 #pragma weak sqlite3_value_text
 #pragma weak sqlite3_wal_hook
+void *sqlite3_commit_hook(sqlite3 *, int (*)(void *), void *);
 
 int sqlite3_bind_blob(sqlite3_stmt *, int, const void *, int, void (*)(void *));
 int sqlite3_bind_double(sqlite3_stmt *, int, double);
