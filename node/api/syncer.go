@@ -132,5 +132,6 @@ func (s *Syncer) roundTrip() (Synced, error) {
 		return Synced{}, fmt.Errorf("sync connection to node at %s: %w", s.client.Address, err)
 	}
 	var synced Synced
-	return synced, s.client.decodeResponse(status, body, &synced)
+	err = s.client.decodeResponse(status, body, &synced)
+	return synced, err
 }

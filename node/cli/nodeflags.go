@@ -209,7 +209,7 @@ func (a *app) run(configure func(*app) (node.Config, error), model *kong.Applica
 func (a *app) secretWarnings() (warnings []string) {
 	for i, arg := range a.args {
 		next := ""
-		if i+1 < len(a.args) {
+		if i+1 < len(a.args) && !strings.Contains(arg, "=") {
 			next = a.args[i+1]
 		}
 		switch {

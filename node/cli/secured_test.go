@@ -328,6 +328,7 @@ func TestSecretsOnTheCommandLine(t *testing.T) {
 		{[]string{"run", "--token=lsn1-x", "--nats=nats://u:p@h:1"}, 2},
 		{[]string{"run", "--token-file", "x", "--nats=nats://h:1"}, 0},
 		{[]string{"run", "--nats-ca", "/srv/ca@home.pem"}, 0},
+		{[]string{"run", "--nats=nats://h:1", "--archive=sftp://u@h/x"}, 0},
 	} {
 		a.args = tt.args
 		got := a.secretWarnings()
