@@ -20,12 +20,13 @@ import (
 
 type nodeConfig = node.Config
 
-// runNode runs a node until it stops or ctx is canceled. Meanwhile it adapts GOMAXPROCS to the load and
-// reaps orphaned processes.
+// runNode runs a node until it stops or ctx is canceled. Meanwhile it adapts GOMAXPROCS and garbage
+// collection to the load, and reaps orphaned processes.
 func runNode(ctx context.Context, cfg node.Config) error {
 	adapting, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() { maxprocs.Adapt(adapting) })
+	wg.Go(func() { maxprocs.PaceGC(adapting) })
 	wg.Go(func() { reaper.Orphans(adapting) })
 	defer wg.Wait()
 	defer stop()

@@ -1,4 +1,4 @@
-// Package maxprocs adapts GOMAXPROCS to the load of the process.
+// Package maxprocs adapts GOMAXPROCS and garbage collection (see [PaceGC]) to the load of the process.
 //
 // Under light load it sets GOMAXPROCS to 1. A commit then passes from one goroutine to the next without
 // waking another thread at each step, which costs more than the work itself. (The Go scheduler wakes a

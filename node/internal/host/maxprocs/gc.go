@@ -1,0 +1,77 @@
+package maxprocs
+
+import (
+	"context"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"time"
+)
+
+const (
+	// Two collections within burstGap start a burst, which ends after calmGap without a collection.
+	burstGap = 100 * time.Millisecond
+	calmGap  = 3 * time.Second
+	// burstPercent replaces Go's default GC percentage during a burst.
+	burstPercent   = 300
+	defaultPercent = 100
+	// maxSmallHeap is the largest live heap for which burstPercent applies, which limits the extra memory to twice
+	// this size. A larger heap is collected rarely enough.
+	maxSmallHeap = 12 << 20
+)
+
+// PaceGC makes garbage collections less frequent while a small heap is being collected many times per second,
+// until ctx is canceled. It also calls [Boost] when such a burst starts, which is sooner than [Adapt] would
+// notice the load. After the burst, it returns the extra memory to the operating system.
+//
+// It returns immediately if GOGC is set in the environment. A program should call it only once, and a library
+// not at all.
+func PaceGC(ctx context.Context) {
+	if os.Getenv("GOGC") != "" {
+		return
+	}
+	defer debug.SetGCPercent(defaultPercent)
+	var last time.Time
+	var calm <-chan time.Time // non-nil during a burst
+	for collected := nextGC(); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-calm:
+			calm = nil
+			debug.SetGCPercent(defaultPercent)
+			debug.FreeOSMemory()
+		case <-collected:
+			collected = nextGC()
+			small, bursting := liveHeap() <= maxSmallHeap, calm != nil
+			switch {
+			case small && bursting:
+				calm = time.After(calmGap)
+			case small && time.Since(last) < burstGap:
+				calm = time.After(calmGap)
+				debug.SetGCPercent(burstPercent)
+				Boost()
+			case bursting:
+				calm = nil
+				debug.SetGCPercent(defaultPercent)
+			}
+			last = time.Now()
+		}
+	}
+}
+
+// nextGC returns a channel that is closed after a future garbage collection, normally the next one.
+func nextGC() <-chan struct{} {
+	collected := make(chan struct{})
+	// The object holds a pointer, so that the allocator does not combine it with others that stay reachable.
+	runtime.AddCleanup(new(*byte), func(c chan struct{}) { close(c) }, collected)
+	return collected
+}
+
+// liveHeap returns the number of bytes that the latest garbage collection found reachable.
+func liveHeap() uint64 {
+	sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(sample)
+	return sample[0].Value.Uint64()
+}

@@ -1,0 +1,41 @@
+package maxprocs
+
+import (
+	"context"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"sync"
+	"testing"
+	"time"
+)
+
+// The GC percentage is raised only while a small heap is collected often.
+func TestPaceGC(t *testing.T) {
+	t.Setenv("GOGC", "")
+	defer debug.SetGCPercent(debug.SetGCPercent(defaultPercent))
+	ctx, stop := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	wg.Go(func() { PaceGC(ctx) })
+	defer wg.Wait()
+	defer stop()
+	until := func(want uint64, step func()) {
+		t.Helper()
+		percent := []metrics.Sample{{Name: "/gc/gogc:percent"}}
+		for limit := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
+			if metrics.Read(percent); percent[0].Value.Uint64() == want {
+				return
+			}
+			if time.Now().After(limit) {
+				t.Fatalf("the GC percentage is %d, want %d", percent[0].Value.Uint64(), want)
+			}
+			step()
+		}
+	}
+	until(burstPercent, runtime.GC)
+	large := make([]byte, 2*maxSmallHeap)
+	until(defaultPercent, runtime.GC)
+	runtime.KeepAlive(large)
+	until(burstPercent, runtime.GC)
+	until(defaultPercent, func() {})
+}
