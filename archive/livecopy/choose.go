@@ -24,6 +24,8 @@ const (
 type answer struct {
 	began time.Time // when the poll started; zero if no poll has finished
 	head  restore.Head
+	// unconfirmed is the period before began in which head may lack archived commits; see [restore.Trail.Poll].
+	unconfirmed time.Duration
 	// continues reports whether a Litestream replica still holds the history that the replica follows.
 	continues bool
 	err       error
@@ -102,9 +104,10 @@ type assessment struct {
 // replica's position, if known.
 //
 // Freshness requires that one destination's newest state is the replica's and that none has a newer one. If
-// every destination has answered, the replica is then current as of the earliest poll. Otherwise the missing
-// destination may have newer commits, and the one that answers may be stale. The only evidence is then the
-// commit time, so the lag of an idle database grows until every destination answers again.
+// every destination has answered, the replica is then current as of the earliest time that a poll has
+// confirmed. Otherwise the missing destination may have newer commits, and the one that answers may be stale.
+// The only evidence is then the commit time, so the lag of an idle database grows until every destination
+// answers again.
 func assess(answers []answer, replica restore.Head, committed time.Time) assessment {
 	s := assessment{errs: make([]error, len(answers)), complete: true}
 	usable := candidates(answers, replica)
@@ -115,8 +118,8 @@ func assess(answers []answer, replica restore.Head, committed time.Time) assessm
 			s.complete = false
 			continue
 		}
-		if earliest.IsZero() || a.began.Before(earliest) {
-			earliest = a.began
+		if at := a.began.Add(-a.unconfirmed); earliest.IsZero() || at.Before(earliest) {
+			earliest = at
 		}
 		if a.relate(replica) == same {
 			held = true

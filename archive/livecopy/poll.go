@@ -60,7 +60,11 @@ func (d *destination) poll(ctx context.Context, fingerprints []restore.Fingerpri
 		}
 		d.trail = restore.NewTrail(source)
 	}
-	if a.head, a.err = d.trail.Head(ctx); a.err == nil && len(a.head.Fingerprints) > 0 {
+	var complete time.Time
+	if a.head, complete, a.err = d.trail.Poll(ctx); a.err == nil && complete.Before(a.began) {
+		a.unconfirmed = a.began.Sub(complete)
+	}
+	if a.err == nil && len(a.head.Fingerprints) > 0 {
 		if a.continues = len(fingerprints) > 0 && a.head.Fingerprints[0] == fingerprints[0]; !a.continues {
 			a.continues, a.err = d.trail.Continues(ctx, fingerprints)
 		}

@@ -29,8 +29,11 @@ type tip struct {
 // Head returns the destination's newest state. Every call confirms that the object with that state exists, so
 // an archive that has vanished is an error and never looks idle. An idle archive costs two small list requests
 // and one request for that object. The error wraps [ErrNoDatabase] or [ErrMissing] if nothing is archived.
-func (t *Trail) Head(ctx context.Context) (Head, error) {
-	valid, err := t.refreshTip(ctx)
+func (t *Trail) Head(ctx context.Context) (Head, error) { return t.head(ctx, false) }
+
+// head implements Head and, if mayProbe is set, [Trail.Poll].
+func (t *Trail) head(ctx context.Context, mayProbe bool) (Head, error) {
+	valid, err := t.refreshTip(ctx, mayProbe)
 	if err == nil && !valid {
 		t.tip, err = t.source.loadTip(ctx)
 	}
@@ -120,7 +123,7 @@ func (s *Source) readHead(ctx context.Context, t *tip, last Step) (Head, error) 
 
 // refreshTip adds the raw segments that were archived since the last poll to t.tip. It returns false if the
 // tip must be loaded again because anything else has changed, or because an object that it knows is gone.
-func (t *Trail) refreshTip(ctx context.Context) (valid bool, err error) {
+func (t *Trail) refreshTip(ctx context.Context, mayProbe bool) (valid bool, err error) {
 	tip := t.tip
 	if tip == nil || len(tip.folder.Objects) == 0 && time.Since(tip.polled) > maxUnobserved {
 		return false, nil
@@ -130,6 +133,9 @@ func (t *Trail) refreshTip(ctx context.Context) (valid bool, err error) {
 	prefix, known := listed.Level(layout.LevelRaw), tip.folder.Objects
 	if len(known) > 0 {
 		after = prefix + known[len(known)-1].Min.String() // includes that segment
+		if mayProbe {
+			ctx = t.probe.Allow(ctx, tip.probeRequest())
+		}
 	}
 	if err := t.source.list(ctx, &listed, prefix, strings.TrimPrefix(prefix, listed.Prefix+"/"), after); err != nil {
 		return false, err

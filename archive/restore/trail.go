@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/lsnode/lsnode/archive/internal/probe"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -34,6 +35,7 @@ type Trail struct {
 	source *Source
 	tip    *tip // nil until the first successful poll
 	avoid  avoided
+	probe  probe.Tail // used only by Poll
 }
 
 // avoided holds the keys of all objects of an incremental plan that failed because one of them was damaged.

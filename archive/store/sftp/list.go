@@ -11,9 +11,20 @@ import (
 )
 
 // List implements [store.Store]. SFTP cannot read part of a directory, so List reads each directory
-// completely, unless it is large and known to be unchanged; see [tails].
+// completely, unless it is large and known to be unchanged; see [tails]. A live replica may
+// also allow [Store.probeTail].
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return store.Listing(prefix, s.options.Observer, func(yield func(store.Object, error) bool) error {
+		if found, ok, err := s.probeTail(ctx, prefix); err != nil {
+			return s.classify(fmt.Errorf("look for new files in %s: %w", s.path(prefix), err))
+		} else if ok {
+			for _, o := range found {
+				if !yield(o, nil) {
+					break
+				}
+			}
+			return nil
+		}
 		read := func(dir, from string) ([]fs.DirEntry, error) { return s.readDir(ctx, dir, from) }
 		return s.classify(files.ListFrom(ctx, read, prefix, after, delimited, yield))
 	})

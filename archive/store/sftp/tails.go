@@ -39,6 +39,7 @@ type tail struct {
 	modified time.Time // the directory's modification time; zero if unknown
 	seen     time.Time // local time at which modified was first seen
 	read     time.Time // local time at which the read started; zero if entries must not be reused
+	size     int       // number of entries in the directory
 	from     string
 	entries  []fs.FileInfo // all entries that files.Wanted accepts for from
 }
@@ -74,7 +75,7 @@ func (t *tails) read(c dirReader, dir, from string) ([]fs.FileInfo, error) {
 	if from == "" || len(all) < files.LargeDir || len(entries) > maxTailEntries {
 		return entries, nil
 	}
-	next := tail{modified: last.modified, seen: last.seen, from: from}
+	next := tail{modified: last.modified, seen: last.seen, size: len(all), from: from}
 	// Gateways to object stores do not update a directory's time. A file that is newer than its directory
 	// reveals such a server.
 	if !slices.ContainsFunc(all, func(e fs.FileInfo) bool { return e.ModTime().After(last.modified.Add(maxSkew)) }) {
@@ -87,6 +88,13 @@ func (t *tails) read(c dirReader, dir, from string) ([]fs.FileInfo, error) {
 	}
 	t.byDir[dir] = next
 	return entries, nil
+}
+
+// size returns the number of entries that dir had when it was last found to be large, or 0 if it never was.
+func (t *tails) size(dir string) int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.byDir[dir].size
 }
 
 // wanted returns a new slice with the entries that [files.Wanted] accepts.

@@ -1,0 +1,18 @@
+package livecopy
+
+import (
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// A poll that only probed for new segments is no evidence for the period that it could not confirm.
+func TestUnconfirmedPoll(t *testing.T) {
+	now, head := time.Now(), restore.Head{Position: walstream.Position{Epoch: 1, TXID: 5, Checksum: 7}}
+	answers := []answer{{began: now, head: head}, {began: now, head: head, unconfirmed: 4 * time.Second}}
+	if lag := now.Sub(assess(answers, head, now).current); lag != 4*time.Second {
+		t.Errorf("lag %s, want 4s", lag)
+	}
+}

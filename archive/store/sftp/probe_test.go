@@ -1,0 +1,73 @@
+package sftp_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/archivetest"
+	"github.com/lsnode/lsnode/archive/layout"
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store/dir"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// A replica's poll of a busy archive transfers the same amount of data whatever the number of old segments. It
+// also finds a segment that is too long to guess, and a new epoch.
+func TestPollCost(t *testing.T) {
+	const sftpServer, old = "/usr/lib/openssh/sftp-server", 2000
+	if _, err := os.Stat(sftpServer); err != nil {
+		t.Skip(err)
+	}
+	root, responses := t.TempDir(), filepath.Join(t.TempDir(), "responses")
+	server := serve(t, sftpServer+" | tee -a "+responses)
+	writer, err := dir.New(root, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := archivetest.Build(t, writer, "app", fmt.Sprintf("epoch 1\nsnapshot 1\nraw 2-%d", old))
+	folder := layout.EpochFolder("app", 1, true)
+	for txid := walstream.TXID(2); txid < old; txid++ {
+		key := folder.Key(layout.Segment{Min: txid - 1, Max: txid - 1})
+		if err := os.WriteFile(filepath.Join(root, key), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	trail, end := restore.NewTrail(restore.NewSource(open(t, options(server, root)), "app")), old
+	// update archives segments of the given lengths and polls once.
+	update := func(lengths ...int) (transferred int64) {
+		t.Helper()
+		for _, n := range lengths {
+			w.Run(fmt.Sprintf("raw %d-%d", end+1, end+n))
+			end += n
+		}
+		_ = os.Truncate(responses, 0) // The file does not exist before the first poll.
+		head, _, err := trail.Poll(t.Context())
+		if err != nil || head.Position.TXID != walstream.TXID(end) {
+			t.Fatalf("head %s, %v; want transaction %d", head.Position, err, end)
+		}
+		info, err := os.Stat(responses)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return info.Size()
+	}
+	listing := update(1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1)
+	update(1)
+	for _, lengths := range [][]int{{1}, {3}, {2, 20}} {
+		if got := update(lengths...); got > listing/10 {
+			t.Errorf("segments %v: %d bytes, and a full listing has %d", lengths, got, listing)
+		}
+	}
+	w.Run(fmt.Sprintf("raw %d-%d", end+1, end+200))
+	end += 200
+	later := time.Now().Add(5 * time.Second) // instead of waiting for the next second
+	if err := os.Chtimes(filepath.Join(root, folder.Level(layout.LevelRaw)), later, later); err != nil {
+		t.Fatal(err)
+	}
+	update()
+	w.Run(fmt.Sprintf("epoch 2 parent 1 branch %d", end))
+	update(1)
+}
