@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/archive/layout"
+	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
@@ -81,8 +82,11 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 			return cluster.Origin{}, err
 		}
 	}
-	r := &bootstrapRestore{bootstrap: b, sources: ownership.RestoreSources()}
-	if err := r.plan(ctx); err != nil {
+	r := &bootstrapRestore{bootstrap: b}
+	if err := ownership.withResponsiveSources(ctx, func(ctx context.Context, sources []restore.Place) error {
+		r.sources, r.planned = sources, nil
+		return r.plan(ctx)
+	}); err != nil {
 		return cluster.Origin{}, err
 	}
 	if len(ownership.Owned) == 0 && len(r.planned) > 0 && !b.Config.Adopt {

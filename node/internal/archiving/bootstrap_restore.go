@@ -129,7 +129,12 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 		return err
 	}
 	r.epoch = max(r.epoch, newest)
-	if _, err := r.bootstrap.Databases.Registry.AssignPath(name, r.fileName(ctx, name, newest)); err != nil {
+	fileName := r.fileName(ctx, name, newest)
+	// A canceled lookup finds no name, and AssignPath would record the default name permanently.
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if _, err := r.bootstrap.Databases.Registry.AssignPath(name, fileName); err != nil {
 		return err
 	}
 	d, err := r.bootstrap.Databases.Get(name)

@@ -21,6 +21,7 @@ type Ownership struct {
 
 	opts     OwnershipOptions
 	readable []readableDestination // all readable destinations
+	silent   []string              // URLs of the readable destinations that have since stopped responding
 }
 
 // DestinationOwner is the owner record of one destination.
@@ -133,7 +134,7 @@ func (p *Ownership) URLs() string {
 // the unowned ones are omitted because their content is of unknown origin.
 func (p *Ownership) RestoreSources() (all []restore.Place) {
 	for _, at := range p.readable {
-		if !at.unowned || len(p.Owned) == 0 {
+		if !p.isSilent(at) && (!at.unowned || len(p.Owned) == 0) {
 			all = append(all, restore.Place{URL: at.store.URL(),
 				Open: func(context.Context) (store.Store, error) { return at.store, nil }})
 		}
@@ -191,6 +192,10 @@ func (p *Ownership) Renew(ctx context.Context, floor uint64) error {
 func (p *Ownership) writeAll(write func(readableDestination) error) error {
 	var errs []error
 	for _, at := range p.readable {
+		if p.isSilent(at) {
+			errs = append(errs, fmt.Errorf("%s: %w", at.store.URL(), restore.ErrNoResponse))
+			continue
+		}
 		err := write(at)
 		if errors.Is(err, owner.ErrForeign) || errors.Is(err, store.ErrChanged) {
 			return err

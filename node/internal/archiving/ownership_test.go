@@ -42,3 +42,43 @@ func TestOwnershipSilentDestination(t *testing.T) {
 		}
 	})
 }
+
+// namedStore is a memory store with a URL of its own.
+type namedStore struct {
+	*store.Memory
+	url string
+}
+
+func (s namedStore) URL() string { return s.url }
+
+// A bootstrap drops a destination that hangs after its first response, but not one that is merely slow.
+func TestOwnershipDestinationHangsLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		key := []byte(strings.Repeat("k", 32))
+		stores := map[string]*store.Memory{"first": store.NewMemory(nil), "second": store.NewMemory(nil)}
+		for _, st := range stores {
+			dbtest.Must(t, owner.Claim(t.Context(), st, "cluster", key))
+		}
+		var log strings.Builder
+		p, err := FindOwnership(t.Context(), OwnershipOptions{URLs: []string{"first", "second"}, Key: key,
+			Open:   func(_ context.Context, url string) (store.Store, error) { return namedStore{stores[url], url}, nil },
+			Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		dbtest.Must(t, err)
+		dbtest.Must(t, p.withResponsiveSources(t.Context(), func(ctx context.Context, _ []restore.Place) error {
+			return store.Pause(ctx, 5*time.Minute)
+		}))
+		if len(p.RestoreSources()) != 2 {
+			t.Fatal("a slow read dropped a destination that responds")
+		}
+		stores["first"].Inject(store.Fault{Delay: time.Hour})
+		began := time.Now()
+		dbtest.Must(t, p.withResponsiveSources(t.Context(), func(ctx context.Context, sources []restore.Place) error {
+			_, err := restore.DatabasesIn(ctx, sources)
+			return err
+		}))
+		dbtest.Must(t, p.Renew(t.Context(), 100))
+		if waited := time.Since(began); waited > 15*time.Second || !strings.Contains(log.String(), `newer commits" archive=first`) {
+			t.Errorf("waited %s and logged:\n%s", waited, &log)
+		}
+	})
+}
