@@ -40,7 +40,7 @@ func (d *fakeDir) Existing(keys []string) ([]store.Object, error) {
 // long to guess and leaves the directory's time unchanged. It finds every segment soon.
 func TestCompleteOnlyOnEvidence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const guesses, seed, polls = 8, 1, 5000
+		const guesses, seed, polls = 8, 1, 2000
 		rng := rand.New(rand.NewPCG(seed, 0))
 		d := &fakeDir{ends: []int{1}, published: []time.Time{time.Now()}}
 		next := func(key string) (keys []string) {
@@ -54,7 +54,9 @@ func TestCompleteOnlyOnEvidence(t *testing.T) {
 		known, listings, hidden := 0, 0, 0 // known is an index in d.ends
 		for i := range polls {
 			if busy := i%200 < 150; busy && rng.IntN(2) == 0 {
-				d.add(1 + rng.IntN(guesses+1)) // sometimes too long
+				for range 1 + rng.IntN(2) {
+					d.add(1 + rng.IntN(guesses+1)) // sometimes too long
+				}
 			}
 			time.Sleep(200 * time.Millisecond)
 			began, before := time.Now(), known
