@@ -33,18 +33,18 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	if c.SoleVoter() {
 		done, err := c.addSuccessorVoter(ctx)
 		if err != nil {
-			return fmt.Errorf("leave cluster: %w", err)
+			return fmt.Errorf("leave the cluster: %w", err)
 		}
 		defer done()
 	}
 	if c.State().Primary.Node == c.Self() {
 		if err := c.StepDown(ctx); err != nil && !errors.Is(err, member.ErrNoPrimary) {
-			return fmt.Errorf("leave cluster: %w", err)
+			return fmt.Errorf("leave the cluster: %w", err)
 		}
 	}
 	if _, err := member.Lead(ctx, c.Member, methodRemove, member.IDRequest{ID: c.Self()}, c.removeMember); err != nil &&
 		!errors.Is(err, member.ErrUnknownNode) {
-		return fmt.Errorf("leave cluster: %w", err)
+		return fmt.Errorf("leave the cluster: %w", err)
 	}
 	c.SetRemoved(member.ErrRemoved)
 	return nil

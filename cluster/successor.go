@@ -109,7 +109,8 @@ func (t *primary) checkEligible(node string, voters []string) error {
 	case t.c.State().Nodes[node].NoPromote:
 		return fmt.Errorf("node %s: %w: it runs with --no-promote", name, member.ErrInvalid)
 	case !slices.Contains(voters, node):
-		return fmt.Errorf("node %s: %w", name, member.ErrNotVoter)
+		return fmt.Errorf("node %s: %w; it is a read replica or is still joining, so choose another node", name,
+			member.ErrNotVoter)
 	case !t.keeper.Fresh(node):
 		return fmt.Errorf("node %s: %w", name, member.ErrUnreachable)
 	case !t.data.CaughtUp(node):

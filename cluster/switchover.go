@@ -40,7 +40,7 @@ func (c *Cluster) requestSwitchover(ctx context.Context, to string,
 	if to != "" {
 		n, ok := c.State().Find(to)
 		if !ok {
-			return fmt.Errorf("switch over to %s: %w", to, member.ErrUnknownNode)
+			return fmt.Errorf("switch over to %s: %w; lsnode status lists the members", to, member.ErrUnknownNode)
 		}
 		target = n.ID
 	}

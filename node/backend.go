@@ -179,11 +179,17 @@ func toAPIError(err error) error {
 		cluster.ErrRotating: api.ErrRefused,
 	} {
 		if errors.Is(err, from) {
-			return fmt.Errorf("%w: %w", to, err)
+			return classifiedError{err, to}
 		}
 	}
 	return err
 }
+
+// classifiedError also matches class, an error of package api, without adding that error's text to the message.
+type classifiedError struct{ err, class error }
+
+func (e classifiedError) Error() string   { return e.err.Error() }
+func (e classifiedError) Unwrap() []error { return []error{e.class, e.err} }
 
 var _ api.Backend = (*Node)(nil)
 

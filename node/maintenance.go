@@ -42,8 +42,8 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 		return fmt.Errorf("register %s: %w", name, err)
 	}
 	if st, err := os.Stat(path); !filepath.IsAbs(path) || err != nil || !st.Mode().IsRegular() {
-		return fmt.Errorf("register %s: %w: %q is not a file on this node's host; pass its absolute path", name, api.ErrRefused,
-			path)
+		return fmt.Errorf("register %s: %w: %q is not a file on this node's host; create the database first, "+
+			"and pass its absolute path", name, api.ErrRefused, path)
 	}
 	wasUnregistered := n.cluster.State().IsUnregistered(name)
 	if n.databases.Known(name) != nil && !wasUnregistered {

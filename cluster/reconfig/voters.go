@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -167,15 +168,35 @@ func (vs *Voters) MajorityOf(voters []string) error {
 	// Ignore the archive voter: every quorum with it also includes a host.
 	voters = slices.DeleteFunc(slices.Clone(voters), archivevoter.Is)
 	have, keepers := 0, vs.member.State().Keepers(voters)
+	var behind []string
 	for _, v := range keepers {
 		if vs.copies.CaughtUp(v) {
 			have++
+		} else {
+			behind = append(behind, vs.member.NameOf(v))
 		}
 	}
 	if have < state.Caught(len(voters), len(voters)-len(keepers)) {
-		return fmt.Errorf("leave %d voters: %w: %d of them are up to date", len(voters), member.ErrNotCaughtUp, have)
+		return tooFewCaughtUp{have: have, voters: len(voters), behind: behind}
 	}
 	return nil
+}
+
+// tooFewCaughtUp is the error of [Voters.MajorityOf].
+type tooFewCaughtUp struct {
+	have, voters int
+	behind       []string // names of the voters that are down or lack commits
+}
+
+func (e tooFewCaughtUp) Unwrap() error { return member.ErrNotCaughtUp }
+
+func (e tooFewCaughtUp) Error() string {
+	text := fmt.Sprintf("only %d of the %d resulting voters would have all commits", e.have, e.voters)
+	if len(e.behind) == 0 {
+		return text + "; add a host first"
+	}
+	return fmt.Sprintf("%s; wait until %s is running and has caught up, or run lsnode remove if it is permanently lost",
+		text, strings.Join(e.behind, " or "))
 }
 
 // AwaitCaughtUp retries the check function while it fails with [member.ErrNotCaughtUp], for up to one lease

@@ -104,7 +104,7 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 			return nil, err
 		}
 		if len(names) == 0 {
-			return nil, fmt.Errorf("read %s: %w", strings.Join(urls, ", "), restore.ErrNoDatabase)
+			return nil, fmt.Errorf("read %s: %s", strings.Join(urls, ", "), emptyArchive)
 		}
 	}
 	var all []*archiveLocation
@@ -125,6 +125,10 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 	}
 	return all, nil
 }
+
+// emptyArchive describes a location without backups. That is an error, because an archive that lost its
+// content looks the same as a new one.
+const emptyArchive = "the location is readable but has no backups; this is normal until a node has archived there"
 
 // noteWaiting tells the operator that a destination is slow to respond.
 func (a *app) noteWaiting(url string) { a.messagef("waiting for archive destination %s\n", url) }

@@ -97,7 +97,7 @@ func (a *app) main(args []string) int {
 	if err == nil || errors.Is(err, errShown) {
 		return 0
 	}
-	a.messagef("lsnode: %v\n", err)
+	a.messagef("lsnode: %s\n", errorText(err))
 	if status, ended := childStatus(err); ended {
 		return status
 	}

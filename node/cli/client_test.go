@@ -338,7 +338,7 @@ func TestChanges(t *testing.T) {
 		{"switchover", "switchover ", "n1\n", ""},
 		{"remove n2", "remove n2", "", "n2 is no longer a member. Its replicas stay read-only until you run \"lsnode release PATH\" on its host.\n"},
 		{"pause", "pause", "", "Failover is paused: if the primary fails, no other node takes over until you run lsnode resume.\n"},
-		{"resume", "resume", "", ""},
+		{"resume", "resume", "", "Automatic failover is enabled.\n"},
 		{"reseed n2", "reseed n2", "", ""},
 		{"register main=/srv/m.db", "register main /srv/m.db", "main\n", ""},
 		{"unregister app", "unregister app", "", "app is no longer replicated. Its files stay read-only on all nodes; to make one an ordinary database again, run:\n  lsnode release /srv/app.db\n"},

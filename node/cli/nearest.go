@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -16,8 +17,17 @@ var unknownCommandError = regexp.MustCompile(`^unexpected argument (\S+)$`)
 var mistypedCommand = regexp.MustCompile(`^unexpected argument ([^\s,]+)`)
 
 // suggest improves an unknown-command error. It names the command for a word in synonyms, and otherwise
-// appends the most similar command if kong made no suggestion.
+// appends the most similar command if kong made no suggestion. It also explains how to name a switchover's
+// target and how to reload the configuration.
 func suggest(err error, model *kong.Application, at *kong.ParseError) error {
+	if word := mistypedCommand.FindStringSubmatch(err.Error()); word != nil && at != nil && at.Context != nil {
+		switch command := commandOf(at.Context); {
+		case command == "switchover":
+			return fmt.Errorf("%w; to choose the new primary, pass --to %s", err, word[1])
+		case word[1] == "reload" && (command == "" || command == "config"):
+			return errors.New(`unknown command "reload"; run "systemctl reload lsnode", or send the node SIGHUP`)
+		}
+	}
 	if word := mistypedCommand.FindStringSubmatch(err.Error()); word != nil && synonyms[word[1]] != "" &&
 		(at == nil || at.Context == nil || at.Context.Selected() == nil) {
 		return fmt.Errorf("unknown command %q; did you mean %q?", word[1], synonyms[word[1]])

@@ -40,5 +40,5 @@ func (c *resumeCmd) Run(a *app) error {
 	if err != nil {
 		return fmt.Errorf("resume failover: %w", err)
 	}
-	return c.show(a, map[string]bool{"paused": false}, func() error { return nil })
+	return c.showMessage(a, map[string]bool{"paused": false}, "Automatic failover is enabled.\n")
 }

@@ -88,10 +88,10 @@ func (c *rollbackCmd) confirm(a *app, preview api.RolledBack) (api.Point, error)
 	if err != nil {
 		return api.Point{}, err
 	}
-	a.messagef("%s is at commit %d. Rolling back to commit %d (%s) undoes %d commits, and any made in the meantime,\n"+
+	a.messagef("%s is at commit %d. Rolling back to commit %d (%s) undoes %s, and any made in the meantime,\n"+
 		"in one new transaction on all nodes. Applications keep running.\n"+
 		"The undone commits stay in the archive, where lsnode restore or another rollback can recover them.\n",
-		c.DB, uint64(from), uint64(to), localTime(preview.Time), uint64(from-to))
+		c.DB, uint64(from), uint64(to), localTime(preview.Time), pluralize(int(from-to), "commit"))
 	return api.Point{TXID: to}, a.confirm(fmt.Sprintf("Roll %s back to commit %d?", c.DB, uint64(to)))
 }
 

@@ -38,6 +38,9 @@ func (c *tokenRotateCmd) Run(a *app) error {
 		return err
 	})
 	if err != nil {
+		if c.Cancel {
+			return fmt.Errorf("cancel token rotation: %w", err)
+		}
 		return fmt.Errorf("rotate token: %w", err)
 	}
 	return c.show(a, done, func() error {

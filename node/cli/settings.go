@@ -182,7 +182,7 @@ func parseValue(n *yaml.Node, environ []string) (fileValue, error) {
 		}
 		return v, nil
 	default:
-		return fileValue{}, errors.New("expected a plain value or a list of plain values")
+		return fileValue{}, errors.New("expected a plain value or a list of plain values; write a pair as NAME=VALUE")
 	}
 }
 

@@ -134,7 +134,7 @@ func TestConfigFileErrors(t *testing.T) {
 		{"twice", "name: n1\nlisten: :1\nname: n2\n", `FILE:3: duplicate key "name", first set on line 1`},
 		{"no value", "name: n1\nlisten:\n", `FILE:2: listen: value is missing`},
 		{"a list for one", "name: [n1, n2]\n", `FILE:1: name: expected one value, not a list`},
-		{"a mapping for one", "name:\n  x: y\n", `FILE:1: name: expected a plain value or a list of plain values`},
+		{"a mapping for one", "name:\n  x: y\n", `FILE:1: name: expected a plain value or a list of plain values; write a pair as NAME=VALUE`},
 		{"nested list", "db:\n  - app.db\n  - [b.db]\n", `FILE:1: db: line 3: expected a plain value`},
 		{"no mapping", "- name\n", `FILE:1: expected lines of the form KEY: VALUE`},
 		{"a word", "name\n", `FILE:1: expected lines of the form KEY: VALUE`},

@@ -15,11 +15,12 @@ import (
 // a file that both the node and the commands read.
 var clientKeys = []string{"http-token-file", "http-ca", "http-client-cert", "http-client-key", "identity"}
 
-// nodeEquivalents maps flags of "lsnode setup" to advice on the node's own setting for the same purpose.
+// nodeEquivalents maps flags of other commands to advice for a node's configuration file that has them.
 var nodeEquivalents = map[string]string{
-	"port": `to serve an application, use "proxy: 0.0.0.0:80=127.0.0.1:3000"; lsnode's own ports are "listen" and "http"`,
-	"user": `set the service's user with "lsnode setup --user"`,
-	"env":  "put the variables in /etc/lsnode/environment",
+	"peers": `only "lsnode join" uses it, which is harmless in a file that all hosts share`,
+	"port":  `to serve an application, use "proxy: 0.0.0.0:80=127.0.0.1:3000"; lsnode's own ports are "listen" and "http"`,
+	"user":  `set the service's user with "lsnode setup --user"`,
+	"env":   "put the variables in /etc/lsnode/environment",
 }
 
 // unusedKeys returns a message for each key of the configuration file that none of the named commands uses.

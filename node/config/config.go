@@ -241,7 +241,8 @@ func (c Config) Validate() error {
 		errs = append(errs, fmt.Errorf("name %q: must be 1 to 64 letters, digits, dots, underscores or hyphens", c.Name))
 	}
 	if c.DataDir == "" {
-		errs = append(errs, errors.New("no data directory specified; pass --data-dir with a directory that only this node uses"))
+		errs = append(errs, errors.New("no data directory specified; pass --data-dir with a directory that only this node uses, "+
+			"or --config with a file that sets it"))
 	}
 	errs = append(errs, c.validateAddresses()...)
 	errs = append(errs, c.validatePorts()...)

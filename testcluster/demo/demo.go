@@ -68,6 +68,9 @@ func Run(ctx context.Context, o Options) (err error) {
 	err = s.run(ctx)
 	err = errors.Join(err, s.shutdown())
 	switch {
+	case err != nil && ctx.Err() != nil:
+		s.screen.logf("Interrupted. Logs and databases are in %s", o.Dir)
+		err = errors.New("the demo was interrupted")
 	case err != nil:
 		s.screen.logf("FAILED. Logs and databases are in %s", o.Dir)
 	case o.Keep:

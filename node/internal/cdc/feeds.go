@@ -190,10 +190,10 @@ func (f *Feeds) Status(all []api.Database) {
 func (f *Feeds) Changes(ctx context.Context, db, since string, tables []string, send func(api.Change) error) error {
 	k := f.lookup(db)
 	if k == nil && !f.Databases.ClusterDatabases()[db] {
-		return fmt.Errorf("changes of %s: %w", db, api.ErrUnknownDatabase)
+		return fmt.Errorf("follow changes of %s: %w", db, api.ErrUnknownDatabase)
 	}
 	if k == nil {
-		return fmt.Errorf("changes of %s: %w: change data capture is not enabled on this node; start it with --changes %s, "+
+		return fmt.Errorf("follow changes of %s: %w: change data capture is not enabled on this node; start it with --changes %s, "+
 			"or use a node that has this setting",
 			db, api.ErrRefused, db)
 	}

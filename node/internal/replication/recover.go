@@ -82,7 +82,7 @@ func Recover(ctx context.Context, dataDir string, logger *slog.Logger, confirm f
 		return err
 	}
 	if survey.hasQuorum() {
-		return fmt.Errorf("recover: %w; start this node instead", ErrMajority)
+		return fmt.Errorf("%w; start this node instead", ErrMajority)
 	}
 	if err := confirm(survey); err != nil {
 		return err

@@ -56,6 +56,9 @@ func parseTime(text string, now time.Time, local *time.Location) (time.Time, err
 	if strings.HasSuffix(lower, " ago") {
 		relative = text[:len(text)-len(" ago")]
 	}
+	if relative != text {
+		relative = article.ReplaceAllString(relative, "1 ")
+	}
 	if ago, err := parseDuration(strings.TrimPrefix(relative, "-")); err == nil && ago >= 0 {
 		return now.Add(-ago), nil
 	} else if err != nil && !errors.Is(err, errNoDuration) {
@@ -66,6 +69,10 @@ func parseTime(text string, now time.Time, local *time.Location) (time.Time, err
 
 var (
 	weekday = regexp.MustCompile(`^(?i:mon|tue|wed|thu|fri|sat|sun)[a-z]*,? `)
+	// article matches the first word of "an hour ago".
+	article = regexp.MustCompile(`^(?i:an?) `)
+	// fullHour matches a time of day without minutes, such as 2pm.
+	fullHour = regexp.MustCompile(`(^| )(\d{1,2}) ?([AaPp][Mm])\b`)
 	// compact matches the ISO 8601 basic format, which has no separators.
 	compact = regexp.MustCompile(`^(\d{4})(\d\d)(\d\d)[Tt](\d\d)(\d\d)(\d\d)`)
 	// yearLast matches the formats of date(1) and git, in which the year follows the time of day.
@@ -79,6 +86,7 @@ var (
 func parseAbsolute(text string, now time.Time, local *time.Location) (time.Time, error) {
 	text = weekday.ReplaceAllString(text, "")
 	text = compact.ReplaceAllString(text, "$1-$2-$3 $4:$5:$6")
+	text = fullHour.ReplaceAllString(text, "$1$2:00$3")
 	text = yearLast.ReplaceAllString(text, "$1 $3 $2$4")
 	dateText, clockText, zoneText := text, "", ""
 	if m := parts.FindStringSubmatch(text); m != nil {
@@ -118,6 +126,9 @@ func parseDate(text string, hasClock bool, today time.Time) (time.Time, error) {
 		if date, err := time.Parse(layout, text); err == nil {
 			return date, nil
 		}
+	}
+	if date, err := time.Parse("Jan 2", text); err == nil { // as in the output of journalctl
+		return time.Time{}, fmt.Errorf(`the year is missing; add it, as in "%s %d 14:00"`, date.Format("Jan 2"), today.Year())
 	}
 	text = strings.ReplaceAll(text, "-", "/")
 	monthFirst, errMonth := time.Parse("1/2/2006", text)

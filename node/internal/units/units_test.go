@@ -66,7 +66,7 @@ func TestParseTime(t *testing.T) {
 			"26.12.2026 02:00", "12/26/2026 2:00 AM", "26/12/2026 2:00", "Dec 26, 2026, 2:00am", "26 December 2026 02:00",
 			"Sat Dec 26 01:00:00 UTC 2026", "Sat Dec 26 02:00:00 2026 +0100", "Sat, 26 Dec 2026 01:00:00 GMT",
 			"Sat 2026-12-26 02:00:00 CET", "26/Dec/2026:02:00:00 +0100", "1798246800", "@1798246800", "1798246800000",
-			"1d", "-24h", "1 day ago", "yesterday 02:00", " 2026-12-26  02:00 ",
+			"1d", "-24h", "1 day ago", "a day ago", "yesterday 02:00", "yesterday 2am", "Dec 26 2026 2 AM", " 2026-12-26  02:00 ",
 		},
 		"2026-12-26T01:00:00.25Z": {"2026-12-26 02:00:00.25", "2026-12-26 02:00:00,250", "1798246800.25"},
 		"2026-12-26T13:00:00Z":    {"2026-12-26 2:00 PM"},
@@ -85,7 +85,7 @@ func TestParseTime(t *testing.T) {
 		"01/02/2026": "write 2026-01-02 or 2026-02-01", "yesterday": "whole day", "2026-10-25 02:30": "twice",
 		"2026-03-29 02:30": "skipped", "2026-12-26 02:00 CST": "abbreviations", "2026-12-26 02:00 No/Where": "unknown time zone",
 		"1 month ago": "months", "": "use", "5": "use", "--1h": "use", "2026-13-01": "use", "2026-02-30": "use",
-		"2026-05-06 25:00:00": "use", "26/12/26": "use", "Dec 26 02:00:00": "use",
+		"2026-05-06 25:00:00": "use", "26/12/26": "use", "Dec 26 02:00:00": "year is missing", "13pm": "use",
 	} {
 		if got, err := ParseTime(in, now, zone); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %s, %v; want an error with %q", in, got, err, want)
