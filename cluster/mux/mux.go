@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/secure"
-	"github.com/lsnode/lsnode/internal/rawio"
+	"github.com/lsnode/lsnode/walstream/rawio"
 )
 
 var (

@@ -19,7 +19,7 @@ const module = "github.com/lsnode/lsnode/"
 // excludes the subpackages.
 var clusterBase = []string{
 	"cluster/aligned", "cluster/archivevoter", "cluster/consensus", "cluster/discover", "cluster/gossip", "cluster/identity", "cluster/internal",
-	"cluster/lease", "cluster/mux", "cluster/promote", "cluster/rpc", "cluster/secure", "cluster/state", "walstream itself", "walstream/durable", "walstream/notify",
+	"cluster/lease", "cluster/mux", "cluster/promote", "cluster/rpc", "cluster/secure", "cluster/state", "walstream itself", "walstream/durable", "walstream/notify", "walstream/rawio",
 }
 
 // clusterBaseAnd returns packages plus clusterBase, for a subpackage of cluster that builds on other
@@ -51,14 +51,14 @@ var allowed = []struct {
 	{"cluster/succession", clusterBaseAnd("cluster/member", "cluster/founding")},
 	{"cluster/reconfig", clusterBaseAnd("cluster/member", "cluster/promise")},
 	{"cluster/joining", clusterBaseAnd("cluster/member", "cluster/founding", "cluster/reconfig", "cluster/rotation", "cluster/recovery")},
-	// From walstream, cluster needs only positions, durable file writes and notifications.
-	{"cluster", []string{"cluster", "walstream itself", "walstream/durable", "walstream/notify"}},
+	// From walstream, cluster needs only positions, durable file writes, notifications and socket I/O.
+	{"cluster", []string{"cluster", "walstream itself", "walstream/durable", "walstream/notify", "walstream/rawio"}},
 	{"archive", []string{"archive", "walstream"}},
+	{"walstream/rawio", nil},
 	{"walstream/sqlitefile", nil},
 	{"walstream/txlog/format", []string{"walstream itself"}},
 	{"walstream/txlog/index", []string{"walstream itself", "walstream/txlog/format"}},
 	{"walstream", []string{"walstream"}},
-	{"internal", nil},
 	{"testcluster", []string{"testcluster", "node", "cluster", "archive", "walstream"}},
 }
 
@@ -124,9 +124,6 @@ func importViolation(dir, path string) string {
 	}
 	target, ours := strings.CutPrefix(path, module)
 	if !ours {
-		return ""
-	}
-	if within(target, "internal") { // These packages depend on no other part of the module.
 		return ""
 	}
 	if target == "node/internal/sql/engine" && dir != "node/cli" && dir != "node" {

@@ -16,9 +16,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/rawio"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/internal/host/listener"
+	"github.com/lsnode/lsnode/walstream/rawio"
 )
 
 // Config configures a [Server].

@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/rawio"
 	"github.com/lsnode/lsnode/node/internal/host/listener"
+	"github.com/lsnode/lsnode/walstream/rawio"
 )
 
 // Limits on the resources that one client can hold.

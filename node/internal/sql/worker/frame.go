@@ -10,7 +10,7 @@ import (
 	"runtime"
 	"sync"
 
-	"github.com/lsnode/lsnode/internal/rawio"
+	"github.com/lsnode/lsnode/walstream/rawio"
 )
 
 // Frame kinds. A frame is its payload length (4 bytes), a call ID (4 bytes), its kind (1 byte) and the
