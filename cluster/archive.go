@@ -14,9 +14,9 @@ func (c *Cluster) SetArchiveVotes(ctx context.Context, wanted bool) error {
 	return c.Propose(ctx, state.Command{SetArchiveVote: &state.SetArchiveVote{Wanted: wanted}})
 }
 
-// Held returns the commits that are stored in the archive voter's record. The result is meaningful only
-// while this node is the Raft leader. A candidate needs it when a target passed to [Data.Advance] names the
-// archive voter as the source of missing commits.
+// Held returns the unarchived commits that the archive voter stores. The result is meaningful only while this
+// node is the Raft leader. A candidate for primary reads them in [Data.Advance] when the archive voter has
+// commits that the candidate lacks.
 func (c *Cluster) Held() archivevoter.Held { return c.archive.Held() }
 
 // ArchiveVote returns the current status of the archive voter.
@@ -25,10 +25,11 @@ func (c *Cluster) ArchiveVote() ArchiveVote {
 	return c.archive.Status(err == nil && t.archive.Holds())
 }
 
-// AwaitArchive blocks until this primary needs the archive as a voter to acknowledge commits, and the
-// object store is ready for another write. The archive is needed when no other host responds, or when the
-// context named urgent is done. The caller cancels that context if a host responds but does not accept the
-// shipped commits. AwaitArchive fails if this node is not primary or cannot use the archive voter.
+// AwaitArchive blocks until this primary needs the archive voter to acknowledge commits, and the object store
+// is ready for another write. It fails if this node is not primary or cannot use the archive voter.
+//
+// The archive voter is needed when no other host responds, or when the urgent context is done. The caller
+// cancels urgent if another host responds but does not accept the commits sent to it.
 func (c *Cluster) AwaitArchive(ctx, urgent context.Context) error {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -37,10 +38,12 @@ func (c *Cluster) AwaitArchive(ctx, urgent context.Context) error {
 	return t.archive.AwaitNeeded(ctx, urgent)
 }
 
-// HoldInArchive stores the commits that [Archive.Held] returns in the archive voter's record, and renews
-// the lease in the same write. It skips the write if the record already has this primary's lease and the
-// callback named enough accepts the commits in it. It returns the commits in the record. Every later
-// primary will have them.
+// HoldInArchive stores this primary's unarchived commits ([Archive.Held]) in the archive voter's record, and
+// renews the lease in the same write. It returns the commits in the record, which every later primary will
+// have.
+//
+// The write is skipped if the record already has this primary's lease and the enough callback returns true
+// for the commits in the record.
 func (c *Cluster) HoldInArchive(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error) {
 	t, err := c.currentTerm()
 	if err != nil {

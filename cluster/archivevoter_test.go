@@ -133,8 +133,8 @@ func startTwoWithArchive(t *testing.T) (*testCluster, *store.Memory) {
 	return w, st
 }
 
-// TestArchiveVotes kills each of two hosts in turn, and checks that the other continues with all
-// acknowledged commits.
+// TestArchiveVotes kills the primary of a two-host cluster three times, and checks that the other host
+// continues with all acknowledged commits.
 func TestArchiveVotes(t *testing.T) {
 	t.Parallel()
 	w, _ := startTwoWithArchive(t)

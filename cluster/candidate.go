@@ -38,16 +38,16 @@ type candidate struct {
 }
 
 // beginCandidacy records in Raft that this node wants to become primary, which assigns it the next epoch.
-// Afterwards the local state contains the promotions of all earlier primaries, and no candidate with a
-// lower epoch can be promoted.
+// After a successful call, the local state contains the promotions of all earlier primaries. No candidate
+// with a lower epoch can be promoted any more.
 func (c *Cluster) beginCandidacy(ctx context.Context, data Data) (*candidate, error) {
 	// A host that was suspended may still believe that it is the leader.
 	if err := c.Raft.VerifyLeader(ctx); err != nil {
 		return nil, fmt.Errorf("campaign for primary: %w", err)
 	}
-	// The lease is valid only while Raft stays in the term that is read here. Read it before committing the
-	// candidacy, so that it cannot be the term of a later election. If it is already outdated, the lease is
-	// merely invalid.
+	// The new primary's lease will be valid only while Raft stays in the term that is read here. Read the term
+	// before committing the candidacy, because afterwards it could belong to a later election. Reading a term
+	// that is too old is safe: it only makes the lease invalid.
 	term := c.Raft.Status().Term
 	elected, was := time.Now(), c.State().Primary
 	epoch, err := c.Apply(ctx, state.Command{Candidacy: &state.Candidacy{Node: c.Self(), Floor: c.floor()}})
@@ -68,10 +68,12 @@ func (c *Cluster) beginCandidacy(ctx context.Context, data Data) (*candidate, er
 	return d, nil
 }
 
-// plan collects the voters' log positions and returns the position from which each database continues. If
-// another node is a better candidate, plan transfers Raft leadership to it and returns errHandedOver. If
-// that transfer fails, plan chooses again without that node. The boolean result is true if a quorum
-// responded, in which case no primary of a lower epoch can write any more.
+// plan collects the voters' log positions and returns the position from which each database continues. The
+// answered result is true if a quorum responded, in which case no primary of a lower epoch can write any
+// more.
+//
+// If another node is a better candidate, plan transfers Raft leadership to it and returns errHandedOver. If
+// the transfer fails, plan chooses again without that node.
 func (d *candidate) plan(ctx context.Context) (targets map[string]promote.Target, answered bool, err error) {
 	answers, err := d.collectPositions(ctx)
 	if err != nil {
@@ -127,9 +129,9 @@ func (c *Cluster) failedHandOvers() (nodes []string) {
 	return nodes
 }
 
-// collectPositions requests positions until a quorum that includes this node has responded. It then waits a
-// short grace period for the other hosts, which may be further ahead. Finally awaitLastPrimary decides
-// whether to wait longer for the previous primary.
+// collectPositions requests the voters' database positions until a quorum that includes this node has
+// responded. It then waits a short grace period for the other hosts, which may be further ahead. Finally
+// awaitLastPrimary decides whether to wait longer for the previous primary.
 //
 // If only the previous primary has not responded, the grace period counts from the first request. That node
 // had time to respond while the others waited for its lease to expire.
@@ -144,7 +146,7 @@ func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, err
 	}
 	var (
 		answers []promote.Answer
-		// Voters, except the archive voter, with neither a response nor an error yet.
+		// pending lists the voters whose first request has not finished yet. It omits the archive voter.
 		pending = slices.DeleteFunc(slices.Clone(d.voters), archivevoter.Is)
 		grace   <-chan time.Time
 		asked   = time.Now()
@@ -261,8 +263,8 @@ type positionRequest struct {
 type positionResponse struct {
 	promote.Answer
 	Promised uint64 `json:"promised"`
-	// Recovery, if set, also means rejection. It describes a quorum-loss recovery that the voter's cluster went
-	// through without the candidate.
+	// Recovery is set if the voter rejects the candidate because of a quorum-loss recovery ("lsnode recover")
+	// that the candidate took no part in. It describes that recovery.
 	Recovery *state.Recovery `json:"recovery,omitempty"`
 }
 

@@ -31,7 +31,8 @@ type Cluster struct {
 
 	rejoinPeers []string // addresses to rejoin through if "lsnode recover" excluded this node; otherwise nil
 	contacts    *succession.Contacts
-	// the last attempt to make each other node the candidate, by ID; used only by Run's goroutine
+	// handOvers holds, by node ID, this node's last attempt to transfer its candidacy for primary to that
+	// node. Only Run's goroutine uses it.
 	handOvers map[string]handOver
 	delayed   delays
 
@@ -50,8 +51,8 @@ type Cluster struct {
 	data    Data             // the argument of Run, nil when Run is not active; guarded by mu
 	current *primary         // set while Data.RunPrimary runs; guarded by mu
 	awaited *lastPrimaryWait // set while a candidate waits for the last primary; guarded by mu
-	// epochFloor is the highest epoch that a voter reported having promised to another candidate. Guarded by
-	// mu.
+	// epochFloor is the highest epoch that a voter reported having promised to another candidate. This node's
+	// next candidacy must exceed it. Guarded by mu.
 	epochFloor uint64
 }
 
@@ -219,7 +220,7 @@ func (c *Cluster) setTerm(t *primary) {
 	c.current = t
 }
 
-// currentTerm returns this node's term while it is primary, or ErrNoPrimary.
+// currentTerm returns the state of this node's term as primary, or ErrNoPrimary if this node is not primary.
 func (c *Cluster) currentTerm() (*primary, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -42,8 +42,8 @@ type node struct {
 	configure func(*cluster.Config) // adjusts the configuration at each start
 	origin    cluster.Origin        // passed to Bootstrap
 	log       logtest.Log
-	// referee checks that there is only one writer. It is set only while this node forms a separate cluster;
-	// otherwise the node uses the testCluster's.
+	// referee, if set, replaces the testCluster's referee, which checks that there is only one writer. Tests
+	// set it while this node forms a separate cluster.
 	referee *referee
 	archive *memArchive // nil if it has no archive that can vote
 
@@ -238,7 +238,7 @@ func (w *testCluster) currentPrimary() *node {
 	return nil
 }
 
-// primary waits for a primary that acknowledges writes, and returns it.
+// primary waits until a node is primary and more writes have been acknowledged, and returns that node.
 func (w *testCluster) primary() *node {
 	w.t.Helper()
 	var found *node

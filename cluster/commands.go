@@ -11,10 +11,10 @@ import (
 
 // AddDatabase registers a database through the leader. The change is committed on return.
 //
-// If epoch is zero, AddDatabase only registers the name. Otherwise epoch must be that of this node's term
-// as primary, and the error wraps ErrStaleEpoch if that term has ended. If the term does not include the
-// database yet, the database starts empty in it. Commits from earlier terms, which nodes that missed the
-// promotion may hold, then count as diverged.
+// If epoch is zero, AddDatabase only registers the name. Otherwise epoch must be that of this node's term as
+// primary, and the error wraps ErrStaleEpoch if that term has ended. If the term does not include the
+// database yet, the database starts empty in this term. Any commits to it from earlier terms then count as
+// diverged; a node that missed the promotion may hold such commits.
 func (c *Cluster) AddDatabase(ctx context.Context, name string, epoch uint64) error {
 	return c.Propose(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, Epoch: epoch}})
 }

@@ -61,13 +61,14 @@ type Config struct {
 	// Default false.
 	NoPromote bool
 	// Witness makes a new member a voter without databases, so its [Data] must have none. An existing witness
-	// stays one without the setting, and [Open] rejects the setting for an existing member with databases.
-	// Default false.
+	// stays a witness without this setting. [Open] rejects the setting for an existing member that is not a
+	// witness. Default false.
 	Witness bool
-	// Lease, if set, receives each new write deadline of this node as primary, in order. The deadline is on
-	// CLOCK_BOOTTIME. For a sole voter it is the largest Duration, even after the term has ended, because no
-	// other node can become primary. A change of voters proceeds only after the call returns. Lease is called
-	// with locks held and must not block.
+	// Lease, if set, is called with each new deadline until which this node may write as primary, in order. It
+	// is called with locks held and must not block. A change of voters proceeds only after the call returns.
+	//
+	// The deadline is on CLOCK_BOOTTIME. A sole voter gets the largest Duration, even after its term has
+	// ended, because no other node can become primary.
 	Lease func(epoch uint64, deadline time.Duration)
 	// LeaseTiming is like Lease, but also receives the lease duration and margin from which the deadline was
 	// computed. Optional.

@@ -63,8 +63,8 @@ func (c *Controller) Run(ctx context.Context) {
 		changed := c.member.Changed()
 		if timing := c.member.Timing(); timing != applied {
 			applied = timing
-			// Limit's side effect is to have a longer lease duration stored on disk, ideally before a renewal requests
-			// it.
+			// Call Limit only for its side effect: if the lease has grown, the voter stores the new duration on
+			// disk, ideally before a renewal requests it.
 			c.config.Voter.Limit(timing.Lease)
 			if err := c.member.RetimeRaft(); err != nil {
 				c.config.Logger.Error("apply timing level", "timing", timing.Level(), "error", err)

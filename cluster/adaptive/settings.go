@@ -58,9 +58,10 @@ func (c *Controller) pollLocked(ctx context.Context) {
 }
 
 // decide returns the change of timing level to commit, or nil if there is none. The wanted argument is the
-// change that the observed delays call for, if any. Explicit settings take precedence: the shortest
-// explicit lease among the potential voters fixes the level, since every voter can grant it. The error says
-// why a change is not possible now.
+// change that the observed delays call for, if any. The error says why a change is not possible now.
+//
+// An explicit --timing setting takes precedence over wanted. The shortest explicit lease among the potential
+// voters fixes the level, because every voter can grant that lease.
 func decide(s *state.State, settings map[string]setting, wanted *state.TimingChange) (*state.TimingChange, error) {
 	var (
 		newest, recorded = s.Timing()
@@ -84,8 +85,8 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	}
 	level := lease.LevelOf(settings[explicit.ID].Lease)
 	switch {
-	// A member that has never responded may run a binary without timing levels. That is ruled out once the
-	// state records a change of level.
+	// A member that has never responded may run an old binary without timing levels, so change nothing. Once
+	// the state records a change of level, all members are known to support levels.
 	case unknown != nil && !recorded:
 		return nil, unknown
 	case explicit.ID != "" && (!recorded && !anyAuto || newest.Fixed && newest.Level == level):

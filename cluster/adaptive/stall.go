@@ -24,9 +24,9 @@ type stall struct {
 	began time.Duration
 }
 
-// Deposed records that this node's term ended while a renewal was late by delay. The leader is informed as
-// soon as there is one. Deposed does nothing if the timing is fixed or at the highest level, or if an
-// earlier report is still queued.
+// Deposed records that this node lost the primary role while a lease renewal was late by delay. The report is
+// queued and sent to the Raft leader as soon as there is one. Deposed does nothing if this node's timing is
+// not automatic or is at the highest level, or if an earlier report is still queued.
 func (c *Controller) Deposed(delay time.Duration) {
 	level := c.member.Timing().Level()
 	if !c.config.Timing.Auto || level == lease.LevelWAN {

@@ -36,7 +36,7 @@ func (c *Controller) NewTerm() *Term {
 	return &Term{c: c, adapter: lease.NewAdapter(clock.Now(), c.config.Quiet)}
 }
 
-// Observe records the delay of a renewal. It does not block.
+// Observe records the delay of a lease renewal. It does no I/O.
 func (t *Term) Observe(delay time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

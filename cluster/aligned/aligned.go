@@ -1,6 +1,5 @@
-// Package aligned coalesces the periodic timers of a process. An idle CPU that wakes once for ten loops
-// uses a tenth of the resources that ten separate wakeups would. The Linux kernel's deferrable timers work
-// in a similar way.
+// Package aligned coalesces the periodic timers of a process. An idle CPU that wakes once for ten loops uses
+// less power than one that wakes ten times. The Linux kernel's deferrable timers work in a similar way.
 package aligned
 
 import (
@@ -35,5 +34,5 @@ func Later(d time.Duration) time.Duration {
 	return d + untilNext(passed+d, granularity)
 }
 
-// untilNext returns how much must be added to the duration passed to reach the next multiple of d.
+// untilNext returns the time from passed to the next higher multiple of d.
 func untilNext(passed, d time.Duration) time.Duration { return d - (passed%d+d)%d }

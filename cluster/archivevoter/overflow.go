@@ -61,7 +61,8 @@ func (r *register) putOverflow(ctx context.Context, next *Record, text []byte) (
 				ctx, cancel := context.WithTimeout(ctx, r.timing.Request)
 				defer cancel()
 				if _, errs[i] = r.store.Replace(ctx, key, "", piece); errors.Is(errs[i], ErrChanged) {
-					// The key is random, so only this write can have created the object. Its first response was lost.
+					// The key is random, so the object can exist only because an earlier attempt of this write
+					// succeeded and its response was lost.
 					errs[i] = nil
 				}
 			})

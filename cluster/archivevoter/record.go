@@ -93,8 +93,8 @@ type Held map[string]Tail
 type Tail struct {
 	Archived state.Position `json:"archived"`
 	Parts    []Part         `json:"parts,omitempty"`
-	// Open is a second copy of the commits that the archive lacks, for a restore that does not have the voter's
-	// key. It is stored outside the record's encrypted part. The creator of the Tail defines its format.
+	// Open is a second copy of the unarchived commits. It is stored outside the record's encrypted part, so
+	// that a restore can read it without the voter's key. The creator of the Tail defines its format.
 	Open []byte `json:"-"`
 }
 

@@ -41,9 +41,9 @@ func (o *Rival) AtWork(now time.Duration, t Timing) bool {
 	return o.pending && now-o.electedAt < time.Duration(o.rounds)*t.Renewal
 }
 
-// Vote is like [Record.Vote], but avoids disrupting the other host's recent election. While [Rival.AtWork]
-// is true, it returns Electing instead of granting a new vote. It then also returns Electing for every
-// pre-vote that is not denied as Claimed.
+// Vote is like [Record.Vote], but avoids disrupting the other host's recent election. During the back-off
+// ([Rival.AtWork]) it returns Electing instead of granting a new vote. Pre-votes also get Electing during
+// that time, unless their verdict is Claimed.
 func (o *Rival) Vote(r *Record, c Candidate, claimActive bool, now time.Duration, t Timing) (*Record, Verdict) {
 	next, verdict := r.Vote(c, claimActive)
 	if o.AtWork(now, t) && (verdict == Write || c.Pre && verdict != Claimed) {

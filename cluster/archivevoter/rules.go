@@ -35,10 +35,10 @@ type Candidate struct {
 	Pre       bool // pre-vote: only asks whether the vote would be granted
 }
 
-// Stands reports whether the lease claim c still prevents the host with the ID self from using the
-// archive's vote. The claim expires once seen, the time for which that host has observed it unchanged,
-// reaches t.Lease. A host's own claim never blocks it. Neither does a claim whose epoch is at most fenced,
-// the highest epoch whose primary is known to have stopped writing.
+// Stands reports whether the lease claim c still prevents the host with the ID self from using the archive's
+// vote. The seen argument is how long that host has observed the claim unchanged; the claim expires when seen
+// reaches t.Lease. The fenced argument is the highest epoch whose primary is known to have stopped writing.
+// Claims up to that epoch, and the host's own claims, never block it.
 func (c Claim) Stands(self string, fenced uint64, seen time.Duration, t Timing) bool {
 	return c.Node != "" && c.Node != self && c.Epoch > fenced && seen < t.Lease
 }

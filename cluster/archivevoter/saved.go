@@ -15,7 +15,7 @@ const (
 	savedVersion = 1
 )
 
-// Saved is the information about the voter that a host stores locally.
+// Saved is the information about the archive voter that a host stores in its data directory.
 type Saved struct {
 	Version int    `json:"version"`
 	ID      string `json:"id"`

@@ -109,9 +109,10 @@ func (v *Voter) recordResult(err error) {
 // update locks the register and runs one read-modify-write cycle on the voter's record. It first discards a
 // cached record that is at least maxAge old.
 //
-// A maxAge of 0 normally accepts any age: a write based on a stale record fails its compare-and-swap, and a
-// denial because of a term, vote or log stays correct. But a denial because of the other host's lease claim
-// or election is temporary, so in that case recheckInterval limits the age.
+// A maxAge of 0 accepts a cached record of any age. That is safe: a write based on a stale record fails its
+// compare-and-swap, and a denial because of a term, vote or log stays correct. The exception is a record that
+// shows the other host's lease claim or election. Both are temporary, so such a record is read again after
+// recheckInterval.
 func (v *Voter) update(ctx context.Context, maxAge time.Duration,
 	decide func(r *Record, claimActive bool) (*Record, Verdict)) (*Record, time.Duration, Verdict, error) {
 	release, err := v.acquire(ctx)
@@ -139,9 +140,9 @@ func (v *Voter) claimActive(r *Record) bool {
 // rivalElecting reports whether the other host is being elected. The caller must hold v.sem.
 func (v *Voter) rivalElecting() bool { return v.reg.rival.AtWork(v.cfg.Now(), v.cfg.Timing) }
 
-// recheckInterval is how long a cached record may be used to deny repeated requests before it is read
-// again. This host may therefore see the other host's last lease renewal this much late. The wait for the
-// lease to expire starts only then, which can delay a failover by the same amount.
+// recheckInterval is how long a cached record may be used to deny repeated requests before it is read again.
+// It can delay a failover by the same amount, because the wait for the other host's lease to expire starts
+// only when this host sees the last renewal.
 const recheckInterval = time.Second
 
 // alwaysReread is a maxAge that bypasses the cache.
@@ -253,15 +254,16 @@ func (v *Voter) Signed(ctx context.Context, writeID string) error {
 // stops these renewals but does not release a claim that was already written.
 func (v *Voter) Claim(r *Claimant) { v.primary.Store(r) }
 
-// Log returns the Raft leader's current state, to be stored in the voter's record.
+// Log is a function that returns the Raft leader's current state, to be stored in the voter's record. Its
+// argument is the state that the record has now.
 type Log func(old Raft) (Raft, error)
 
 // Write stores this host's Raft log in the voter's record. This host must be the Raft leader in term. After
 // [Voter.Claim], the write also renews the lease claim and stores the unarchived commits. Write returns the
 // resulting record. A higher term in that record means that the write was rejected.
 //
-// Write skips the write if this host has already written in this term and the upToDate callback accepts the
-// cached record. Concurrent callers can thus share one write.
+// The write is skipped if this host has already written in this term and the upToDate callback returns true
+// for the cached record. Concurrent callers can thus share one write.
 func (v *Voter) Write(ctx context.Context, term uint64, log Log, upToDate func(*Record) bool) (*Record, error) {
 	release, err := v.acquire(ctx)
 	if err != nil {
@@ -324,9 +326,9 @@ func (v *Voter) Held(term uint64) (Held, bool) {
 	return v.record.Held, true
 }
 
-// Agreed returns how long ago this host last saw that it was the most recent writer of the voter's record.
-// Any write counts, including a vote. The ok result is false if it never saw that, or if the cached record
-// is not from the given term.
+// Agreed returns how long ago this host last confirmed that the newest write to the voter's record was its
+// own. Any write counts, including a vote. The ok result is false if there has been no such confirmation, or
+// if the cached record is not from the given term.
 func (v *Voter) Agreed(term uint64) (ago time.Duration, ok bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -371,10 +373,10 @@ func (v *Voter) Release(ctx context.Context, epoch uint64) error {
 	return nil
 }
 
-// Lift makes the archive voter start an election, so that it can send Raft entries that this host lacks and
-// no other node can send. This host's log ends at lastIndex and lastTerm. Lift returns the voter's Raft
-// state and the new term. It fails if this host's log is up to date, or if the other host holds the lease
-// or is being elected.
+// Lift makes the archive voter start an election, so that it can act as Raft leader and send this host the
+// log entries that it lacks. This host's log ends at lastIndex and lastTerm. Lift returns the voter's Raft
+// state and the new term. It fails if this host's log is up to date, or if the other host holds the lease or
+// is being elected.
 func (v *Voter) Lift(ctx context.Context, term, lastIndex, lastTerm uint64) (Raft, uint64, error) {
 	old, _, verdict, err := v.update(ctx, alwaysReread, func(r *Record, claimActive bool) (*Record, Verdict) {
 		if !claimActive && v.rivalElecting() {

@@ -148,7 +148,8 @@ func TestVotesAsAnyVoter(t *testing.T) {
 		p.vote(p.a, 2, 3, 1, Agreed) // Repeating a granted request, as after a lost response, succeeds without a write.
 		p.clock.advance(10 * time.Second)
 		p.vote(p.b, 3, 3, 1, Write)
-		// Host a has not seen term 3. Its cached record still shows the vote that it got in term 2.
+		// Host a has not seen term 3. Its cached record still shows the vote that it got in term 2, so the
+		// repeated request succeeds.
 		p.vote(p.a, 2, 3, 1, Agreed)
 		p.vote(p.voter("c"), 2, 3, 1, Higher)
 		if known := p.lead(p.a, 2, 1, 1, 1, 2); known != 3 {
@@ -161,8 +162,8 @@ func TestVotesAsAnyVoter(t *testing.T) {
 	})
 }
 
-// A lease claim blocks the other host until that host has seen it unchanged for a full lease duration on
-// its own clock. The lease holder's own deadline is one margin earlier.
+// A lease claim blocks the other host until that host has seen it unchanged for a full lease duration on its
+// own clock. The lease holder's deadline is the time of its write, plus the lease duration, minus the margin.
 func TestClaimStands(t *testing.T) {
 	forEachStore(t, func(t *testing.T, st store.Store) {
 		p := newPair(t, st)
@@ -335,7 +336,8 @@ func TestLostRecord(t *testing.T) {
 	}
 }
 
-// A host with an outdated log gets the record's log through an election that the voter wins.
+// Lift returns the archive voter's log and a new term to a host whose log is outdated. It fails for a host
+// whose log is up to date.
 func TestLift(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	p.lead(p.a, 4, 1, 1, 1, 4)

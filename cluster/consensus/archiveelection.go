@@ -37,9 +37,9 @@ func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, erro
 // longestElection is the longest time that Raft waits for votes before it starts another election.
 const longestElection = 2 * archiveElectionTimeout
 
-// vote requests the archive voter's vote for this node in term. If a pre-vote is denied because of the
-// other host's lease claim or election, vote retries for up to longestElection. Raft itself would not ask
-// again for seconds.
+// vote requests the archive voter's vote for this node in term. If a pre-vote is denied because of the other
+// host's lease claim or election, vote retries for up to longestElection. Without these retries, the next
+// request would come only with Raft's next election, seconds later.
 func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 	pre bool) (granted bool, known uint64, err error) {
 	v, err := a.awaitSilence(id)

@@ -40,12 +40,13 @@ var (
 )
 
 const (
-	// stallTimeout is how long an entry may stay uncommitted before the archive voter is used although another
-	// host responds to heartbeats. That host's disk may be full, for example.
+	// stallTimeout is how long a Raft entry may stay uncommitted before the leader turns to the archive voter.
+	// It covers another host that responds to heartbeats but cannot store entries, for example because its
+	// disk is full.
 	stallTimeout = time.Second
-	// heartbeatCacheTTL is how long after this leader's last write to the archive its heartbeats to the archive
-	// voter succeed without contacting the store. It applies only while this leader does not claim the lease in
-	// the archive.
+	// heartbeatCacheTTL is how long heartbeats to the archive voter succeed without contacting the store,
+	// counted from this leader's last write to the store. A leader that claims the lease in the archive uses
+	// the lease's duration, minus its margin, instead.
 	heartbeatCacheTTL = 2 * time.Second
 	// candidacyDelay is the time that a new Raft leader typically needs to append the log entry that makes it a
 	// candidate for primary.
@@ -159,10 +160,10 @@ func (a *archiveVoter) awaitEntry(after uint64, atMost time.Duration) {
 	}
 }
 
-// recentlyAcked reports whether a heartbeat to the archive voter may succeed without contacting the store.
-// That is so if this host recently wrote the voter's record in this term, or if requests to the store have
-// been pending or failing for less than stallTimeout. A wrong answer only delays Raft's leader from
-// stepping down, and safety does not depend on that.
+// recentlyAcked reports whether a heartbeat to the archive voter may succeed without contacting the store. It
+// may if this host recently wrote the voter's record in this term. It also may if requests to the store have
+// been pending or failing for less than stallTimeout. A wrong answer only makes the Raft leader step down
+// later, which does not affect safety.
 func (a *archiveVoter) recentlyAcked(v *archivevoter.Voter, term uint64) bool {
 	within := heartbeatCacheTTL
 	if v.Claims() {

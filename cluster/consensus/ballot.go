@@ -137,10 +137,10 @@ func (b *ballots) stored() (s ballot, err error) {
 	return s, errors.Join(absent(errs[0]), absent(errs[1]), absent(errs[2]))
 }
 
-// forgetBootstrap resets the term of a node that crashed between the two writes of its bootstrap: the term
-// and the first log entry. Raft treats a node with a term as a cluster member, so without an entry it would
-// wait forever. Call it only if there is no log entry or snapshot. The reset is safe because it is skipped
-// if the node has ever voted.
+// forgetBootstrap resets the Raft term to zero, to undo a bootstrap that crashed after writing the term but
+// before writing the first log entry. Raft treats a node with a term as a cluster member, so that node would
+// otherwise wait forever. Call it only if there is no log entry or snapshot. The reset is safe because it is
+// skipped if the node has ever voted.
 func (b *ballots) forgetBootstrap() {
 	if b.current.VoteTerm == 0 && b.current.Candidate == nil {
 		b.current.Term = 0

@@ -59,7 +59,7 @@ func overwrite(path string, text []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// A crash at any byte of a write leaves either the previous vote or the new one.
+// A write of the ballot file that is cut short by a crash leaves either the previous vote or the new one.
 func TestTornBallot(t *testing.T) {
 	dir := t.TempDir()
 	b, _ := openBoth(t, dir)
@@ -103,9 +103,9 @@ func TestTornBallot(t *testing.T) {
 	}
 }
 
-// Older versions of lsnode keep the term and vote in the Raft log store instead of the ballot file. They
-// find current values there after a clean shutdown and downgrade, and newer values that they write are used
-// after the next upgrade.
+// Older versions of lsnode keep the term and vote in the Raft log store instead of the ballot file. A clean
+// shutdown copies the values there, so that a downgrade works. After the next upgrade, newer values in the
+// log store take precedence.
 func TestBallotsOfVersionBefore(t *testing.T) {
 	dir := t.TempDir()
 	_, store := openBoth(t, dir)

@@ -16,12 +16,11 @@ func (c *Consensus) LastIndex() uint64 { return c.raft.LastIndex() }
 
 // Campaign makes this node, which must be a voter, start an election immediately, even if it has just heard
 // from the leader. Use it when the leader is known to be gone. The node sends itself the TimeoutNow request
-// of a leadership transfer. Campaign returns once the election has started; watch [Consensus.Changed] for
-// the result. On the leader it does nothing and began is true.
+// of a leadership transfer. Campaign returns once the election has started; watch [Consensus.Changed] for the
+// result. On the leader it does nothing and began is true.
 //
-// If this node is already a candidate, Campaign does nothing and began is false. Voters that still follow
-// the old leader reject a candidate whose election began with a timeout, but they can call Campaign
-// themselves.
+// If this node is already a candidate, Campaign does nothing and began is false. If that election began with
+// a timeout, voters that still follow the old leader reject it. One of them can call Campaign instead.
 func (c *Consensus) Campaign(ctx context.Context) (began bool, err error) {
 	if c.IsLeader() {
 		return true, nil
@@ -78,8 +77,8 @@ func (c *Consensus) StandAlone() error {
 	}
 	c.timers.mu.Lock()
 	defer c.timers.mu.Unlock()
-	// Raft checks for a leader immediately when its heartbeat timeout is shortened, so raise the timeout and
-	// lower it again.
+	// Raft checks for a leader immediately when its heartbeat timeout is shortened, and starts an election if
+	// there is none. Trigger that check by raising the timeout and lowering it again.
 	now := c.raft.ReloadableConfig()
 	longer := now
 	longer.HeartbeatTimeout++

@@ -18,8 +18,8 @@ import (
 type Consensus struct {
 	config Config
 	raft   *raft.Raft
-	// the Raft instance, or nil during startup; callbacks use it because they may run before the raft field is
-	// set
+	// ready holds the same instance as the raft field, or nil during startup. Callbacks use it because they
+	// may run before that field is set.
 	ready      atomic.Pointer[raft.Raft]
 	voterCache atomic.Pointer[voterCache] // cache for Voters
 	store      *raftboltdb.BoltStore
@@ -123,8 +123,8 @@ func (c *Consensus) start() error {
 	}
 	c.ready.Store(c.raft)
 	c.wg.Go(c.archive.catchUpLoop)
-	// The observer is never deregistered: Raft cannot change its observers while heartbeatRouter.observe is
-	// blocking.
+	// The observer is never deregistered. Deregistering needs a lock that Raft holds while it calls
+	// heartbeatRouter.observe, and that call can block.
 	c.raft.RegisterObserver(raft.NewObserver(c.observations, false, func(o *raft.Observation) bool {
 		c.transport.heartbeats.observe(o)
 		_, ok := o.Data.(raft.LeaderObservation)
@@ -134,9 +134,9 @@ func (c *Consensus) start() error {
 	return nil
 }
 
-// refuses reports whether a node's connections are rejected. A node in Raft's newest configuration is
-// always accepted, whatever Config.Refuse returns. After a restart, Config.Refuse sees stale state until a
-// leader connects, so it might otherwise reject that leader.
+// refuses reports whether a node's connections are rejected. A node in Raft's newest configuration is always
+// accepted, whatever Config.Refuse returns. The reason is that Config.Refuse relies on the replicated state,
+// which is stale after a restart. It might reject the very leader that would update that state.
 func (c *Consensus) refuses(id string) bool {
 	_, member := c.member(raft.ServerID(id))
 	return !member && c.config.Refuse(id)

@@ -131,7 +131,8 @@ func TestTransfer(t *testing.T) {
 	}
 }
 
-// Leadership can be transferred to a node that has not yet acknowledged the latest change.
+// A leadership transfer succeeds right after a change, when the target may not have acknowledged that change
+// yet.
 func TestTransferToOneBehind(t *testing.T) {
 	t.Parallel()
 	w := steady(t)

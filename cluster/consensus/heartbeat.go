@@ -7,9 +7,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// heartbeatRouter decides which heartbeats take Raft's fast path, which bypasses the main loop so that a
-// slow disk does not delay them. The library would use it for all heartbeats. Here only those that reach a
-// follower in its current term use it, since they merely update the time of last contact.
+// heartbeatRouter decides which heartbeats take Raft's fast path, which bypasses the main loop so that a slow
+// disk does not delay them. The library would use the fast path for all heartbeats. Here it is used only if
+// this node is a follower in the heartbeat's term, because such a heartbeat changes neither term nor role.
 //
 // Other heartbeats can end a leadership or candidacy and change the term, so they go through the main loop.
 // On the fast path, a deposed leader could store a concurrent proposal under the new leader's term and
@@ -19,7 +19,8 @@ type heartbeatRouter struct {
 	loop    chan raft.RPC  // delivers RPCs to Raft's main loop, except heartbeats that are passed to handler
 	closed  <-chan struct{}
 
-	// nil until Raft reports its state changes to observe; until then all heartbeats go to the main loop
+	// raft is nil until observe is registered to receive Raft's state changes. While it is nil, all heartbeats
+	// go to the main loop.
 	raft  atomic.Pointer[raft.Raft]
 	calls sync.RWMutex // read-locked while handler runs
 }
