@@ -52,9 +52,9 @@ type Data interface {
 	CaughtUp(node string) bool
 
 	// Expect helps the given nodes to catch up, so that CaughtUp becomes true for them. Until release is
-	// called, each sync on the primary waits not only for a quorum, but also for every given node that keeps up
-	// with replication. Otherwise, under continuous syncs, a node outside the quorum would almost never have
-	// every acknowledged commit. The release function may be called more than once.
+	// called, each sync on the primary waits for a quorum and also for every given node that keeps up with
+	// replication. Without this wait, a steady stream of syncs would keep a node outside the quorum slightly
+	// behind. The release function may be called more than once.
 	Expect(nodes []string) (release func())
 
 	// NoPromote reports whether this node currently declines to be primary.
@@ -84,10 +84,11 @@ type PrimaryTerm struct {
 	// Voters returns the voters whose acknowledgements count. ok is false once no acknowledgement counts,
 	// because another node may be primary.
 	Voters func() (ids []string, ok bool)
-	// Abandon permanently gives up the lease, even if databases are still writable, and reports whether it did.
-	// It does so only if another voter can take over. It is meant for databases that cannot be closed to
-	// writers because their disk fails or hangs. The guard process then handles them, and the other nodes wait
-	// for the lease to expire. If Abandon is nil, the lease cannot be given up.
+	// Abandon permanently gives up the lease, even if databases are still writable, and reports whether it
+	// did. It does so only if another voter can take over. If Abandon is nil, the lease cannot be given up.
+	//
+	// Call it if a failing or hung disk prevents closing the databases to writers. The guard, a separate
+	// watchdog process, then handles them, and the other nodes wait for the lease to expire.
 	Abandon func(context.Context) bool
 	// Silent reports whether a node has been unresponsive for so long that callers should not wait for it.
 	Silent func(node string) bool
@@ -102,9 +103,9 @@ type FollowerTerm struct {
 	// Primary is the primary's ID. It is empty if there is no primary, if the primary is not known yet, or if
 	// the last primary was this node itself. The databases then stay fenced and readable.
 	Primary string
-	// Line is the timeline, including the primary's term. Commits in this node's log that are not on it have
-	// diverged. Line is empty while unknown. Otherwise it is never older than in an earlier call of
-	// [Data.Follow].
+	// Line is the timeline: the history of primaries, including this one, and the positions at which their
+	// terms start. Local commits that are not on it have diverged. Line is empty while unknown. Otherwise it
+	// is never older than in an earlier call of [Data.Follow].
 	Line state.Line
 }
 
@@ -114,9 +115,9 @@ type Term = FollowerTerm
 // Lease reports how long a primary may write. It is safe for concurrent use.
 type Lease = promise.Lease
 
-// SourceError is returned by [Data.Advance] if this node needs commits that another node has but cannot
-// serve yet. That node can open its databases only as primary or follower, so it should become the
-// candidate instead.
+// SourceError is returned by [Data.Advance] if this node needs commits that another node has but cannot serve
+// yet. The other node can open its databases only as primary or follower, and it cannot follow while there is
+// no primary. It should therefore become the candidate instead.
 type SourceError struct {
 	Node string // ID of the node that has the commits
 	Err  error  // why it cannot serve them

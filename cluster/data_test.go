@@ -38,8 +38,9 @@ func newReferee(t *testing.T) *referee {
 		deadlines: map[uint64]time.Duration{}}
 }
 
-// guard records the write deadline that the primary of an epoch has published. Once that deadline has
-// passed, the referee treats the primary as unable to write, as the guard process would ensure.
+// guard records the write deadline that the primary of an epoch has published. After that deadline the
+// referee treats the primary as unable to write. In production, a watchdog process (the guard) enforces the
+// deadline.
 func (r *referee) guard(epoch uint64, deadline time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -365,8 +366,8 @@ func (m *memData) write(ctx context.Context, db string, r cluster.PrimaryTerm) {
 	}
 }
 
-// commit logs one transaction and ships it, and reports whether it was logged. The transaction is
-// acknowledged if a quorum accepts it.
+// commit logs one transaction and sends it to the other nodes, and reports whether it was logged. The
+// transaction is acknowledged if a quorum accepts it.
 func (m *memData) commit(ctx context.Context, db string, r cluster.PrimaryTerm, pre, post state.Position) bool {
 	m.writing.RLock()
 	defer m.writing.RUnlock()

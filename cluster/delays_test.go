@@ -7,8 +7,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/joining"
 )
 
-// Repeated election attempts are delayed for at most joining.NoticeTime. After a long pause, they are
-// delayed again.
+// A series of election attempts is delayed only during its first joining.NoticeTime. After a long pause, a
+// new series starts and is delayed again.
 func TestElectionDelayIsBounded(t *testing.T) {
 	var d delays
 	start := time.Now()

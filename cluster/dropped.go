@@ -38,8 +38,8 @@ func (c *Cluster) CheckRecovery(ctx context.Context) {
 func (c *Cluster) MissedRecovery() bool { return c.joining.Missed() }
 
 // rejectDropped rejects the position request of a candidate that was left out of this cluster's last
-// quorum-loss recovery. It returns either the response to send or an error. For any other candidate it
-// returns nil, nil.
+// quorum-loss recovery ("lsnode recover"). It returns either the response to send or an error. For any other
+// candidate it returns nil, nil.
 func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionResponse, error) {
 	last := c.State().LastRecovery()
 	switch {
@@ -48,9 +48,9 @@ func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionRespon
 	case r.Recovered != nil || !c.Dropped(from) || c.IsVoter(from):
 		return nil, nil
 	case c.delayed.within(from, time.Now()):
-		// The candidate runs an older version, which understands only one rejection: "a higher epoch is promised".
-		// Report the lowest such epoch. The candidate then campaigns again without adopting this cluster's epoch,
-		// until this cluster's primary notifies it of the recovery.
+		// The candidate runs an older version, which understands only one rejection: "a higher epoch is
+		// promised". Report just its own epoch plus one, so that it does not adopt this cluster's much higher
+		// epoch. It keeps campaigning until this cluster's primary notifies it of the recovery.
 		return &positionResponse{Promised: r.Epoch + 1}, nil
 	}
 	// This candidate was excluded by a recovery but still campaigns after joining.NoticeTime, so its own
@@ -67,8 +67,9 @@ func (d *candidate) checkRecovered(ctx context.Context, node string, answer posi
 	case answer.Recovery != nil:
 		end = c.joining.Rejoin(context.WithoutCancel(ctx), *answer.Recovery, c.HostPort(node))
 	case state.FromRecovery(answer.Promised, d.epoch):
-		// The voter runs an older version, which does not report when it was recovered. Delay the election, because
-		// the recovered primary will soon make this node rejoin, unless this cluster has stayed alive.
+		// The voter's much higher epoch shows that it belongs to a recovered cluster. It runs an older version,
+		// which sends no details. If this node's own cluster was interrupted, end the candidacy for now: the
+		// recovered primary will soon make this node rejoin.
 		end = c.joining.Interrupted() && c.delayed.within(node, time.Now())
 	default:
 		return nil
@@ -79,8 +80,8 @@ func (d *candidate) checkRecovered(ctx context.Context, node string, answer posi
 	return fmt.Errorf("query node %s: %w", c.NameOf(node), errRecoveredVoter)
 }
 
-// delays limits how long an election is delayed because of a node that runs an earlier version. The zero
-// value is ready to use. It is safe for concurrent use.
+// delays limits how long elections are held back because of a node that runs an older version and is on the
+// other side of a quorum-loss recovery. The zero value is ready to use. It is safe for concurrent use.
 type delays struct {
 	mu     sync.Mutex
 	byNode map[string]delay // guarded by mu
@@ -89,9 +90,9 @@ type delays struct {
 // delay holds the times of the first and the latest attempt in a series of election attempts.
 type delay struct{ first, last time.Time }
 
-// within records an election attempt that involves the given node. It reports whether less than
-// [joining.NoticeTime] has passed since the first such attempt. After a longer gap between two attempts,
-// the later one counts as the first.
+// within records an election attempt that involves the given node. It reports whether the current series of
+// such attempts began less than [joining.NoticeTime] ago. A gap of more than NoticeTime between two attempts
+// starts a new series.
 func (d *delays) within(node string, now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

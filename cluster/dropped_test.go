@@ -11,8 +11,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// splitByRecovery stops three voters, recovers the last one and starts it. It returns that node and the two
-// that it dropped. Every node keeps its address.
+// splitByRecovery starts and stops a cluster of three voters. It then runs a quorum-loss recovery on the last
+// node and starts that node. It returns the recovered node and the two nodes that the recovery dropped. Every
+// node keeps its address.
 func splitByRecovery(t *testing.T, change func(*cluster.Config)) (w *testCluster, recovered *node, old []*node) {
 	t.Helper()
 	w = newTestCluster(t)
@@ -60,8 +61,8 @@ func rejoin(w *testCluster, recovered *node, old []*node) {
 	w.awaitVoters(3)
 }
 
-// neverPrimary fails the test if a node in old has been primary more often than its count in the slice
-// named before, which comes from startTogether.
+// neverPrimary fails the test if a node in old has become primary since startTogether. The before argument is
+// the result of startTogether.
 func neverPrimary(t *testing.T, old []*node, before []int) {
 	t.Helper()
 	for i, n := range old {

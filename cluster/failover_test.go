@@ -71,8 +71,8 @@ func TestAllRestart(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// TestUnfencedTermEnds checks that the next primary waits for the lease to expire if a term ends without
-// fencing.
+// TestUnfencedTermEnds checks that the next primary waits for the lease to expire if the old primary fails to
+// close its databases to writers.
 func TestUnfencedTermEnds(t *testing.T) {
 	t.Parallel()
 	w := startThreeLAN(t)
@@ -175,8 +175,8 @@ func TestBrokenNodeHandsOver(t *testing.T) {
 	w.checkAcked(next)
 }
 
-// TestSourceLeads checks that candidates whose Advance fails with a SourceError transfer leadership to the
-// node named in that error more often than to each other.
+// TestSourceLeads makes two candidates fail with a SourceError that names the third node. It checks that they
+// transfer leadership to that node more often than to each other.
 func TestSourceLeads(t *testing.T) {
 	t.Parallel()
 	w := startThreeLAN(t)

@@ -46,7 +46,8 @@ type founders struct {
 	log    logtest.Log // shared by all nodes
 }
 
-// startNode opens a node at a free address, and bootstraps or joins as Cluster.Found decides.
+// startNode opens a node at a free address, and bootstraps or joins as Cluster.Found decides. The begun
+// result is true if the node was chosen to bootstrap.
 func (f *founders) startNode(ctx context.Context, name string) (c *cluster.Cluster, begun bool, err error) {
 	host := newHost() // a separate address, so that no other node can take the port meanwhile
 	listener, err := net.Listen("tcp", host+":0")

@@ -10,10 +10,10 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// Found decides which of several identically configured nodes bootstraps the cluster; expect is their
-// number. If begin is true, the caller should call [Cluster.Bootstrap], and otherwise [Cluster.Join]. Found
-// retries until the decision is made or ctx is done. All nodes need the token, the same value of expect,
-// and peers through which they find each other.
+// Found decides which of several identically configured nodes bootstraps the cluster; expect is their number.
+// If begin is true, the caller should call [Cluster.Bootstrap], and otherwise [Cluster.Join]. Found retries
+// until the decision is made or ctx is done. All nodes need the same token, the same value of expect, and
+// peers through which they find each other.
 func (c *Cluster) Found(ctx context.Context, peers []string, expect int) (begin bool, err error) {
 	if !c.Fresh() {
 		return false, fmt.Errorf("bootstrap cluster: %w: %s", member.ErrNotFresh, c.ID())
@@ -75,8 +75,8 @@ func (c *Cluster) Join(ctx context.Context, peers []string) error {
 	return c.joining.Join(ctx, peers)
 }
 
-// RejoinPeers returns the peers to join through if a recovery dropped this node and it must rejoin.
-// Otherwise it returns nil.
+// RejoinPeers returns the peers to join through if this node must rejoin because "lsnode recover" on another
+// node dropped it from the cluster. Otherwise it returns nil.
 func (c *Cluster) RejoinPeers() []string { return c.rejoinPeers }
 
 // LivedThrough reports whether this node's cluster has had a primary from the given time until now, apart

@@ -47,13 +47,13 @@ func (c *Cluster) setAwaited(a *lastPrimaryWait) {
 	c.Notify()
 }
 
-// awaitLastPrimary waits for the last primary's response and adds it to answers. It waits only if that
-// primary is still a voter and this process never heard from it during its term. That happens, for example,
-// when this host restarts first after a power failure.
+// awaitLastPrimary waits for the last primary's database positions and adds them to answers. It waits only if
+// that primary is still a voter and this process never heard from it during its term. That happens, for
+// example, when this host restarts first after a power failure.
 //
-// If the responding replicas form a quorum, one of them followed the last primary for as long as it wrote,
-// so the wait is limited to a few seconds. If the quorum depends on a witness, the last primary may have
-// written with only the witness's support, so the wait has no timeout.
+// If the responding replicas form a quorum, one of them followed the last primary for as long as it wrote, so
+// the wait is limited to a few seconds. If the quorum depends on a witness, which stores no data, the last
+// primary may be the only node with its newest commits. The wait then has no timeout.
 func (d *candidate) awaitLastPrimary(ctx context.Context, results <-chan positionResult,
 	answers []promote.Answer) ([]promote.Answer, error) {
 	last, c := d.previous.Node, d.c

@@ -50,8 +50,8 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	return nil
 }
 
-// addSuccessorVoter makes another member a voter beside this node, the sole voter. The primary would
-// normally reduce two voters to one, but does not until done is called.
+// addSuccessorVoter promotes another member to voter, so that this node, the sole voter, can leave. The
+// primary normally reduces two voters to one again. That is suspended until done is called.
 func (c *Cluster) addSuccessorVoter(ctx context.Context) (done func(), err error) {
 	t, err := c.currentTerm()
 	if err != nil {

@@ -26,8 +26,9 @@ func (s *concatMachine) Apply(_ uint64, command []byte) any { s.text += string(c
 func (s *concatMachine) Snapshot() ([]byte, error)          { return []byte(s.text), nil }
 func (s *concatMachine) Restore(data []byte) error          { s.text = string(data); return nil }
 
-// Awaits reports whether the transport has created the notifier that signals the node's responses. Tests
-// take that as a sign that a failed replication request may be waiting for the node.
+// Awaits reports whether the transport has a notifier for the given node's responses. The transport creates
+// one when the node first responds, or when a failed replication request starts to wait for the node. True
+// therefore does not prove that a request is waiting.
 func (c *Consensus) Awaits(node string) bool {
 	c.transport.mu.Lock()
 	defer c.transport.mu.Unlock()

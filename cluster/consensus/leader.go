@@ -61,11 +61,13 @@ func (c *Consensus) VerifyLeader(ctx context.Context) error {
 	return nil
 }
 
-// TransferTo transfers leadership to the given voter or, if nodeID is empty, to any responsive voter that
-// is not a witness. It takes up to about an election timeout. It returns nil once this node is no longer
-// the leader, usually because the target was elected, which [Consensus.Leader] reports shortly afterwards.
-// After an error this node may still be the leader; [ErrTarget] means that no node was told to campaign.
-// During the transfer, changes fail with [ErrNotLeader].
+// TransferTo transfers leadership to the given voter or, if nodeID is empty, to any responsive voter that is
+// not a witness. It waits up to one election timeout for the target to catch up, and another for its
+// election. Meanwhile changes fail with [ErrNotLeader].
+//
+// It returns nil once this node is no longer the leader. Usually the target was then elected, and
+// [Consensus.Leader] reports it shortly afterwards. After an error this node may still be the leader.
+// [ErrTarget] means that no node was told to campaign.
 func (c *Consensus) TransferTo(ctx context.Context, nodeID string) error {
 	c.transferMu.Lock()
 	defer c.transferMu.Unlock()
@@ -89,8 +91,8 @@ func (c *Consensus) TransferTo(ctx context.Context, nodeID string) error {
 }
 
 // handOver blocks proposals, waits until target has the entire log, and tells it to campaign. It replaces
-// hashicorp/raft's own leadership transfer. With that one, two attempts to transfer to a hung node leave
-// the leader rejecting all changes, even after it is re-elected.
+// hashicorp/raft's own leadership transfer, which has a flaw: after two attempts to transfer to a hung node,
+// the leader rejects all changes, even if it is re-elected.
 func (c *Consensus) handOver(ctx, leading context.Context, target Member) error {
 	c.proposalMu.Lock() // waits for proposals in flight
 	defer c.proposalMu.Unlock()
@@ -122,8 +124,9 @@ func (c *Consensus) handOver(ctx, leading context.Context, target Member) error 
 	}
 }
 
-// awaitReplicated blocks until the target's Raft main loop confirms that it has this node's last log entry,
-// and therefore all earlier ones.
+// awaitReplicated blocks until the target confirms that it has this node's last log entry, and therefore all
+// earlier ones. The confirmation comes from the target's Raft main loop, so it also shows that this loop is
+// not hung.
 func (c *Consensus) awaitReplicated(ctx context.Context, target Member) error {
 	term := c.raft.CurrentTerm()
 	index, lastTerm, err := c.lastEntry()

@@ -33,8 +33,8 @@ type logSink struct {
 	last map[string]time.Time // when each message was last forwarded; guarded by mu
 }
 
-// newLogger returns a logger for Raft that logs errors as warnings, warnings as info, and everything else
-// as debug. The levels are lowered because Raft retries the operations that it reports as errors, and
+// newLogger returns a logger for Raft that lowers the level of each message: errors become warnings, warnings
+// become info, and everything else becomes debug. Raft retries the operations that it reports as errors, and
 // operators care about changes of the primary, not of the Raft leader.
 func newLogger(to *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard})

@@ -18,8 +18,8 @@ const maxSnapshot = 64 << 20
 // fsm adapts a [Machine] to Raft.
 type fsm struct {
 	machine Machine
-	// configIndex is the log index of the last committed membership change. It is 0 after startup and after a
-	// snapshot is restored, until the next one is applied.
+	// configIndex is the log index of the last committed membership change. After startup or the restore of a
+	// snapshot, it is 0 until a membership change is applied.
 	configIndex atomic.Uint64
 	logChanged  notify.Notifier // notified when an entry is stored or committed
 

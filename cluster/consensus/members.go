@@ -30,8 +30,8 @@ func (c *Consensus) Configuration() []Member {
 
 // voterCache holds the voter IDs of one configuration.
 type voterCache struct {
-	// the configuration from which voters was computed; compared by address, because Raft allocates a new slice
-	// for each one
+	// servers is the configuration from which voters was computed. Raft allocates a new slice for each
+	// configuration, so comparing addresses detects a change.
 	servers []raft.Server
 	voters  []string
 }
@@ -83,10 +83,11 @@ func (c *Consensus) member(id raft.ServerID) (m Member, ok bool) {
 }
 
 // Settled waits until all earlier log entries are applied, and returns the log index of the newest
-// configuration. Pass that index to AddVoter, AddNonvoter, Demote or Remove to make the call fail if the
-// membership changes first, for example through an earlier call that timed out. Settled must be called on
-// the leader. It returns 0, which imposes no condition, if no configuration has been applied since this
-// node started or last restored a snapshot.
+// configuration. It must be called on the leader.
+//
+// Pass the index to AddVoter, AddNonvoter, Demote or Remove. That call then fails if the membership changes
+// first, for example through an earlier call that timed out. The index is 0, which imposes no condition, if
+// no configuration has been applied since this node started or last restored a snapshot.
 func (c *Consensus) Settled(ctx context.Context) (uint64, error) {
 	if err := c.Barrier(ctx); err != nil {
 		return 0, err

@@ -35,8 +35,8 @@ type dedupPipeline struct {
 }
 
 // idleThreshold is the number of suppressed requests, since the last log change, after which the pipeline
-// blocks Raft's replication goroutine to save wakeups. The commit index advances shortly after an entry is
-// stored, so blocking earlier would delay sending it.
+// blocks Raft's replication goroutine to save wakeups. It is not zero because the commit index advances
+// shortly after an entry is stored, and a blocked goroutine would send the new index late.
 const idleThreshold = 20
 
 // AppendEntriesPipeline implements [raft.Transport].
@@ -69,9 +69,9 @@ func (p *dedupPipeline) Close() error {
 	return p.AppendPipeline.Close()
 }
 
-// forwardResponses passes responses to Raft until Close. Raft stops reading after the first unsuccessful
-// response but may keep sending briefly, so later responses are discarded. Otherwise the sender would block
-// forever, the peer would receive nothing more, and the node could not shut down.
+// forwardResponses passes responses to Raft until Close. After the first unsuccessful response it discards
+// the rest, because Raft stops reading then but may keep sending briefly. Unread responses would block Raft's
+// sender forever: the peer would receive nothing more, and the node could not shut down.
 func (p *dedupPipeline) forwardResponses() {
 	for consuming := true; ; {
 		select {

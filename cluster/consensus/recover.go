@@ -124,10 +124,11 @@ func Recover(dir string, self Member, machine Machine, logger *slog.Logger) (err
 // that the other nodes have made without this one.
 const recoveryGap = 1 << 20
 
-// skipAhead copies the newest snapshot to a much higher index and term, and raises this node's term to
-// match. Raft assumes that entries with the same index and term are identical. Without this jump, a node
-// that has log entries from before the recovery, or gets them from a leader unaware of it, could appear up
-// to date and would never receive the recovered state.
+// skipAhead copies the newest snapshot to a much higher index and term, and raises this node's term to match.
+// This makes the leader send the recovered state to every node that still has entries of the old log.
+//
+// Raft assumes that entries with the same index and term are identical. Without the jump, a node with entries
+// from before the recovery, or from a leader unaware of it, could appear up to date.
 func skipAhead(dir string, store *raftboltdb.BoltStore, snapshots *raft.FileSnapshotStore,
 	transport raft.Transport) (err error) {
 	all, err := snapshots.List()

@@ -10,8 +10,8 @@ import (
 // writeRetryDelay is how long retryingStableStore waits before it retries a write.
 const writeRetryDelay = 500 * time.Millisecond
 
-// retryingStableStore retries failed writes of the term and vote until they succeed. Raft panics if it
-// cannot write them, so a full disk would otherwise crash the process, and with it the primary, repeatedly.
+// retryingStableStore retries failed writes of the term and vote until they succeed. Raft panics if it cannot
+// write the term, so a full disk would otherwise crash the process, and with it the primary, repeatedly.
 // While it retries, the node takes no part in elections, but the rest of the process keeps running.
 //
 // If Close interrupts the retries, the write of a vote returns its error. The write of a term returns nil

@@ -109,7 +109,8 @@ func TestKilledWhileBootstrapping(t *testing.T) {
 	}
 }
 
-// The keys that ballots intercepts are the ones that Raft really uses for the term and vote.
+// The ballots store intercepts the keys that Raft really uses: after an election, the ballot file has the
+// current term and a vote.
 func TestTermIsRaftsName(t *testing.T) {
 	ctx, c := openSingle(t, t.TempDir())
 	if err := c.Bootstrap(ctx); err != nil {

@@ -10,9 +10,9 @@ const (
 	staleWithin = 500 * time.Millisecond
 )
 
-// retryStale repeats an idempotent request that fails quickly, once for each connection that may be pooled.
-// Idle connections to a peer that has restarted fail on first use. Raft asks for each vote only once, so
-// the election would otherwise wait for its timeout, which is seconds at the higher timing levels.
+// retryStale calls an idempotent request and retries it if it fails quickly, once for each connection that
+// may be pooled. Pooled connections to a peer that has restarted fail on first use. Raft asks for each vote
+// only once, so such a failure would delay the election by its timeout, which can be seconds.
 func retryStale(request func() error) error {
 	began := time.Now()
 	err := request()

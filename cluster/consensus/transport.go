@@ -70,7 +70,8 @@ func (s *streamLayer) dial(ctx context.Context, address raft.ServerAddress) (net
 	return s.setUp(conn)
 }
 
-// errNotReady is returned by dial if Config.Ready is not closed in time.
+// errNotReady is returned by dial if the Config.Ready channel is not closed before the dial times out or the
+// transport closes.
 var errNotReady = errors.New("this node is not participating in the cluster yet")
 
 // awaitReady blocks until this node may participate in Raft. It returns false if the stream layer or the

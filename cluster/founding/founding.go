@@ -32,7 +32,7 @@ const (
 	voteVersion = 1
 )
 
-// callTimeoutExtra is added to the lease duration to get the timeout of a request.
+// callTimeoutExtra is added to the lease duration to get the timeout of an RPC to another node.
 const callTimeoutExtra = time.Second
 
 // vote is the content of voteFile.
@@ -87,8 +87,8 @@ func New(m *member.Member, config Config) *Founding {
 	return &Founding{member: m, config: config}
 }
 
-// Begin makes this node one of several that bootstrap a cluster together; expect is their number. It loads
-// the node's earlier vote, if any. From then on the node can vote.
+// Begin prepares this node to bootstrap a cluster together with others; expect is the total number of nodes.
+// It loads the node's earlier vote, if any. From then on the node can vote.
 func (g *Founding) Begin(expect int) error {
 	f := &founder{member: g.member, config: g.config, expect: expect}
 	var err error
@@ -165,8 +165,8 @@ func (f *founder) meet(ctx context.Context, address string) (answer MeetAnswer, 
 	return answer, err
 }
 
-// mayCampaign reports whether this node may request votes: it has already voted for itself, or it has not
-// voted, has seen all expected nodes and has the lowest ID.
+// mayCampaign reports whether this node may request votes. A node that has already voted may do so only if it
+// voted for itself. Otherwise it must have met all expected nodes and have the lowest ID among them.
 func (f *founder) mayCampaign(met map[string]string) bool {
 	f.mu.Lock()
 	vote := f.vote

@@ -199,8 +199,8 @@ func (g *Gossip) Close() error {
 // lookupTimeout limits a DNS lookup.
 const lookupTimeout = 2 * time.Second
 
-// resolve looks up hostport and prefers IPv4, which most clusters use even if names have both kinds of
-// address. If the lookup fails, it uses fallback, provided that is valid.
+// resolve looks up hostport. It prefers an IPv4 address, because most clusters use IPv4 even if a name also
+// has an IPv6 address. If the lookup fails and fallback is valid, resolve uses fallback as the host.
 func resolve(ctx context.Context, hostport string, fallback netip.Addr) (netip.AddrPort, error) {
 	host, portText, err := net.SplitHostPort(hostport)
 	if err != nil {

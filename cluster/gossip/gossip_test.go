@@ -148,8 +148,8 @@ func TestConvergesAndSeesADeath(t *testing.T) {
 	again.until(t, "everything", func() bool { return again.Alive("a") && again.Alive("b") })
 }
 
-// A node that restarts before its death is detected appears at its new address, and the death of its
-// previous incarnation does not mark it as dead.
+// A node that restarts before its death is detected appears at its new address. When gossip later detects the
+// death of the old process, the node stays alive.
 func TestQuickRestart(t *testing.T) {
 	t.Parallel()
 	w := &world{t: t, token: secure.NewToken()}

@@ -56,7 +56,9 @@ type members struct {
 
 // incarnation is one run of a node's process.
 type incarnation struct {
-	at     int64 // start time in Unix nanoseconds on that node's clock; of a node's live runs, the latest is reported
+	// at is the start time, in Unix nanoseconds on that node's clock. If several runs of a node appear alive, the
+	// latest one is reported.
+	at     int64
 	member Member
 }
 
@@ -188,8 +190,7 @@ func (m *members) setDiskFull(full bool) (changed bool) {
 }
 
 // publish calls update until memberlist reflects this node's current metadata, at most five times. Retries
-// are needed because memberlist can drop an update while this node is refuting a false report of its own
-// death.
+// are needed because memberlist can drop an update while it is refuting a false report of this node's death.
 func (m *members) publish(update func()) {
 	for range 5 {
 		update()

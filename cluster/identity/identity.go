@@ -23,8 +23,9 @@ var ErrOtherCluster = errors.New("the data directory belongs to another cluster"
 const (
 	fileName    = "identity.json"
 	fileVersion = 1
-	// witnessVersion is the version of identity.json on a witness, a voter that stores no databases. It makes
-	// older binaries reject the file, because they would replicate every database to the witness.
+	// witnessVersion is the version of identity.json on a witness, a voter that stores no databases. Older
+	// binaries reject this version. That is intended, because they would replicate every database to the
+	// witness.
 	witnessVersion = 2
 	maxFileSize    = 64 << 10
 )
@@ -163,8 +164,8 @@ func NewID() string {
 // ValidID reports whether s has the format that [NewID] produces.
 func ValidID(s string) bool { return idPattern.MatchString(s) }
 
-// parse decodes identity.json. It rejects unknown fields because rewriting the file would lose them, so a
-// release that adds a field must raise the version.
+// parse decodes identity.json. It rejects unknown fields, because rewriting the file would lose them. A
+// release that adds a field must therefore raise the version.
 func parse(data []byte) (file, error) {
 	var version struct {
 		Version int  `json:"version"`

@@ -82,9 +82,10 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	return joinResponse{ClusterID: j.member.ID()}, nil
 }
 
-// admitWitness handles a witness's join request on the primary. It rejects the request if the archive voter
-// is enabled or the cluster has another witness. It also rejects it if a reachable member runs a version
-// without witnesses, which would treat the witness as a replica that never catches up.
+// admitWitness handles the join request of a witness, a voter without databases. It runs on the primary. It
+// rejects the request if the archive voter is enabled or the cluster has another witness. It also rejects it
+// if a reachable member runs a version without witnesses, because that member would treat the witness as a
+// replica that never catches up.
 func (j *Joining) admitWitness(ctx context.Context, r nodeRequest) (joinResponse, error) {
 	if _, err := j.primaries.Current(); err != nil {
 		return joinResponse{}, fmt.Errorf("admit witness %s: %w", r.Node.Name, err)

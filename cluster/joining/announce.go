@@ -11,10 +11,12 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// Run announces this node's address and settings to the leader, retrying until it succeeds. It announces
-// again whenever the node has had no leader for a while, which is how a node learns that it was removed
-// without notice. The leader cannot reach a node whose address has changed, so the node also asks all known
-// peers to forward the announcement. Run returns when ctx is done or the node is no longer a member.
+// Run announces this node's address and settings to the leader, retrying until it succeeds. If the leader
+// cannot be reached directly, it asks the known peers to forward the announcement. That is needed after an
+// address change, because the leader cannot contact this node then.
+//
+// Run announces again whenever the node has had no leader for a while. This is how a node learns that it was
+// removed without notice. Run returns when ctx is done or the node is no longer a member.
 func (j *Joining) Run(ctx context.Context) {
 	var (
 		p      retry.Backoff

@@ -31,9 +31,9 @@ const (
 	warnInterval   = time.Minute     // time between warnings while the recovered cluster is unreachable
 )
 
-// NoticeTime is how long the primary of a recovered cluster may need to notify a node that the recovery
-// excluded, counted from that node's start. Elections are delayed for up to this long if one of the two
-// nodes runs a version that does not check for a recovery before an election.
+// NoticeTime is how long the primary of a recovered cluster may need to notify a node that "lsnode recover"
+// excluded, counted from that node's start. Older versions do not check for a recovery before an election and
+// rely on this notice. Elections that involve such a version are delayed for up to NoticeTime.
 const NoticeTime = member.StartTogether + 3*droppedInterval
 
 // ArchivedRecovery is a quorum-loss recovery that was run on another node of this cluster and is recorded
@@ -63,9 +63,9 @@ func (j *Joining) Interrupted() bool {
 }
 
 // AwaitCurrent keeps a candidate from becoming primary of an obsolete cluster. It blocks for as long as a
-// quorum-loss recovery on another node is known to have replaced this cluster. The local state must be up
-// to date. In an ordinary failover it returns immediately, without a request to the archive or to another
-// node.
+// quorum-loss recovery on another node is known to have replaced this cluster. The caller must ensure that
+// the local replicated state is up to date. In an ordinary failover it returns immediately, without a request
+// to the archive or to another node.
 func (j *Joining) AwaitCurrent(ctx context.Context) error {
 	s := j.member.State()
 	if s.Primary.Node == "" || len(s.Nodes)+len(s.Dropped) < 2 || !j.Interrupted() && !j.Replaced() {
@@ -91,8 +91,9 @@ func (j *Joining) AwaitCurrent(ctx context.Context) error {
 // the last [Joining.CheckRecovery] or from a later report by another member.
 func (j *Joining) Replaced() bool { return j.replaced.Load() }
 
-// Missed reports whether this node is without a primary and knows of a recovery that replaced its cluster.
-// That includes a recovery that it learned of before a restart, which a node without a quorum cannot check again.
+// Missed reports whether this node is without a primary and knows that "lsnode recover" on another node has
+// replaced its cluster. It also uses the recovery saved in the data directory, because a restarted node
+// without a quorum cannot repeat the check.
 func (j *Joining) Missed() bool {
 	if !j.Interrupted() {
 		return false
@@ -130,8 +131,8 @@ func (j *Joining) CheckRecovery(ctx context.Context) (replaced bool) {
 	if ctx.Err() != nil {
 		return j.Replaced()
 	}
-	// Ignore the recovery in the archive if this node was recovered more recently, or if that recovery did not
-	// replace this cluster.
+	// Ignore the recovery in the archive if this cluster's own recovery is more recent, or if the archived
+	// recovery did not replace this cluster.
 	if archived.At.Before(s.RecoveredAt) || !j.droppedBy(ctx, archived.Recovery) {
 		archived = ArchivedRecovery{}
 	}
@@ -226,8 +227,9 @@ func (j *Joining) newestRecovery(ctx context.Context, addresses []string) (newes
 	return newest
 }
 
-// Rejoin handles a recovery that the node at an address has reported. If that recovery has replaced this
-// node's cluster, Rejoin returns true, and this node is dropped ([member.ErrDropped]) and joins that node.
+// Rejoin handles a quorum-loss recovery that the node at address has reported. If that recovery has replaced
+// this node's cluster, Rejoin marks this node as dropped ([member.ErrDropped]) and returns true. This node
+// then joins the recovered cluster through that address.
 func (j *Joining) Rejoin(ctx context.Context, r state.Recovery, address string) bool {
 	if !j.droppedBy(ctx, r) {
 		return false
@@ -238,8 +240,9 @@ func (j *Joining) Rejoin(ctx context.Context, r state.Recovery, address string) 
 	return true
 }
 
-// droppedBy reports whether a recovery has replaced this node's cluster. A node that has restarted does not
-// know whether the cluster had a primary during the recovery, so the other members are asked too.
+// droppedBy reports whether the quorum-loss recovery r has replaced this node's cluster. It has not if this
+// cluster had a primary at that time. A node that has restarted since cannot know that, so the other members
+// are asked too.
 func (j *Joining) droppedBy(ctx context.Context, r state.Recovery) bool {
 	s := j.member.State()
 	if !s.DroppedBy(r, j.primaries.Heard(s), time.Now()) {
@@ -273,8 +276,8 @@ func (j *Joining) sawPrimaryThrough(ctx context.Context, n state.Node, r state.R
 		}
 		return answer.Lived, nil
 	}
-	// A node that has just started reports Lived for any time, because it cannot know yet. Ask about a future
-	// time first to detect such a node. This works with every version.
+	// A node that has just started cannot know yet, and reports Lived for any time. To detect such a node,
+	// first ask about a time in the future. This also works with older versions.
 	if unknown, err := lived(time.Now().AddDate(1, 0, 0)); err != nil || unknown {
 		return false
 	}

@@ -66,9 +66,9 @@ func (j *Joining) AwaitGreeted(ctx context.Context) error {
 	}
 }
 
-// checkNoClone pings a member's last known address, and returns [member.ErrTwin] if the process there is
-// not the one that sent r. It returns nil if nothing responds there, or if either process is too old to
-// send a process ID.
+// checkNoClone pings a member's last known address, and returns [member.ErrTwin] if the process there is not
+// the one that sent r. It returns nil if nothing responds there, or if either process runs an older version
+// that sends no process ID.
 func (j *Joining) checkNoClone(ctx context.Context, known state.Node, r nodeRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, j.member.Timing().Lease+time.Second)
 	defer cancel()

@@ -25,10 +25,11 @@ const (
 	methodRecovery = "cluster.recovery"
 	// notifies a member of a quorum-loss recovery that was found in the archive
 	methodMissed = "cluster.missed"
-	// Requests admission to the cluster. Other nodes forward this method and the three below to the leader.
+	// methodJoin requests admission to the cluster. Other nodes forward it and the three methods below to the
+	// leader.
 	methodJoin        = "cluster.join"
 	methodJoinWitness = "cluster.joinWitness" // separate, so that older versions do not admit a witness as a replica
-	methodAnnounce    = "cluster.announce"    //
+	methodAnnounce    = "cluster.announce"    // reports a member's current address and settings
 	// sent by a node on which "lsnode recover" was run by mistake, to have itself removed
 	methodForget = "cluster.forget"
 )

@@ -21,7 +21,8 @@ type livedRequest struct {
 }
 
 type livedResponse struct {
-	// the cluster had a primary at the requested time, or the node has just started and cannot know
+	// Lived is true if the cluster had a primary at the requested time. It is also true if the responding node
+	// has just started and cannot know.
 	Lived   bool `json:"lived"`
 	Primary bool `json:"primary"` // the cluster has a primary now
 }
@@ -54,9 +55,9 @@ func (j *Joining) handleLived(r livedRequest) livedResponse {
 	return livedResponse{Lived: j.LivedThrough(r.At), Primary: time.Since(heard) < j.member.Timing().Lease}
 }
 
-// droppedNodesLived asks the nodes that a recovery dropped whether their cluster was alive during that
-// recovery. It also returns one such node whose cluster has a primary now, or nil. A node that does not
-// respond or does not support the request counts as having been down.
+// droppedNodesLived asks the nodes that "lsnode recover" dropped whether their cluster had a primary at the
+// time of that recovery. If one of them says so and also has a primary now, it is returned in by; otherwise
+// by is nil. A node that does not respond or does not support the request counts as having been down.
 func (j *Joining) droppedNodesLived(ctx context.Context, s *state.State) (lived bool, by *state.Node) {
 	if s.RecoveredAt.IsZero() {
 		return false, nil
@@ -86,10 +87,10 @@ func (j *Joining) droppedNodesLived(ctx context.Context, s *state.State) (lived 
 	return lived, by
 }
 
-// yield makes this node, which was recovered by mistake, rejoin the live cluster. Its commits since the
-// recovery are then quarantined, like those of a former primary. If other nodes have joined this node
-// meanwhile, an operator must choose between the two clusters. yield returns false if this node is not set
-// to rejoin.
+// yield makes this node rejoin the live cluster after "lsnode recover" was run on it by mistake. Its commits
+// since the recovery are then quarantined, like those of a former primary. yield reports whether this node is
+// now set to rejoin. It refuses if other nodes have joined this node meanwhile: an operator must then choose
+// between the two clusters.
 func (j *Joining) yield(ctx context.Context, to state.Node) bool {
 	s := j.member.State()
 	if len(s.Nodes) > 1 {

@@ -21,7 +21,8 @@ func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (member.Pro
 	known, ok := current.Nodes[r.Node.ID]
 	if j.member.Dropped(r.Node.ID) {
 		// A recovery excluded the announcing node. If the excluded nodes still had a primary at that time, the
-		// recovery was a mistake and this leader must rejoin them, so return a retryable error.
+		// recovery was a mistake and this leader will rejoin them. Return a retryable error then, so that the
+		// announcing node keeps its state.
 		if lived, _ := j.droppedNodesLived(ctx, current); lived {
 			return member.Progress{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrNoPrimary)
 		}
@@ -46,9 +47,9 @@ func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (member.Pro
 	return member.Progress{Epoch: current.Epoch, Primary: current.Primary.Epoch}, nil
 }
 
-// updateRaftAddress updates a member's address in the Raft configuration if it has changed. Hosts can swap
-// addresses, so another member that is listed at the new address gets an invalid one until it announces
-// itself.
+// updateRaftAddress updates a member's address in the Raft configuration if it has changed. Raft requires
+// unique addresses, but hosts can swap theirs. So another member that is listed at the new address gets a
+// placeholder address until it announces itself.
 func (j *Joining) updateRaftAddress(ctx context.Context, to state.Node) error {
 	members := j.member.Raft.Configuration()
 	if slices.ContainsFunc(members, func(m consensus.Member) bool { return m.ID == to.ID && m.Address == to.Address }) {

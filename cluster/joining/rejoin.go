@@ -28,8 +28,9 @@ type rejoin struct {
 	Peers   []string `json:"peers"`
 }
 
-// droppedInterval is how often a primary notifies the nodes that a recovery dropped. If a quorum of the old
-// configuration returns together, it can elect its own primary until it is notified.
+// droppedInterval is how often a primary notifies the nodes that "lsnode recover" dropped. It is short
+// because those nodes may form a quorum of the old configuration and elect their own primary until they are
+// notified.
 const droppedInterval = 2 * time.Second
 
 // droppedRequest notifies a node that a recovery dropped it.
@@ -41,8 +42,9 @@ type droppedRequest struct {
 	At time.Time `json:"at,omitzero"`
 }
 
-// TellDropped runs on the primary and periodically notifies the nodes that a recovery dropped, until ctx is
-// done. If their cluster stayed alive during the recovery, it makes this node rejoin them instead.
+// TellDropped runs on the primary and periodically notifies the nodes that "lsnode recover" dropped, until
+// ctx is done. If those nodes still had a primary during the recovery, the recovery was a mistake.
+// TellDropped then makes this node rejoin them instead, and returns.
 func (j *Joining) TellDropped(ctx context.Context) {
 	// Right after a recovery, wait for twice the tolerated clock skew. If the old cluster is still alive, its
 	// nodes will by then have heard from their primary at a time that is clearly after the recovery.
@@ -82,9 +84,9 @@ func (j *Joining) notifyDropped(ctx context.Context, s *state.State) {
 	}
 }
 
-// handleDropped handles a notice from a recovered cluster's primary, and sets this node to rejoin. It
-// ignores the notice if this node has already joined after that recovery, and returns an error if this
-// node's cluster stayed alive.
+// handleDropped handles a notice from a recovered cluster's primary, and sets this node to rejoin. It ignores
+// the notice if this node has already joined after that recovery. It returns an error if this node's cluster
+// had a primary during the recovery, or if this node has just started and cannot know yet.
 func (j *Joining) handleDropped(r droppedRequest) error {
 	if r.ID != j.member.Self() || r.Recovered <= j.member.State().Recovered {
 		return nil

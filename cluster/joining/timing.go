@@ -18,13 +18,12 @@ func (j *Joining) fixedLease() time.Duration {
 }
 
 // checkTiming returns an error if a joining node could not work with the cluster's timing. The current
-// argument is the timing in force on the primary. An older binary is rejected once the cluster has recorded
-// a timing level.
+// argument is the timing in force on the primary. A binary without timing levels is rejected once the cluster
+// has recorded a level.
 //
-// A new member is rejected if its explicit lease is shorter than the lease of a cluster with fixed timing,
-// because it would never grant the lease that the primary requests. A node that the cluster already knows
-// is not rejected for its setting: it is repeating an interrupted join or returning after a recovery, and
-// may be part of a rolling change.
+// If the cluster's timing is fixed, a new member is also rejected if its --timing sets a shorter lease. It
+// would never grant the lease that the primary requests. A node that the cluster already knows is exempt from
+// this rule, because it may be part of a rolling change of --timing.
 func checkTiming(s *state.State, current member.Timing, r nodeRequest) error {
 	newest, changed := s.Timing()
 	if changed && !r.KnowsTimingLevels {

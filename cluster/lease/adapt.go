@@ -15,12 +15,12 @@ const (
 // the delay exceeds half the lease duration.
 func (t Timing) Slow(delay time.Duration) bool { return t.Renewal+delay > t.Lease/2 }
 
-// AfterStall returns the timing level to switch to after a renewal was late by delay at the given level.
-// That is the lowest level above the given one whose lease would survive 1.5 times the delay, but at most
+// AfterStall returns the timing level to switch to after a renewal was late by delay at the given level. That
+// is the lowest level above the given one whose lease would survive 1.5 times the delay, but at most
 // [LevelWAN].
 //
-// If the delay exceeds even the longest lease, the level rises by only one step. Such an outage says
-// nothing about the length of the next delay.
+// If the delay exceeds even the longest lease, the level rises by only one step. No lease would have survived
+// that outage, so it says nothing about the right level.
 func AfterStall(level Level, delay time.Duration) Level {
 	next := min(level+1, LevelWAN)
 	if delay > LevelWAN.Timing().Lease {

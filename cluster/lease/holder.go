@@ -18,7 +18,8 @@ type Holder struct {
 	voters   []string                 // voter IDs from the newest Raft configuration, committed or not
 	sent     map[string]time.Duration // by node: send time of the newest renewal that it granted
 	expiries map[string]time.Duration // by node ID: when the primary must stop relying on that node's last grant
-	// by node ID: timing of the renewal behind its entry in expiries; none for the archive voter
+	// grants holds, by node ID, the timing of the renewal that set the node's entry in expiries. The archive
+	// voter has no entry.
 	grants   map[string]Timing
 	resigned bool
 }
@@ -32,9 +33,10 @@ func NewHolder(epoch uint64, self string, timing Timing) *Holder {
 // Epoch returns the lease's epoch.
 func (h *Holder) Epoch() uint64 { return h.epoch }
 
-// SetVoters sets the voters of the newest configuration, even if it is not committed yet. The caller must
-// never pass a configuration from a later Raft leader, because the voters' promises to that leader are
-// unknown here. To keep the lease valid across a change, renew with new voters before they are added.
+// SetVoters sets the voters whose grants count toward the lease. Pass those of the newest Raft configuration,
+// even if it is not committed yet. Never pass a configuration from a later Raft leader, because the voters'
+// promises to that leader are unknown here. To keep the lease valid across a change, renew with new voters
+// before they are added.
 func (h *Holder) SetVoters(ids []string) {
 	if !slices.Equal(h.voters, ids) {
 		h.voters = slices.Clone(ids)
@@ -89,12 +91,13 @@ func (h *Holder) Resign() { h.resigned = true }
 // node's term ends.
 func (h *Holder) Sole() bool { return len(h.voters) == 1 && h.voters[0] == h.self }
 
-// Until returns when the lease expires: the latest time up to which a quorum's promises hold, each for
-// Lease − Margin after its renewal was sent. It returns [Forever] for a sole voter, and zero if there is no
-// lease.
+// Until returns when the lease expires: the latest time up to which the grants of a quorum count. A grant
+// counts for Lease − Margin after its renewal was sent. Until returns [Forever] for a sole voter, and zero if
+// there is no lease.
 //
-// The lease never extends further from now than this node's [Voter.Record], which is how long
-// [Voter.Deposed] waits. Only the archive voter promises for longer, and it is not a quorum by itself.
+// With several voters, the lease never extends further from now than [Voter.Record] of this node, which is
+// how long [Voter.Deposed] makes candidates wait. Only the archive voter grants a longer lease, and it is not
+// a quorum by itself.
 func (h *Holder) Until() time.Duration {
 	if h.resigned || !slices.Contains(h.voters, h.self) {
 		return 0
@@ -117,9 +120,11 @@ func (h *Holder) Until() time.Duration {
 	return times[len(times)-need]
 }
 
-// Timing returns the timing of the shortest lease among the voters' grants that last at least until the
-// deadline [Holder.Until]. No other primary can start before that deadline plus the returned Margin.
-// Without such a grant, it returns the timing that was passed to [NewHolder].
+// Timing returns the lease timing behind the deadline [Holder.Until]. No other primary can start before that
+// deadline plus the returned Margin.
+//
+// Among the voters' grants that last at least until the deadline, it picks the one with the shortest lease.
+// If there is none, it returns the timing that was passed to [NewHolder].
 func (h *Holder) Timing() Timing {
 	until, timing, found := h.Until(), h.timing, false
 	for _, v := range h.voters {

@@ -9,9 +9,9 @@ import (
 // Timing is the duration of a lease, with its renewal interval and margin. Nodes need not agree on it: each renewal
 // states its duration.
 type Timing struct {
-	Renewal time.Duration // how often a primary renews. Default 100 ms.
-	Lease   time.Duration // how long a voter supports no other candidate after a renewal. Default 600 ms.
-	Margin  time.Duration // how long before the expiry a primary stops writing. Default 100 ms.
+	Renewal time.Duration // how often a primary renews its lease; 100 ms at LevelLAN
+	Lease   time.Duration // how long a voter supports no other candidate after a renewal; 600 ms at LevelLAN
+	Margin  time.Duration // how long before the expiry a primary stops writing; 100 ms at LevelLAN
 }
 
 // Shortened returns the timing to use when the primary requested t.Lease and a voter granted the given

@@ -21,7 +21,8 @@ type Voter struct {
 	primaryEpoch uint64        // this node's epoch while it may write; otherwise 0
 
 	record time.Duration // the longest lease that it may promise now
-	// needed maps a lease duration to the time until which record must be at least that duration.
+	// needed maps each lease duration that is in use to the time when that use ends. Until then, the record
+	// field must not fall below that duration.
 	needed map[time.Duration]time.Duration
 }
 
@@ -42,10 +43,12 @@ func (v *Voter) Restore(record time.Duration) {
 // Record returns the longest lease that the voter may promise now.
 func (v *Voter) Record() time.Duration { return v.record }
 
-// Limit returns the lease duration capped at [Voter.Record], and makes [Voter.NextRecord] ask for the full
-// duration to be stored. A voter calls it for each renewal that it receives. A primary calls it on its own
-// Voter for each renewal that it sends, and requests no more than the result. A node that waits for the
-// stored duration after [Voter.Deposed] or a restart therefore outlasts its own lease.
+// Limit returns the given lease duration, capped at [Voter.Record], the maximum that is stored on disk. As a
+// side effect, the next [Voter.NextRecord] asks for the full duration to be stored.
+//
+// A voter calls it for each renewal that it receives. A primary calls it on its own Voter for each renewal
+// that it sends, and requests no more than the result. So when a former primary waits for the stored
+// duration, after [Voter.Deposed] or a restart, its own lease has expired by the end.
 func (v *Voter) Limit(now, lease time.Duration) time.Duration {
 	covered := min(lease, v.record)
 	v.need(now, lease)
@@ -53,10 +56,12 @@ func (v *Voter) Limit(now, lease time.Duration) time.Duration {
 	return covered
 }
 
-// NextRecord returns the maximum lease duration that the caller should store on disk. That is at least
-// floor, and enough for every promise, request and wait that has not expired. A lower value takes effect
-// immediately, before it is stored. A higher one takes effect when the caller has stored it and calls
-// [Voter.Recorded]. Only one write may be in progress at a time.
+// NextRecord returns the maximum lease duration that the caller should store on disk. That is at least floor,
+// and enough for every promise, request and wait that has not expired. Only one write may be in progress at a
+// time.
+//
+// If the result is lower than [Voter.Record], it takes effect immediately. If it is higher, it takes effect
+// when the caller has stored it and calls [Voter.Recorded].
 func (v *Voter) NextRecord(now, floor time.Duration) time.Duration {
 	maps.DeleteFunc(v.needed, func(_, until time.Duration) bool { return now >= until })
 	next := max(v.timing.Lease, floor)
@@ -71,8 +76,8 @@ func (v *Voter) NextRecord(now, floor time.Duration) time.Duration {
 // [Voter.NextRecord] is on disk.
 func (v *Voter) Recorded(record time.Duration) { v.record = max(v.timing.Lease, record) }
 
-// need makes NextRecord return at least lease until the time now+lease, so that a voter that restarts
-// meanwhile waits long enough.
+// need makes NextRecord return at least lease until the time now+lease. A voter that restarts meanwhile then
+// finds that duration on disk and waits long enough.
 func (v *Voter) need(now, lease time.Duration) {
 	if lease > v.timing.Lease {
 		v.needed[lease] = max(v.needed[lease], now+lease)

@@ -13,10 +13,11 @@ import (
 // lookupTimeout limits the DNS lookup of this host's name.
 const lookupTimeout = 2 * time.Second
 
-// advertised returns the address at which other nodes reach this node. That is the configured address, with
-// the bound port in place of port 0, or otherwise the listen address. An unspecified listen address is
-// replaced by the host name if that resolves to a non-loopback address (a default Debian maps it to
-// 127.0.1.1), and otherwise by the host's IP address.
+// advertised returns the address at which other nodes reach this node. If an address is given, it returns
+// that one, with the bound port in place of port 0. Otherwise it returns the bound address.
+//
+// If the bound IP is unspecified (0.0.0.0), the host name replaces it. If the name does not resolve, or
+// resolves to a loopback address as on a default Debian, the host's IP address replaces it instead.
 func advertised(ctx context.Context, given string, bound *net.TCPAddr) (string, error) {
 	port := strconv.Itoa(bound.Port)
 	if given != "" {

@@ -87,10 +87,10 @@ func (m *Member) Know(method string) {
 // Empty is a request or response without content.
 type Empty struct{}
 
-// AllKnow checks that the other members support a feature, by calling a method that [Member.Know]
-// registers. It returns an error if a member runs a version that lacks the method. That error reads "runs
-// an older lsnode, which" followed by the last argument. Unreachable members are ignored: when they return,
-// they either catch up or report that they need an upgrade.
+// AllKnow checks that the other members support a feature, by calling a method that [Member.Know] registers.
+// It returns an error if a member runs a version that lacks the method. The cant argument completes the
+// message "runs an older lsnode, which ...". Unreachable members are ignored: when they return, they either
+// catch up or report that they need an upgrade.
 func (m *Member) AllKnow(ctx context.Context, method, cant string) error {
 	return m.AskMembers(ctx, m.State().Members(), method, func(n state.Node, err error) error {
 		if rpc.Code(err) == rpc.CodeUnknownMethod {
