@@ -216,8 +216,8 @@ func TestOnlyVoterLeaves(t *testing.T) {
 	w.eventually("it is alone", func() bool { return next.c.SoleVoter() && len(next.c.State().Nodes) == 1 })
 }
 
-// TestLeaveWhileBecomingAVoter removes a member just before it would become a voter. It must not be added,
-// or an unknown node that never responds would count toward the quorum size.
+// TestLeaveWhileBecomingAVoter removes a member just before it would become a voter. The primary must not
+// make it a voter anyway, because a voter that never responds would enlarge the quorum.
 func TestLeaveWhileBecomingAVoter(t *testing.T) {
 	t.Parallel()
 	w := startThree(t)
@@ -333,8 +333,8 @@ func TestCopiedDataDir(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// A node started from a copy of a running member's data directory exits with ErrTwin, even after the leader
-// has been killed.
+// A node started from a copy of a running member's data directory exits with ErrTwin, even after the first
+// node, normally the leader, has been killed.
 func TestCopyIsRefusedWithoutLeader(t *testing.T) {
 	t.Parallel()
 	w := startThree(t)

@@ -37,9 +37,9 @@ func (c *Cluster) setPause(ctx context.Context, p *state.Pause) error {
 	return nil
 }
 
-// leadWhilePaused runs while this node is the Raft leader but paused failover prevents its promotion. It
-// transfers leadership to the switchover target or the last primary as soon as one responds. It returns
-// after the transfer, when this node may be promoted, or when ctx is done.
+// leadWhilePaused runs while this node is the Raft leader but may not become primary because failover is
+// paused. It transfers leadership to the switchover target or the last primary as soon as one responds. It
+// returns after the transfer, when the pause no longer blocks this node, or when ctx is done.
 func (c *Cluster) leadWhilePaused(ctx context.Context, epoch uint64) error {
 	s := c.State()
 	c.setRole(RoleFenced, epoch, "paused: only "+c.NameOf(s.Primary.Node)+" may be primary")

@@ -7,8 +7,8 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 )
 
-// While failover is paused, switchovers work, but no node replaces a dead primary, which resumes its role
-// when it restarts. After Resume, another node takes over.
+// While failover is paused, switchovers work, but no node replaces a dead primary. That primary resumes its
+// role when it restarts. After Resume, another node can take over.
 func TestPause(t *testing.T) {
 	t.Parallel()
 	w := startThreeLAN(t)

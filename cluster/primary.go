@@ -64,8 +64,8 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 	ctx, finish := context.WithCancelCause(ctx)
 	t.voters.Within(ctx)
 	t.finish = finish
-	// RunPrimary gets a separate context. The goroutine below cancels it once ctx is done and, on a sole voter,
-	// no membership change is in progress.
+	// RunPrimary gets a separate context, so that its cancellation can be delayed. The goroutine below cancels
+	// it once ctx is done. On a sole voter it first waits for any membership change in progress.
 	dataCtx, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	var switched *switchRequest
 	var wg sync.WaitGroup

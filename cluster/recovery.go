@@ -11,8 +11,8 @@ import (
 // cluster has permanently lost its quorum. It is not safe for concurrent use.
 type Recovery = recovery.Recovery
 
-// OpenRecovery locks and reads a member's data directory without changing it. If a running node holds the
-// lock, the error names that process.
+// OpenRecovery locks a member's data directory and reads its membership state, without changing that state.
+// If a running node holds the lock, the error names that process.
 func OpenRecovery(ctx context.Context, dataDir string, logger *slog.Logger) (*Recovery, error) {
 	return recovery.Open(ctx, dataDir, logger)
 }

@@ -51,8 +51,9 @@ func (c *Cluster) newKeeper(epoch uint64) *promise.Keeper {
 	return k
 }
 
-// renew returns the function with which a keeper renews an epoch's lease: directly for this node, and by
-// RPC for the others. It skips read replicas that are not voters, since there may be many.
+// renew returns the function that requests one node's grant of this epoch's lease. The function calls this
+// node's voter directly, and other nodes by RPC. It skips read replicas that are not voters, since there may
+// be many.
 func (c *Cluster) renew(epoch uint64) promise.RenewFunc {
 	return func(ctx context.Context, node string, length time.Duration) (time.Duration, error) {
 		// Request no more than the duration stored on disk, which is how long this node waits after a restart.

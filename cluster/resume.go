@@ -10,13 +10,13 @@ import (
 // methodResume is answered by every node that supports [state.ResumeDatabase].
 const methodResume = "cluster.resume"
 
-// ResumeDatabase records the position from which this primary continues a database for which its promotion
-// recorded no start position. The primary calls it before it logs the database's epoch record. It does
-// nothing if [state.Line.Resumable] rejects the position.
+// ResumeDatabase records the position from which this primary continues a database that had no start position
+// in its promotion. The primary calls it before it logs the first record of its epoch for that database. It
+// does nothing if [state.Line.Resumable] rejects the position.
 //
-// A node of an earlier version would exit on reading the Raft log entry, so nothing is recorded unless
-// every member confirms support. That is safe, but a replica that then misses the whole term quarantines
-// commits that the cluster has.
+// A node of an earlier version would exit on reading the Raft log entry, so nothing is recorded unless every
+// member confirms support. Skipping the record is safe. Its only cost is that a replica that misses the whole
+// term may needlessly quarantine commits that the cluster has.
 func (c *Cluster) ResumeDatabase(ctx context.Context, name string, epoch uint64, from state.Position) error {
 	if !c.State().Line().Resumable(name, epoch, from) {
 		return nil

@@ -36,10 +36,12 @@ type RoleChange struct {
 	Reason    string // human-readable
 }
 
-// Run runs this node's roles, one at a time, until ctx is done or the node cannot continue as a member
-// ([ErrRemoved], [ErrDropped], [ErrTwin], [ErrUpgrade]). On return the node has given up its role and its
-// lease. Its databases reject writes, unless it is the sole voter or fencing failed. Run returns the
-// fencing error if it has none of the errors above to return. Run must be called only once.
+// Run runs this node's roles, one at a time, until ctx is done or the node cannot continue as a member. In
+// the second case it returns [ErrRemoved], [ErrDropped], [ErrTwin] or [ErrUpgrade]. Run must be called only
+// once.
+//
+// On return the node has given up its role and its lease. Its databases reject writes, unless it is the sole
+// voter or fencing them failed. Run returns the fencing error unless one of the errors above applies.
 func (c *Cluster) Run(ctx context.Context, data Data) error {
 	if c.Fresh() {
 		return errors.New("run cluster: the data directory does not belong to a cluster yet; bootstrap or join first")
@@ -283,10 +285,12 @@ func (c *Cluster) promote(ctx context.Context, d *candidate, k *promise.Keeper,
 	return nil, fmt.Errorf("commit term %d: %w", d.epoch, member.ErrStaleEpoch)
 }
 
-// afterTerm runs when this node's term as primary has ended. If err is nil, it notifies the voters that the
-// databases are closed to writers. It then transfers Raft leadership to the switchover target, if there is
-// one. Otherwise it transfers leadership to any other voter, unless this node was re-elected meanwhile or a
-// quorum-loss recovery has replaced this cluster.
+// afterTerm runs when this node's term as primary has ended. The err argument is nil if the databases are
+// closed to writers, and afterTerm then notifies the voters of that.
+//
+// It then transfers Raft leadership to the switchover target, if there is one, and otherwise to any other
+// voter. Without a switchover, it keeps leadership if this node was re-elected meanwhile or a quorum-loss
+// recovery has replaced this cluster.
 func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchRequest, err error) error {
 	target := ""
 	if switched != nil {

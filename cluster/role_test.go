@@ -11,7 +11,7 @@ import (
 )
 
 // TestNoTermByOldHistory checks that followerTerm returns the zero value while Raft is replaying its log
-// after a start. An outdated timeline would make the node's newest commits appear diverged.
+// after a start. An outdated history of primaries would make the node's newest commits appear diverged.
 func TestNoTermByOldHistory(t *testing.T) {
 	id, err := identity.Load(t.TempDir())
 	if err != nil {

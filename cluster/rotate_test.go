@@ -130,8 +130,8 @@ func (w *testCluster) checkToken(token secure.Token, former secure.Token) {
 	}
 }
 
-// The token is rotated twice under write load. The primary keeps its lease, gossip loses no node, the old
-// token is rejected, and no token appears in the Raft state.
+// The token is rotated twice under write load. The primary keeps its lease, gossip loses no node, and the old
+// token is rejected. The new token appears in no file of the data directories but the token file.
 func TestRotateToken(t *testing.T) {
 	t.Parallel()
 	w := startThree(t)

@@ -16,9 +16,9 @@ func (m *Member) Timing() Timing {
 	return m.config.Timing.At(lease.Level(m.adopted.Load()))
 }
 
-// AdoptLease notes the lease duration that a primary has requested. A node with automatic timing derives
-// its timing level from that duration as long as the replicated state records no level, as in a cluster
-// with older binaries.
+// AdoptLease notes the lease duration that a primary has requested. If the replicated state records no timing
+// level, a node with automatic timing derives its level from this duration. That is the case in a cluster
+// with older binaries, for example.
 func (m *Member) AdoptLease(length time.Duration) {
 	if level := int32(lease.LevelOf(length)); m.adopted.Swap(level) != level {
 		m.changed.Notify()

@@ -18,8 +18,8 @@ type Machine struct {
 	changed *notify.Notifier
 	logger  *slog.Logger
 	// failed is set once, when the machine meets an entry or snapshot from a newer version. From then on the
-	// machine applies nothing and takes no snapshot, so the unreadable data stays in the log for a binary that
-	// can read it.
+	// machine applies nothing and takes no snapshot. The unreadable data thus stays in the log until this node
+	// is upgraded.
 	failed    atomic.Pointer[error]
 	onFailure func(error) // if not nil, called when an entry or snapshot requires a newer version
 }
@@ -28,7 +28,7 @@ var _ consensus.Machine = (*Machine)(nil)
 
 // Result is the value that [Machine.Apply] returns.
 type Result struct {
-	epoch uint64 // the epoch counter after the command; a Candidacy command is assigned this epoch
+	epoch uint64 // the cluster's epoch counter after the command; for a Candidacy command, the candidate's epoch
 	Err   error  // why the command was rejected
 }
 

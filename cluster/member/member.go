@@ -49,7 +49,8 @@ type Member struct {
 	removed   chan struct{}                // closed once this node cannot continue as a member
 	joinedBy  atomic.Pointer[[]string]     // the peers that this process joined through
 	gossiping atomic.Pointer[gossipRunner] // set once, when the cluster's ID is known
-	// the lease.Level last set by AdoptLease; used while the replicated state has none
+	// adopted is the lease.Level that AdoptLease last derived from a primary's lease. It applies while the
+	// replicated state records no level.
 	adopted atomic.Int32
 	// nodes that a quorum-loss recovery excluded and that are known to have rejoined
 	rejoined rejoined
@@ -64,8 +65,8 @@ type Member struct {
 	stop      context.CancelFunc // stops the RPC server
 
 	mu sync.Mutex
-	// confirmed holds the epochs that the local state must reach to be up to date. It is nil while they are
-	// unknown. Guarded by mu.
+	// confirmed holds the epochs that the local replicated state must reach to count as up to date. It is nil
+	// until Confirm is called. Guarded by mu.
 	confirmed  *Progress
 	removalErr error // set when removed is closed; guarded by mu
 }

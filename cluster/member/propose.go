@@ -37,8 +37,8 @@ func (m *Member) Apply(ctx context.Context, command state.Command) (uint64, erro
 	return a.epoch, a.Err
 }
 
-// Propose submits a command to the leader, retrying until it is committed or rejected, or ctx is done. If
-// the command registers a database, Propose also waits until the local state lists it. Other commands may not
+// Propose submits a command to the leader, retrying until it is committed or rejected, or ctx is done. If the
+// command registers a database, Propose also waits until the local state lists it. Other commands might not
 // be applied locally yet when Propose returns.
 func (m *Member) Propose(ctx context.Context, command state.Command) error {
 	command.Version = state.CommandVersion
@@ -82,9 +82,10 @@ func (m *Member) propose(ctx context.Context, command state.Command) (proposeRes
 	return proposeResponse{Epoch: epoch}, err
 }
 
-// AtLeader calls the function do if this node is the leader. Otherwise it forwards the request to the
-// leader, as the RPC method with the given name, or returns ErrNoPrimary if no leader is known. The from
-// argument is the sender's ID: to prevent loops, a request is never forwarded back to its sender.
+// AtLeader calls the function do if this node is the leader. Otherwise it forwards the request to the leader,
+// as the RPC method with the given name. It returns ErrNoPrimary if no leader is known. The from argument is
+// the sender's ID, or empty for a local request. To prevent loops, a request is never forwarded back to its
+// sender.
 func AtLeader[In, Out any](ctx context.Context, m *Member, from, name string, in In,
 	do func(context.Context, In) (Out, error)) (Out, error) {
 	var out Out
@@ -102,7 +103,8 @@ func AtLeader[In, Out any](ctx context.Context, m *Member, from, name string, in
 	}
 	err := m.Call(ctx, leader, name, in, &out)
 	if from != "" && errors.Is(err, rpc.ErrUnreachable) {
-		// Only this package's errors have a wire code. Without one the sender would not retry.
+		// Wrap the error in ErrUnreachable, which is still recognizable after an RPC. The sender could not
+		// identify rpc.ErrUnreachable and would not retry.
 		err = fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
 	return out, err
@@ -142,10 +144,11 @@ func Attempt[In, Out any](ctx context.Context, m *Member, name string, in In,
 	return AtLeader(ctx, m, "", name, in, do)
 }
 
-// checkArchiveVoteChange runs on the leader before the archive voter is enabled or disabled. It returns
-// true if the setting already has the wanted value. It rejects enabling if the cluster has a witness. The
-// first time the setting changes, every member must also confirm by RPC that it supports the archive voter,
-// because an older version would exit on reading the Raft log entry.
+// checkArchiveVoteChange runs on the leader before the archive voter is enabled or disabled. It returns true
+// if the setting already has the wanted value. It rejects enabling if the cluster has a witness.
+//
+// The first time the setting changes, every member must confirm by RPC that it supports the archive voter. An
+// older version would exit on reading the Raft log entry.
 func (m *Member) checkArchiveVoteChange(ctx context.Context, wanted bool) (done bool, err error) {
 	if err := m.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return false, err

@@ -37,9 +37,9 @@ func (m *Member) ArchiveVoter() string {
 	return ""
 }
 
-// Dropped reports whether a quorum-loss recovery excluded a node that has not rejoined since. This node
-// rejects Raft connections from such a node, which could still be the leader of the old cluster and make
-// this node its follower.
+// Dropped reports whether a quorum-loss recovery excluded the given node, and the local state does not show
+// that it has rejoined. Such a node could still be the leader of the old cluster and make this node its
+// follower; see rejectsRaft.
 func (m *Member) Dropped(id string) bool {
 	_, dropped := m.State().Dropped[id]
 	return dropped
@@ -54,9 +54,9 @@ func (m *Member) Confirm(r Progress) {
 	m.changed.Notify()
 }
 
-// Current returns the state, and reports whether it has reached the progress passed to [Member.Confirm].
-// Until then Raft may still be replaying its log, and an outdated timeline would make this node's newest
-// transactions appear diverged.
+// Current returns the replicated state, and reports whether it is up to date, meaning that it has reached the
+// epochs passed to [Member.Confirm]. Until then Raft may still be replaying its log. The history of primaries
+// is then incomplete, which would make this node's newest transactions appear diverged.
 func (m *Member) Current() (*state.State, bool) {
 	m.mu.Lock()
 	least := m.confirmed

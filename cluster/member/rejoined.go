@@ -18,11 +18,12 @@ const (
 	rejoinCheckTimeout = 5 * time.Second
 )
 
-// rejoined tracks the dropped nodes that have rejoined the cluster, before this node's own state shows it.
+// rejoined tracks nodes that a quorum-loss recovery dropped and that have since rejoined, before this node's
+// own state shows it.
 //
-// A node that is new, or was down at the time, still lists such a node as dropped. If the rejoined node is
-// Raft's leader, it is the only source of the log entry that corrects the list, so rejecting its connections
-// would stall this node permanently.
+// A node that is new, or was down at the time, still lists a rejoined node as dropped. If the rejoined node
+// is Raft's leader, only it can send the log entry that corrects the list. Rejecting its connections would
+// then stall this node permanently.
 type rejoined struct {
 	recovery sync.Map // node ID → epoch of the recovery that the node reported
 	checking sync.Map // IDs of the nodes with a request in flight

@@ -11,7 +11,7 @@ import (
 // Timing groups the settings that determine how fast a cluster fails over.
 type Timing struct {
 	lease.Timing
-	// Raft is the heartbeat and election timeout of Raft. Default 400 ms.
+	// Raft is the heartbeat and election timeout of Raft. It is 400 ms in [TimingLAN].
 	Raft time.Duration
 	// Archive sets the lease durations and timeouts that apply when the archive is a voter.
 	Archive archivevoter.Timing
@@ -72,7 +72,7 @@ func ParseTiming(profile string) (Timing, error) {
 	return Timing{}, fmt.Errorf("parse timing %q: must be auto, lan or wan", profile)
 }
 
-// StartTogether is how long after its own start a node waits for the last primary, which may be the only
+// StartTogether is how long after its own start a candidate waits for the last primary, which may be the only
 // node with the newest commits after a full shutdown. A node that has heard from that primary since it
-// started does not wait.
+// started does not wait. If the quorum depends on a witness, the wait has no limit.
 const StartTogether = 5 * time.Second

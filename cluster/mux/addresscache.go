@@ -16,8 +16,8 @@ import (
 )
 
 // headStart is how long Dial tries only the address that its caller passed, before it also tries the node's
-// cached addresses. It does not wait for that attempt to fail, because a lookup at a dead DNS server can
-// take many seconds.
+// cached addresses. Dial does not wait for the first attempt to fail, because a lookup at a dead DNS server
+// can take many seconds.
 const headStart = 300 * time.Millisecond
 
 // addressCache records the addresses at which nodes were reached and from which they connected. It helps
@@ -148,8 +148,8 @@ func (m *Mux) dialCached(ctx context.Context, id, hostport, alpn string) *Conn {
 	return nil
 }
 
-// dialNode connects to a node at one address, trying each accepted token until the peer accepts one. If id
-// is not empty, the peer must have that ID.
+// dialNode connects to a node at one address. It tries each token in this node's keyring until the peer
+// accepts one. If id is not empty, the peer must have that ID.
 func (m *Mux) dialNode(ctx context.Context, id, hostport, alpn string) (conn *Conn, err error) {
 	for _, credentials := range m.config.Keyring.Credentials() {
 		if conn, err = m.dial(ctx, hostport, credentials.ClientConfig(alpn)); !errors.Is(err, secure.ErrKeyID) {

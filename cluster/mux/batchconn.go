@@ -20,7 +20,7 @@ type batchConn struct {
 
 	mu       sync.Mutex
 	batching int              // number of large writes in progress
-	buf      *[batchSize]byte // buffer borrowed from batchBuffers; nil unless a large write is in progress
+	buf      *[batchSize]byte // buffer borrowed from batchBuffers while a large write is in progress; otherwise nil
 	buffered int              // bytes in buf
 	err      error            // error from flushing buffered data; fails all later writes
 }

@@ -57,9 +57,9 @@ func (k *Keeper) measureLocked(deadline time.Duration, timing lease.Timing) {
 	d.deadline, d.timing = deadline, timing
 }
 
-// Stall reports whether lease renewals are slow now or were slow within the last lease duration, and
-// returns their delay. The caller uses it at the end of a term, to decide whether late renewals caused the
-// loss of the primary role.
+// Stall reports whether lease renewals are slow now or were slow within the last lease duration, and returns
+// their delay. It reports false if the timing has changed since the last renewal. The caller uses it at the
+// end of a term, to decide whether late renewals caused the loss of the primary role.
 func (k *Keeper) Stall() (delay time.Duration, stalled bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

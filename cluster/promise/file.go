@@ -62,10 +62,12 @@ func (p promise) record() record { return record{lease: p.Lease, raised: p.Versi
 
 // promises is the in-memory state of promiseFile. It is not safe for concurrent use.
 type promises struct {
-	path         string
-	lines        [2]uint64 // the epoch in each line
-	record       record
-	needsRewrite bool // the two lines may hold different lease durations, after a failed write or one by an older binary
+	path   string
+	lines  [2]uint64 // the epoch in each line
+	record record
+	// needsRewrite is set if the two lines may hold different lease durations. That happens after a failed write,
+	// or after a write by an older binary.
+	needsRewrite bool
 }
 
 // openPromises reads promiseFile. A missing file means that nothing was promised.

@@ -19,8 +19,8 @@ import (
 // ErrLeaseLost means that a quorum did not renew the lease in time, which ends the primary's term.
 var ErrLeaseLost = errors.New("the lease was not renewed by a majority of voters in time")
 
-// Keeper maintains the lease of one epoch. It sends renewals to every member that is or may become a voter,
-// so that a new voter counts toward the lease immediately. Its methods are safe for concurrent use.
+// Keeper maintains a primary's lease in one epoch. It sends renewals to every member that is or may become a
+// voter, so that a new voter's grant counts immediately. Its methods are safe for concurrent use.
 type Keeper struct {
 	epoch   uint64
 	self    string
@@ -42,8 +42,8 @@ type Keeper struct {
 
 	mu     sync.Mutex
 	holder *lease.Holder // guarded by mu
-	// voters returns the voters of the newest configuration, committed or not, and false once that
-	// configuration may come from a later Raft leader. Guarded by mu.
+	// voters returns the voters of the newest Raft configuration, committed or not. Its second result is false
+	// once that configuration may come from a later Raft leader. Guarded by mu.
 	voters         func() ([]string, bool)
 	members        []string      // guarded by mu
 	unheardSince   time.Duration // last contact with another voting host before the first renewal; guarded by mu
@@ -80,11 +80,11 @@ func NewAdaptiveKeeper(epoch uint64, self string, timing func() lease.Timing, lo
 	}
 }
 
-// SetMembers sets the members to renew with, and the function that returns the current voters. Once that
-// function returns false, the lease ends permanently.
+// SetMembers sets the members to renew with, and the voters function, which returns the current voters. Once
+// that function returns false, the lease ends permanently.
 //
-// The function is called on every lease check, because a configuration change can reach the Raft log long
-// before or after its requester gets a result. Stale voters would be unsafe: a quorum from two changes ago
+// The function is called on every lease check, because the Raft configuration can change long before or after
+// the call that requested the change returns. Stale voters would be unsafe: a quorum from two changes ago
 // need not overlap the current one.
 func (k *Keeper) SetMembers(voters func() ([]string, bool), all []string) {
 	k.change(func() { k.voters, k.members = voters, all })
@@ -177,8 +177,9 @@ func (k *Keeper) recordGrant(node string, sent time.Duration, timing lease.Timin
 	}
 }
 
-// HeardOther returns the send time of the newest renewal that another voting host has granted. If there is
-// none yet, it returns the Keeper's creation time, minus the duration counted by [Keeper.Unheard].
+// HeardOther returns when another voting host was last heard from, on the lease clock. That is the send time
+// of the newest renewal that such a host has granted. Before the first grant, it is the Keeper's creation
+// time minus the duration recorded by [Keeper.Unheard].
 func (k *Keeper) HeardOther() time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()

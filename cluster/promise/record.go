@@ -65,8 +65,8 @@ func (v *Voter) StoreRecord(floor time.Duration) error {
 	v.mu.Unlock()
 	next := record{lease: length, raised: length > v.configured}
 	if !next.raised && length <= lease.LevelLAN.Timing().Lease {
-		// Store no duration. After a restart, every standard timing setting makes the voter wait at least this long
-		// anyway.
+		// The lease is no longer than the shortest standard lease, so store no duration. A restarted voter
+		// waits at least this long with every standard timing setting.
 		next = record{}
 	}
 	if err := v.saved.setRecord(next); err != nil {

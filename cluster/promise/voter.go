@@ -87,12 +87,13 @@ func (v *Voter) FencedUpTo() uint64 {
 	return v.core.FencedUpTo()
 }
 
-// Ask blocks until the voter may grant a position request for epoch. The newest argument is the epoch of
-// the last primary that the candidate knows of. If Ask returns nil, the promise to reject lower epochs is
-// durable and the response may be sent. The error wraps ErrPromised if a higher epoch has been promised.
+// Ask blocks until the voter may report its database positions to the candidate for epoch. The newest
+// argument is the epoch of the last primary that the candidate knows of. If Ask returns nil, the promise to
+// reject lower epochs is durable and the response may be sent. The error wraps ErrPromised if a higher epoch
+// has been promised.
 //
-// The alone flag skips the wait. It is for a sole voter's own request, since no other node can hold a
-// lease.
+// The alone flag skips the wait for earlier leases to expire. It is for a sole voter's own request, since no
+// other node can hold a lease.
 func (v *Voter) Ask(ctx context.Context, epoch, newest uint64, alone bool) error {
 	for {
 		changed := v.changed.Next()

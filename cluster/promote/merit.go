@@ -2,10 +2,10 @@ package promote
 
 import "cmp"
 
-// Merit ranks a node that is eligible to be primary. Elections, candidates and switchovers all rank nodes with
-// it, so the rule for full disks is only here: a node whose disk is full ranks below every node that has room,
-// because applications cannot write there. It stays eligible, so a cluster whose disks are all full still has a
-// primary.
+// Merit ranks a node that is eligible to be primary. Elections, candidates and switchovers all use it.
+//
+// A node whose disk is full ranks below every node that has free space, because applications cannot write
+// there. It stays eligible, so a cluster whose disks are all full still has a primary.
 type Merit struct {
 	Full     bool // a disk that holds the node's data directory or a database is full
 	Behind   int  // number of databases for which the node would have to fetch commits

@@ -5,8 +5,8 @@ import "testing"
 func (a Answer) full() Answer { a.Full = true; return a }
 
 // A candidate whose disk is full hands over to an eligible node with free space, except to the primary that
-// chose it in a switchover. A node with free space does not hand over to a full one unless it declines
-// promotion.
+// chose it in a switchover. A candidate with free space hands over to a full node only if the candidate
+// declines promotion.
 func TestChooseAvoidsFullDisks(t *testing.T) {
 	a, b, c := answer("a", pos(3, 20)), answer("b", pos(3, 20)), answer("c", pos(3, 20))
 	for name, tt := range map[string]struct {

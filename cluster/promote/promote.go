@@ -104,9 +104,9 @@ func (in Input) position(db string, a Answer) state.Position {
 	return state.Position{}
 }
 
-// target returns a database's most advanced position and the nodes that have it. If nodes have different
-// checksums at that position, which only a fault outside the protocol can cause, the checksum that more
-// nodes have wins.
+// target returns a database's most advanced position and the nodes that have it. If nodes report different
+// checksums at that position, the checksum that more nodes have wins. Only a fault outside the protocol can
+// cause such a difference.
 func (in Input) target(db string, answers []Answer) Target {
 	var best Target
 	for _, a := range answers {
@@ -137,9 +137,9 @@ func (in Input) holders(db string, p state.Position, answers []Answer) []string 
 	return out
 }
 
-// betterCandidate returns a node that should be the candidate instead and the reason, or empty strings.
-// Unless this node declines promotion or its disk is full, the other node must already be at every target
-// position. Otherwise it might transfer leadership straight back.
+// betterCandidate returns a node that should be the candidate instead and the reason, or empty strings. The
+// other node must normally be at every target position, or it might transfer leadership straight back. That
+// requirement is waived if this node declines promotion or its disk is full.
 func (in Input) betterCandidate(self Answer, answers []Answer, targets map[string]Target) (string, string) {
 	merit := func(a Answer) Merit {
 		return Merit{Full: a.Full, Behind: in.countBehind(a, targets), Priority: a.Priority}

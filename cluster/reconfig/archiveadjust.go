@@ -58,9 +58,10 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 // with the other host.
 const archiveRetryInterval = 5 * time.Second
 
-// addArchiveVoter makes the second host a voter and then the archive, in direct succession, because two
-// voters are less available than one. Before that, the other host rewrites the archive voter's record, and
-// this host reads the change back. This proves that both hosts use the same record and not a copy.
+// addArchiveVoter makes the second host a voter and then the archive. The two steps follow each other
+// directly, because two voters are less available than one. Before that, the other host rewrites the archive
+// voter's record, and this host reads the change back. This proves that both hosts use the same record and
+// not a copy.
 func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, ready []consensus.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, t.member.Patience())
 	defer cancel()
@@ -158,8 +159,9 @@ func (t *ArchiveSession) deleteArchiveVoter(ctx context.Context, id string) erro
 	return nil
 }
 
-// otherHostLostRecord asks the other host whether it has found the voter's record missing or replaced. It
-// asks at most once per archiveRetryInterval, and only if all hosts are reachable.
+// otherHostLostRecord asks the other host whether it has found the archive voter's record missing or
+// replaced. It asks at most once per archiveRetryInterval, and only if all hosts are reachable. It returns
+// false if it does not ask or gets no response.
 func (t *ArchiveSession) otherHostLostRecord(ctx context.Context, hosts []string, allReachable bool) bool {
 	if !allReachable || time.Since(t.lastHostCheck) < archiveRetryInterval {
 		return false

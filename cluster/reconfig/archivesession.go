@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/promise"
 )
 
-// releaseDelay is how long the primary must not have needed the archive voter before it removes its lease
-// from that voter's record.
+// releaseDelay is how long the primary waits, after it last needed the archive voter, before it removes its
+// lease from that voter's record.
 const releaseDelay = 3 * time.Second
 
 // ArchiveSessionConfig identifies the primary's term for an [ArchiveSession].
@@ -71,8 +71,8 @@ type claimState struct {
 	lastNeeded time.Duration       // when the voter was last needed; 0 if never
 }
 
-// Keep renews the lease in the archive voter's record while no other host grants renewals, or while a
-// caller needs that voter. It removes the lease from the record once the other host is back and caught up.
+// Keep renews the primary's lease in the archive voter's record while no other host grants renewals, or while
+// a caller needs that voter. It removes the lease from the record once the other host is back and caught up.
 // It does not affect renewals between hosts. It returns when ctx is done.
 func (t *ArchiveSession) Keep(ctx context.Context) {
 	h := &claimState{t: t}
@@ -119,8 +119,8 @@ func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duratio
 		h.t.mayHoldClaim.Store(true)
 		h.v.Claim(&archivevoter.Claimant{Epoch: h.t.epoch, Held: h.t.heldNow, Renewed: h.t.keeper.ArchivePromised(h.v.ID())})
 		h.t.logger.Info("the archive's vote is needed; holding the lease with the archive", "epoch", h.t.epoch, "silent", quiet)
-		// This node is not primary yet. Skip the write, because writing the promotion to the voter's record will
-		// store the lease too.
+		// This node is not primary yet, so skip the write. Raft is about to replicate the promotion to the
+		// archive voter's record, and that write stores the lease too.
 		if !h.t.began.Load() {
 			return silent / 8
 		}
@@ -171,16 +171,18 @@ func (t *ArchiveSession) Release(ctx context.Context) {
 	}
 }
 
-// Await keeps the lease valid across a member removal that leaves only this node and the archive as voters.
-// It starts renewing the lease in the archive, and waits until the archive voter has granted it. If another
-// host remains a voter, or the archive does not vote, it returns immediately.
+// Await prepares for a member removal that leaves only this node and the archive as voters. The lease will
+// then depend on the archive voter, so Await starts renewing it there and waits for the first grant. The
+// remaining argument lists the voters after the removal. If another host is among them, or the archive does
+// not vote, Await returns immediately.
 func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {
 	id := t.member.ArchiveVoter()
 	if id == "" || slices.ContainsFunc(remaining, func(v string) bool { return v != t.member.Self() && v != id }) {
 		return nil
 	}
 	t.demand.Add(1)
-	// Stop requesting the archive voter later, when the member removal should have succeeded or failed.
+	// Withdraw the demand for the archive voter after ExpectAtMost. By then the member removal should have
+	// succeeded or failed.
 	time.AfterFunc(ExpectAtMost, func() { t.demand.Add(-1) })
 	if err := t.keeper.AwaitFresh(ctx, id); err != nil {
 		return fmt.Errorf("wait for the archive to hold the lease: %w", err)
@@ -203,11 +205,12 @@ func (t *ArchiveSession) othersCaughtUp() bool {
 	return !slices.ContainsFunc(t.member.VotingHosts(), behind)
 }
 
-// AwaitNeeded blocks until this primary needs the archive voter to acknowledge commits, and the object
-// store is ready for another write. The voter is needed when no other host responds, or when the context
-// named urgent is done. The caller cancels that context if a host responds but does not accept the shipped
-// commits. Afterwards [ArchiveVoter.Held] returns the commits in the voter's record. AwaitNeeded fails if
-// this node cannot use the archive voter.
+// AwaitNeeded blocks until this primary needs the archive voter to acknowledge commits, and the object store
+// is ready for another write. Afterwards [ArchiveVoter.Held] returns the commits in the voter's record.
+// AwaitNeeded fails if this node cannot use the archive voter.
+//
+// The voter is needed when no other host responds, or when the urgent context is done. The caller cancels
+// urgent if another host responds but does not accept the commits sent to it.
 func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 	for wanted := false; ; {
 		switch v := t.vote.voting(); {
@@ -232,10 +235,11 @@ func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 	}
 }
 
-// Hold stores the commits that [Archive.Held] returns in the archive voter's record, and renews the lease
-// in the same write. It skips the write if the record already has this primary's lease and the callback
-// named enough accepts the commits in it. It returns the commits in the record. Every later primary will
-// have them.
+// Hold stores this primary's unarchived commits ([Archive.Held]) in the archive voter's record, and renews
+// the lease in the same write. It returns the commits in the record, which every later primary will have.
+//
+// The write is skipped if the record already has this primary's lease and the enough callback returns true
+// for the commits in the record.
 func (t *ArchiveSession) Hold(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error) {
 	v := t.vote.voting()
 	if v == nil {

@@ -20,16 +20,17 @@ import (
 // archivevoter). Implementations must be safe for concurrent use.
 type Archive interface {
 	// Place identifies the object store that this node is configured with. The archive voter is used only in
-	// the store in which it was created, because its record in any other store is a copy and may be outdated.
+	// the store in which it was created. A record in any other store is a copy and may be outdated.
 	Place() string
 	// Open returns the store that holds the voter's record. An error explains why the archive cannot vote,
 	// permanently or for now.
 	Open(ctx context.Context) (archivevoter.Store, error)
-	// Ready returns nil on a primary once the archive has every database, so that the voter needs to hold only
-	// later commits.
+	// Ready returns nil on a primary once the archive has every database. The archive voter then needs to
+	// store only the commits that follow.
 	Ready() error
-	// Held returns the commits that the voter's record should hold in this node's term, given those that it
-	// holds now. The result must reach at least the same positions. Held must not block.
+	// Held returns the unarchived commits that the voter's record should hold while this node is primary. The
+	// old argument is what the record holds now, and the result must reach at least the same positions. Held
+	// must not block.
 	Held(old archivevoter.Held) archivevoter.Held
 	// Drop deletes a former voter's record and all objects that belong to it.
 	Drop(ctx context.Context, id string) error
@@ -105,9 +106,9 @@ func (a *ArchiveVoter) get(id string) *archivevoter.Voter {
 	return a.voter
 }
 
-// Speak updates Raft's access to the archive voter: Raft requests for that voter become reads and writes of
-// its record in the archive. While the archive votes, Speak also gives elections enough time for the object
-// store to respond.
+// Speak passes the current archive voter to Raft, so that Raft's requests for that voter become reads and
+// writes of its record in the archive. While the archive votes, Speak also lengthens the election timeout, to
+// give the object store time to respond.
 func (a *ArchiveVoter) Speak() {
 	if err := a.member.Raft.Unhurried(a.member.ArchiveVoter() != ""); err != nil {
 		a.logger.Warn("cannot adjust the election timeout for the archive voter", "error", err)
@@ -197,8 +198,8 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 // data directory again. It limits disk writes.
 const maxNumberLag = 100
 
-// persist saves in the data directory the sequence number of the archive voter's record, at intervals of
-// maxNumberLag, and whether the record is lost. It deletes that file once the cluster no longer has the
+// persist saves two facts about the archive voter's record in the data directory: its sequence number, at
+// intervals of maxNumberLag, and whether it is lost. It deletes the file once the cluster no longer has that
 // voter.
 func (a *ArchiveVoter) persist() error {
 	a.mu.Lock()
@@ -220,7 +221,8 @@ func (a *ArchiveVoter) persist() error {
 	if errors.Is(status.Err, archivevoter.ErrLost) {
 		next.Lost = true
 	}
-	// Log only for an active voter. For one that was not added yet, setObstacle reports the reason.
+	// Log only if the archive voter is in the Raft configuration. If it was not added yet, setObstacle reports
+	// the reason.
 	if next.Lost && a.member.ArchiveVoter() == next.ID {
 		a.logger.Error("the archive is no longer a voter because its record was deleted or replaced with an older version; "+
 			"a new record is created when both hosts are available",
@@ -246,9 +248,10 @@ func (a *ArchiveVoter) lost(id string) bool {
 	return v == nil || errors.Is(v.Status().Err, archivevoter.ErrLost)
 }
 
-// Ask requests the database positions of the archive voter for a candidate, in the given Raft term. It
-// first waits on the channel named closed, which signals that this node's databases reject writes. It then
-// gives the other host up to hostResponseWait to respond instead, unless that host is unresponsive.
+// Ask requests the archive voter's database positions for a candidate, in the given Raft term. It first waits
+// for the closed channel, which signals that this node's databases reject writes. If the other host is
+// responsive, Ask then waits up to hostResponseWait, because that host's response makes the request
+// unnecessary.
 func (a *ArchiveVoter) Ask(ctx context.Context, id string, term, epoch uint64,
 	closed <-chan struct{}) (promote.Answer, error) {
 	select {
@@ -295,8 +298,9 @@ func (a *ArchiveVoter) Quiet(ctx context.Context, id string) bool {
 	return err == nil && !claimed
 }
 
-// Held returns the commits that the archive voter holds. It is meaningful only on the Raft leader: a
-// candidate that has the voter's response, or a primary that needs the voter.
+// Held returns the unarchived commits in the archive voter's record, as this node last saw it. It returns nil
+// unless the record is from the current Raft term. It is meant for the Raft leader: a candidate that has the
+// voter's response, or a primary that needs the voter.
 func (a *ArchiveVoter) Held() archivevoter.Held {
 	v := a.voting()
 	if v == nil {
@@ -311,7 +315,7 @@ type ArchiveStatus struct {
 	Wanted bool
 	Votes  bool
 	Needed bool          // this primary's lease and syncs depend on the archive voter
-	Silent time.Duration // how long the store has not responded; 0 if it has, or was not queried
+	Silent time.Duration // how long requests to the store have been pending or failing; otherwise 0
 	Err    error         // why the archive does not vote, or the last request's error
 }
 

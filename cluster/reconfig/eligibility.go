@@ -9,12 +9,13 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// planWitnessVote decides whether the witness should vote. It should only if the number of other voters is
-// even, because a further vote beside an odd number reduces availability.
+// planWitnessVote decides whether the witness, a member without databases, should vote. It should only if the
+// number of other voters is even. Adding it to an odd number would enlarge the quorum without tolerating
+// another failure.
 //
 // The ready argument lists the members that are about to become voters. planWitnessVote returns that list,
-// with the witness appended if it should be added. The result surplus is the ID of a witness that should
-// stop voting.
+// with the witness appended if it should be added. The result surplus is the ID of a witness that should stop
+// voting.
 func (vs *Voters) planWitnessVote(members, ready []consensus.Member) (_ []consensus.Member, surplus string) {
 	s := vs.member.State()
 	keepers := len(ready)
@@ -40,8 +41,8 @@ func (vs *Voters) planWitnessVote(members, ready []consensus.Member) (_ []consen
 }
 
 // awaitEligible returns nil if a member can become a voter: it has recently granted the lease, and it has
-// every acknowledged commit. For a witness it waits for the other voters to catch up instead, because a
-// lagging voter and the witness would otherwise form a quorum that lacks commits.
+// every acknowledged commit. A witness stores no commits, so awaitEligible waits for the other voters to
+// catch up instead. Otherwise a lagging voter and the witness could form a quorum that lacks commits.
 func (vs *Voters) awaitEligible(ctx context.Context, id string) error {
 	switch {
 	case !vs.keeper.Fresh(id):

@@ -50,10 +50,12 @@ type Voters struct {
 	timing  member.Timing
 	logger  *slog.Logger
 
-	termCtx     context.Context // done once membership changes are no longer allowed; set by Within
-	mu          sync.Mutex      // held during a membership change
-	leaving     atomic.Bool     // this node is handing over the primary role, so a second voter must not be demoted
-	lastCatchUp time.Time       // when syncs last waited for prospective voters; used only by Run's goroutine
+	termCtx context.Context // done once membership changes are no longer allowed; set by Within
+	mu      sync.Mutex      // held during a membership change
+	// leaving is set while this node hands over the primary role. The second voter of a two-voter cluster must
+	// not be demoted then.
+	leaving     atomic.Bool
+	lastCatchUp time.Time // when syncs last waited for prospective voters; used only by Run's goroutine
 }
 
 // currentTiming returns this node's timing, adjusted to the cluster's timing level if it is automatic.
@@ -140,10 +142,10 @@ func (vs *Voters) Remove(ctx context.Context, id string) error {
 	return nil
 }
 
-// FinishRemovals removes from the replicated state the members that are not in the Raft configuration,
-// which happens if an earlier primary was interrupted while removing or admitting them. Such a node
-// receives no Raft traffic, and learns of its removal when it next announces itself. Call FinishRemovals
-// before any node can join in this term.
+// FinishRemovals removes from the replicated state the members that are not in the Raft configuration. Such
+// members remain if an earlier primary was interrupted while removing or admitting them. They receive no Raft
+// traffic, and learn of their removal when they next announce themselves. Call FinishRemovals before any node
+// can join in this term.
 func (vs *Voters) FinishRemovals(ctx context.Context) {
 	if !vs.member.IsVoter(vs.member.Self()) {
 		return // A primary is always a voter, so the Raft configuration must be unavailable. Remove nothing.
@@ -161,8 +163,8 @@ func (vs *Voters) FinishRemovals(ctx context.Context) {
 	}
 }
 
-// MajorityOf returns nil if enough of the given voters have all acknowledged commits ([state.Caught]), so
-// that every quorum includes one of them. That is required before they become the configuration. Otherwise
+// MajorityOf checks that the given voters can safely become the Raft configuration. Enough of them
+// ([state.Caught]) must have all acknowledged commits, so that every quorum includes such a voter. Otherwise
 // the error wraps [member.ErrNotCaughtUp].
 func (vs *Voters) MajorityOf(voters []string) error {
 	// Ignore the archive voter: every quorum with it also includes a host.
@@ -282,9 +284,9 @@ func (vs *Voters) adjust(ctx context.Context) error {
 	return nil
 }
 
-// collectReady returns the members that can become voters now. Under continuous syncs a member may never be
-// fully caught up, so collectReady briefly makes syncs wait for such members, until release is called. That
-// delays acknowledgements, so it happens at most once per catchUpInterval.
+// collectReady returns the members that can become voters now. If others are only lagging, it briefly makes
+// syncs wait for them, until release is called. Without that, a member might never catch up under continuous
+// syncs. The wait delays acknowledgements, so it happens at most once per catchUpInterval.
 func (vs *Voters) collectReady(ctx context.Context, members []consensus.Member) (ready []consensus.Member, release func()) {
 	ready, lagging := vs.ready(members)
 	if len(lagging) == 0 || time.Since(vs.lastCatchUp) < catchUpInterval {
@@ -394,10 +396,10 @@ func (vs *Voters) refresh() {
 	vs.keeper.SetMembers(vs.Counting, all)
 }
 
-// Counting returns the voters of the newest configuration, committed or not. The ok result is false once
-// the Raft term differs from the one in which this primary was elected. A later leader may have added
-// voters that have discarded the commits they acknowledged to this primary, and those voters must not
-// count.
+// Counting returns the voters whose grants and acknowledgements count: those of the newest Raft
+// configuration, committed or not. The ok result is false once the Raft term differs from the one in which
+// this primary was elected. The configuration may then come from a later leader, and include voters that have
+// discarded commits they once acknowledged to this primary.
 func (vs *Voters) Counting() (ids []string, ok bool) {
 	// Read the voters before the Raft term. Raft learns of a later term before it receives that term's entries,
 	// so an unchanged term proves that the voters did not come from a later leader.

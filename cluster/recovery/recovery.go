@@ -34,8 +34,8 @@ type Recovery struct {
 	client   *rpc.Client
 }
 
-// Open locks and reads a member's data directory without changing it. If a running node holds the lock, the
-// error names that process.
+// Open locks a member's data directory and reads its membership state, without changing that state. If a
+// running node holds the lock, the error names that process.
 func Open(ctx context.Context, dataDir string, logger *slog.Logger) (_ *Recovery, err error) {
 	if _, err := os.Stat(filepath.Join(dataDir, "identity.json")); err != nil {
 		return nil, fmt.Errorf("not an lsnode data directory: %w", err)

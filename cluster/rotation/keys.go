@@ -52,7 +52,8 @@ type Keys struct {
 	config Config
 	logger *slog.Logger
 	keys   *secure.Keyring // set by Load
-	// the stored rotation progress and extra accepted tokens; after Load, used only by Run's goroutine
+	// held is the stored progress of token rotations, with the additional accepted tokens. After Load, only
+	// Run's goroutine uses it.
 	held  secure.Held
 	given bool // Load stored the configured token in a data directory without a cluster
 }
@@ -258,8 +259,8 @@ func (k *Keys) drain(ctx context.Context, serial uint64) {
 		if k.config.CloseIdle != nil {
 			k.config.CloseIdle()
 		}
-		// Raft, gossip and restartable connections should be idle by now, and their clients reconnect, so close
-		// those that use the old token.
+		// The grace period is over. Close the Raft, gossip and Config.Restartable connections that still use
+		// the old token; their clients reconnect.
 		if time.Since(began) > drainGrace {
 			k.member.Mux.CloseOutdated(append(slices.Clone(k.config.Restartable), consensus.Protocol, gossip.Protocol)...)
 		}

@@ -9,9 +9,9 @@ import (
 )
 
 // PeerTimeout is how long TCP data may stay unacknowledged before the connection is dropped. The peer's
-// kernel sends the acknowledgements, so a busy process does not trigger it. Dropping the connection lets
-// the first call after a partition redial, instead of waiting for TCP's exponentially delayed
-// retransmission.
+// kernel sends the acknowledgements, so a busy process does not trigger it unless its receive buffer is full.
+// Dropping the connection lets the first call after a partition redial, instead of waiting for TCP's
+// exponentially delayed retransmission.
 const PeerTimeout = 2 * time.Second
 
 // NewMuxClient returns a client that dials through m. Addresses are "host:port" or "ID@host:port".
