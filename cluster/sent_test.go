@@ -10,7 +10,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// NoteSent fails until every member confirms support for the command, and then replicates the progress.
+// NoteSent fails until every member confirms that its version supports the command. After that, the recorded
+// delivery progress reaches the other member.
 func TestNoteSentAfterUpgrade(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t)

@@ -8,8 +8,8 @@ import (
 // Peer is a node's ID and address, for use by another process on a member's host.
 type Peer = succession.Peer
 
-// Peers returns the other voting hosts. The guard passes them to [Spokesman.TellFenced] if this node dies
-// or hangs.
+// Peers returns the other voting hosts. The guard, this node's watchdog process, passes them to
+// [Spokesman.TellFenced] if this node dies or hangs.
 func (c *Cluster) Peers() []Peer {
 	var peers []Peer
 	for _, id := range c.VotingHosts() {
@@ -20,8 +20,8 @@ func (c *Cluster) Peers() []Peer {
 	return peers
 }
 
-// Spokesman is the guard's RPC client. It notifies the voters on behalf of a node that has died or hangs.
-// It does not listen on a port.
+// Spokesman is the RPC client of the guard, a node's watchdog process. It notifies the voters on behalf of a
+// node that has died or hangs. It does not listen on a port.
 type Spokesman = succession.Spokesman
 
 // NewSpokesman returns a Spokesman that authenticates as the given node, using the token from that node's

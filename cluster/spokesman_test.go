@@ -20,8 +20,9 @@ func stopSilently(t *testing.T, n *node) {
 	n.c = nil
 }
 
-// TestSpokesman checks that a Spokesman's notice for a dead, fenced primary triggers a failover
-// immediately. The lease and the Raft timeout are both far longer than the test.
+// TestSpokesman checks that a failover starts immediately when a Spokesman tells the voters that the dead
+// primary can no longer write. The lease and the Raft timeout are both far longer than the test, so neither
+// can be the cause.
 func TestSpokesman(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t)

@@ -18,8 +18,8 @@ type successorSearch struct {
 }
 
 // survey asks each reachable voting host, once per search, whether it has a full disk. A host that does not
-// respond is assumed to have free space. If such a host is chosen although its disk is full, it repeats the
-// check as candidate and can transfer leadership to another node.
+// respond is assumed to have free space. A wrong assumption is harmless: the host checks again as candidate
+// and can transfer leadership to another node.
 func (s *successorSearch) survey(ctx context.Context) {
 	c := s.term.c
 	var pending []string
@@ -42,9 +42,9 @@ func (s *successorSearch) merit(node string) promote.Merit {
 	return promote.Merit{Full: s.full[node], Priority: s.term.c.State().Nodes[node].Priority}
 }
 
-// choose returns the switchover target: the requested node if it is eligible, or the best node if wanted is
-// empty. If waitForBest is true, choose fails instead of passing over a better-ranked node that is
-// reachable but not caught up. Such a node may only seem behind, because a new primary hears from its
+// choose returns the switchover target: the wanted node if it is eligible, or the best node if wanted is
+// empty. If waitForBest is true and a better-ranked node is reachable but not caught up, choose fails instead
+// of picking a worse one. The better node may only seem behind, because a new primary hears from its
 // followers one by one.
 func (s *successorSearch) choose(wanted string, waitForBest bool) (string, error) {
 	c := s.term.c

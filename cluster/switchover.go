@@ -16,10 +16,12 @@ import (
 // best-ranked voter to catch up. Writes continue meanwhile.
 const preferredWait = 2 * time.Second
 
-// Switchover makes another voter primary without losing a commit. to is a name or ID; if it is empty, the
-// caught-up voter with the highest priority is chosen. Switchover may be called on any node, and returns
-// once the new primary is promoted. If the hand-over fails, the old primary continues. A node whose disk is
-// full is rejected while the primary or another eligible voter has free space.
+// Switchover makes another voter primary without losing a commit. The to argument is a name or ID; if it is
+// empty, the caught-up voter with the highest priority is chosen. Switchover may be called on any node, and
+// returns once the new primary is promoted.
+//
+// If the databases cannot be handed over, the old primary continues. A node whose disk is full is rejected
+// while the primary or another eligible voter has free space.
 func (c *Cluster) Switchover(ctx context.Context, to string) error {
 	return c.requestSwitchover(ctx, to, c.switchover)
 }
@@ -44,7 +46,7 @@ func (c *Cluster) requestSwitchover(ctx context.Context, to string,
 		}
 		target = n.ID
 	}
-	// Do not retry the switchover request: a retry could reach the next leader, which may be the target.
+	// The request below is sent only once. A retry could reach the next leader, which may be the target.
 	before := c.State().Primary
 	if before.Node == target && target != "" {
 		return nil
@@ -62,8 +64,8 @@ func (c *Cluster) requestSwitchover(ctx context.Context, to string,
 }
 
 // promotedMeanwhile reports whether the target of a failed switchover has become primary anyway, through a
-// concurrent switchover or failover. It waits a limited time for the local state to show that. It returns
-// false immediately if err is a permanent error other than ErrIsPrimary, or is ErrUnreachable.
+// concurrent switchover or failover. It waits a limited time for the local state to show that. It waits only
+// if err is ErrIsPrimary, or a retryable error other than ErrUnreachable; otherwise it returns false.
 func (c *Cluster) promotedMeanwhile(ctx context.Context, target string, err error) bool {
 	wait := c.Timing().Lease + preferredWait // a change of primary may be in progress
 	switch {

@@ -16,8 +16,9 @@ func (c *Cluster) Witness() bool { return c.config.Witness }
 // IsWitness reports whether a data directory belongs to a witness.
 func IsWitness(dataDir string) (bool, error) { return identity.IsWitness(dataDir) }
 
-// resolveWitness determines from the configuration and the stored identity whether this node is a witness.
-// A member with databases cannot become one, because acknowledged syncs may depend on its replicas.
+// resolveWitness determines from the configuration and the stored identity whether this node is a witness, a
+// voter without databases. A member with databases cannot become one, because its replicas may be needed to
+// preserve acknowledged commits.
 func (c *Cluster) resolveWitness() error {
 	belonged := !c.Fresh() || c.rejoinPeers != nil
 	if c.config.Witness && belonged && !c.identity.Witness() {

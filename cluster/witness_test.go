@@ -12,7 +12,8 @@ import (
 func asWitness(c *cluster.Config) { c.Witness = true }
 
 // startTwoWithWitness starts two nodes with databases and a witness. It returns once all three vote and the
-// second node has heard from the primary. Otherwise that node would wait for the primary in a failover.
+// second node has heard from the primary. Without that contact, the second node would wait for the dead
+// primary instead of taking over.
 func startTwoWithWitness(t *testing.T, timing cluster.Timing) (w *testCluster, first, second, witness *node) {
 	w = newTestCluster(t)
 	w.timing = timing

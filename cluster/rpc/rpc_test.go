@@ -37,7 +37,7 @@ func newNode(t *testing.T, token secure.Token, id, address string) *node {
 		t.Fatal(err)
 	}
 	n := &node{m, rpc.NewServer(slog.New(slog.DiscardHandler)), rpc.NewClient(func(ctx context.Context, address string) (net.Conn, error) {
-		// Ignore dialTimeout: on a busy machine a handshake can take more than a second.
+		// Drop the client's one-second dial timeout, because a handshake can take longer on a busy machine.
 		return rpc.MuxDialer(m)(context.WithoutCancel(ctx), address)
 	})}
 	n.server.ServeMux(t.Context(), m)

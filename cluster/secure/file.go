@@ -71,8 +71,8 @@ func SaveToken(dataDir string, t Token) error {
 	return nil
 }
 
-// ReplaceToken durably overwrites the token in a data directory. Cluster members change their token with
-// [Held.Take] instead.
+// ReplaceToken durably overwrites the token in a data directory. A token rotation goes through [Held.Take],
+// which also updates the list of accepted tokens.
 func ReplaceToken(dataDir string, t Token) error {
 	if err := durable.WriteFile(filepath.Join(dataDir, TokenFile), []byte(t.Reveal()+"\n"), 0o600); err != nil {
 		return fmt.Errorf("replace token: %w", err)

@@ -140,7 +140,8 @@ func TestTake(t *testing.T) {
 	}
 }
 
-// If Take fails partway, either nothing has changed or the old token is still in use and both are accepted.
+// If Take fails before it replaces the token file, either nothing has changed or both tokens are
+// recorded as accepted.
 func TestTakeFails(t *testing.T) {
 	old, next := secure.NewToken(), secure.NewToken()
 	// inTheWay puts a non-empty directory at a file's path, so that replacing the file fails.

@@ -88,7 +88,7 @@ func (t Token) bytes() []byte {
 	return secret[:]
 }
 
-// String returns the key ID, never the secret.
+// String returns the key ID in the form "token(KEYID)", never the secret.
 func (t Token) String() string {
 	if t.IsZero() {
 		return "token(none)"

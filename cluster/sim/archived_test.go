@@ -20,7 +20,7 @@ type archiveWorld struct {
 	rules lifeRules
 	rand  *rand.Rand
 	store *store.Memory
-	// key that proves ownership of the archive, from the newest cluster's token; bootstraps use it
+	// key proves ownership of the archive. It comes from the newest cluster's token, and bootstraps use it.
 	key      []byte
 	dirs     map[uint64]*epochDir // archived data, by epoch
 	lives    []*life              // all clusters that have started
@@ -29,7 +29,8 @@ type archiveWorld struct {
 
 	terms  map[uint64]*life                  // the cluster that had a primary in each epoch
 	before map[state.Position]state.Position // maps each commit to its predecessor
-	// start of the epoch range that state.Beyond gives each node ID so far; keeps the ranges distinct
+	// epochRanges holds the first epoch that state.Beyond assigns to each node ID in use. newNodeID uses it to
+	// keep these epoch ranges distinct.
 	epochRanges map[uint64]bool
 
 	counts    lifeCounts
@@ -95,8 +96,9 @@ func (a *archiveWorld) tracef(format string, args ...any) {
 	a.trace = append(a.trace, fmt.Sprintf(format, args...))
 }
 
-// checkOwnership claims the archive for cluster l, as its primary does before writing there. It reports a
-// violation unless exactly the newest cluster succeeds. A success is cached for a few calls.
+// checkOwnership claims the archive for cluster l, as its primary does before writing there. The claim must
+// succeed if l is the newest cluster and fail otherwise; anything else is reported as a violation. A success
+// is cached for a few calls.
 func (a *archiveWorld) checkOwnership(l *life) error {
 	var members []owner.Member
 	for _, id := range l.members() {

@@ -12,9 +12,9 @@ import (
 // stores the data sent to it, and has a new identity each time it becomes a voter.
 func (n *node) archiveVoter() bool { return n.w.archiveNode.has(n.i) }
 
-// nextVoterChange returns the node that gains or loses its vote next, or n.i for no change. That is
-// normally the randomly picked node. The archive voter is the exception: it is added only if exactly two
-// hosts vote, and is removed first whenever that number differs.
+// nextVoterChange returns the node that gains or loses its vote next, or n.i for no change. That is normally
+// the randomly picked node. The archive voter is the exception, because it may vote only beside exactly two
+// hosts. With any other number of voting hosts, it is not added, and if it votes it is removed first.
 func (n *node) nextVoterChange(voters set, picked int) int {
 	two := (voters &^ n.w.archiveNode).size() == 2
 	switch {

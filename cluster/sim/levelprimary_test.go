@@ -111,8 +111,8 @@ func (n *levelNode) credit(epoch uint64, voter int, sent time.Duration, asked le
 }
 
 // publish opens the databases for writes once the lease is held, and updates the time until which
-// applications can write. That time is a quarter of the lease's safety margin after the lease deadline,
-// because the guard process may need that long to stop writers.
+// applications can write. That time is the lease deadline plus a quarter of the safety margin. The extra time
+// models the guard, the watchdog process that stops writers.
 func (n *levelNode) publish() {
 	if !n.holder.Valid(n.clock()) || !n.open && n.voter.Promised() > n.epoch {
 		return
@@ -133,8 +133,8 @@ func (n *levelNode) publish() {
 	n.w.checkOneWriter(n)
 }
 
-// endTerm ends the primary's term. At random, it either closes the databases to writers and notifies the
-// voters, or fails to close them and leaves that to the guard.
+// endTerm ends the primary's term in one of two ways, chosen at random. Either it closes the databases to
+// writers and notifies the voters, or closing fails and applications can write until the lease expires.
 func (n *levelNode) endTerm() {
 	epoch := n.epoch
 	n.levelPrimary = levelPrimary{}
@@ -182,8 +182,8 @@ func (n *levelNode) renewArchive(epoch uint64) {
 }
 
 // askArchive polls the store until the other host's lease claim has expired, and then counts the archive's
-// vote. The candidate has seen the archive voter's object unchanged at the given version from the time
-// since.
+// vote. The version argument is the version of the archive voter's object that the candidate last saw, and
+// since is when it first saw that version.
 func (n *levelNode) askArchive(epoch uint64, version int, since time.Duration) {
 	a := n.w.archive
 	if n.w.epoch != epoch {

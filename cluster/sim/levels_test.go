@@ -11,7 +11,7 @@ import (
 )
 
 // levelRules lists the safety rules of adaptive timing. Each true field disables one, with the effect
-// described next to it. A voter's record is the maximum lease duration that it has stored on disk.
+// described next to it.
 type levelRules struct {
 	unstated       bool // a voter waits only for its own timing level's lease duration, even if it granted a longer one
 	creditCurrent  bool // the primary counts a grant with its current timing level's duration, not the one it requested
@@ -30,7 +30,8 @@ type levelRules struct {
 	lowerPromised bool
 	// a restarted voter lowers the maximum lease duration on disk while earlier leases may still be valid
 	lowerStarting bool
-	// the guard uses the safety margin of the node's current timing level, not that of the lease it enforces
+	// the guard (the watchdog that stops writers) uses the margin of the current timing level, not of the
+	// lease that it enforces
 	guardMargin bool
 	// each host times the archive voter's lease by its own timing level, instead of using fixed values
 	archiveFollows bool

@@ -6,8 +6,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// levelNode is a host of a [levelWorld]: the real lease.Voter and lease.Holder, with a model of the code that
-// connects them to the disk, the network and the guard. This file has the voter's side.
+// levelNode is a host of a [levelWorld]. It runs the real lease.Voter and lease.Holder, and models the disk,
+// the network and the guard process that stops writers. This file has the voter's side.
 type levelNode struct {
 	w         *levelWorld
 	i         int
@@ -31,8 +31,8 @@ type levelNode struct {
 	heldLong   time.Duration // expiry of the last grant that was longer than the configured lease
 	levelPrimary
 
-	// writable is the time, on the node's clock, until which applications can write. It survives a crash, as
-	// the guard does.
+	// writable is the time, on the node's clock, until which applications can write. A crash does not reset
+	// it, because applications keep running until the guard process stops them.
 	writable time.Duration
 }
 
@@ -65,7 +65,8 @@ func (n *levelNode) whileAlive(do func()) func() {
 	}
 }
 
-// call delivers a request to whichever process runs on a host when it arrives.
+// call sends a request to another host. Whichever process runs there on arrival handles it; a host that is
+// down drops it.
 func (n *levelNode) call(to *levelNode, handle func()) {
 	n.w.transmit(n.i, to.i, func() {
 		if to.up {

@@ -57,9 +57,9 @@ func (l *life) apply(c state.Command) {
 
 func (l *life) members() []string { return slices.Sorted(maps.Keys(l.logs)) }
 
-// newNodeID returns a random node ID. state.Beyond derives a recovered or restored cluster's epoch range
-// from the node ID, and about one pair of IDs in several thousand gets the same range. newNodeID skips such
-// IDs.
+// newNodeID returns a random node ID whose epoch range differs from those of all earlier IDs. state.Beyond
+// derives the epoch range of a recovered or restored cluster from a node ID, and about one pair of IDs in
+// several thousand collides.
 func (a *archiveWorld) newNodeID() string {
 	for {
 		id := fmt.Sprintf("n%08x", a.rand.Uint32())

@@ -49,7 +49,7 @@ type node struct {
 
 	primary
 	// writableUntil is the time, on the node's clock, until which the application can write to a database that
-	// the node failed to close. The guard closes it at that time.
+	// the node failed to close. The guard, a watchdog process, closes it at that time.
 	writableUntil time.Duration
 }
 
@@ -110,8 +110,8 @@ func (n *node) start() {
 }
 
 // crash stops the node and discards its unsynced data. On a primary, the application can keep writing until
-// the guard closes the database. The guard does so when the lease expires, or earlier, in which case it
-// notifies the voters.
+// the guard, a watchdog process, closes the database. The guard does so when the lease expires. Sometimes it
+// does so earlier and notifies the voters.
 func (n *node) crash() {
 	n.up = false
 	n.log = n.log[:n.durable]
@@ -302,8 +302,8 @@ func (n *node) mayAccept(epoch uint64) bool {
 	return epoch >= n.voter.Promised() || n.w.rules.acceptLower
 }
 
-// accept appends the new entries from a log, or a prefix of it, that the primary of epoch has sent. A node
-// that has not yet discarded its diverged entries for this primary appends nothing and only reports its
+// accept appends the new entries from the log, or log prefix, that the primary of epoch has sent. If this
+// node has not yet discarded its diverged entries for that primary, it appends nothing and only reports its
 // position.
 func (n *node) accept(from *node, epoch uint64, log []state.Position) {
 	p, ok := n.following()

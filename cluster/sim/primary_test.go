@@ -85,8 +85,8 @@ func (n *node) handOver(to int) {
 	n.call(to, func(t *node) { t.campaign() })
 }
 
-// lead campaigns for primary, and retries while this node is the Raft leader in the given term. A witness
-// or the archive voter hands leadership over instead.
+// lead campaigns for primary, and retries while this node is the Raft leader in the given term. A witness or
+// the archive voter cannot be primary, and hands leadership over instead.
 func (n *node) lead(term int) {
 	if !n.raft.leader || n.raft.term != term {
 		return
@@ -284,8 +284,8 @@ func (n *node) promises(epoch uint64) bool {
 }
 
 // serve opens the database for writes once the lease is held. If no responding voter had data for the
-// database, serve first registers it in the replicated state as starting in this epoch. Otherwise its new
-// commits would not count as part of the cluster's timeline.
+// database, serve first registers it in the replicated state as starting in this epoch. Without that step,
+// its new commits would count as diverged.
 func (n *node) serve(epoch uint64) {
 	if n.epoch != epoch || n.open {
 		return

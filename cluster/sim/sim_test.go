@@ -12,8 +12,8 @@ import (
 // long reports whether LSNODE_LONG=1 enables the long tests.
 func long() bool { return os.Getenv("LSNODE_LONG") == "1" }
 
-// schedules returns how many seeds to simulate. That is the normal argument, a quarter of it with -short,
-// or 250 times as many with LSNODE_LONG=1.
+// schedules returns how many seeds to simulate: normal by default, a quarter of that with -short, and 250
+// times as many with LSNODE_LONG=1.
 func schedules(normal int) int {
 	switch {
 	case long():
@@ -55,9 +55,9 @@ func TestNoViolation(t *testing.T) {
 	}
 }
 
-// TestEachRuleIsNeeded checks that disabling any one rule leads to a violation. It starts with a seed known
-// to show the violation. If that seed stops working because the model has changed, it searches for a new
-// one and logs it.
+// TestEachRuleIsNeeded disables safety rules one at a time and expects an invariant violation for each. It
+// starts with a seed known to show the violation. If that seed stops working because the model has changed,
+// it searches for a new one and logs it.
 func TestEachRuleIsNeeded(t *testing.T) {
 	for name, c := range map[string]struct {
 		nodes   int

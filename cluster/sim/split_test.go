@@ -129,9 +129,9 @@ func (s *split) heal() {
 	}
 }
 
-// elect tries to elect a primary in cluster x, as after a restart or failover. Old hosts that learn of the
-// recovery join the recovered host or wait for it instead. This models joining.AwaitCurrent and a
-// candidate's requests to the voters.
+// elect tries to elect a primary in cluster x, as after a restart or failover. If the old hosts learn of the
+// recovery, they elect none; they join the recovered host or wait for it. This models joining.AwaitCurrent
+// and a candidate's requests to the voters.
 func (s *split) elect(x *side) {
 	x.up, x.primary = true, false
 	var floor uint64
@@ -190,8 +190,9 @@ func (s *split) droppedBy(x *side, r state.Recovery) bool {
 	return x.state.DroppedBy(r, x.heard, s.now)
 }
 
-// tellDropped models joining.TellDropped, in which the recovered primary contacts the hosts that the
-// recovery removed. They join it, unless they had a primary throughout; then it joins them.
+// tellDropped models joining.TellDropped, in which the recovered primary contacts the hosts that the recovery
+// removed. Those hosts join the recovered one. If they had a primary throughout, the recovered host joins
+// them instead.
 func (s *split) tellDropped() {
 	switch old, r := s.old, s.recovered; {
 	case !s.linked || !r.primary:

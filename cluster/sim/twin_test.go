@@ -14,12 +14,13 @@ import (
 type twins struct {
 	copy *node
 	home *node // the instance, original or clone, at the address that the other nodes know
-	// generation is the original's start count when it was cloned. It is 0, which disables checkCloneVote, if
-	// no node is guaranteed to reach both instances.
+	// generation is the original's start count when it was cloned. checkCloneVote applies only while that
+	// count is unchanged. It is 0, which disables the check, if no node is guaranteed to reach both instances.
 	generation int
 }
 
-// clone copies a node's disk and starts the copy at a separate network address.
+// clone copies node i's disk and starts the copy at a separate network address. The watched flag means that
+// some node can always reach both instances.
 func (w *world) clone(i int, watched bool) {
 	o := w.nodes[i]
 	c := newNode(w, i, o.raft.entries)

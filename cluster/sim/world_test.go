@@ -130,9 +130,9 @@ type world struct {
 	committed []entry
 	states    []*state.State
 	results   []result
-	// reinitialized means that the database was started from scratch after the newest candidacy. The promotion
-	// of that candidate may then fail without being a violation, because the log positions that the voters
-	// reported belong to the discarded database.
+	// reinitialized means that the database was started from scratch after the newest candidacy. The positions
+	// that the voters reported to that candidate then belong to the discarded database. Its promotion may
+	// therefore fail without being a violation.
 	reinitialized bool
 
 	acked     map[state.Position]bool

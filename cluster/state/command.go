@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// CommandVersion is the format version of commands in the Raft log. A newer binary may add fields that
-// older ones can ignore. Older binaries must not skip a new kind of command or a change in a command's
-// meaning: for those, [Apply] returns [ErrVersion] and the node stops.
+// CommandVersion is the format version of commands in the Raft log. A newer binary may add fields that older
+// ones can ignore. An older binary must not skip a command of an unknown kind or a higher version, so [Apply]
+// returns [ErrVersion] for it and the node stops.
 const CommandVersion = 1
 
 // MaxHistory limits the number of retained terms and MaxStarts the total number of their start positions,
@@ -38,8 +38,8 @@ var (
 	ErrOffLine      = errors.New("start position is not on the cluster's timeline")
 )
 
-// Command is one Raft log entry. Exactly one of its pointers is set. An older leader that re-encodes a
-// newer node's proposal can produce a command with none set, which has no effect.
+// Command is one Raft log entry. Exactly one of its pointers should be set. An older leader that re-encodes a
+// newer node's proposal can produce a command with none set; [Apply] rejects it with [ErrInvalid].
 type Command struct {
 	Version        int             `json:"v"`
 	Init           *Init           `json:"init,omitempty"`
@@ -82,9 +82,9 @@ type RemoveNode struct {
 	ID string `json:"id"`
 }
 
-// AddDatabase registers a database and starts it from the zero position in the term of Epoch, unless that
-// term already has a start position for it. If Epoch is zero, it only registers the database or, if File is
-// set, only records the file name.
+// AddDatabase registers a database. If Epoch is set, it also starts the database empty in that epoch's term,
+// unless the term already has a start position for it. If Epoch is zero and File is set, it only records the
+// file name and registers nothing.
 type AddDatabase struct {
 	Name  string `json:"name"`
 	Epoch uint64 `json:"epoch,omitempty"`
@@ -103,9 +103,9 @@ type Candidacy struct {
 	Floor uint64 `json:"floor,omitempty"`
 }
 
-// Promote makes the node of the newest candidacy the primary. A zero start position begins a new timeline
-// only if no earlier term has started the database. Otherwise it is ignored, so that an empty replica
-// cannot cut off existing data.
+// Promote makes the node of the newest candidacy the primary. Start holds the position from which each
+// database continues. A zero position is recorded only if no earlier term has started that database.
+// Otherwise it is ignored, so that an empty replica cannot make existing data count as diverged.
 type Promote struct {
 	Epoch uint64              `json:"epoch"`
 	Node  string              `json:"node"`
@@ -327,9 +327,10 @@ func (s *State) addDatabase(c AddDatabase) error {
 }
 
 // startDatabase starts a database from the zero position in the newest term, unless that term already has a
-// start position for it. It returns ErrStaleEpoch if epoch is not that of the newest term. A newer
-// candidate may already have collected positions that this invalidates. That is safe, because its promotion
-// checks them against the timeline again.
+// start position for it. It returns ErrStaleEpoch if epoch is not that of the newest term.
+//
+// This can invalidate positions that a newer candidate has already collected. That is safe, because the
+// candidate's promotion checks its positions against the timeline again.
 func (s *State) startDatabase(db string, epoch uint64) error {
 	last := len(s.History) - 1
 	if last < 0 || s.History[last].Epoch != epoch {

@@ -16,14 +16,15 @@ type Recovery struct {
 // there was none.
 func (s *State) LastRecovery() Recovery { return Recovery{Epoch: s.Recovered, At: s.RecoveredAt} }
 
-// DroppedBy reports whether recovery r, run on another node, has replaced this cluster, as far as one
-// member can judge. lastContact is that member's last contact with the primary, or zero if it has had none
-// since it started.
+// DroppedBy reports whether recovery r, run on another node, has replaced this cluster, as far as one member
+// can judge. lastContact is that member's last contact with the primary, or zero if it has had none since it
+// started. The first matching rule decides:
 //
-// The result is false if this cluster's own last recovery is r or a later one. Otherwise it is true if r
-// has no time. It is false if the cluster kept a primary from r until less than maxInterruption ago. In the
-// first seconds after r, clock skew hides which event came first, so any recent contact counts as having
-// kept a primary.
+//   - False if this cluster's own last recovery is r or a later one.
+//   - True if r has no time.
+//   - False if r and the last contact are both only seconds old, because clock skew hides which came first.
+//   - False if the cluster kept a primary from r until less than maxInterruption ago.
+//   - True otherwise.
 func (s *State) DroppedBy(r Recovery, lastContact, now time.Time) bool {
 	switch {
 	case r.Epoch <= s.Recovered:
@@ -36,8 +37,8 @@ func (s *State) DroppedBy(r Recovery, lastContact, now time.Time) bool {
 	return now.Sub(lastContact) >= maxInterruption || !s.LivedThrough(r.At, lastContact)
 }
 
-// FromRecovery reports whether the epoch that a voter has promised is so far above a candidate's own epoch
-// that it must come from a recovery which the candidate has missed. Elections raise the epoch by one,
+// FromRecovery reports whether the epoch that a voter has promised must come from a quorum-loss recovery that
+// the candidate has missed. The own argument is the candidate's epoch. Elections raise the epoch by one,
 // whereas a recovery jumps to the next multiple of epochStep or beyond.
 func FromRecovery(promised, own uint64) bool { return promised >= nextStep(own) }
 

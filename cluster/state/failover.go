@@ -77,8 +77,8 @@ type Quarantined struct {
 	Found    time.Time `json:"found"`
 }
 
-// Opened is the command that adds to a failover record when the new primary became writable and when it
-// first committed. Zero times leave the recorded values unchanged.
+// Opened is the command that adds two times to a failover record: when the new primary became writable, and
+// when it first committed. Zero times leave the recorded values unchanged.
 type Opened struct {
 	Epoch    uint64    `json:"epoch"`
 	Opened   time.Time `json:"opened,omitzero"`

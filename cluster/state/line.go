@@ -28,8 +28,10 @@ type Line struct {
 // Segment is the part of a database's timeline that lies within one epoch.
 type Segment struct {
 	Epoch walstream.Epoch
-	From  Position       // position from which the epoch continued; zero in the oldest segment
-	To    walstream.TXID // the epoch's last TXID on the timeline; math.MaxUint64 in the newest segment
+	// position from which the epoch continued; zero if the database started empty or the epoch's term is no
+	// longer retained
+	From Position
+	To   walstream.TXID // the epoch's last TXID on the timeline; math.MaxUint64 in the newest segment
 	// End is the position at To, including its checksum. It is zero in the newest segment, which has no end
 	// yet.
 	End Position
@@ -67,8 +69,8 @@ func (l Line) BranchPoint(db string, epoch walstream.Epoch) (Position, bool) {
 }
 
 // Segments returns the timeline of one database, newest segment first. If no term has started the database,
-// the result is empty and no position counts as diverged. If a later primary continued from a position
-// before some term, that term has no segment, even if it wrote commits.
+// the result is empty and no position counts as diverged. A term has no segment if a later primary continued
+// from a position before it, even if the term wrote commits.
 func (l Line) Segments(db string) []Segment {
 	var out []Segment
 	end := Segment{To: math.MaxUint64} // where the next older segment ends; the newest one has no end
@@ -108,11 +110,11 @@ func (s Segment) contains(p Position) bool {
 }
 
 // effectiveSegments returns the database's segments. If there are any, but the newest term has no start
-// position for the database, it adds a segment without an end for that term.
+// position for the database, it adds an open-ended segment for that term.
 //
-// A primary can start a database after its promotion. Its commits can then reach a follower or a candidate
-// before the updated timeline does. Those commits are valid: the primary writes them only after Raft has
-// committed the start, which is possible only while its term is the newest.
+// The extra segment is needed because a primary can start a database after its promotion. Its commits can
+// then reach a follower or a candidate before the updated timeline does. Those commits are valid: the primary
+// writes them only after Raft has committed the start, which is possible only while its term is the newest.
 func (l Line) effectiveSegments(db string) []Segment {
 	segments := l.Segments(db)
 	if newest := walstream.Epoch(l.Newest()); len(segments) > 0 && segments[0].Epoch < newest {

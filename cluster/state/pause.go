@@ -22,7 +22,8 @@ func (s *State) MayBePrimary(node string) bool {
 	if p == nil || node == p.Heir || node == s.Primary.Node {
 		return true
 	}
-	_, isMember := s.Nodes[s.Primary.Node] // Any node may be promoted if there was no primary or it has been removed.
+	// Any node may be promoted if there was no primary, or the last primary has been removed.
+	_, isMember := s.Nodes[s.Primary.Node]
 	return !isMember
 }
 

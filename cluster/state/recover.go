@@ -6,10 +6,10 @@ import (
 	"maps"
 )
 
-// An epoch must never be reused, so when some nodes cannot be asked for their epochs, the epoch counter
-// jumps past the next multiple of epochStep. The jump ends at one of epochSlots offsets, epochSlotSize
-// apart, so that nodes that jump independently are likely to get different epochs. The offsets cover only
-// the first half of a step. The second half leaves room for later elections.
+// An epoch must never be reused. So when some nodes cannot be asked for their epochs, the epoch counter jumps
+// to the next multiple of epochStep, plus an offset. There are epochSlots offsets, epochSlotSize apart, so
+// that nodes that jump independently are likely to get different epochs. The offsets cover only the first
+// half of a step, which leaves the second half for later elections.
 const (
 	epochStep     = 1_000_000
 	epochSlotSize = 100
@@ -37,8 +37,9 @@ func (s *State) Began() uint64 {
 }
 
 // Recover returns the state in which node self continues alone after the quorum was lost. All other members
-// are dropped, and the epoch counter moves above floor and above any epoch that they can have reached. The
-// history is retained so that diverged commits are detected on nodes that return.
+// are dropped. The epoch counter jumps far above floor and its current value, to clear any epoch that they
+// have reached by elections. The history is retained so that diverged commits are detected on nodes that
+// return.
 func (s *State) Recover(self string, floor uint64) (*State, error) {
 	node, ok := s.Nodes[self]
 	if !ok {

@@ -5,9 +5,9 @@ import (
 	"maps"
 )
 
-// ResumeDatabase records the position from which a primary continues a database for which its promotion
-// recorded no start position, for example because the database was unregistered at that time. Without this
-// record, the timeline could not be traced back past that term, and every position of an earlier epoch
+// ResumeDatabase is the command that records the position from which a primary continues a database, if its
+// promotion recorded none. That happens, for example, if the database was unregistered at that time. Without
+// this record, the timeline could not be traced back past that term, and every position of an earlier epoch
 // would count as diverged. Earlier versions exit on reading this command.
 type ResumeDatabase struct {
 	Name  string   `json:"name"`

@@ -220,9 +220,11 @@ func (s *State) advanceRotation() {
 }
 
 // recoverRotation adjusts a token rotation during a quorum-loss recovery. A rotation in the accept phase is
-// canceled, which is safe because nodes that already use the new token still accept the old one. A later
-// phase continues, because the members have the new token by then. Serial jumps to the next multiple of
-// epochStep, so that the excluded nodes do not ignore this state as outdated when they rejoin.
+// canceled. That is safe even if dropped nodes have already moved on to the new token, because they still
+// accept the old one. A rotation in a later phase continues, because the members have the new token by then.
+//
+// Serial jumps to the next multiple of epochStep, so that the dropped nodes do not ignore this state as
+// outdated when they rejoin.
 func (s *State) recoverRotation() {
 	if s.Tokens == nil {
 		return

@@ -157,8 +157,8 @@ func TestRotationRecovered(t *testing.T) {
 }
 
 // When rotation commands are applied in random order, Tokens.Serial increases by exactly one whenever a
-// rotation starts, changes phase or ends. No phase completes while several members still have to confirm
-// it, and earlier State values are not modified.
+// rotation starts, changes phase or ends. No single command completes a phase that several members still have
+// to confirm. Earlier State values are not modified.
 func TestRotationInAnyOrder(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)

@@ -76,9 +76,10 @@ func (s *State) recordSinks(names []string) {
 	s.Sinks = slices.Compact(all)
 }
 
-// IsNewSink reports whether the state proves that no primary has ever run the named sink. A cluster that
-// was recreated from its archive has lost its cursors and cannot prove that for any sink. IsNewSink assumes
-// this case if the oldest retained term has an epoch of at least epochStep, as [Beyond] produces.
+// IsNewSink reports whether the state proves that no primary has ever run the named sink, a consumer of row
+// changes. It is always false in a cluster that was recreated from its archive, because the sink cursors were
+// lost then. Such a cluster is recognized by its oldest retained term, whose epoch is at least epochStep; see
+// [Beyond].
 func (s *State) IsNewSink(name string) bool {
 	if s.Began() >= epochStep || slices.Contains(s.Sinks, name) {
 		return false

@@ -10,8 +10,8 @@ import (
 )
 
 // Snapshot format versions. Version is used unless the state contains data that an older binary must not
-// drop: tasks (they would run again), sink cursors (sinks would miss changes), or a timing level. Snapshots
-// newer than versionTiming are rejected.
+// drop: tasks (they would run again), sink cursors (sinks would miss changes), or a timing level. Decode
+// rejects snapshots newer than versionTiming.
 const (
 	Version       = 1
 	versionTasks  = 2
@@ -33,7 +33,7 @@ type State struct {
 	// field, and it stays empty until a node reports the names again.
 	Files map[string]string `json:"files,omitempty"`
 
-	Epoch uint64 `json:"epoch"` // the highest epoch assigned to a candidate or skipped
+	Epoch uint64 `json:"epoch"` // the epoch counter: the highest epoch that was assigned to a candidate or skipped
 	// ID of the node that was last assigned an epoch, until it is promoted or removed
 	Candidate string  `json:"candidate,omitempty"`
 	Primary   Primary `json:"primary"` // the most recently promoted node

@@ -42,8 +42,8 @@ type Task struct {
 	Ended   time.Time `json:"ended,omitzero"`
 	End     TaskEnd   `json:"end,omitempty"`
 	Status  int       `json:"status,omitempty"` // exit status of a failed command
-	// Before maps each of the task's databases to its bookmark at the start, or to "" if it did not exist yet.
-	// After holds the bookmarks at the end of a successful task.
+	// Before maps each of the task's databases to its bookmark (its position, as text) at the start, or to ""
+	// if it did not exist yet. After holds the bookmarks at the end of a successful task.
 	Before map[string]string `json:"before,omitempty"`
 	After  map[string]string `json:"after,omitempty"`
 	// Contents replaces Before if the task has more than MaxTaskDatabases databases: it is a checksum of their
@@ -86,8 +86,8 @@ func (s *State) TaskRuns(t Task) bool {
 	return t.ID != "" && t.End == "" && t.Epoch == s.Primary.Epoch
 }
 
-// TaskRival returns a running task, other than id, that shares a database with the given set. An empty set
-// of databases, on either side, always conflicts.
+// TaskRival returns a running task, other than id, that uses one of the given databases. A task that names no
+// databases conflicts with every other task, and so does an empty databases argument.
 func (s *State) TaskRival(id string, databases map[string]string) (Task, bool) {
 	for _, t := range s.Tasks {
 		if t.ID == id || !s.TaskRuns(t) {

@@ -3,11 +3,11 @@ package state
 import "slices"
 
 // Caught returns how many members of a proposed voter set must have all acknowledged commits before the set
-// may take effect. Every quorum must contain at least one such member. Without witnesses, a full majority
-// is required. The voters argument includes the witnesses.
+// may take effect. Every quorum must contain at least one such member. Without witnesses, a full majority is
+// required. The voters argument includes the witnesses.
 //
-// Do not use the result as the number of replicas for which a sync waits. A sync needs a majority of all
-// voters, and a witness never counts toward it. With fewer, newly added voters could acknowledge a commit
+// Do not use the result as the number of replicas that must acknowledge a commit. That takes a majority of
+// all voters, and a witness never counts toward it. With fewer, newly added voters could acknowledge a commit
 // that a quorum of the previous voters would lose.
 func Caught(voters, witnesses int) int {
 	if witnesses == 0 {

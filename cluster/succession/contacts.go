@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// TermEnd describes how a primary's term ended. The primary or its guard sends it once the databases are
-// closed to writers.
+// TermEnd describes how a primary's term ended. The primary or its watchdog process (the guard) sends it to
+// the voters once the databases are closed to writers.
 type TermEnd struct {
 	Reason state.Cause   `json:"reason,omitempty"`
 	Held   time.Duration `json:"held,omitempty"` // how long writers have already been locked out
@@ -23,9 +23,9 @@ type receivedTermEnd struct {
 	at    time.Time
 }
 
-// Contacts tracks the last contact with each node that has claimed to be primary. It supplies the failover
-// record, tells a candidate whether it is the target of a switchover, and determines whether the candidate
-// must wait for the last primary. It is safe for concurrent use.
+// Contacts tracks the last contact with each node that has claimed to be primary. A candidate uses it to fill
+// in the failover record, to learn whether it is the target of a switchover, and to decide whether it must
+// wait for the last primary. It is safe for concurrent use.
 type Contacts struct {
 	mu    sync.Mutex
 	heard map[string]time.Time // time of the last contact, by node ID; guarded by mu
@@ -51,7 +51,7 @@ func (c *Contacts) Hear(node string, at time.Time) {
 func (c *Contacts) Leave(node string, epoch uint64, f TermEnd, at time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if w := c.termEnds[node]; w.epoch < epoch { // both the guard and the node may send a notice
+	if w := c.termEnds[node]; w.epoch < epoch { // keep the first notice; both the node and its guard process may send one
 		c.termEnds[node] = receivedTermEnd{TermEnd: f, epoch: epoch, at: at}
 	}
 }

@@ -29,8 +29,8 @@ type campaignResponse struct {
 	Began bool `json:"began"`
 }
 
-// Spokesman is the guard's RPC client. It notifies the voters on behalf of a node that has died or hangs.
-// It does not listen on a port.
+// Spokesman is the RPC client of the guard, a node's watchdog process. It notifies the voters on behalf of a
+// node that has died or hangs. It does not listen on a port.
 type Spokesman struct {
 	client *rpc.Client
 }
@@ -155,7 +155,8 @@ func (s *Spokesman) notifyAll(ctx context.Context, epoch uint64, voters []Peer) 
 		case <-grace:
 			return all
 		}
-		// Add one for the dead primary, which is a voter too but is not in the list.
+		// The quorum is computed from len(voters)+1, because the dead primary is a voter too but is not in the
+		// list.
 		if grace == nil && heard > (len(voters)+1)/2 {
 			grace = time.After(notifyGrace)
 		}

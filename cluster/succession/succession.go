@@ -113,9 +113,9 @@ func (s *Succession) Run(ctx context.Context) {
 	}
 }
 
-// replacePrimary polls the voters and campaigns when it is this node's turn. Among the voters that no
-// longer hear the primary, the best one campaigns first, and the next one follows every half lease. It
-// returns when there is a new leader, the primary renews again, this node is not a voter, or ctx is done.
+// replacePrimary polls the voters and campaigns when it is this node's turn. The voters that no longer hear
+// the primary take turns half a lease apart, the best candidate first. It returns when there is a new leader,
+// the primary renews again, this node is not a voter, or ctx is done.
 func (s *Succession) replacePrimary(ctx context.Context) {
 	for turn := 0; ctx.Err() == nil; {
 		length, primary, term := s.renewals.since()
@@ -147,10 +147,10 @@ func (s *Succession) replacePrimary(ctx context.Context) {
 	}
 }
 
-// pollVoters asks the other voters how long ago they last granted a renewal. It returns a wait of zero if
-// the lease has expired on a quorum, and otherwise the time until the next poll. The returned rank is the
-// number of better candidates than this node among the voters on which the lease has expired, or -1 if this
-// node must not campaign.
+// pollVoters asks the other voters how long ago they last granted a renewal. The wait result is zero if the
+// lease has expired on a quorum, and otherwise the time until the next poll. The rank result is this node's
+// place in the order of campaigning: 0 is first, and -1 is never. Only voters on which the lease has expired
+// rank ahead of this node.
 func (s *Succession) pollVoters(ctx context.Context, primary string) (rank int, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, s.member.Timing().Renewal)
 	defer cancel()

@@ -30,11 +30,11 @@ type phase int
 const (
 	follower   phase = iota
 	preVoting        // asking the other voters whether this host could win a Raft election
-	voting           //
+	voting           // requesting votes in a Raft election
 	proposing        // Raft leader, waiting for its candidacy for primary to be committed
 	collecting       // candidate for primary, waiting for the voters' log positions
 	promoting        // waiting for the promotion to commit and the lease to be granted
-	leading          //
+	leading          // primary
 )
 
 const voterID = "voter-v"
@@ -59,7 +59,8 @@ type host struct {
 	data           []txn
 	synced         int
 
-	// State of the guard process, which survives a crash of lsnode.
+	// State of the guard, a watchdog process that closes the databases to writers. It survives a crash of
+	// lsnode.
 	open     bool
 	deadline time.Duration // the time at which the guard closes the databases to writers unless the lease is renewed
 
@@ -132,8 +133,8 @@ func (h *host) start() {
 	h.after(h.w.between(1*ms, 50*ms), h.tick)
 }
 
-// crash kills the process. If wholeHost is set, unsynced data is lost too. Otherwise the guard fences the
-// databases and notifies the other host.
+// crash kills the process. If wholeHost is set, unsynced data is lost too. Otherwise the guard, a watchdog
+// process, closes the databases to writers. If this host was primary, the guard also notifies the other host.
 func (h *host) crash(wholeHost bool) {
 	h.w.tracef("host %d crashes, whole=%v", h.id, wholeHost)
 	epoch, wasPrimary := h.epoch, h.phase == leading

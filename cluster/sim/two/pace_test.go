@@ -7,8 +7,8 @@ import (
 )
 
 // longestOutage partitions the hosts just as their primary resigns, and returns the longest time without an
-// acknowledged sync. Both hosts can reach a fast store. A candidate needs the duration closing to
-// block writes to its databases.
+// acknowledged commit. Both hosts can reach a fast store. The closing argument is how long a candidate needs
+// to block writes to its databases.
 func longestOutage(seed uint64, closing time.Duration, r rules) (longest time.Duration) {
 	w := newWorld(seed, r)
 	w.loss, w.slow, w.closing, w.calmAt = 0, false, closing, 1

@@ -55,8 +55,8 @@ func (w *world) requestTimeout() time.Duration {
 	return 400 * ms
 }
 
-// request runs the exec function at the store. It passes the outcome to the second callback exactly once,
-// unless the process crashes first.
+// request sends a request to the store, where the exec function runs unless the request is lost. It passes
+// the outcome to the then callback exactly once, unless the process crashes first.
 func (h *host) request(exec func() outcome, then func(outcome)) {
 	w, life, over := h.w, h.generation, false
 	finish := func(o outcome) {
@@ -83,10 +83,9 @@ func (h *host) request(exec func() outcome, then func(outcome)) {
 	})
 }
 
-// updateRecord models how package archivevoter updates the record: read it unless it is cached, call
-// decide, write conditionally, and reread if the write is not confirmed. It does nothing while another
-// update is running. The second callback receives the previous record and the time at which the write was
-// sent.
+// updateRecord models how package archivevoter updates its record: read it unless it is cached, call decide,
+// write conditionally, and reread if the write is not confirmed. It does nothing while another update is
+// running. The then callback receives the previous record and the time at which the write was sent.
 func (h *host) updateRecord(decide func(*archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict), then func(v archivevoter.Verdict, ok bool, old archivevoter.Record, sent time.Duration)) {
 	if h.busy {
 		return

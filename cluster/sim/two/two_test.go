@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// schedules returns how many seeds to simulate. That is the normal argument, a tenth of it with -short, or
-// 100 times as many with LSNODE_LONG=1.
+// schedules returns how many seeds to simulate: normal by default, a tenth of that with -short, and 100 times
+// as many with LSNODE_LONG=1.
 func schedules(normal int) uint64 {
 	switch {
 	case os.Getenv("LSNODE_LONG") == "1":

@@ -129,7 +129,7 @@ const (
 	allWell     ending = iota
 	noStore            // both hosts are up, but the store is unreachable
 	onlyFirst          // the second host is permanently down
-	onlySecond         //
+	onlySecond         // the first host is permanently down
 	partitioned        // the hosts are partitioned, and both reach the store
 	oneLink            // the hosts are partitioned, and only the first reaches the store
 	endings
