@@ -21,8 +21,8 @@ type Stats struct {
 	Checkpoints uint64        // checkpoints run
 	Copying     time.Duration // total duration of the checkpoints
 	Restarts    uint64        // WAL restarts
-	Kept        uint64        // times that readers prevented a WAL restart
-	// when readers began to prevent WAL restarts; zero if none was prevented since the last restart
+	Kept        uint64        // checkpoints that should have restarted the WAL but could not, usually because of readers
+	// time of the first failed attempt to restart the WAL; zero if none has failed since the last restart
 	KeptSince time.Time
 	Paused    time.Duration // total time that applying was paused for WAL restarts
 }
@@ -119,9 +119,9 @@ func (r *Replica) checkpoint(ctx context.Context, idle bool) (blocked bool, err 
 	if !r.Fenced() {
 		return false, nil
 	}
-	// Another database may have been copied over this file. Writing our WAL pages or the fence mark into it
-	// would make it look like a damaged replica, so the node would not save it in quarantine. Skip the
-	// checkpoint until the file has been verified, unless the WAL grows too long.
+	// Skip the checkpoint if another program may have overwritten the file with a different database, unless
+	// the WAL has grown too long. Our WAL pages would make that database look like a damaged replica, and the
+	// node would repair it instead of saving it in quarantine.
 	if touched, err := r.c.DB.StillTouched(); err != nil || (touched || r.needsFullVerify()) &&
 		r.walFrames() < 8*r.c.CheckpointFrames {
 		return true, err
@@ -204,8 +204,8 @@ func (r *Replica) restart(ctx context.Context, pause bool) (bool, error) {
 	if r.files.Index.Backfill() != r.apply.w.Header().MaxFrame {
 		return false, nil
 	}
-	// Another process may have checkpointed without fsync. That process cannot restart the WAL, but we can, so
-	// we must first make the database file durable.
+	// Sync the database file before the restart discards the WAL's frames. Another process may have
+	// checkpointed them without an fsync.
 	if err := r.syncMain(); err != nil {
 		return false, err
 	}

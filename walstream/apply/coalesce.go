@@ -10,9 +10,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// ErrNotOneLine is wrapped by the error of [Coalesce] if the transactions cannot be merged: they have a
-// gap, belong to different databases, differ in page size, or include a base record. The merged
-// transaction's page iterator also returns it if pages are missing when the input is reread.
+// ErrNotOneLine is wrapped by the error of [Coalesce] if the transactions cannot be merged: they have a gap,
+// belong to different databases, differ in page size, or include a base record ([walstream.KindBase]). The
+// merged transaction's page iterator also returns it if pages are missing when the input is reread.
 var ErrNotOneLine = errors.New("transactions are not consecutive")
 
 // DefaultCoalesceMemory is the default limit, in bytes, on the page images that Coalesce buffers.
@@ -74,7 +74,7 @@ func (c *coalescer) read() error {
 			c.newest[p.No] = c.count
 			c.cachePage(p)
 		}
-		c.header.Post = t.Post // Copy t.Post again, because the page iterator may have set its checksum only just now.
+		c.header.Post = t.Post // Copy t.Post again, because iterating over t.Pages may have filled in its checksum.
 	}
 	return nil
 }

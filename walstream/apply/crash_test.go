@@ -183,7 +183,7 @@ func TestKilledApplier(t *testing.T) {
 		if out, err := tryShell(path, "insert into meta values(1)"); err == nil || !strings.Contains(out, "readonly") {
 			t.Fatalf("a write on the copy of a dead follower: %v %s", err, out)
 		}
-		if i%5 == 4 { // close all readers, so that the next applier must recover from the WAL alone
+		if i%5 == 4 { // close all readers, so that no connection keeps the wal-index alive and SQLite must rebuild it
 			for _, r := range readers {
 				r.stop(t)
 			}

@@ -38,8 +38,8 @@ type CreateOptions struct {
 	// owner from the file that it replaces, or else gets DefaultMode and the process's group.
 	FileMode  os.FileMode
 	FileGroup int
-	// DefaultMode is the mode if FileMode is 0 and no file is replaced. If it is 0 too, the mode is 0644,
-	// restricted by the umask.
+	// DefaultMode is the new file's mode if FileMode is 0 and no file is replaced. If DefaultMode is 0 too,
+	// the mode is 0644, restricted by the umask.
 	DefaultMode os.FileMode
 	// Table, if not nil, is reset and then filled with the new replica's page checksums and position.
 	Table *pagesum.Table

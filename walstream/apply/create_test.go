@@ -64,8 +64,8 @@ func TestCreate(t *testing.T) {
 	}
 }
 
-// A newly created replica starts as clean and needs no full verification. Verifying would read the whole
-// file, and would delay writers if the node is becoming primary.
+// A newly created replica opens as if after a clean shutdown, and its pages need not all be verified.
+// Verifying them would read the whole file, and would delay writers if the node is becoming primary.
 func TestCreatedInThisBoot(t *testing.T) {
 	_, first := newSource(t, 4096, "create table t(k)")
 	c, err := tryOpen(create(t, t.TempDir(), first), nil)
@@ -428,7 +428,8 @@ func TestCheckpointFullDisk(t *testing.T) {
 	assertSameRows(t, s, c.path, "select * from t")
 }
 
-// If a full disk prevents writing the mark, Fence keeps the write lock, and a retry succeeds later.
+// If a full disk prevents writing the read-only mark to page 1, Fence fails but keeps the write lock. A retry
+// succeeds once there is space.
 func TestFenceFullDisk(t *testing.T) {
 	dir := smallDisk(t, "1m")
 	path := filepath.Join(dir, "app.db")

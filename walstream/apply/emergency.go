@@ -23,10 +23,10 @@ type EmergencyFence struct {
 	path     string
 	db       *sqlitedb.DB // nil if not open
 	w        *sqlitefile.Writer
-	lockHeld bool // TryHold or Hold took the write lock, and the writer w has not taken it over
+	lockHeld bool // true while the write lock taken by TryHold or Hold is held, until w takes it over
 
-	// -shm files of databases that were replaced at the path. Other processes may still write through them, so
-	// Fence must lock those processes out too.
+	// former holds the -shm files of earlier databases at path, which have been replaced. Other processes may
+	// still write to those databases, so Fence must lock them out too.
 	former  []*os.File
 	lockout *sqlitedb.Lockout // keeps writers out if SQLite cannot open the file at the path; otherwise nil
 }
@@ -160,7 +160,8 @@ func (e *EmergencyFence) revoke(ctx context.Context, cause error) error {
 	return errors.Join(cause, e.w.Release(), e.Release())
 }
 
-// revokeIndex revokes a wal-index under its write lock, which it releases only if it succeeds.
+// revokeIndex invalidates the wal-index in shm, so that the connections that use it can no longer write. It
+// takes the write lock to do so. If the revocation fails, the lock stays held.
 func revokeIndex(ctx context.Context, shm *os.File) (err error) {
 	index, err := sqlitefile.MapIndex(shm)
 	if err != nil {

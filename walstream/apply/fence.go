@@ -73,7 +73,8 @@ func (r *Replica) clearCleanFlagLocked() error {
 		return nil
 	}
 	s := r.record.state.last
-	// Also record the current boot ID, by which the next start tells a process crash from a reboot.
+	// Storing the file's identity also records the current boot ID. The next start uses it to distinguish a
+	// process crash from a reboot.
 	s.clean, s.file = false, r.c.DB.Identity()
 	if s.end = (sqlitedb.Written{}); r.apply.doubt == DoubtAll {
 		s.end = unverified
@@ -170,12 +171,13 @@ func writePage1(w *sqlitefile.Writer, page1 []byte) error {
 }
 
 // Unfence makes the database writable again: it removes the fence mark from page 1 and releases the write
-// lock. It returns the WAL location after the last applied frame, where capture resumes. Connections that
-// saw the mark stay read-only until they are reopened. On error the database remains fenced.
+// lock. It returns the WAL location after the last applied frame, where capture resumes. Connections that saw
+// the mark stay read-only until they are reopened. If the mark cannot be removed, the database remains
+// fenced.
 //
 // The change is not durable on return. After a power loss the mark may be back, or earlier transactions may
-// be missing, but then all later writes are missing too, because SQLite's first fsync of the WAL covers
-// both. Only the state file is durable; it records that the file must be compared with the log.
+// be missing, but then all later writes are missing too, because SQLite's first fsync of the WAL covers both.
+// Only the state file is durable; it records that the file must be compared with the log.
 //
 // Afterwards the Replica no longer knows the file's content. After the next Fence, even in a new process,
 // call Settle or Repair before Apply.

@@ -173,7 +173,8 @@ func TestFenceHeld(t *testing.T) {
 	if err := c.FenceHeld(t.Context(), lock); err != nil {
 		t.Fatal(err)
 	}
-	// The lock also excludes this process, so a snapshot, which needs it briefly, must wait.
+	// The write lock also excludes other users in this process. Snapshot needs the lock briefly, so it must
+	// wait.
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	if _, err := c.db.Snapshot(ctx, false); !errors.Is(err, context.DeadlineExceeded) {

@@ -19,8 +19,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// source is an application database whose WAL supplies the test transactions. It is a minimal capture that
-// relies on the WAL never being checkpointed.
+// source plays the primary in tests: it runs SQL on a database and builds transactions from the resulting WAL
+// frames. It relies on the WAL never being checkpointed.
 type source struct {
 	db    *sqlitedb.DB
 	app   *sqlitedb.Conn

@@ -74,7 +74,7 @@ func TestReaders(t *testing.T) {
 		lines := strings.Split(out, "\n")
 		return len(lines) == 4 && strings.HasPrefix(lines[0], "1|") && strings.HasPrefix(lines[1], "1|") && strings.HasPrefix(lines[2], "1|")
 	})
-	// Busy readers make WAL restarts rare, so run up to 20 times longer to see three of them.
+	// Busy readers make WAL restarts rare, so run up to 20 times longer to see three restarts.
 	for i := 0; i < steps || i < 20*steps && c.Stats().Restarts < 3; i++ {
 		txn := s.step(t, transfer(rng))
 		if i%1000 == 500 {

@@ -16,7 +16,7 @@ import (
 type Record struct {
 	Mine     bool               // the state file describes the file now at the path
 	Open     bool               // applications may have written to the file
-	Odd      bool               // as primary, this node found content in the file that no application had committed
+	Odd      bool               // while this node was primary, it found content in the file that no application had committed
 	Position walstream.Position // position of the content; zero if unknown, which makes the content unusable
 	// the last shutdown was clean, and the file's size and modification time were recorded then
 	Ended bool
@@ -70,8 +70,9 @@ func (r *Replica) expectWritersLocked() error {
 	return r.changeRecordLocked(func(s *state) { s.maybeDirty, s.tainted, s.end = true, false, sqlitedb.Written{} })
 }
 
-// Suspect records that applications may have written to the file even though it was a replica. The
-// information about its last clean shutdown is retained.
+// Suspect records in the state file that applications may have written to the replica. It also resets the
+// applied position, so Apply fails until Settle or Repair is called. The file size and modification time
+// recorded at the last clean shutdown are retained.
 func (r *Replica) Suspect() error {
 	return r.invalidatePosition(func(s *state) { s.maybeDirty = true })
 }

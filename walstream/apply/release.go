@@ -83,8 +83,8 @@ func inUse(db *sqlitedb.DB) error {
 	return fmt.Errorf("%w; try again", ErrInUse)
 }
 
-// truncateWAL checkpoints and empties the WAL unless another connection needs it, so that the main file
-// alone holds the released database. SQLite checkpoints any remaining frames later.
+// truncateWAL checkpoints and empties the WAL, so that the main file alone holds the released database. If
+// another connection still needs the WAL, SQLite checkpoints the remaining frames later.
 func truncateWAL(ctx context.Context, db *sqlitedb.DB) (err error) {
 	conn, err := db.Conn(ctx)
 	if err != nil {

@@ -175,9 +175,10 @@ type Replica struct {
 		lock       *sqlitedb.WriteLock // excludes other users of the write lock in this process
 		update     *pagesum.Update     // buffer for a transaction's changes to the checksum table; reused
 		page1      []byte              // reused buffer for page 1; nil while idle
-		marked     bool                // the fence mark is durable on page 1; reset when the lock is released
-		clean      bool                // the state file says that the last shutdown was clean; Fence clears this flag
-		doubt      Doubt               // verification needed before the applied position can be trusted
+		// true if the fence mark on page 1 is known to be on disk; reset when the lock is released
+		marked bool
+		clean  bool  // the state file says that the last shutdown was clean; Fence clears this flag
+		doubt  Doubt // verification needed before the applied position can be trusted
 	}
 	record struct {
 		sync.Mutex // held while writing the state file; lock it before the apply mutex
@@ -338,16 +339,17 @@ func (r *Replica) Close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Overwritten reports whether another program has overwritten the replica's file with a different one.
+// Overwritten reports whether another program appears to have overwritten the replica's file with a different
+// one.
 func (r *Replica) Overwritten() bool {
 	r.record.Lock()
 	defer r.record.Unlock()
 	return r.overwrittenLocked()
 }
 
-// overwrittenLocked reports whether another file's content has been written over the replica.
-// recordPosition writes the fence mark before it records a file as a replica, so a recorded replica without
-// the mark must have been overwritten. The caller holds r.record.
+// overwrittenLocked reports whether another file's content appears to have been written over the replica. The
+// evidence is a missing fence mark, because recordPosition writes the mark before it records a file as a
+// replica. The caller holds r.record.
 func (r *Replica) overwrittenLocked() bool {
 	if last := r.record.state.last; !last.isForFile(r.c.DB.Identity()) || last.maybeDirty || last.position.IsZero() {
 		return false
@@ -403,7 +405,7 @@ func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
 			return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), err)
 		}
 	}
-	// Apply may run concurrently, in which case the table is flushed at a later position.
+	// Apply may run concurrently, in which case the table is flushed at a position later than pos.
 	if err := r.c.Table.FlushCurrent(func(walstream.Position) error { return r.c.SyncLog(ctx) }); err != nil {
 		return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), err)
 	}

@@ -9,10 +9,11 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Revoke keeps writers out without committing the mark: it waits for an open write transaction until ctx ends, and
-// revokes the wal-index (see [sqlitefile.RevokeIndex]). Afterwards the Replica is not fenced and holds no lock. Pages
-// can still be read, but the files must be treated as replaced. If the index cannot be written, Revoke returns an error
-// and holds the write lock until the next attempt or Close.
+// Revoke keeps writers out without committing the fence mark to page 1. It waits for an open write
+// transaction until ctx is done, and then revokes the wal-index (see [sqlitefile.RevokeIndex]). Afterwards
+// the Replica is not fenced and holds no lock. Pages can still be read, but the files must be treated as
+// replaced. If the index cannot be written, Revoke returns an error and holds the write lock until the next
+// attempt or Close.
 func (r *Replica) Revoke(ctx context.Context) error {
 	r.apply.Lock()
 	defer r.apply.Unlock()
@@ -47,8 +48,8 @@ func (r *Replica) revokeInsteadLocked(ctx context.Context, cause error) error {
 	return fmt.Errorf("%w; %w", cause, sqlitefile.ErrRevoked)
 }
 
-// Check is like [sqlitedb.DB.Check], but also reports a wal-index header that was destroyed while this
-// Replica holds the write lock. No reader can recover the index in that state.
+// Check is like [sqlitedb.DB.Check], but also returns an error if the wal-index header is invalid while this
+// Replica holds the write lock. Readers cannot recover the index then, because recovery needs that lock.
 func (r *Replica) Check() error {
 	r.apply.Lock()
 	defer r.apply.Unlock()

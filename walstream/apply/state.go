@@ -51,8 +51,9 @@ type state struct {
 	end  sqlitedb.Written // the file's modification time and size at a clean shutdown; zero if unknown
 }
 
-// unverified is stored in state.end for a file whose content may not match its position. It matches no real
-// file, so the next start requires a verification.
+// unverified is a sentinel for state.end, the recorded modification time and size. It is stored if the file's
+// content may not match its position. No real file has this value, so the next start sees the file as
+// modified and verifies it.
 var unverified = sqlitedb.Written{At: -1}
 
 // isForFile reports whether s describes the file id. It allows for device numbers changing between boots.
@@ -152,7 +153,8 @@ func openState(path string) (_ *stateFile, err error) {
 	return s, nil
 }
 
-// record durably stores a new state. If it fails, the previous state remains intact.
+// record durably stores a new state. It overwrites the older of the two slots, so a torn write leaves the
+// previous state intact.
 func (s *stateFile) record(now state) (err error) {
 	if s.sequence > 0 && now == s.last {
 		return nil

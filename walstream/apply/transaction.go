@@ -73,8 +73,8 @@ func (r *Replica) rewriteOverwrittenLocked() error {
 func (r *Replica) checkLocked(t *walstream.Txn, repair bool) error {
 	at := r.Applied()
 	switch {
-	// If clean is still set, Fence failed to clear the state file's clean-shutdown flag, so nothing may be
-	// applied.
+	// If r.apply.clean is still set, Fence failed to clear the state file's clean-shutdown flag. Nothing may
+	// be applied, because a later crash would then look like a clean shutdown.
 	case !r.apply.w.Held(), r.apply.clean:
 		return ErrNotFenced
 	case !repair && at.IsZero():

@@ -17,7 +17,8 @@ import (
 // errFrames is wrapped by errors about WAL frames that do not match the wal-index.
 var errFrames = errors.New("the WAL does not match the wal-index")
 
-// walPoint is a frame boundary in one generation of the WAL, which the salt identifies.
+// walPoint is a location in the WAL, between two frames. The salt changes with each WAL restart, so it
+// identifies the WAL to which the frame number refers.
 type walPoint struct {
 	salt  sqlitefile.Salt
 	frame uint32           // last frame before the boundary; 0 at the start of the WAL
@@ -33,8 +34,8 @@ type pageRef struct {
 	sum   walstream.Checksum
 }
 
-// batch holds the changes made by the commits between two WAL points. Unless its images are in memory, it
-// is valid only while the WAL cannot restart.
+// batch holds the changes made by the commits between two locations in the WAL. If its page images are not in
+// memory, they are read from the WAL on demand, and the batch is valid only until the WAL restarts.
 type batch struct {
 	db           *sqlitedb.DB
 	to           walPoint
@@ -155,9 +156,9 @@ type commitScan struct {
 	frames  int  // frames so far in the current transaction
 	marked  bool // the newest page 1 has a read-only mark
 
-	// prevPage1Sum is the checksum of page 1 before the scanned frames. It is 0 if it is unknown, not needed or
-	// already used. Checksums ignore the read-only mark, so if the first page 1 in the scan has the same
-	// checksum, only the mark changed.
+	// prevPage1Sum is the checksum of page 1 before the scanned frames. It is compared with the first page 1
+	// in the scan, to recognize a commit that changed only the read-only mark, which checksums ignore. It is 0
+	// if it is unknown, not needed or already used.
 	prevPage1Sum walstream.Checksum
 }
 
@@ -166,8 +167,8 @@ func (s *commitScan) add(f sqlitefile.FrameHeader, page []byte) {
 	mark := false
 	if f.PageNo == 1 {
 		before := s.marked
-		// If page 1 has the same checksum as before, only its read-only mark changed, so SQLite did not make this
-		// commit.
+		// Checksums ignore the read-only mark. If page 1 has the same checksum as before, treat this frame as a
+		// change of the mark by lsnode, not as a write by the application.
 		if s.prevPage1Sum != 0 {
 			before, s.prevPage1Sum = pagesum.Page(1, page) == s.prevPage1Sum, 0
 		}
@@ -195,9 +196,9 @@ func (b *batch) dedupe() {
 	b.refs = b.refs[:end]
 }
 
-// addGrownPages adds the pages by which the database grew but which have no frame in the batch. This
-// includes pages that were truncated away and then came back, because a replica could not otherwise know
-// their content.
+// addGrownPages adds to b the pages by which the database grew but which have no frame in the batch. A
+// replica could not otherwise know their content. These include pages that one commit truncated away and a
+// later commit brought back.
 func (r *reader) addGrownPages(b *batch, oldCount uint32) error {
 	have := b.refs
 	lock := sqlitefile.LockBytePage(r.db.PageSize())

@@ -38,15 +38,17 @@ type Capture struct {
 	forceBackoff  backoff
 	lastSizeCheck time.Time // when the size of the -wal file was last checked
 	lastFileState fileState // state of the database file at the last check for writes that bypass SQLite
-	// a write that bypassed SQLite is suspected, and no full comparison has passed since
+	// true if a write that bypassed SQLite is suspected; cleared when a comparison of all pages finds no
+	// difference
 	suspect bool
-	// Set once a commit has modified a page that was overwritten outside SQLite. Every capture then fails with
-	// this error until the next Resume or Rebase.
+	// tainted is set once a commit has modified a page that was overwritten outside SQLite. Every capture then
+	// fails with this error until the next Resume or Rebase.
 	tainted     *Rewritten
 	ignored     []uint32        // pages changed outside SQLite that the caller chose to tolerate
 	forcedSalt  sqlitefile.Salt // salt of the WAL at the last forced restart; zero if none
 	checkpoints sync.WaitGroup  // background checkpoints started by Run
-	// wal-index header for which awaitCopied last waited for a checkpoint; used only by Run's loop
+	// awaited is the wal-index header at awaitCopied's last wait for a checkpoint. It prevents a second wait
+	// in the same state. Only Run's loop uses it.
 	awaited sqlitefile.IndexHeader
 
 	mu struct {
@@ -165,9 +167,9 @@ type pollResult struct {
 	restartBlocked bool   // everything is checkpointed, but our read lock still prevents a restart
 }
 
-// stepLocked ships all committed changes. It then switches to the read lock that lets the WAL restart if
-// everything is checkpointed, and otherwise to one that prevents a restart. If shipping fails, the position
-// does not advance, and a batch may remain pending in memory.
+// stepLocked ships all committed changes and then updates the read lock. If the whole WAL is checkpointed, it
+// switches to the lock that lets the WAL restart; otherwise it switches to one that prevents a restart. If
+// shipping fails, the position does not advance, and a batch may remain pending in memory.
 func (c *Capture) stepLocked(ctx context.Context) (pollResult, error) {
 	if !c.resumed {
 		return pollResult{}, ErrNotResumed
@@ -206,9 +208,9 @@ func (c *Capture) tryResealLocked() error {
 // been captured. again is true if the switch is not possible yet, so the caller should poll again soon.
 func (c *Capture) switchReadLockLocked(h sqlitefile.IndexHeader) (again bool, err error) {
 	copied := c.db.Index().Backfill()
-	// A WAL restart changes the header before it resets the count of checkpointed frames. If the salt has
-	// changed, the value of copied may refer to the restarted WAL, of which nothing has been captured. Keep
-	// read lock 0, which protects those frames.
+	// Keep the current read lock if the WAL has restarted since h was read. A restart changes the header's
+	// salt before it resets the count of checkpointed frames. After a change of salt, copied may therefore
+	// refer to the new WAL, of which nothing has been captured yet.
 	if now, ok := c.db.Index().Header(); !ok || now.Salt != h.Salt {
 		return true, nil
 	}
@@ -278,7 +280,8 @@ func (c *Capture) discontinuityLocked(h sqlitefile.IndexHeader) string {
 	return ""
 }
 
-// shipLocked ships a batch and then advances the checksum table, WAL location and position.
+// shipLocked ships a batch, if it has commits, and then advances the checksum table, WAL location and
+// position. It returns ErrFenced if page 1 in the batch is marked read-only.
 func (c *Capture) shipLocked(ctx context.Context, b *batch) error {
 	if b.marked {
 		return ErrFenced

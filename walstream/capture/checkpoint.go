@@ -58,8 +58,8 @@ func (k *checkpointer) idleFor(d time.Duration) bool {
 }
 
 // due reports whether a checkpoint should start. The WAL must have at least threshold frames, some of them
-// uncopied, and no checkpoint may be running. If few frames are uncopied or readers blocked the last
-// checkpoint, a delay must also have passed.
+// uncopied, and no checkpoint may be running. If fewer than threshold frames are uncopied, or readers blocked
+// the last checkpoint, a delay must also have passed since that checkpoint.
 func (k *checkpointer) due(h sqlitefile.IndexHeader, copied, threshold uint32) bool {
 	if !k.TryLock() {
 		return false
@@ -106,10 +106,10 @@ func (k *checkpointer) pass() (left uint32, busy bool, err error) {
 	return h.MaxFrame - min(copied, h.MaxFrame), !ran, nil
 }
 
-// copyAll checkpoints the whole WAL and returns the number of frames that remain. Writers must be blocked,
-// so that the application starts no further checkpoints. If one is running, copyAll polls rather than
-// queuing for the checkpoint lock, because holding that lock even briefly would make an application's
-// checkpoint fail.
+// copyAll tries to checkpoint the whole WAL and returns the number of frames that remain uncopied. Writers
+// must be blocked, so that the application starts no further checkpoints. If another checkpoint is running,
+// copyAll polls for up to longestHold. It does not queue for the checkpoint lock, because holding that lock
+// even briefly would make an application's checkpoint fail.
 func (k *checkpointer) copyAll(ctx context.Context) (left uint32, err error) {
 	for start := time.Now(); ; time.Sleep(checkpointRetry) {
 		left, busy, err := k.pass()
@@ -137,7 +137,8 @@ func (b *backoff) failed() {
 	b.next = time.Now().Add(b.pause)
 }
 
-// shortenLocked starts a checkpoint or forces a restart if the WAL described by h is too long.
+// shortenLocked starts a background checkpoint or forces a WAL restart, or both, if the WAL described by h is
+// too long. It does nothing if Config.NoCheckpoint is set.
 func (c *Capture) shortenLocked(ctx context.Context, h sqlitefile.IndexHeader, t *filewatch.Target) error {
 	if c.cfg.NoCheckpoint {
 		return nil
@@ -153,8 +154,8 @@ func (c *Capture) shortenLocked(ctx context.Context, h sqlitefile.IndexHeader, t
 		return nil
 	}
 	if c.forcedSalt == h.Salt {
-		// The last forced restart had no effect, because a reader still held a read mark when the next writer
-		// arrived.
+		// The WAL has the same salt as at the last forced restart, so it did not restart. Most likely a reader
+		// was still using the WAL when the next writer arrived.
 		c.forcedSalt = sqlitefile.Salt{}
 		c.forceBackoff.failed()
 		return nil

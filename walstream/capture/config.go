@@ -57,11 +57,12 @@ type Config struct {
 	// MemoryBytes limits the page images that are buffered in memory. The pages of a larger transaction are
 	// read from the WAL during iteration. The default is 4 MiB.
 	MemoryBytes int
-	// CheckpointFrames is the WAL length at which capture starts background checkpoints. The default of 600 is
-	// below the 1,000 frames at which SQLite makes the application checkpoint after every commit.
+	// CheckpointFrames is the WAL length in frames at which capture starts background checkpoints. The default
+	// is 600, so that capture acts before SQLite's automatic checkpoint at 1,000 frames, which runs in the
+	// application.
 	CheckpointFrames uint32
-	// ForceFrames is the WAL length at which capture briefly blocks writers so that the WAL can restart. The
-	// default is 900.
+	// ForceFrames is the WAL length in frames at which capture briefly blocks writers so that the WAL can
+	// restart. The default is 900.
 	ForceFrames uint32
 	// NoCheckpoint disables capture's checkpoints and forced restarts, leaving the length of the WAL to the
 	// application.

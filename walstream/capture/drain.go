@@ -75,7 +75,8 @@ func (c *Capture) Snapshot(ctx context.Context) (*sqlitedb.Snapshot, walstream.P
 }
 
 // snapshotLocked blocks writers just long enough to read the uncaptured commits into memory and open the
-// snapshot. It returns nil if the commits could not be buffered.
+// snapshot. It returns a nil snapshot and no error if the commits do not fit in memory or the wal-index is
+// torn.
 func (c *Capture) snapshotLocked(ctx context.Context) (s *sqlitedb.Snapshot, err error) {
 	lock, err := c.blockWritersLocked(ctx)
 	if err != nil {

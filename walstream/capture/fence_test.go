@@ -57,8 +57,8 @@ func TestFenced(t *testing.T) {
 	w.finish([]int64{1, 2})
 }
 
-// Removing the fence mark does not count as a commit, even after a checkpoint has copied it into the file.
-// A later commit that changes only page 1 does count.
+// The commit that removes the fence mark is not counted by Uncaptured, even after a checkpoint has copied its
+// page into the database file. A later commit by an application is counted, even if it changes only page 1.
 func TestLiftedMarkCopied(t *testing.T) {
 	for want := range 2 {
 		t.Run(fmt.Sprint(want), func(t *testing.T) { liftedMarkCopied(t, want) })

@@ -61,8 +61,8 @@ func TestRest(t *testing.T) {
 	w.finish([]int64{1, 2, 3, 4})
 }
 
-// An idle Capture can be stopped, resumed, drained and snapshotted. After Close, Drain returns
-// ErrNotResumed.
+// An idle Capture can be stopped and resumed, and Drain and Snapshot work afterwards. After Close, Drain
+// returns ErrNotResumed.
 func TestRestEnds(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	rest := func(c *capture.Config) { c.RestAfter = time.Millisecond }

@@ -11,7 +11,7 @@ const (
 
 // bulkLoad detects a run of consecutive large transactions.
 type bulkLoad struct {
-	large     int       // consecutive captures that found large commits
+	large     int       // number of consecutive shipped transactions whose commits were large
 	idleSince time.Time // when polls began to find nothing; zero if the last poll found work
 }
 

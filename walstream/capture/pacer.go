@@ -6,9 +6,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/filewatch"
 )
 
-// Poll delays for when a writer or checkpointer is still in progress. The wal-index is updated after the
-// last file write, so no notification announces the update. The delay is the time since the last activity
-// divided by delayDivisor, clamped to these limits.
+// These constants set the poll delay while a writer or checkpointer is in progress. Polling is needed because
+// the wal-index is updated after the last file write, so no notification announces the update. The delay is
+// the time since the last activity divided by delayDivisor, clamped to the limits below.
 const (
 	minPollDelay       = 50 * time.Microsecond
 	maxWriterDelay     = 100 * time.Millisecond
@@ -88,8 +88,8 @@ func (p *pacer) retryDelay(latest time.Duration) time.Duration {
 	return min(max(time.Since(p.lastActivity)/delayDivisor, minPollDelay), latest)
 }
 
-// arm re-enables inotify notifications for t's files. It does so at most once per p.interval, and not while
-// commits arrive so fast that polling is used instead.
+// arm re-enables inotify notifications for t's files. It does so at most once per p.interval. It does nothing
+// under load, when capture relies on polling alone.
 func (p *pacer) arm(t *filewatch.Target, warn func(string, ...any)) {
 	now := time.Now()
 	if p.underLoad() || t.Armed() || now.Sub(p.lastArm) < p.interval {

@@ -15,8 +15,8 @@ import (
 // position must still be in the WAL with the same salts and running checksum, and a sample of the database
 // file must match the checksum table. Resume then ships any newer commits, and Run may be called.
 //
-// If verification fails, Resume returns a [*Discontinuity] or a [*Rewritten], and the caller must call
-// Rebase or discard the database's content. After any error no lock is held, and Resume may be retried.
+// If verification fails, the error wraps a [*Discontinuity] or a [*Rewritten], and the caller must call
+// Rebase or discard the database's content. A failed Resume leaves no new lock held, and may be retried.
 func (c *Capture) Resume(ctx context.Context) (err error) {
 	defer func() {
 		if err != nil {

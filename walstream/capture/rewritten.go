@@ -16,7 +16,7 @@ import (
 type Rewritten struct {
 	Pages []uint32           // differing pages in ascending order; at most the first 4096
 	Built bool               // an uncaptured commit modified a page that had been overwritten outside SQLite
-	Sum   walstream.Checksum // checksum of the whole database with these pages as they are now
+	Sum   walstream.Checksum // checksum of the whole database with the current content of Pages; 0 if it was not computed
 }
 
 // Error describes the difference.
@@ -136,7 +136,8 @@ func (s comparison) changedByNewCommit(ctx context.Context, no uint32) (bool, er
 }
 
 // Ignore lets capture continue although the given pages, reported in a [Rewritten], were changed outside
-// SQLite. If a commit modifies such a page, capture still fails with [ErrRewritten].
+// SQLite. Capture still fails with [ErrRewritten] if a commit modifies such a page, and can fail if page 1 is
+// among them.
 func (c *Capture) Ignore(ctx context.Context, pages []uint32) error {
 	if err := c.acquire(ctx); err != nil {
 		return err
@@ -174,8 +175,8 @@ func (c *Capture) rewrittenLocked(ctx context.Context, mismatched []uint32, buil
 		update.Set(no, pagesum.Page(no, buf))
 	}
 	found := &Rewritten{Pages: mismatched, Built: built, Sum: update.Checksum()}
-	// Remember the error, because the next checkpoint replaces the overwritten page and it could not be
-	// detected again.
+	// Remember the error, because the next checkpoint replaces the overwritten page, and the damage could then
+	// no longer be detected.
 	if built {
 		c.tainted = found
 	}

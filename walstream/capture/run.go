@@ -173,9 +173,9 @@ func (c *Capture) pollOnce(ctx context.Context, t *filewatch.Target) (pollResult
 	return l, nil
 }
 
-// releaseIdleResources frees the resources that an idle database does not need, unless there is new
-// activity. If frames remain uncopied, it starts a checkpoint instead, so that capture can switch to read
-// lock 0 before the next call.
+// releaseIdleResources frees the buffers and the descriptor that an idle database does not need. It does
+// nothing if there are new commits. If part of the WAL is not checkpointed yet, it may start a checkpoint
+// instead, so that a later call can free the resources.
 func (c *Capture) releaseIdleResources(ctx context.Context, t *filewatch.Target) error {
 	if err := c.acquire(ctx); err != nil {
 		return err
@@ -335,9 +335,9 @@ func (c *Capture) inProgressDelay(l pollResult, p *pacer, wait time.Duration) (t
 	return wait, nil
 }
 
-// copying reports whether a checkpoint is running, by testing the checkpoint lock. It skips the test and
-// returns false if the caller passes false, or if this DB itself holds the lock for a bulk load. In that
-// case only our own checkpoints can run, and they trigger a poll when they finish.
+// copying reports whether a checkpoint is running, by testing the checkpoint lock. If matters is false, it
+// skips the test and returns false. It does the same while this DB holds the lock for a bulk load: only our
+// own checkpoints can run then, and they trigger a poll when they finish.
 func (c *Capture) copying(matters bool) (bool, error) {
 	return c.lockHeld(sqlitefile.LockCheckpoint, matters && !c.db.HoldsCheckpoints())
 }
@@ -380,8 +380,9 @@ func (c *Capture) checkWAL() error {
 	return err
 }
 
-// checkFileLocked checks for writes that bypassed SQLite while the WAL is fully checkpointed and read lock
-// 0 keeps the file from changing. In that state, page 1 in the file must match the checksum table.
+// checkFileLocked checks the database file for writes that bypassed SQLite, and compares its page 1 with the
+// checksum table. It does nothing unless the WAL is fully checkpointed and we hold read lock 0, which keeps
+// checkpoints from changing the file.
 func (c *Capture) checkFileLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	if !c.hold.mayRestart() || c.table.PageCount() == 0 || c.db.Index().Backfill() != h.MaxFrame {
 		return nil

@@ -106,8 +106,8 @@ func (w *fixture) requireUnsealed() {
 	}
 }
 
-// Capture adds missing frame checksums even if Snapshot, which was waiting for the commit, is the first to
-// read those frames.
+// Close adds the checksums that SQLite omitted from WAL frames, even if those frames were first read by
+// Snapshot rather than by a regular poll.
 func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 	t.Parallel()
 	w := newRebasedFixture(t, func(c *capture.Config) { c.Interval = time.Hour }) // no polling while Snapshot waits

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// fileState records the checkpoint progress and the database file's stamp, a value that changes with every
-// write. If the stamp changes without checkpoint progress, a process has bypassed SQLite.
+// fileState records the checkpoint progress and the database file's change time and size. If the file changes
+// without checkpoint progress, a process has bypassed SQLite.
 type fileState struct {
 	at                  time.Time // when pages were last sampled
 	salt                sqlitefile.Salt
@@ -29,12 +29,12 @@ const (
 )
 
 // verifyFileLocked returns a [*Rewritten] if it finds that the database file does not match the captured
-// content. It runs before every capture. If cp overwrites the file, a running application reads a mixture
-// of two databases, and its commits must not be shipped.
+// content. It runs before every capture. If cp overwrites the file, a running application reads a mixture of
+// two databases, and its commits must not be shipped.
 //
-// The pages that new commits modify are checked on every call, because the file's timestamps cannot reveal
-// an external write next to a checkpoint. All pages are compared only if there is a sign of an external
-// write.
+// The pages that new commits modify are checked on every call. Timestamps alone are not enough, because they
+// cannot distinguish an external write from a checkpoint at about the same time. All pages are compared only
+// if there is a sign of an external write.
 func (c *Capture) verifyFileLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	if c.tainted != nil {
 		return c.tainted

@@ -44,9 +44,9 @@ func (h *walHold) preventRestart() (bool, error) {
 	next, err := h.tryLock(func(i int) bool { _, used := h.db.Index().ReadMark(i); return !used })
 	bound := false
 	if next == noLock && err == nil && h.held <= 0 {
-		// No lock with an unused read mark is available, so share a reader's lock, preferring the highest. A
-		// checkpoint clears unneeded marks in ascending order. By the time it waits for our lock, it has cleared a
-		// lower mark, and we can switch to that lock.
+		// No lock with an unused read mark is available, so share a reader's lock. Prefer the highest, because
+		// a checkpoint clears unneeded marks in ascending order. By the time a checkpoint waits for our lock,
+		// it has cleared the mark of a lower lock, to which we can then switch.
 		next, err = h.tryLock(func(int) bool { return true })
 		bound = true
 	}

@@ -19,7 +19,8 @@ func Place(built, path string) error {
 	if !NoFlags(err) {
 		return wrapPlaceError(path, err)
 	}
-	// NFS can report that the name exists if the link succeeded but its response was lost.
+	// Ignore the error if the link exists anyway. NFS can report a failure when the link succeeded but the
+	// server's response was lost.
 	if err := os.Link(built, path); err != nil && !sameFile(built, path) {
 		return wrapPlaceError(path, err)
 	}
