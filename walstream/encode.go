@@ -9,7 +9,7 @@ import (
 	"sync"
 )
 
-// recordPayload is the amount of encoded page data at which Encode starts a new record.
+// recordPayload is the number of bytes of encoded pages at which Encode starts a new record.
 const recordPayload = 256 << 10
 
 // Encode encodes a transaction as one or more records and calls emit for each record. emit must not retain

@@ -23,13 +23,14 @@ type Packer struct {
 const (
 	packMaxFailures = 16 // consecutive failures after which Append stops trying to compress every page
 	packMinSavings  = 8  // compression must save at least 1/8 of the page
-	packSkip        = 15 // number of pages then stored uncompressed before the next attempt
+	packSkip        = 15 // number of pages stored uncompressed between attempts, once packMaxFailures is reached
 )
 
 // Reset forgets earlier compression failures, so that Append tries to compress the next page.
 func (p *Packer) Reset() { p.failed, p.skip = 0, 0 }
 
-// Append appends a page to b.
+// Append appends a page to b, with its number and length, and returns the extended slice. It may compress the
+// data.
 func (p *Packer) Append(b []byte, no uint32, data []byte) []byte {
 	b = binary.BigEndian.AppendUint32(b, no)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(data)))

@@ -57,10 +57,10 @@ func (e *Epoch) UnmarshalText(text []byte) (err error) {
 	return err
 }
 
-// Checksum is the checksum of one page, or the XOR of the checksums of all pages of a database. As in the
-// LTX format, it is a CRC-64/ISO with the highest bit set. Zero means "none".
+// Checksum is the checksum of one page, or the XOR of the checksums of all pages of a database. As in the LTX
+// format, it is a CRC-64/ISO with the highest bit set. Zero means "none".
 //
-// Page 1 is checksummed with byte 18 set to 2, so that the read-only mark of a replica makes no difference.
+// Page 1 is checksummed with byte 18 set to 2, because lsnode changes that byte to make a replica read-only.
 // The page that holds SQLite's lock bytes is left out.
 type Checksum uint64
 

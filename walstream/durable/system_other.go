@@ -15,7 +15,7 @@ func renameNoReplace(string, string) error { return errors.ErrUnsupported }
 // BeginSync does nothing on this platform; the final fsync writes everything.
 func BeginSync(*os.File, int64, int64) {}
 
-// WriteThrough is an ordinary write.
+// WriteThrough writes b at offset. On this platform it does not start writeback early.
 func WriteThrough(f *os.File, b []byte, offset int64) error {
 	_, err := f.WriteAt(b, offset)
 	return err

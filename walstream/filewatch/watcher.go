@@ -15,15 +15,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
-// The inotify masks of a watch. An armed watch reports writes. If a second write is reported before the
-// watch is rearmed, the watch is muted, so the application pays for two notifications rather than one per
-// write. Muting takes as long as reading a commit, but most commits finish before the first event is read
-// and so do not trigger it.
+// These are the inotify masks of a watch. A watch with armedMask reports writes. If a second write is
+// reported before Arm is called again, the watch switches to mutedMask, which omits writes. The application
+// thus pays for two notifications rather than one per write. The first event does not mute the watch, because
+// changing the mask takes as long as reading a commit.
 //
 // IN_ONESHOT would have a similar effect, but the kernel then tears down the watch inside the application's
 // write and wakes kernel threads to free it, every time.
 //
-// IN_ATTRIB and IN_MOVE_SELF report that a file was unlinked, renamed, or replaced by another.
+// IN_ATTRIB and IN_MOVE_SELF report that a file may have been unlinked, renamed, or replaced by another.
 const (
 	mutedMask = unix.IN_ATTRIB | unix.IN_MOVE_SELF
 	armedMask = mutedMask | unix.IN_MODIFY
@@ -38,12 +38,12 @@ type Watcher struct {
 	// f is the inotify descriptor, or nil while the user's limit of inotify instances is exhausted. f and fd
 	// are set once, under mu, and do not change afterwards.
 	f        *os.File
-	fd       int           // f's descriptor number; calling f.Fd would make it blocking
+	fd       int           // f's descriptor number, stored because calling f.Fd would put f in blocking mode
 	sleepers chan struct{} // semaphore that limits how many threads sleep in Target.Nap
 
 	done chan struct{} // closed by Close
 
-	spinning sync.Mutex // held by the one capture that may busy-wait
+	spinning sync.Mutex // held by the Target that is currently allowed to busy-wait; see Target.TryStare
 
 	mu struct {
 		sync.Mutex

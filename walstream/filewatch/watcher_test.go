@@ -45,8 +45,8 @@ func countWriteWatches(t *testing.T, w *Watcher) (n int) {
 	return n
 }
 
-// Only the first write after Arm wakes the target. After further writes, the kernel stops reporting writes
-// to that file, but a rename still wakes the target.
+// Only the first write after Arm wakes the target. Further writes make the Watcher turn off the kernel's
+// write events for that file, but a rename still wakes the target.
 func TestWatcherToldOnce(t *testing.T) {
 	w, err := NewWatcher()
 	if err != nil {

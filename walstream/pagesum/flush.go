@@ -10,9 +10,9 @@ import (
 )
 
 // Flush makes the table's current content durable and labels it with pos. The caller must ensure that the
-// table is at pos and that pos is durable in the log. Other methods do not block on the I/O. After an
-// error, such as a full disk, the file is still valid for the previous flush's position, the table in
-// memory is intact, and Flush can be retried. Flush does nothing if the table has no file.
+// table is at pos and that pos is durable in the log. Reads and updates of the table do not block on the I/O.
+// After an error, such as a full disk, the file is still valid for the previous flush's position, the table
+// in memory is intact, and Flush can be retried. Flush does nothing if the table has no file.
 func (t *Table) Flush(pos walstream.Position) error {
 	return t.flush(func() walstream.Position { return pos }, nil)
 }
@@ -55,8 +55,8 @@ func (t *Table) flush(at func() walstream.Position, synced func(walstream.Positi
 	return nil
 }
 
-// collectDirty copies the blocks of checksums that changed since the last flush, and marks them clean. It
-// calls at while holding t.mu to get the position that the flush will store.
+// collectDirty copies the blocks of checksums that changed since the last flush, and marks them clean. While
+// holding t.mu, it calls the function at to get the position that the flush will store.
 func (t *Table) collectDirty(at func() walstream.Position) flushBatch {
 	t.mu.Lock()
 	defer t.mu.Unlock()

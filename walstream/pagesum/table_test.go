@@ -303,8 +303,8 @@ func TestFlushWaitsForLog(t *testing.T) {
 	}
 }
 
-// Entries returns the checksums of individual pages and stops at the end of the table. Comparisons need it
-// because two changes can cancel out in the database checksum.
+// Entries returns the checksums of individual pages and stops at the end of the table. The test also shows
+// why callers need them: changes to two pages can cancel out in the database checksum.
 func TestEntries(t *testing.T) {
 	a, b := pagesum.New(4096), pagesum.New(4096)
 	for no := uint32(1); no <= 1000; no++ {

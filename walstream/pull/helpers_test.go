@@ -57,7 +57,7 @@ func fill(buf []byte, seed uint64) {
 	}
 }
 
-// change writes some pages, as one transaction.
+// change simulates one transaction that gives the listed pages new random content.
 func (d *memDB) change(r *mathrand.Rand, pages ...uint32) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -195,8 +195,8 @@ func decodeSince(b []byte) (*sinceRequest, error) {
 // repairRequest requests the pages that differ from the client's.
 type repairRequest struct {
 	database string
-	// How many of the server's snapshots have timed out during this repair. The server holds the next one
-	// longer.
+	// expired is the number of the server's snapshots that have timed out during this repair. The higher it
+	// is, the longer the server holds the next snapshot.
 	expired uint8
 }
 

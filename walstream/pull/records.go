@@ -6,7 +6,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// bufferBytes is the maximum size of a transaction that a RecordBuffer retains in full.
+// bufferBytes is the maximum total size of the records that a RecordBuffer retains for one transaction.
 const bufferBytes = 4 << 20
 
 // RecordBuffer retains copies of a transaction's records, up to a size limit, while they are written to the

@@ -40,8 +40,8 @@ type Progress struct {
 	Received    uint64 // pages received by this call to Repair; a page received twice counts twice
 }
 
-// maxEmptyRetries is how many times in a row a repair is retried without receiving any page before it
-// fails.
+// maxEmptyRetries limits the consecutive retries of a repair that receive no page. After that many, the
+// repair fails.
 const maxEmptyRetries = 3
 
 // Repair fetches the pages needed to make the caller's replica equal to the node's database. It compares
@@ -195,8 +195,8 @@ func (a *repairReceiver) window(first uint32, n int) error {
 }
 
 // receivePages stores pages in the spool until the server has sent all differing pages of the ranges just
-// compared. It rejects page numbers above upTo. The pages received are written to the spool even if it
-// fails.
+// compared. It rejects page numbers above upTo. Even after an error, it flushes the pages received so far to
+// the spool, so that a retry need not fetch them again.
 func (a *repairReceiver) receivePages(upTo uint32) (err error) {
 	defer func() {
 		if ferr := a.q.Spool.flush(); ferr != nil {

@@ -113,8 +113,8 @@ func TestSeedingSurvivesInterruptions(t *testing.T) {
 	// Connections break after at most 200 KiB, so that seeding needs more than three of them.
 	m := &wiretest.Meter{Limit: func() int64 { return 1 + r.Int64N(200<<10) }}
 	port, _ := serve(t, ServerConfig{Snapshot: db.snapshot})
-	// Each simulated client process may open a few connections, which break early. Its next dial cancels the
-	// repair, as if the process had died.
+	// Each simulated client process may open connsLeft connections, which break early. A further dial cancels
+	// the repair, as if the process had died.
 	var die context.CancelFunc
 	connsLeft := 0
 	dial := func(ctx context.Context) (net.Conn, error) {

@@ -200,9 +200,9 @@ func (d *repairSender) sendRange(ctx context.Context, n uint32, theirs []walstre
 	return nil
 }
 
-// addPages reads consecutive pages, starting at page first, and adds them to d.batch, which it sends
-// whenever it is full. It verifies each page against sums, so that corruption does not spread to other
-// nodes. It returns ErrExpired if the snapshot has expired after sending a batch.
+// addPages reads consecutive pages, starting at page first, and adds them to d.batch, which it sends whenever
+// it is full. It verifies each page against sums, so that corruption does not spread to other nodes. After
+// sending a batch, it returns ErrExpired if the snapshot's time limit has passed.
 func (d *repairSender) addPages(first uint32, sums []walstream.Checksum) error {
 	size := int(d.snap.PageSize)
 	buf := d.buf[:len(sums)*size]

@@ -83,8 +83,8 @@ type ServerConfig struct {
 	Logger *slog.Logger
 }
 
-// Server serves other nodes' pull requests from this node's log and databases. It keeps no state between
-// requests.
+// Server handles other nodes' requests for log records and pages, using this node's log and databases. It
+// keeps no state between requests.
 type Server struct {
 	cfg     ServerConfig
 	repairs chan struct{} // semaphore with one token per running repair
@@ -104,8 +104,8 @@ func NewServer(cfg ServerConfig) (*Server, error) {
 }
 
 // Serve handles the requests on an accepted connection and then closes it. It returns after the last
-// response, when the peer disconnects or stalls, or when ctx is done. An error that is sent to the peer is
-// also returned.
+// response, when the peer disconnects or stalls, or when ctx is done. If a request fails, Serve tries to send
+// the error to the peer, and also returns it.
 func (s *Server) Serve(ctx context.Context, conn net.Conn) error {
 	defer conn.Close()
 	stop := context.AfterFunc(ctx, func() { conn.Close() })

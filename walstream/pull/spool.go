@@ -271,8 +271,8 @@ func (s *Spool) flush() error {
 }
 
 // startWriteback is called after each write to the pages file. Once writeOutBytes of consecutive pages have
-// accumulated, it asks the kernel to start writing them to disk. So many pages usually form a new replica,
-// which has to be synced eventually.
+// accumulated, it asks the kernel to start writing them to disk. A run that long usually belongs to a new
+// replica, whose final fsync then has less to write.
 func (s *Spool) startWriteback(off, length int64) {
 	if off != s.outTo {
 		s.outFrom = off

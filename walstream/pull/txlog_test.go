@@ -129,8 +129,8 @@ func compareLogs(t *testing.T, a, b *txlog.Log, after walstream.Position) {
 	}
 }
 
-// A request with Follow and Until returns the requested transaction, even if the request arrives before the
-// transaction is in the log.
+// A request with Follow and Until returns the requested transaction, even if that transaction is appended to
+// the log concurrently with the request.
 func TestAnnouncedBeforeItIsLogged(t *testing.T) {
 	r := wiretest.Seeded(t)
 	log := openLog(t)

@@ -17,8 +17,10 @@ type comparison struct {
 	*Tracker
 	before, after      *dbState
 	oldTable, newTable *Table
-	from               []int // For each new column, its index in the old table or -1; nil if the definition is unchanged.
-	sameRecords        bool  // True if equal record bytes decode to equal rows in the old and the new table.
+	// for each column of newTable, its index in oldTable, or -1 if it is new; nil if the table's definition is
+	// unchanged
+	from        []int
+	sameRecords bool // True if equal record bytes decode to equal rows in the old and the new table.
 	// True if an unchanged page holds the same rows in the old and the new table, so that common subtrees can
 	// be skipped.
 	canPrune bool

@@ -166,8 +166,8 @@ func (db scratch) readColumns(t *Table) (stored map[int64]int, defaults []string
 	return stored, defaults, nil
 }
 
-// readRowidLayout sets the record layout of a rowid table. Its primary key is an alias of the rowid if
-// SQLite creates no index for that key.
+// readRowidLayout sets the record layout of a rowid table. It also sets t.Alias if the primary key is an
+// alias of the rowid, which shows in SQLite creating no index for that key.
 func (db scratch) readRowidLayout(t *Table) error {
 	for i := range t.Columns {
 		t.record = append(t.record, i)

@@ -62,13 +62,12 @@ func newCursor(s *dbState, t *Table, items []item) *cursor {
 	return c
 }
 
-// join compares the rows in olds and news, the parts of the old and the new b-tree that may differ, and
-// emits the changes. For a rowid table it is a merge join on the rowid; joinByKey handles WITHOUT ROWID
-// tables.
+// join compares the rows in olds and news, the parts of the old and the new b-tree that may differ, and emits
+// the changes. For a rowid table it is a merge join on the rowid; joinByKey handles WITHOUT ROWID tables.
 //
 // VACUUM may renumber the rows of a table without a primary key, which a merge join would report as changes
-// to all of them. If all leaves of such a table were written and the rows only got the rowids 1, 2, 3 and
-// so on, join emits a single Renumbered event instead.
+// to all of them. join emits a single Renumbered event instead if all of the table's leaves were written and
+// the only change is that the rowids are now 1, 2, 3 and so on.
 func (c *comparison) join(olds, news []item) error {
 	was := c.oldTable
 	if was == nil {
@@ -134,19 +133,21 @@ func (c *comparison) join(olds, news []item) error {
 	return nil
 }
 
-// allWritten reports whether leaves is not empty and every page in it was written, as in a VACUUM. It
-// checks c.written rather than c.marks, because c.marks can differ between nodes, and all nodes must emit
-// the same events for the same commits.
+// allWritten reports whether leaves is not empty and every page in it was written, as in a VACUUM. All nodes
+// must emit the same events for the same commits, so it checks c.written, which is the same on every node.
+// c.marks also depends on each node's Tracker.owners, which may have stale entries.
 func (c *comparison) allWritten(leaves []item) bool {
 	return len(leaves) > 0 && !slices.ContainsFunc(leaves, func(i item) bool { return !c.written.has(i.page) })
 }
 
-// setOwner queues an update to Tracker.owners: the page owner points to the overflow page no.
+// setOwner queues an update to Tracker.owners, to record that page number owner points to overflow page
+// number no.
 func (c *comparison) setOwner(no, owner uint32) {
 	c.ownerUpdates = append(c.ownerUpdates, ownership{no, owner})
 }
 
-// clearOwner queues an update to Tracker.owners: no page points to the overflow page no anymore.
+// clearOwner queues an update to Tracker.owners, to record that nothing points to overflow page number no
+// anymore.
 func (c *comparison) clearOwner(no, _ uint32) {
 	c.ownerUpdates = append(c.ownerUpdates, ownership{no, 0})
 }

@@ -52,14 +52,14 @@ type keyScan struct {
 	checksum []byte // Checksum of the table's sort order; the prefix of every cursor.
 	path     []int  // path of the current row
 	parents  []node // the page at each level of path
-	// For each level of path, the key hash of the preceding cell in that page. It is zero until
-	// precedingSeparator computes it.
+	// earlier caches, for each level of path, the key hash of the preceding cell in that page. An entry is
+	// zero until precedingSeparator computes it.
 	earlier []keyHash
 	pages   int64 // pages that the traversal may still visit; guards against cycles
 }
 
-// resume returns the path at which a read continues after a cursor. It returns nil, which means the first
-// row, if the cursor is empty or invalid or cannot be located.
+// resume returns the b-tree path at which a read continues after a cursor. If the cursor is empty or invalid,
+// or its row cannot be located, resume returns nil, which means the first row.
 func (r *keyScan) resume(after Cursor) ([]int, error) {
 	b, ok := bytes.CutPrefix([]byte(after), r.checksum)
 	if !ok || len(b) == 0 {

@@ -28,9 +28,9 @@ func (w *fixture) readByKey(after Cursor, limit int) (ids []int64, cursors []Cur
 	return ids, cursors
 }
 
-// TestReadByKey reads tables in chunks while rows are inserted and deleted. Every row that exists
-// throughout must be read. Rows may repeat only if the read resumes from a deleted row whose cursor holds
-// just a hash of its key.
+// TestReadByKey reads tables in chunks while rows are inserted and deleted. Every row that exists throughout
+// must be read. Rows may be read twice only in one case: the read resumes from a deleted row, and the cursor
+// holds a hash of that row's key instead of the key itself.
 func TestReadByKey(t *testing.T) {
 	const mixed = "CASE i%5 WHEN 0 THEN i*7919%3001-1500 WHEN 1 THEN i*7919%3001-1500.5 WHEN 2 THEN char(i*7919%3001+65) " +
 		"WHEN 3 THEN CAST(i*7919 AS BLOB) ELSE 9007199254740992+i END"

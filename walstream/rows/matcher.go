@@ -51,8 +51,8 @@ func (m *matcher) pairs(order pairOrder, each func(old, now uint64) error) error
 	// sequence number, and the references of the old and new versions.
 	ordered := sorter{runs: spill{dir: m.byKey.runs.dir}}
 	defer ordered.reset()
-	// The last old row version seen, held until the next tuple shows whether the row has a new version. It is
-	// zero if there is none.
+	// old is the last old row version seen. It is held until the next tuple shows whether the row has a new
+	// version, and is zero if none is pending.
 	var old tuple
 	deleted := func() error {
 		if old[ref] == 0 {

@@ -132,7 +132,7 @@ func (n *Names) Next(after Pages, changed []uint32) ([]string, error) {
 		if err = n.readSchema(s); err == nil && !maps.Equal(was, n.objects) {
 			addSchemaChanges(was, n.objects, touched)
 			addSchemaChanges(n.objects, was, touched)
-			// Retry the unattributed pages with the new schema, because they may belong to new tables.
+			// The schema has changed, so retry the pages whose table is unknown. They may belong to new tables.
 			unknown, _, err = n.resolveTables(s, unknown, touched)
 		}
 	}
@@ -153,8 +153,8 @@ func (n *Names) Next(after Pages, changed []uint32) ([]string, error) {
 	return slices.Sorted(maps.Keys(touched)), err
 }
 
-// resolveTables adds the table of each changed page to touched and returns the pages that it could not
-// attribute. schema reports whether any page belongs to sqlite_schema.
+// resolveTables adds the table of each changed page to touched, and returns the pages whose table it could
+// not determine. schema reports whether any page belongs to sqlite_schema.
 func (n *Names) resolveTables(s *dbState, changed []uint32, touched map[string]bool) (unknown []uint32, schema bool, err error) {
 	known := map[uint32]uint32{}
 	for _, no := range changed {

@@ -18,8 +18,8 @@ type checkpoints struct {
 	// DB.Shm. It is opened on demand.
 	shm  *os.File
 	held atomic.Bool // true while HoldCheckpoints keeps the checkpoint lock; written under the Mutex
-	// stamp identifies the state of the database file after our own last write, or is zero if that is unknown.
-	// [DB.Touched] compares it with the current state to detect other writers.
+	// stamp holds the database file's change time and size after our own last write, or is zero if they are
+	// unknown. [DB.Touched] compares it with the current values to detect other writers.
 	stamp Stamp
 }
 
@@ -138,8 +138,9 @@ func (db *DB) Rest() (closed bool, err error) {
 	return closed, errors.Join(err, db.index.Rest())
 }
 
-// closeCheckpointFile closes the descriptor for checkpoint locks, unless that could drop the POSIX locks of
-// SQLite connections in this process. The caller holds db.ckpt.
+// closeCheckpointFile closes the descriptor for checkpoint locks and reports whether it did. It keeps the
+// descriptor if SQLite connections may be open in this process, because closing it would drop their POSIX
+// locks. The caller holds db.ckpt.
 func (db *DB) closeCheckpointFile() (bool, error) {
 	db.mu.Lock()
 	defer db.mu.Unlock()

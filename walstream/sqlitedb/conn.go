@@ -106,9 +106,9 @@ func (c *Conn) Exec(sql string) error {
 	return err
 }
 
-// BeginRead starts a read transaction and acquires its read lock immediately, rather than at the first
-// query. That is read lock 0 if every frame has been checkpointed. BeginRead blocks only during a recovery
-// of the wal-index, for at most the busy timeout.
+// BeginRead starts a read transaction and acquires its read lock immediately, rather than at the first query.
+// SQLite uses read lock 0 if every frame has been checkpointed. BeginRead can block during a recovery of the
+// wal-index, for at most the busy timeout. It does nothing on a Conn created after [DB.StandStill].
 func (c *Conn) BeginRead() error {
 	if c.reading {
 		return errors.New("begin read: a read transaction is already open")

@@ -47,7 +47,8 @@ type DB struct {
 
 	main, wal, shm *os.File // never closed while a connection is open
 	index          *sqlitefile.Index
-	// Held along with the write lock. The file lock alone does not exclude goroutines that share this DB.
+	// writeSem is a semaphore that is held along with the write lock. The file lock alone does not exclude
+	// goroutines that share this DB.
 	writeSem    chan struct{}
 	ckpt        checkpoints
 	syncFailure syncFailure
@@ -61,8 +62,9 @@ type DB struct {
 }
 
 // Open opens a database. It returns a [*Refusal] if the file is not a usable database, and an error that
-// wraps [ErrTooMany] if file descriptors are exhausted. The caller must ensure that this process has no
-// other handle on the database, and has not opened its files outside SQLite while SQLite had them open.
+// wraps [ErrTooMany] if file descriptors are exhausted. Unless [Options.Shared] is set, this process must
+// have no other handle on the database. Closing any descriptor of a file drops all of the process's POSIX
+// locks on it.
 func Open(ctx context.Context, path string, o Options) (_ *DB, err error) {
 	o.BusyTimeout = cmp.Or(o.BusyTimeout, 2*time.Second)
 	db := &DB{path: path, busyTimeout: o.BusyTimeout, shared: o.Shared, writeSem: make(chan struct{}, 1)}
@@ -85,7 +87,8 @@ func Open(ctx context.Context, path string, o Options) (_ *DB, err error) {
 	if err != nil {
 		return nil, db.refuseSQLite(err)
 	}
-	// This connection keeps the WAL from being deleted only until openWAL has taken the DB's own locks.
+	// The connection is needed only during Open. It keeps the WAL from being deleted until openWAL has taken
+	// the DB's own locks.
 	defer func() { err = errors.Join(err, c.Close()) }()
 	if err := db.openSQLite(c, o.Convert); err != nil {
 		return nil, err

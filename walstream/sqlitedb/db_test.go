@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Closing a DB neither checkpoints nor deletes the WAL, and while the DB is open, neither does another
-// process that closes the database.
+// The WAL survives when another process closes the database while a DB is open. Closing the DB neither
+// checkpoints nor deletes the WAL.
 func TestCloseKeepsWAL(t *testing.T) {
 	path := newDatabase(t)
 	db := open(t, path)
@@ -220,7 +220,8 @@ func TestNoConnectionIsNeeded(t *testing.T) {
 	}
 }
 
-// After HoldCheckpoints only the DB can checkpoint, and Recover can still repair a torn wal-index.
+// After HoldCheckpoints only the DB can checkpoint. Recover releases the checkpoint lock, so that it can
+// repair a torn wal-index.
 func TestHoldCheckpoints(t *testing.T) {
 	path := newDatabase(t)
 	db := open(t, path)

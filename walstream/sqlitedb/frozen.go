@@ -46,8 +46,9 @@ func Freeze(ctx context.Context, path string, shared bool) (_ *Frozen, err error
 	return f, nil
 }
 
-// lockRollback acquires the SHARED and RESERVED locks of a database in rollback-journal mode. It polls, because a
-// writer cannot commit while another process waits with the SHARED lock held.
+// lockRollback acquires the SHARED and RESERVED locks of a database in rollback-journal mode. It polls, and
+// releases the SHARED lock between attempts. Holding that lock while waiting would keep the current writer
+// from committing.
 func (f *Frozen) lockRollback(ctx context.Context) error {
 	db := f.db
 	if err := db.openMain(); err != nil {
@@ -108,7 +109,8 @@ func (f *Frozen) Modified() time.Time {
 	return at
 }
 
-// Stale reports whether the file was moved, replaced or overwritten since it was frozen. Locks do not stop cp and mv.
+// Stale reports whether the file was moved, replaced or modified since Freeze. That is possible because
+// SQLite's locks do not stop programs such as cp and mv.
 func (f *Frozen) Stale() bool {
 	now, err := os.Stat(f.db.path)
 	if err != nil || !os.SameFile(now, f.stat) || now.Size() != f.stat.Size() || !now.ModTime().Equal(f.stat.ModTime()) {

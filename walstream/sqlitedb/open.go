@@ -167,8 +167,8 @@ func (db *DB) refuseSQLite(err error) error {
 	return db.refuse(Unreadable, err)
 }
 
-// looksRandom reports whether b looks encrypted, judging by its number of distinct byte values. 512 random
-// bytes have about 221, and text has fewer than 100.
+// looksRandom reports whether b, the first 512 bytes of a file, looks encrypted. It counts the distinct byte
+// values: 512 random bytes have about 221, and text has fewer than 100.
 func looksRandom(b []byte) bool {
 	var seen [256]bool
 	n := 0

@@ -62,7 +62,8 @@ func statFiles(files []string) (now [2]fileVersion) {
 // count as unchanged.
 func Still(files ...string) bool {
 	for _, path := range files {
-		// the zero time for an empty or missing file, which thus counts as unchanged
+		// changed is the file's change time. It is zero for an empty or missing file, which thus counts as
+		// unchanged.
 		changed := statFiles([]string{path})[0].changed
 		if since := time.Since(time.Unix(changed.Unix())); since >= 0 && since < PlacedFor {
 			return false

@@ -9,8 +9,8 @@ import (
 // Dialer opens a connection for the live stream or the pull protocol.
 type Dialer = func(context.Context) (net.Conn, error)
 
-// Meter counts the bytes that pass through connections, and can close a connection after a given number of
-// bytes.
+// Meter counts the bytes that pass through connections, and can close a connection after it has read a given
+// number of bytes.
 type Meter struct {
 	In, Out atomic.Int64
 	Limit   func() int64 // returns how many bytes a new connection may read; nil means unlimited
