@@ -21,9 +21,9 @@ const (
 	KindBase Kind = 3
 )
 
-// Place is the location in the primary's WAL at which a transaction ends. It is logged with the
-// transaction, but is meaningful only on the node that captured it. When capture resumes, that node uses it
-// to verify that no commit was missed. The zero value means "not captured on this node".
+// Place is the location in the primary's WAL at which a transaction ends. It is logged with the transaction,
+// but is meaningful only on the node that captured it. When capture resumes, that node uses it to verify that
+// no commit was missed. The zero value means that no location is known.
 type Place struct {
 	BootID  [16]byte // the kernel's boot ID
 	Device  uint64   // device number of the database file
@@ -56,8 +56,9 @@ type Page struct {
 	Data []byte // exactly one page long
 }
 
-// Pages iterates over the pages of a transaction in ascending order of page number. Data is valid only
-// until the next iteration step. Iteration stops after an error. A Pages may be iterated more than once.
+// Pages iterates over the pages of a transaction in ascending order of page number. A page's Data is valid
+// only until the next iteration step. Iteration stops after an error. A Pages may be iterated more than once,
+// unless its source documents otherwise, as package pull does for pages read from a connection.
 type Pages = iter.Seq2[Page, error]
 
 // Txn is the unit of replication: complete page images and the resulting database size. A large Txn is not

@@ -29,7 +29,7 @@ const (
 )
 
 // ErrTooMany means that the process or the host has reached its limit of open files. It is not a [Refusal],
-// because it implies nothing about the database.
+// because it does not mean that the database file is unusable.
 var ErrTooMany = errors.New("too many open files (each database needs three); " +
 	"raise the limit of this process (ulimit -n, LimitNOFILE in the systemd unit) or of the host (fs.file-max)")
 

@@ -20,9 +20,10 @@ var migrationTables = []string{
 	"doctrine_migration_versions",
 }
 
-// dataTablesFilter is a WHERE clause that selects the tables with application data. It excludes virtual
-// tables, which store no rows themselves and whose module may be unavailable here, and the FTS5 and R*Tree
-// shadow tables that have rows from the start.
+// dataTablesFilter is a WHERE clause on sqlite_schema that selects the tables with application data. It
+// excludes virtual tables, which store no rows themselves and whose module may be unavailable here. It also
+// excludes SQLite's internal tables, and those FTS5 and R*Tree shadow tables that have rows even when the
+// index is empty.
 const dataTablesFilter = `WHERE type = 'table' AND rootpage <> 0 AND name NOT LIKE 'sqlite~_%' ESCAPE '~' AND NOT EXISTS (
 	SELECT 1 FROM sqlite_schema AS v WHERE v.type = 'table' AND v.rootpage = 0 AND (
 		v.sql LIKE '%fts5%' AND s.name IN (v.name || '_data', v.name || '_idx', v.name || '_config') OR

@@ -6,8 +6,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Stamp is a value that changes with every write to a database file. It can also change when the content
-// does not.
+// Stamp is a database file's change time and size, used to detect writes. See [sqlitefile.Stamp].
 type Stamp = sqlitefile.Stamp
 
 // Stamp returns the database file's current change time and size, for detecting writes.
@@ -26,9 +25,9 @@ func (db *DB) Written() (Written, error) {
 	return Written{At: info.ModTime().UnixNano(), Size: info.Size()}, nil
 }
 
-// Touched reports whether anything other than this DB has modified the database file since the last call.
-// It is intended for replicas, to which no other process should write. It returns false while this DB is
-// checkpointing.
+// Touched reports whether anything other than this DB has modified the database file since the last call. It
+// is intended for replicas, to which no other process should write. It compares the file's change time and
+// size, so a chmod counts too. It returns false while this DB is checkpointing.
 func (db *DB) Touched() (bool, error) { return db.touched(true) }
 
 // StillTouched reports whether anything other than this DB has modified the database file since the last

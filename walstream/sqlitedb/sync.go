@@ -21,10 +21,12 @@ type syncFailure struct {
 	salt sqlitefile.Salt // salt of the WAL at the time of the failure, to detect a restart; zero if not known yet
 }
 
-// Sync makes all commits durable in the database's own files. After any fsync of the WAL through this DB
-// has failed, Sync keeps failing until the WAL has restarted, by which time a checkpoint has rewritten its
-// content to the database file. After a failed fsync of the database file, Sync fails permanently, because
-// the missing data cannot be identified.
+// Sync makes all commits durable in the database's own files.
+//
+// If an fsync of the WAL has failed in Sync or in [DB.Checkpoint], Sync keeps failing until the first commit
+// after a WAL restart. By then a checkpoint has copied the affected frames to the database file. After a
+// failed fsync of the database file, Sync fails for the life of this DB, because the missing data cannot be
+// identified.
 func (db *DB) Sync(ctx context.Context) error {
 	db.syncFailure.Lock()
 	defer db.syncFailure.Unlock()
@@ -89,8 +91,8 @@ func (db *DB) recordSyncFailureLocked(err error, main bool) {
 	}
 }
 
-// noteSync records an fsync failure returned by a checkpoint. Checkpoints use the same descriptors as Sync,
-// and the kernel reports each failure only once.
+// noteSync records err if it is a checkpoint's failed fsync, so that later calls of Sync fail too. The kernel
+// reports such a failure only once per descriptor, and checkpoints use the same descriptors as Sync.
 func (db *DB) noteSync(err error) {
 	if failed, ok := errors.AsType[*sqlitefile.SyncError](err); ok {
 		db.syncFailure.Lock()

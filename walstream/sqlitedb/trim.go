@@ -16,9 +16,9 @@ import (
 	"time"
 )
 
-// The C library retains memory freed by SQLite in per-thread arenas. After 1,000 databases have been
-// opened, that memory exceeds all of the node's other memory. So once many connections have closed, we
-// trim: we return the unused C and Go memory to the operating system.
+// These constants control when unused C and Go memory is returned to the operating system. The C library
+// retains memory freed by SQLite in per-thread arenas. After 1,000 databases have been opened, that memory
+// exceeds all of the node's other memory.
 const (
 	trimAfter = 100 // number of closed connections after which unused memory is returned to the OS
 	trimPause = 5 * time.Second

@@ -73,8 +73,8 @@ func CheckpointHeld(f Files, limit uint32) (ran bool, err error) {
 			err = fmt.Errorf("checkpoint %s: %w", f.Main.Name(), err)
 		}
 	}()
-	// Lock out readers that ignore the WAL and use only the database file; they hold read lock 0. If there is
-	// one, copy nothing.
+	// Take read lock 0 exclusively. Readers that hold it ignore the WAL and use only the database file, so
+	// nothing may be copied while there is such a reader.
 	ok, err := TryLock(f.Shm, LockRead(0), 1, true)
 	if !ok || err != nil {
 		return true, err
@@ -128,8 +128,8 @@ func (c *checkpointer) safeFrame() (uint32, error) {
 	safe := c.header.MaxFrame
 	for i := 1; i < ReadLocks; i++ {
 		mark, used := c.Index.ReadMark(i)
-		// Skip marks that do not limit the checkpoint. An unused mark 1 is not skipped: it must be set for clients
-		// that cannot write the -shm file.
+		// Skip a read mark that does not limit the checkpoint. The exception is mark 1 if it is unused: it must
+		// be set, so that clients without write access to the -shm file can read.
 		if mark >= safe && (used || i > 1) {
 			continue
 		}

@@ -7,10 +7,10 @@ import (
 	"fmt"
 )
 
-// Cover finds pages that were checkpointed and then overwritten in the database file by another process,
-// and adds their WAL images to the current transaction. Readers still see the correct content in the WAL,
-// but the overwritten content would become visible when the WAL restarts. Rewriting the pages makes the
-// next checkpoint repair the file. Cover returns the number of pages added.
+// Cover finds pages that were checkpointed and then overwritten in the database file by another process, and
+// adds their WAL images to the current transaction. Readers may still see the correct content in the WAL, but
+// the overwritten content would become visible when the WAL restarts. Rewriting the pages makes the next
+// checkpoint repair the file. Cover returns the number of pages added.
 func (w *Writer) Cover() (pages int, err error) {
 	count, err := w.PageCount()
 	if err != nil {

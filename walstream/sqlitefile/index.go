@@ -59,8 +59,9 @@ type IndexHeader struct {
 // block is one 32 KiB block of the wal-index, as native-endian words.
 type block [blockWords]uint32
 
-// head is the first 4 KiB of the wal-index, which has its own mapping. While a database is idle, only this
-// part is accessed. With a larger mapping, the kernel would also load the surrounding memory pages.
+// head is the first 4 KiB of the wal-index, the only part that is accessed while a database is idle. It has
+// its own small mapping to save memory: with a larger mapping, the kernel would also load the surrounding
+// memory pages.
 type head [headSize / 4]uint32
 
 const headSize = 4096

@@ -26,8 +26,9 @@ func HasUnsealed(f Files, h IndexHeader) (bool, error) {
 	return first != 0, nil
 }
 
-// Reseal writes the correct salts and checksums to all committed frames. Readers are not affected. The
-// caller holds the write lock through f.Shm, and Reseal does not release it.
+// Reseal writes the correct salts and checksums to the committed frames that SQLite left without them, and
+// updates the checksums of all later frames. Readers are not affected. The caller holds the write lock
+// through f.Shm, and Reseal does not release it.
 func Reseal(f Files) error {
 	h, ok := f.Index.Header()
 	if !ok {

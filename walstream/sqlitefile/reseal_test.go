@@ -14,8 +14,8 @@ const unsealing = `PRAGMA cache_size=10; BEGIN IMMEDIATE; SAVEPOINT s;
 WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<100) INSERT INTO t(v) SELECT randomblob(900) FROM n;
 UPDATE t SET v=randomblob(900) WHERE k>60; ROLLBACK TO s; RELEASE s; INSERT INTO t(v) VALUES('kept'); COMMIT;`
 
-// writeUnsealed runs the unsealing transaction in the sqlite3 shell. It skips the test if no unsealed
-// frames result.
+// writeUnsealed runs a transaction in the sqlite3 shell that makes SQLite commit WAL frames without salts and
+// checksums. It skips the test if this version of SQLite writes no such frames.
 func (f *files) writeUnsealed(t *testing.T) {
 	t.Helper()
 	f.shell(t, unsealing)
@@ -78,7 +78,8 @@ func TestReseal(t *testing.T) {
 		if err := w.Acquire(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if later != "" { // the last frame has its checksum, so Acquire repaired nothing
+		// Acquire adds checksums only if the last frame lacks one. The later commit has a checksum, so call Reseal.
+		if later != "" {
 			if err := sqlitefile.Reseal(files); err != nil {
 				t.Fatal(err)
 			}

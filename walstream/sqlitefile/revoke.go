@@ -66,7 +66,8 @@ func CheckWAL(wal *os.File, x *Index) error {
 		if f.PageNo != 0 && f.PageNo == x.PageNo(frame) && (f.Salt == h.Salt || f.Unsealed()) {
 			continue
 		}
-		// A restart changes the salt in the header before it truncates or overwrites any frame.
+		// The frame does not match the index. That is an error unless the WAL has restarted meanwhile. A
+		// restart shows as a new salt, which is published before any frame is truncated or overwritten.
 		if now, ok := x.Header(); ok && now.Salt == h.Salt {
 			return fmt.Errorf("frame %d: %w", frame, ErrWALDiffers)
 		}

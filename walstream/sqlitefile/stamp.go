@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// Stamp is a file's change time and size, used to detect writes. It changes with every write, including
-// some that leave the content unchanged.
+// Stamp is a file's change time and size, used to detect writes. It also changes when only metadata changes.
+// A write that keeps the size can go unnoticed if the file system's timestamps are too coarse.
 type Stamp struct {
 	changed syscall.Timespec // ctime, which programs cannot set
 	size    int64

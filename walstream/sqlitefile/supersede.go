@@ -22,8 +22,8 @@ const (
 	offVersionValid  = 92
 )
 
-// RenewSchema clears any read-only mark in page 1 and advances its schema cookie by a large random amount,
-// so that every connection reloads the schema.
+// RenewSchema clears any read-only mark in page 1 and advances its schema cookie by a large random amount. A
+// connection reloads its cached schema when it sees a different cookie.
 func RenewSchema(page1 []byte) {
 	SetMark(page1, MarkWAL)
 	editPage1(page1, func() {

@@ -34,8 +34,8 @@ type Files struct {
 	Main, Wal, Shm *os.File // opened for reading and writing
 	Index          *Index   // mapping of Shm
 	PageSize       uint32
-	// Stamp, if not nil, is updated after each of our own writes to Main, so that the caller can detect writes
-	// by other processes.
+	// Stamp, if not nil, points to the last known change time and size of Main. Checkpoints and MarkFile
+	// update it after their own writes, so that the caller can detect writes by other processes.
 	Stamp *Stamp
 }
 
@@ -130,9 +130,9 @@ func (w *Writer) begin() (err error) {
 	return nil
 }
 
-// resealTail adds missing frame checksums to the WAL. It is called if the last frame has no checksum, or
-// has one that differs from the index because an earlier repair was interrupted. It returns the updated
-// header, or [ErrWALDiffers] if no checksum was missing.
+// resealTail adds missing frame checksums to the WAL. It is called if the last frame's checksum is missing or
+// differs from the wal-index, as it does after an interrupted repair. It returns the updated header. If no
+// frame lacks a checksum, the mismatch has another cause, and it returns [ErrWALDiffers].
 func (w *Writer) resealTail(h IndexHeader) (IndexHeader, error) {
 	w.hdr = h
 	resealed, err := w.reseal()
@@ -202,8 +202,8 @@ func (w *Writer) ReadPage(no uint32, buf []byte) error {
 	return nil
 }
 
-// Page adds a copy of data to the transaction, with page number no. After an error the caller must call
-// Abort.
+// Page adds the page numbered no to the transaction, with a copy of data as its content. After an error the
+// caller must call Abort.
 func (w *Writer) Page(no uint32, data []byte) error {
 	if !w.held || no == 0 || uint32(len(data)) != w.f.PageSize {
 		return fmt.Errorf("write page %d of %d bytes: not a page, or write lock not held", no, len(data))

@@ -54,7 +54,8 @@ func (s *source) run(t *testing.T, script string) []byte {
 	return b
 }
 
-// ship writes the difference between two states of the source as a transaction.
+// ship commits through w the pages that differ between old and now, two versions of a database file's
+// content.
 func ship(t *testing.T, w *sqlitefile.Writer, pageSize int, old, now []byte) {
 	t.Helper()
 	for off := 0; off < len(now); off += pageSize {

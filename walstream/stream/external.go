@@ -252,9 +252,10 @@ func permissionRemedy(cluster string) string {
 	return fmt.Sprintf("allow this node's NATS user to publish and subscribe to %s", subjectAll(cluster))
 }
 
-// probeDenied checks whether the server now allows publishing on the subjects that it denied earlier,
-// because it does not announce permission changes. It publishes a [Standing] message with a zero position
-// on each, which followers ignore, and stops at the first failure.
+// probeDenied checks whether the server now allows publishing on the subjects that it denied earlier. The
+// server does not announce permission changes, so probeDenied publishes a test message on each subject and
+// stops at the first failure. The message is a [Standing] message with a zero position, which followers
+// ignore.
 func (o *externalConn) probeDenied(nc *nats.Conn) {
 	o.mu.Lock()
 	denied := slices.Collect(maps.Keys(o.denied))

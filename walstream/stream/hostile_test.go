@@ -17,8 +17,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 )
 
-// An authenticated follower that sends garbage only loses its own connection, and the broker does not
-// retain the data.
+// An authenticated follower that sends garbage loses its own connection, but other followers still receive
+// messages. The broker does not retain the garbage in memory.
 func TestBrokerBoundsWhatItIsSent(t *testing.T) {
 	r := wiretest.Seeded(t)
 	b, port := broker(t, BrokerConfig{})

@@ -18,8 +18,8 @@ const (
 	// Announced reports that the sender's log contains a transaction too large for a message. The receiver
 	// pulls the range from Header.Pre to Header.Post.
 	Announced MessageKind = 2
-	// Standing is a heartbeat that reports the sender's position in Header.Post and carries no transaction.
-	// Only Database and Post of the header are meaningful. A [Publisher] sends it only with a zero position, to
+	// Standing is a message that reports the sender's position in Header.Post and carries no transaction. Only
+	// Database and Post of the header are meaningful. A [Publisher] sends it only with a zero position, to
 	// test its permissions on an external server.
 	Standing MessageKind = 3
 

@@ -106,8 +106,8 @@ func (p *Publisher) send(h *walstream.Header, plain []byte) error {
 	subj := subject(p.cluster, h.Database)
 	if p.external == nil {
 		err := p.publishOn(p.nc, subj, plain)
-		// The NATS client sends the message from a goroutine of its own. Yield the processor so that this goroutine
-		// can run immediately, which lowers replication latency.
+		// The NATS client sends the message from a goroutine of its own. Yield the processor so that the
+		// client's goroutine can run immediately, which lowers replication latency.
 		runtime.Gosched()
 		return err
 	}

@@ -15,13 +15,13 @@ import (
 
 const relayBuffer = 64 << 10
 
-// relay copies bytes in both directions between a follower's connection and inner, a pipe to the broker.
-// When either side ends or ctx is done, it closes both and waits for the copying to stop. It is needed
-// because the embedded NATS server accepts in-process connections only as pipes.
+// relay copies bytes in both directions between a follower's connection and inner, a pipe to the broker. When
+// either side ends or ctx is done, it closes both and waits for the copying to stop. It is needed because the
+// embedded NATS server accepts in-process connections only as pipes.
 //
-// A stalled write to a follower blocks the pipe, which blocks only the server's writer for that follower.
-// The connection is closed after the stall timeout. (The server has its own write deadline, but closing the
-// pipe would not interrupt the write to the follower.)
+// A follower that stops reading blocks only the server's writer for that follower. relay closes the
+// connection if a write takes longer than stall. The server's own write deadline is not enough: it closes
+// only the pipe, which does not interrupt a blocked write to conn.
 func relay(ctx context.Context, conn, inner net.Conn, stall time.Duration) error {
 	closeBoth := func() {
 		conn.Close()

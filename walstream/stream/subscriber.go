@@ -195,9 +195,10 @@ func (s *Subscriber) receive(ctx context.Context, nc *nats.Conn) error {
 }
 
 // countDropped adds the newly dropped messages of sub to s.dropped and logs them. counted is the
-// subscription's total at the previous call, and the result is the new total. Waiting for ErrSlowConsumer
-// would miss drops, because the NATS client clears that error as soon as a message fits in its buffer
-// again.
+// subscription's total at the previous call, and the result is the new total.
+//
+// Polling the total is more reliable than watching for nats.ErrSlowConsumer. The NATS client clears that
+// error as soon as a message fits in its buffer again.
 func (s *Subscriber) countDropped(sub *nats.Subscription, counted int) int {
 	n, err := sub.Dropped()
 	if err != nil || n == counted {

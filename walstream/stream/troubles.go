@@ -28,8 +28,8 @@ type trouble struct {
 	remedy string
 }
 
-// The operations for which Troubles records a problem. Each has at most one; opPublish is shared by all
-// databases.
+// The operations for which Troubles records a problem. Troubles stores at most one problem per operation, so
+// all databases share the entry for opPublish.
 const (
 	opConnect      = "connect"
 	opPublish      = "publish"

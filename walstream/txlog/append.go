@@ -179,7 +179,7 @@ type txnWriter struct {
 	seq         walstream.Sequence
 	start       format.Location // location of the first record; zero until it is written
 	written     uint64          // number of records written so far
-	countBefore uint64          // number of frames that the log had written before the first record
+	countBefore uint64          // value of the log's frame counter, write.count, before the first record was written
 	done        bool            // the transaction's final record has been passed to add
 	post        walstream.Position
 }
@@ -225,8 +225,9 @@ func (s *txnWriter) add(record []byte) error {
 
 // finish ends the transaction. It returns nil if the final record was written and err is nil.
 //
-// Otherwise it returns an error, and truncates the transaction's records to reclaim their space. It leaves
-// them in place if other frames were written between or after them; readers skip incomplete transactions.
+// Otherwise it returns an error, and truncates the log to reclaim the space of the records written so far.
+// That is impossible if other frames were written between or after them. The records then stay, which is
+// harmless because readers skip incomplete transactions.
 func (s *txnWriter) finish(err error) error {
 	if err == nil && s.done {
 		return nil

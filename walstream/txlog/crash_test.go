@@ -232,8 +232,8 @@ func (c *crasher) trim(t *testing.T) {
 		p.maxBase = d.To
 		h.push(p)
 	}
-	// Allow the trimmed transactions to be missing from the earlier possible states too. Trim syncs before it
-	// deletes, which rules those states out, but the test does not rely on that.
+	// Allow the trimmed transactions to be missing from the earlier possible states too. This is more lenient
+	// than necessary: Trim syncs before it deletes, so recovery cannot produce those states.
 	for _, h := range c.dbs {
 		for i := range h.states {
 			h.states[i].maxBase = maxPosition(h.states[i].maxBase, h.current().maxBase)

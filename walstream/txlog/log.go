@@ -29,8 +29,8 @@ type Log struct {
 	// write is held while writing to the active segment. It determines the order of frames.
 	write struct {
 		sync.Mutex
-		// Reused buffer that joins a mark frame, which records how far the log is durable, and the next frame into
-		// one write.
+		// buf is a reused buffer in which put joins two frames into one write: a mark frame, which records how
+		// far the log is durable, and the frame being appended.
 		buf   []byte
 		mark  format.Location // how far the log was durable according to the last mark frame written
 		count uint64          // number of frames that put has written

@@ -57,7 +57,8 @@ var (
 	_ file       = (*memFile)(nil)
 )
 
-// step counts a mutating operation and captures the crash image when the countdown expires.
+// step counts a mutating operation. When m.countdown reaches zero, it stores in m.crashed the disk image that
+// a power loss at this moment could leave.
 func (m *memFS) step() {
 	if m.countdown > 0 {
 		if m.countdown--; m.countdown == 0 {

@@ -178,7 +178,7 @@ func (v *view) close() {
 	}
 }
 
-// changed reports whether Void or Base has changed the database's history since the view was created.
+// changed reports whether Void or Base has discarded transactions of the database since the view was created.
 func (v *view) changed() bool {
 	v.log.mu.Lock()
 	defer v.log.mu.Unlock()

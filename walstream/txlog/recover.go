@@ -77,7 +77,7 @@ func (r *recovery) list() error {
 		}
 	}
 	for i := 1; i < len(r.files); i++ {
-		// a segment is missing; a crash may have lost its directory entry
+		// Check for a gap in the segment numbers. A crash may have lost a new segment's directory entry.
 		if no := r.files[i-1].no + 1; r.files[i].no != no {
 			return r.dropFrom(i, format.Location{Seg: no}, fmt.Errorf("%w: the file is missing", walstream.ErrCorrupt))
 		}

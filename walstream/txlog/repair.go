@@ -57,8 +57,9 @@ func (f *segmentFile) zeroFrom(from int64) (bool, error) {
 // dropFrom removes the i-th and all later segments, because the valid log ends at the given location. It
 // returns an error instead if the log is known to have been durable beyond that location.
 func (r *recovery) dropFrom(i int, at format.Location, cause error) error {
-	// A crash can leave the oldest file incomplete only while the log is being created, that is, if the file is
-	// segment 1. Any other oldest file was durable, so it is damaged.
+	// Damage at the start of the oldest file can be due to a crash only if that file is segment 1, which may
+	// have been in the middle of its creation. Any other oldest file was durable before Trim deleted its
+	// predecessors.
 	beyond := i == 0 && at.Seg != 1
 	size := int64(0)
 	for j := max(0, i-1); j < len(r.files) && !beyond; j++ {

@@ -35,8 +35,8 @@ type segment struct {
 	nameDurable bool // the directory entry has been synced
 
 	// The following three fields are guarded by Log.mu. touched is the set of databases whose log was changed
-	// by a frame in this segment. footer is the segment's encoded index. It is built when the next segment is
-	// created, and held until seal writes it to the file.
+	// by a frame in this segment. footer is the segment's encoded index, held from the creation of the next
+	// segment until seal writes it to the file. footerSize is its size in bytes once it is sealed.
 	touched    map[string]struct{}
 	footer     []byte
 	footerSize int64

@@ -128,8 +128,8 @@ func (l *Log) markDurableLocked() {
 	}
 }
 
-// syncFiles syncs each full segment in order and writes its footer. If tail is set, it then syncs the
-// active segment.
+// syncFiles syncs each full segment that is not sealed yet, in order, and writes its footer. If tail is set,
+// it then syncs the active segment.
 //
 // If the newest segment's name is not durable yet, it syncs the directory first, because recovery treats a
 // footer as proof that no earlier segment is missing. The caller holds l.files.

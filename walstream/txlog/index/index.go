@@ -39,12 +39,13 @@ type State struct {
 	Last   walstream.Header  // header of the last transaction; Kind is 0 if there is none
 	End    format.Location   // end of the last frame that changed the database's log
 	Voids  []format.Interval // ranges of discarded records; copy-on-write, so readers can retain the slice
-	// Incremented by Index.Void and Index.Rebase, so that a reader can detect that transactions were discarded.
+	// Line is a counter that Index.Void and Index.Rebase increment. A reader compares it with an earlier value
+	// to detect that transactions were discarded meanwhile.
 	Line    uint64
 	Durable walstream.Position // the database's log is on disk up to this position
 	pending walstream.Position // becomes Durable when the sync in progress completes
-	// Locations of the latest transactions. They spare a scan for most readers, which are near the end of the
-	// log.
+	// recent holds the location of each of the latest transactions. Most readers start near the end of the
+	// log, and can use it instead of scanning.
 	recent []format.Anchor
 }
 
@@ -198,10 +199,10 @@ func (x *Index) DropBefore(seg uint64, roster map[string]walstream.Header) {
 	}
 }
 
-// BaseAfterDrop returns the value that st.Base would have if the segments before seg were deleted: the
-// header of the last transaction that would be wholly or partly lost. It also returns the segment in which
-// the database's remaining log would start. That is seg, unless the lost transaction ends in a later
-// segment.
+// BaseAfterDrop predicts the effect on one database of deleting the segments before seg. It returns the new
+// value of st.Base: the header of the last transaction that would be wholly or partly lost. It also returns
+// the segment in which the database's remaining log would start. That is seg, unless the lost transaction
+// ends in a later segment. roster is as in [Index.DropBefore].
 func (x *Index) BaseAfterDrop(st *State, seg uint64, roster map[string]walstream.Header) (walstream.Header, uint64) {
 	edge := format.Location{Seg: seg}
 	for no, spans := range x.spans {
@@ -249,9 +250,9 @@ func (x *Index) Orphan(h *walstream.Header, end format.Location) {
 	st.Base, st.Last, st.End, st.BaseAt = *h, *h, end, format.Location{Seg: end.Seg}
 }
 
-// Anchor returns the location from which to scan for the transaction that follows pos or, if strict is set,
-// the one that ends at pos. Only some transactions are indexed, so the scan may pass others first. Anchor
-// returns false if no indexed transaction starts at or before pos (strictly before, if strict is set).
+// Anchor returns a location from which to scan the log for the transaction that starts at pos. If strict is
+// set, it is for the transaction that ends at pos instead. Only some transactions are indexed, so the scan
+// may pass others first. Anchor returns false if no indexed transaction is early enough.
 func (x *Index) Anchor(name string, pos walstream.Position, strict bool) (format.Location, bool) {
 	limit := 1
 	if strict {
@@ -283,8 +284,9 @@ func anchorBefore(anchors []format.Anchor, pos walstream.Position, limit int) (f
 	return anchors[i-1].At, true
 }
 
-// LastAnchor returns the latest indexed position of the database that satisfies the predicate within, or
-// zero if there is none.
+// LastAnchor returns the latest of the database's positions in the per-segment index that satisfies the
+// predicate within, or zero if there is none. Once within is false for a position, it must be false for all
+// later ones.
 func (x *Index) LastAnchor(name string, within func(walstream.Position) bool) walstream.Position {
 	var best walstream.Position
 	for _, spans := range x.spans {
