@@ -97,10 +97,9 @@ func (r *Primary) refuse(reason error) error {
 	return err
 }
 
-// handOver tries to switch over to another node, so that the damaged pages in this node's file can be
-// repaired. It returns an error, which ends the term, if the switchover succeeded or the local log can
-// repair those pages. Otherwise this node remains primary, and handOver returns nil unless capture cannot
-// skip the pages.
+// handOver tries to make another node primary, so that the damaged pages in this node's file can be repaired.
+// If that succeeds, or if the local log has those pages, handOver returns an error that ends this node's term
+// as primary. Otherwise this node stays primary and capture skips the damaged pages.
 func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *capture.Rewritten) error {
 	d := r.Database
 	if err := c.Ignore(ctx, wrong.Pages); err != nil { // skip the damaged pages so that capture of the others continues
@@ -115,9 +114,9 @@ func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *captu
 	return nil
 }
 
-// stepDown switches over to another node after this node's file was replaced. Commits to the old file are
-// still handed over, because capture holds its WAL open. stepDown returns when the term has ended, or with
-// an error that must end it.
+// stepDown tries to make another node primary after this node's file was replaced. The new primary still
+// receives the commits to the old file, because capture holds that file's WAL open. If no node takes over in
+// time, stepDown returns an error that wraps err, and the caller must end its term as primary.
 func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) error {
 	d, wait := r.Database, backoff.MinDelay
 	for began := time.Now(); ctx.Err() == nil; wait = backoff.Wait(ctx, wait) {

@@ -29,7 +29,8 @@ var errGap = errors.New("a transaction is missing")
 var errAnnounced = errors.New("a transaction must be pulled")
 
 // inboxSize is the number of live messages (transactions that the primary pushes over NATS) buffered per
-// database. Further messages are dropped and their transactions pulled later.
+// database. While the buffer is full, new messages are dropped, and the follower pulls their transactions
+// later.
 const inboxSize = 256
 
 // Upstream describes the primary that a follower replicates from during one term. All databases on the
@@ -49,7 +50,8 @@ type Upstream struct {
 	// Examine, if not nil, verifies a replica that another program has written to, and repairs any damage.
 	Examine func(context.Context, *Database)
 	// Last, if not nil, returns the end of the primary's log for a database, or false if that is unknown. The
-	// value may be cached, but is never from before this node subscribed to the primary's transactions.
+	// value may be cached. It was read after this node subscribed to the primary's transactions, so newer ones
+	// arrive as messages.
 	Last func(ctx context.Context, db string) (walstream.Position, bool)
 	// LookupChecksum, if not nil, returns the position in the primary's log at which a database had the given
 	// checksum, or zero if there is none.
@@ -172,8 +174,8 @@ func (f *Follower) runOnce(ctx context.Context) error {
 }
 
 // recognise asks the primary whether an unknown file at the replica's path is an earlier state of the
-// database. If so, the file becomes the replica and recognise returns true. After one attempt without an
-// error, it returns false for the rest of the term.
+// database. If so, the file becomes the replica and recognise returns true. Once a check has completed
+// without an error, later calls on this Follower return false.
 func (f *Follower) recognise(ctx context.Context) bool {
 	if f.lookedUp || f.Upstream.LookupChecksum == nil {
 		return false

@@ -300,7 +300,7 @@ func TestNothingToPull(t *testing.T) {
 	<-done
 }
 
-// MaxVisible includes every commit that a reader has seen, even while that commit is being applied.
+// MaxVisible is never behind a commit that a reader has seen, even while that commit is still being applied.
 func TestSeenIsNeverBehindReaders(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)

@@ -51,8 +51,9 @@ func (h *handover) Drain(ctx context.Context, all []*Database) error {
 	return group.Wait()
 }
 
-// Fence durably fences all drained databases. After an error, some may be fenced and the others remain
-// locked. The caller sets replicated if another node has all commits of these databases.
+// Fence durably makes read-only the databases that [handover.Drain] has locked. After an error, some may be
+// fenced while the others remain locked. The caller sets replicated if another node has all commits of these
+// databases.
 func (h *handover) Fence(ctx context.Context, replicated bool) error {
 	var group errgroup.Group
 	group.SetLimit(fenceConcurrency)

@@ -33,8 +33,8 @@ func (s *testNode) aside() []string {
 	return files
 }
 
-// A file that --replace renames stays read-only if a process has it open, even without holding a lock. A
-// connection that opens the file just before the rename holds no lock yet.
+// A file that --replace renames stays read-only if a process has it open, even if that process holds no
+// SQLite lock. This covers a connection that opens the file just before the rename and writes afterwards.
 func TestReplacedFileRejectsLateWriter(t *testing.T) {
 	t.Parallel()
 	eachJournalMode(t, func(t *testing.T, create string) {

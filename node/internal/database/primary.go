@@ -28,8 +28,8 @@ type Session struct {
 	// Set during a switchover. The switchover code, not Primary, then fences the databases.
 	HandingOver atomic.Bool
 	Register    func(ctx context.Context, db string) error // adds a new database to the cluster state
-	// Registered reports whether the cluster state knows a database. That includes a database that an operator
-	// has unregistered. If the field is nil, every database counts as registered.
+	// Registered reports whether the cluster state has any record of a database, even one that marks it as
+	// unregistered. If the field is nil, every database counts as registered.
 	Registered func(db string) bool
 	OnWrite    func()      // called for each captured transaction that was written in this term
 	Sole       func() bool // reports whether no other node can become primary
@@ -74,8 +74,8 @@ type Primary struct {
 	Session  *Session
 	// This database's handle in the archiver. Unset if there is no archive, or until capture has started.
 	archive fanout.Database
-	// Set while runCapture runs. Transactions captured before that are old commits, not new writes of this
-	// term.
+	// Set while runCapture runs. Transactions shipped at other times predate this term, so they do not trigger
+	// Session.OnWrite.
 	capturing bool
 	termEnded bool // the term has ended, and its last commits are being captured
 }
@@ -263,10 +263,9 @@ func unrecoverable(err error) bool {
 	}, func(end error) bool { return errors.Is(err, end) })
 }
 
-// begin prepares the database for capture. If the database has no log yet, its file becomes the first
-// transaction. begin then logs and publishes the record that starts the epoch, if the log lacks it, and
-// makes the file writable. Finally it ships any commits that applications made while capture was not
-// running.
+// begin prepares the database and starts capturing it. If the database has no log yet, its file becomes the
+// first transaction. begin then logs and publishes the record that starts the epoch, if the log lacks it, and
+// makes the file writable. Finally it ships any commits that applications made while capture was not running.
 func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	d := r.Database
 	if err := r.openOrFetch(ctx); err != nil {
@@ -336,9 +335,9 @@ func (r *Primary) checkNewest(ctx context.Context) error {
 	return r.Session.Newest(ctx, r.Database.Name)
 }
 
-// openOrFetch opens the database. It tries to fetch the database from another node in two cases: this node
-// has neither a log nor any rows for it, or this node has a log but no usable replica and is not the sole
-// voter.
+// openOrFetch opens the database, and fetches it from another node if necessary. It tries to fetch if this
+// node has neither a log nor any rows for the database. It also does so if this node has a log but no usable
+// replica, unless it is the only voter.
 func (r *Primary) openOrFetch(ctx context.Context) error {
 	d := r.Database
 	if r.Session.Compare != nil && d.TXLog.Last(d.Name).IsZero() {
@@ -414,8 +413,7 @@ func (r *Primary) openEpoch(ctx context.Context, last walstream.Header, written 
 	return h, r.ship(&walstream.Txn{Header: h, Pages: walstream.NoPages})
 }
 
-// Ship logs a captured transaction and publishes it. It implements
-// [capture.Sink].
+// Ship logs a captured transaction and publishes it to the followers. It implements [capture.Sink].
 func (r *Primary) Ship(_ context.Context, txn *walstream.Txn) error {
 	txn.Time = r.Database.Now()
 	if err := r.ship(txn); err != nil {
@@ -445,8 +443,8 @@ func (r *Primary) ship(txn *walstream.Txn) error {
 			return err
 		}
 		r.archive.Touch(int64(len(record)))
-		// Do not publish after the term: the next primary may lack this commit, and replicas must not move
-		// backwards.
+		// Do not publish once this node's term has ended. The next primary may lack this commit, and a replica
+		// that had applied it would then have to move backwards.
 		if !r.termEnded {
 			r.logPublishError(r.Session.Publisher.Publish(&txn.Header, record))
 		}

@@ -32,9 +32,8 @@ func (f *Follower) pull(ctx context.Context, query pull.Since) error {
 	return err
 }
 
-// timeline returns the cluster's current timeline. If that is unavailable or a newer term has begun, it
-// returns the timeline from the start of this term. A repair quarantines the commits that are not on the
-// returned timeline.
+// timeline returns the cluster's current timeline (the history of its terms). If t.Now is nil or a newer term
+// has begun, it returns the timeline as of the start of this term.
 func (t *Upstream) timeline() state.Line {
 	if t.Now != nil {
 		if line := t.Now(); line.Newest() == uint64(t.Epoch) {
@@ -92,9 +91,11 @@ var errQuiet = errors.New("nothing more to pull")
 const followLinger = 20 * time.Millisecond
 
 // PullFrom logs and applies the transactions that another node has beyond the local log. It fails at the
-// first transaction that is not on the timeline; a node that has not yet reconciled its own log may send
-// one. If query.Follow is set, PullFrom continues while large transactions keep arriving. Small ones come
-// through the live stream.
+// first transaction that is not on the given timeline (the cluster's history). A node that has not yet
+// reconciled its own log may send such a transaction.
+//
+// If query.Follow is set, PullFrom keeps receiving while large transactions arrive in quick succession. It
+// returns after a small one, because those also arrive over NATS.
 func (d *Database) PullFrom(ctx context.Context, authority walstream.Epoch, line state.Line, dial pull.Dialer,
 	query pull.Since) error {
 	return d.pullBy(ctx, authority, line, pull.NewClient(pull.ClientConfig{Dial: dial}), query)
@@ -138,8 +139,8 @@ func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line s
 	return nil
 }
 
-// onTimeline reports whether a transaction's end position is on the timeline. A large transaction's
-// checksum is not known until its pages have been read, and is verified then.
+// onTimeline reports whether a transaction's end position is on the timeline. It accepts a zero checksum,
+// because a large transaction's checksum is known and verified only once its pages have been read.
 func onTimeline(line state.Line, name string, p walstream.Position) bool {
 	if end, ok := line.BranchPoint(name, p.Epoch); ok && p.Checksum == 0 && end.TXID == p.TXID {
 		p = end

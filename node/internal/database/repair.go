@@ -83,8 +83,8 @@ func (f *Follower) seedFromArchive(ctx context.Context) error {
 }
 
 // checkSource returns an error unless the replica may be reset to the position that a node or the archive
-// offers. That position must be on the timeline, and not before the last local commit that is on the
-// timeline.
+// offers. That position must be on the timeline (the cluster's history). It must also not be older than this
+// node's last commit on that timeline.
 func (d *Database) checkSource(line state.Line, at walstream.Position) error {
 	if !line.OnLine(d.Name, at) {
 		return fmt.Errorf("%w: it is at %s", errOffTimeline, at)
@@ -303,10 +303,11 @@ func (d *Database) reportProgress(p pull.Progress) {
 
 const progressEvery = 5 * time.Second
 
-// restartLog restarts the log at the position of a repaired or seeded replica, whose content must already
-// be durable. After a crash before this step, the replica's recorded position is not in the log, so the
-// replica is repaired again. The pages argument is the number of pages that a repair wrote, or 0 for a new
-// replica.
+// restartLog restarts the log at the position of a repaired or seeded replica, whose content must already be
+// durable. The pages argument is the number of pages that a repair wrote, or 0 for a new replica.
+//
+// A crash just before this step is harmless: the replica's recorded position is then not in the log, so the
+// replica is repaired again.
 func (d *Database) restartLog(ctx context.Context, txn *walstream.Txn, pages int) error {
 	base := txn.Header
 	base.Kind, base.Pre, base.Place = walstream.KindBase, walstream.Position{}, walstream.Place{}

@@ -70,7 +70,8 @@ func TestRejoin(t *testing.T) {
 	}
 }
 
-// After a crash at any step of a rejoin, the next start completes it and quarantines nothing twice.
+// A deposed primary crashes at four successive stages of rejoining the cluster. It still completes the
+// rejoin, and quarantines its commits only once.
 func TestRejoinIsCutOff(t *testing.T) {
 	t.Parallel()
 	old, next, stop := promoted(t)

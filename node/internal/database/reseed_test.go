@@ -12,8 +12,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// If a database was re-created on another node, the node that had the old one quarantines its commits and
-// follows, even if it learns of the new database only during the term.
+// If a database was re-created on another node, the node that had the old database quarantines its commits
+// and replicates the new one. This also works if its timeline lacks the new database when it starts to
+// follow.
 func TestBegunAnewElsewhere(t *testing.T) {
 	t.Parallel()
 	anew := timelineOf(walstream.Position{})

@@ -69,8 +69,8 @@ func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p
 		}
 		sums.Into(table)
 		made = *h
-		// Check for a higher epoch only after the slow download. From Gate.Enter until the release, this node
-		// cannot promise a new epoch to a candidate, which would stall an election.
+		// Enter the gate, which rejects an outdated epoch, only after the slow download. While the gate is
+		// held, this node cannot answer a candidate, so holding it during the download would stall an election.
 		leave, err := d.Gate.Enter(authority)
 		if err == nil {
 			release = leave

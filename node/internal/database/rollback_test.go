@@ -78,7 +78,8 @@ func TestPutBack(t *testing.T) {
 	dbtest.WantRows(t, primary.path, "1 2 3 9")
 }
 
-// A connection that was idle during a rollback must not mistake a later schema for the one it has cached.
+// A connection caches the schema and stays idle during a rollback and a later schema change. It must then
+// notice that its cached schema is outdated.
 func TestPutBackForgetsNoSchema(t *testing.T) {
 	t.Parallel()
 	primary := newTestNode(t)

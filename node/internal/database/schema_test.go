@@ -8,8 +8,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A connection that cached a table lost in a failover must not mistake a new table for it, even though both
-// schemas have had the same number of changes.
+// A connection has cached a table whose creation is lost in a failover, and the new primary creates a
+// different table. The connection must not mistake the new table for the lost one, although both schemas have
+// had the same number of changes.
 func TestConnectionForgetsLostTables(t *testing.T) {
 	t.Parallel()
 	old, successor, app, stop := followed(t)
@@ -55,8 +56,8 @@ func TestReadersLeaveCopyOfAnotherPageSize(t *testing.T) {
 	}
 }
 
-// After a failover, the new primary makes a commit that only changes the schema version. If that commit is
-// lost, it neither causes a quarantine entry nor is counted in one.
+// After a failover, the new primary makes a commit that only changes the schema version. If a second failover
+// loses that commit, it is neither quarantined on its own nor counted among the quarantined commits.
 func TestRenewedSchemaIsNoLostCommit(t *testing.T) {
 	t.Parallel()
 	for _, commits := range []uint64{0, 2} {

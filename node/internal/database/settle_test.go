@@ -60,8 +60,8 @@ func (s *testNode) at(txid walstream.TXID) walstream.Position {
 	return pos
 }
 
-// A deposed primary quarantines its uncaptured commits, counted from the WAL, together with the logged ones
-// that are not on the timeline. It then truncates its log.
+// A deposed primary quarantines the commits that the cluster lacks: those that are only in its WAL, and those
+// that it logged but the new primary did not take over. It then truncates its log.
 func TestDeposedPrimaryKeepsItsTail(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -459,8 +459,8 @@ func TestForgottenWritesAreKept(t *testing.T) {
 	dbtest.WantRows(t, copied, "1 2 3 4")
 }
 
-// Uncaptured commits whose WAL is gone are shipped as one transaction. If that is later quarantined, its
-// commit count is marked as inexact.
+// Uncaptured commits whose WAL is gone are shipped as one transaction. If that transaction is later
+// quarantined, the entry's commit count is marked as inexact.
 func TestCommitsShippedAsOneAreNotCounted(t *testing.T) {
 	t.Parallel()
 	for _, uncounted := range []bool{false, true} {

@@ -41,8 +41,8 @@ func cleanlyStopped(t *testing.T) (s *testNode, last walstream.Position, early s
 	return s, last, early
 }
 
-// After a clean shutdown, the file has no commits beyond the log. Any file that is copied over it is
-// therefore detected, regardless of the change counters in its header.
+// After a clean shutdown, the file has no commits beyond the log. So if another file is copied over it, that
+// content is never mistaken for new commits, whatever the change counters in its header say.
 func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 	t.Parallel()
 	for name, put := range map[string]func(t *testing.T, s *testNode, early string){

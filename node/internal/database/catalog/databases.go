@@ -20,8 +20,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// FenceWait limits the wait for open write transactions at the end of a term. After it expires, fencing is
-// retried.
+// FenceWait limits how long one attempt to fence (make read-only) the databases waits for open write
+// transactions, for example when this node stops being primary.
 const FenceWait = 10 * time.Second
 
 // Set holds all databases of a node. It is safe for concurrent use.
@@ -64,8 +64,8 @@ func (s *Set) unregistered(name string) bool {
 	return s.Cluster.State().IsUnregistered(name) || s.Registry.Detached(name)
 }
 
-// ClusterDatabases returns the names of the cluster's databases that this node replicates, as far as it
-// knows them.
+// ClusterDatabases returns the names of the databases that this node replicates, taken from its log and its
+// view of the cluster state. It omits databases that are unregistered or that the configuration excludes.
 func (s *Set) ClusterDatabases() map[string]bool {
 	all := map[string]bool{}
 	if s.Config.Witness {
@@ -135,9 +135,9 @@ func (s *Set) All() []*database.Database {
 	return s.sorted
 }
 
-// Fence fences every database in [Set.ClusterDatabases] that has a path on this node. It works
+// Fence makes every database in [Set.ClusterDatabases] read-only, if it has a path on this node. It works
 // concurrently, so that a busy database does not delay the others. A file that is unusable or is not this
-// cluster's replica is marked as refused and causes no error.
+// cluster's replica gets the status "refused" and causes no error.
 func (s *Set) Fence(ctx context.Context) error {
 	var (
 		wg   sync.WaitGroup

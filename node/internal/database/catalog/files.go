@@ -21,11 +21,11 @@ func (s *Set) ArchivedName(name string) string {
 	return cmp.Or(s.Registry.File(name), s.FileName(name))
 }
 
-// NameFiles runs until ctx is done. Earlier versions did not store a database's file name in the cluster
-// state. NameFiles adds the missing name for files in the watched directory whose extension is not ".db".
-// It also warns about local replicas whose file name differs from the cluster's.
+// NameFiles adds missing file names to the cluster state, until ctx is done. Earlier versions did not store
+// them there. It does so only for files in the watched directory whose extension is not ".db". It also warns
+// about local replicas whose file name differs from the cluster's.
 func (s *Set) NameFiles(ctx context.Context) error {
-	// tried maps a database to the node that was primary when its file name was last published.
+	// tried maps a database to the node that was primary at the last attempt to publish its file name.
 	tried, warned := map[string]string{}, map[string]bool{}
 	for {
 		changed, started := s.Cluster.Changed(), time.Now()

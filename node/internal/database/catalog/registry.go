@@ -40,7 +40,7 @@ type Registry struct {
 	added      map[string]string // Paths by database name, registered at run time. Persisted. Guarded by mu.
 	detached   map[string]bool   // Databases that were unregistered and closed on this node. Persisted. Guarded by mu.
 	found      map[string]string // Paths by database name, from the watched directory. Guarded by mu.
-	gone       map[string]bool   // Keys of the found map whose files were missing in the last scan. Guarded by mu.
+	gone       map[string]bool   // Names of databases that an earlier scan found but the last scan did not. Guarded by mu.
 	// refused holds the reason for each database name, file or directory that the last scan rejected. Guarded
 	// by mu.
 	refused map[string]string
@@ -140,8 +140,9 @@ func (r *Registry) Declare(databases []config.Database) (added, moved, gone []st
 	return added, moved, gone, errors.Join(errs...)
 }
 
-// ownerLocked returns the name and recorded path of a database, other than name, that uses the file at
-// path. It returns empty strings if there is none.
+// ownerLocked looks for another database that uses the file at path, and returns its name and recorded path.
+// It considers only configured, registered and discovered databases, and returns empty strings if there is
+// none.
 func (r *Registry) ownerLocked(name, path string) (other, at string) {
 	id := config.FileIdentity(path)
 	for _, known := range []map[string]string{r.flags, r.added, r.found} {
@@ -273,7 +274,8 @@ func (r *Registry) Register(name, path string) error {
 	}
 	for i, known := range []map[string]string{r.remembered, r.flags, r.added, r.found} {
 		for other, at := range known {
-			moved := i == 0 && other == name // A database may be registered at a path other than the one in r.remembered.
+			// Registering may override the path that this node chose earlier for the same database.
+			moved := i == 0 && other == name
 			if (other == name) != (at == path) && !moved {
 				return fmt.Errorf("%w: database %s is at %s", api.ErrRefused, other, at)
 			}
@@ -286,8 +288,8 @@ func (r *Registry) Register(name, path string) error {
 	return nil
 }
 
-// Forget durably undoes [Registry.Register]. The path is remembered, so that the replica goes there if the
-// database is registered again on another node.
+// Forget durably undoes [Registry.Register]. It still remembers the path: if another node registers the
+// database again, this node puts its replica at that path.
 func (r *Registry) Forget(name string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

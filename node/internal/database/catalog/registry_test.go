@@ -148,7 +148,7 @@ func TestLeftDatabases(t *testing.T) {
 	}
 }
 
-// A rejected file is logged once, and the refusal is cleared when the file is renamed.
+// A rejected file is logged once, and disappears from Refusals when it is given a valid name.
 func TestRefusalsAreLogged(t *testing.T) {
 	var log bytes.Buffer
 	dir := t.TempDir()

@@ -26,7 +26,8 @@ func (s *Set) Status(now time.Time) (all []api.Database) {
 	return all
 }
 
-// Writable reports whether every database that is expected to become writable on this primary has done so.
+// Writable reports whether this primary has finished making its databases writable. Databases that are not
+// expected to become writable, such as refused files, are ignored.
 func (s *Set) Writable() bool { return s.lastPending() == "" }
 
 // lastPending returns the alphabetically last database that is expected to become writable but is not yet,

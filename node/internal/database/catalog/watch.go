@@ -23,8 +23,9 @@ const (
 		unix.IN_MOVED_FROM | unix.IN_ONLYDIR
 	// directoryPoll is the scan interval when inotify is unavailable.
 	directoryPoll = 2 * time.Second
-	// directoryRest throttles scans, because applications with thousands of databases cause events constantly.
-	// After a scan, the watcher sleeps for directoryRest times the scan's duration, but at most directoryPoll.
+	// directoryRest is a factor that throttles scans, because applications with thousands of databases cause
+	// events constantly. After a scan, the watcher sleeps for directoryRest times the scan's duration, but at
+	// most directoryPoll.
 	directoryRest = 20
 )
 
@@ -96,8 +97,8 @@ type folderWatch struct {
 	watched map[string]bool
 }
 
-// add watches the directories that are not watched yet. A directory that no longer exists is skipped,
-// unless nothing is watched yet, in which case add fails.
+// add watches the directories that are not watched yet. It skips a directory that no longer exists. The
+// exception is the first directory to be watched: if that is missing, add fails.
 func (w *folderWatch) add(folders []string) error {
 	for _, dir := range folders {
 		if w.watched[dir] {

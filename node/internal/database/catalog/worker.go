@@ -30,7 +30,8 @@ const inUse = time.Minute
 func InUseFirst(names []string, last func(name string) (walstream.Header, bool), now time.Time) []string {
 	var used, idle []string
 	for _, name := range names {
-		// Count only application commits. Records that lsnode itself created have no WAL location or no pages.
+		// Count only application commits: they carry pages and a WAL location. Log records that lsnode creates
+		// lack one of the two.
 		if h, _ := last(name); h.Kind == walstream.KindPages && h.Place != (walstream.Place{}) && now.Sub(h.Time) < inUse {
 			used = append(used, name)
 		} else {

@@ -13,10 +13,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// branchPoint collects the data needed to turn a quarantined snapshot back into the database as it was
-// before the quarantined commits. It returns the numbers of the pages that changed, and their earlier
-// images where the log still has them. The first position is the one before those commits, and the second
-// is the end of the log.
+// branchPoint collects the data needed to undo the quarantined commits in a snapshot. It returns the numbers
+// of the pages that changed, and their earlier images where the log still has them. The argument from is the
+// position before those commits, and last is the end of the log.
 func (d *Database) branchPoint(ctx context.Context, from, last walstream.Position,
 	snapshot *sqlitedb.Snapshot) (quarantine.Branch, error) {
 	changed := map[uint32]bool{}
@@ -61,8 +60,8 @@ func (d *Database) branchPoint(ctx context.Context, from, last walstream.Positio
 	return b, nil
 }
 
-// omitUnchanged filters out the pages that are identical in the snapshot, unless the changed set lists
-// them.
+// omitUnchanged drops each page that has the same content in the snapshot. Pages listed in the changed set
+// are always kept.
 func omitUnchanged(pages walstream.Pages, changed map[uint32]bool, snapshot *sqlitedb.Snapshot) walstream.Pages {
 	return func(yield func(walstream.Page, error) bool) {
 		buf := make([]byte, snapshot.PageSize())

@@ -85,9 +85,10 @@ func (d *Database) Adopt(ctx context.Context, epoch walstream.Epoch,
 	return nil
 }
 
-// AcceptCurrentFile prepares a re-registered database to continue from the file at its path. If the file is
-// unfenced and the database has a log, it records the file as writable, so that differences from the log
-// count as application commits. The database must be closed and not in use by a follower or primary.
+// AcceptCurrentFile prepares a re-registered database to continue from the file at its path. It records the
+// file as writable, so that differences from the log count as application commits. It does nothing if the
+// file is fenced or the database has no log. The database must be closed and not in use by a follower or
+// primary.
 func (d *Database) AcceptCurrentFile(ctx context.Context) error {
 	if ordinary, _ := apply.Ordinary(ctx, d.Path, d.Embedded); !ordinary || d.TXLog.Last(d.Name).IsZero() {
 		return nil
@@ -104,18 +105,21 @@ func (d *Database) WALEnd(ctx context.Context) (walstream.Place, error) {
 	return d.File.Place(header.Salt, header.MaxFrame, header.Cksum), nil
 }
 
-// CaptureOptions holds the per-term parameters of [Database.Resume].
+// CaptureOptions holds the parameters of [Database.Resume] that stay the same while this node is primary.
 type CaptureOptions struct {
 	Epoch walstream.Epoch
 	Sink  capture.Sink
 	Sole  bool // no other node can become primary, so the file is authoritative
 }
 
-// Resume starts capture at the end of the log; the last argument is the log's final header. If the WAL does
-// not continue from that point, commits may have been missed, so Resume compares all pages and ships the
-// difference as one transaction. That is safe because the election has ensured that the file contains
-// everything that was logged. If Resume detects pages that were changed outside SQLite and another node can
-// become primary, it returns [ErrDisplaced].
+// Resume starts capture at the end of the log, whose newest header is the argument last.
+//
+// If the WAL does not continue from that point, commits may have been missed. Resume then compares all pages
+// and ships the difference as one transaction. That is safe because the election has ensured that the file
+// contains everything that was logged.
+//
+// If pages were changed outside SQLite, [reconcile.DecidePrimary] decides whether Resume ignores them as
+// damage, captures them, or returns [ErrDisplaced].
 func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.Header) (*capture.Capture, error) {
 	if w.Sole {
 		w.Sink = soleSink{Sink: w.Sink, d: d, last: last}
@@ -171,7 +175,8 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 // suggests that an old backup was copied over the file and possibly written to.
 const maxDamagedPages = 2
 
-// ObserveCaptureError converts the error that stopped capture into an observation of the file.
+// ObserveCaptureError derives, from the error that stopped capture, the facts about the file that
+// [reconcile.DecidePrimary] needs.
 func (d *Database) ObserveCaptureError(ended error) reconcile.Observation {
 	o := reconcile.Observation{Quiescent: true, Readable: true, MaybeDirty: true, MatchesRecord: true, WALContinues: true}
 	var wrong *capture.Rewritten

@@ -44,7 +44,7 @@ func (e *Report) Add(no uint32, what string) {
 	e.Damaged[no] = what
 }
 
-// MarkGone describes the fault of a replica whose page 1 has lost the fence mark.
+// MarkGone is the fault description for a replica whose page 1 has lost the mark that makes it read-only.
 const MarkGone = "the replica's read-only mark is missing"
 
 // CheckPage reads one page, given by its number, and compares it with the expected checksum. count is the

@@ -85,8 +85,8 @@ type Database struct {
 	// while a snapshot starts.
 	content sync.Mutex
 	opened  *opened // The checkpoint goroutine; nil while the database is closed. Guarded by content.
-	// This host's file of a new database, write-locked while it is compared with other hosts' files; otherwise
-	// nil. Guarded by content.
+	// The local file of a not yet replicated database, write-locked while the hosts compare their files to
+	// choose the initial one. It is nil at other times. Guarded by content.
 	frozen        *frozenFile
 	capture       *capture.Capture // guarded by content; set while primary
 	reportedStats reportedStats    // statistics already added to the metrics; guarded by content
@@ -101,7 +101,8 @@ type Database struct {
 	// ClosedAt is the [Clock] time just before the fence was last lifted, which is the last moment at which the
 	// database was known to be fenced. It is 0 if this process has never lifted the fence.
 	ClosedAt atomic.Int64
-	// The commits that a switchover gave to another node, or nil. Unfence clears it when it lifts the fence.
+	// Records the last switchover (planned change of primary) away from this node, or is nil. Unfence clears
+	// it when it makes the database writable again.
 	handover atomic.Pointer[handoverRecord]
 
 	// Set while all clients are locked out because the WAL or wal-index is unusable. Only the running follower
@@ -110,11 +111,11 @@ type Database struct {
 	// wasPrimary is set when the open file becomes writable. It is cleared when [Database.Settle] has turned
 	// the file into a replica again, or the database is closed.
 	wasPrimary atomic.Bool
-	// Set while writers are locked out of a file that has replaced the open one. Only the running follower or
-	// primary uses it.
+	// Set while this node locks writers out of a new file that has taken the open file's path. Only the
+	// running follower or primary uses it.
 	replacement *replacement
-	// Set if a sole voter lost its WAL and could not restore it, until capture resumes. Only the running
-	// primary uses it.
+	// Set when this node is the only voter and has lost its WAL irrecoverably. Cleared when capture resumes.
+	// Only the running primary uses it.
 	lostWAL bool
 
 	Parts
@@ -278,8 +279,8 @@ func (d *Database) AppliedPath() string { return filepath.Join(d.Dir, "applied")
 // Fence makes the database read-only for applications, if its file exists. It waits for a write transaction
 // in progress until ctx is done. It also works if the file, its -wal or its -shm is damaged.
 //
-// A file that has replaced the database does not belong to the cluster. It is fenced if applications could
-// write here until now, and is otherwise left alone until the node becomes a follower.
+// If another file has replaced the database at its path, Fence fences that file only if the database was
+// writable until now. Otherwise it leaves the file alone until the node becomes a follower.
 func (d *Database) Fence(ctx context.Context) (err error) {
 	for range maxSteps {
 		// ErrRevoked means that the wal-index was made unusable in order to lock clients out. Retry: the next
@@ -294,8 +295,8 @@ func (d *Database) Fence(ctx context.Context) (err error) {
 func (d *Database) fenceOnce(ctx context.Context) error {
 	if d.writable.Load() && d.needsLockout() {
 		// The WAL or wal-index is unusable. Only lock writers out now, because the next primary waits for this
-		// call. The next Fence, Settle or Close does the slow recovery. The database stays registered with the
-		// guard until then.
+		// call. The next Fence, Settle or Close does the slow recovery. Until then, the database stays
+		// registered as writable with the guard process.
 		if err := d.lockOut(ctx); err != nil {
 			return err
 		}
@@ -345,9 +346,9 @@ func (d *Database) openAndFence(ctx context.Context) error {
 	return d.fenceOpenFile(ctx)
 }
 
-// CloseDisplaced closes a primary's database whose content was replaced, but only if it can commit the
-// fence mark first. Otherwise the database stays open for [Database.Fence], because the open files may be
-// the only way to lock out existing connections.
+// CloseDisplaced fences and closes a primary's database whose content was replaced. If it cannot fence the
+// database, it leaves it open for [Database.Fence] and returns nil. The open files may be the only way to
+// lock out existing connections.
 func (d *Database) CloseDisplaced(ctx context.Context) error {
 	if !d.IsOpen() || d.checkPath() != nil || d.fenceWithin(ctx, replacedFenceTimeout) != nil {
 		return nil //nolint:nilerr // Fence retries and reports
@@ -371,8 +372,9 @@ func (d *Database) fenceWithin(ctx context.Context, limit time.Duration) error {
 	return err
 }
 
-// fenceOpenFile fences a database that is open. On a file system that has become read-only the mark cannot
-// be written, but neither can anything else, so holding the write lock counts as fenced.
+// fenceOpenFile makes an open database read-only, by taking its write lock and writing the fence mark to page
+// 1. If the file system has become read-only, the lock alone suffices: the mark cannot be written, but
+// applications cannot write either.
 func (d *Database) fenceOpenFile(ctx context.Context) error {
 	open := !d.Replica.Fenced()
 	if err := d.Replica.Fence(ctx); err != nil && !(d.Replica.Fenced() && errors.Is(err, unix.EROFS)) {
@@ -390,9 +392,11 @@ func (d *Database) fenceOpenFile(ctx context.Context) error {
 	return d.Guard.Closed(d.Name)
 }
 
-// openReplica opens a file that this node created or captured. An unknown file without rows is reused as
-// the replica. Any other file is rejected with [ErrForeign], unless Replace is set or the file is an
-// unreadable former replica: then it is renamed and the error is [ErrAbsent].
+// openReplica opens the file at the path as this node's replica. If this node did not create or capture the
+// file, the outcome depends on the file:
+//
+// A file without rows is reused, and any other file is rejected with [ErrForeign]. But if Replace is set, or
+// the file is an unreadable former replica, it is renamed and openReplica returns [ErrAbsent].
 func (d *Database) openReplica(ctx context.Context) error {
 	replace := d.Replace
 	err := d.Open(ctx, false)
@@ -455,10 +459,10 @@ func (d *Database) newAsidePath() string {
 	return d.Path + ".replaced-" + time.Now().UTC().Format("20060102T150405.000000000")
 }
 
-// AsidePath returns the path, without the "-wal" suffix, to which an orphaned WAL should be renamed. That
-// is the path of the most recently renamed database file if that file has no -wal or -shm yet, and
-// otherwise a new path. The WAL may belong to that file, because a process that still has it open creates
-// its WAL under the old name.
+// AsidePath returns the new name for an orphaned WAL, without the "-wal" suffix. It prefers the name of the
+// database file that was most recently moved aside (PATH.replaced-TIME), because the WAL may belong to that
+// file: a process that still has the file open creates its WAL under the old name. If there is no such file,
+// or it already has a -wal or -shm, AsidePath returns an unused name.
 func (d *Database) AsidePath() string {
 	last := ""
 	beside, err := os.ReadDir(filepath.Dir(d.Path)) // ReadDir sorts by name, so a -wal comes after its database file.

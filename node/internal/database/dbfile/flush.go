@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// OpenIfExists opens a file that applications may write to, and does nothing if there is no file. A failure
-// is also shown in the database's status.
+// OpenIfExists opens the database as a primary does, converting it to WAL mode if necessary. A missing file
+// is not an error. A failure is also shown in the database's status.
 func (d *Database) OpenIfExists(ctx context.Context) error {
 	err := ignore(d.Open(ctx, true), ErrAbsent)
 	if err != nil && ctx.Err() == nil {

@@ -14,9 +14,10 @@ import (
 // ignore the sender's epoch, which is lower than the candidate's.
 var ErrPromised = errors.New("a higher epoch was promised")
 
-// Gate enforces the promise that a node makes when it reports its positions to a candidate: from then on it
-// logs and applies nothing on behalf of a lower epoch. The sender's epoch counts, not the transaction's, so
-// a primary of epoch 5 may send transactions from earlier epochs. Gate is safe for concurrent use.
+// Gate stops transactions from an old primary during an election. Once a node has reported its positions to a
+// candidate, it must not log or apply anything sent in an epoch lower than the candidate's. The sender's
+// epoch counts, not the transaction's, so a primary of epoch 5 may send transactions from earlier epochs.
+// Gate is safe for concurrent use.
 type Gate struct {
 	order sync.RWMutex // read-locked while a transaction is being logged and applied
 

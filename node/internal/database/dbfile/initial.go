@@ -167,9 +167,9 @@ func (d *Database) thawLocked() error {
 	return f.Close()
 }
 
-// ResolveComparison handles this host's own file after the hosts compared their files for a new database
-// and the primary chose another host's. If this host's file is equal, it becomes the replica. If it was
-// compared and not chosen, it is renamed. A file that has changed since the comparison is left alone.
+// ResolveComparison handles this host's own file after the primary has chosen another host's file as the
+// initial content of a new database. If the file matches a state of the cluster's database, it becomes the
+// replica. Otherwise it is renamed, unless it has changed since the hosts compared their files.
 func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup) error {
 	r, err := d.readComparison()
 	if err != nil || r.Version == 0 {
@@ -201,7 +201,9 @@ func (d *Database) recogniseOrdinary(ctx context.Context, lookup ChecksumLookup)
 	if err != nil || at.IsZero() {
 		return false, f.Checksum, err
 	}
-	if f.WAL() { // Fence only a file in WAL mode. Any other file must be converted first, which the fence would prevent.
+	// Fence only a file in WAL mode. Any other file must first be converted to WAL mode, and the fence would
+	// block that write.
+	if f.WAL() {
 		if err := f.SetMark(ctx, sqlitefile.MarkFenced); err != nil {
 			return false, f.Checksum, errors.Join(err, d.thawLocked())
 		}

@@ -13,8 +13,8 @@ type Limiter chan struct{}
 const (
 	// limiterSlots is the number of operations that a Limiter admits at once.
 	limiterSlots = 4
-	// maxSlotHold is how long [Limiter.AcquireBriefly] holds a slot, so that a blocked operation does not stall
-	// the others.
+	// maxSlotHold is the longest time that [Limiter.AcquireBriefly] holds a slot, so that a blocked operation
+	// does not stall the others.
 	maxSlotHold = 200 * time.Millisecond
 )
 

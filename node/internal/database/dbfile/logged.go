@@ -116,7 +116,8 @@ func (d *Database) logSuffices(ctx context.Context) (bool, error) {
 	return err == nil, ignore(err, ErrNotInLog)
 }
 
-// InLog reports whether the log has the current image of each of the given pages.
+// InLog reports whether the log has the current content of each of the given pages. It returns false if the
+// log cannot be read.
 func (d *Database) InLog(pages []uint32) bool {
 	all, err := apply.Coalesce(d.TXLog.Since(d.Name, d.TXLog.First(d.Name)), 0)
 	if err != nil || all == nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// RecentlyActive reports whether the log has changed within [ActivityWindow]. Only the node's maintenance
-// goroutine may call it.
+// RecentlyActive reports whether this call, or another within the last [ActivityWindow], has seen the end of
+// the log move. Only the node's maintenance goroutine may call it.
 func (d *Database) RecentlyActive() bool {
 	if pos := d.TXLog.Last(d.Name); pos != d.lastPolled {
 		d.lastPolled, d.lastActive = pos, time.Now()

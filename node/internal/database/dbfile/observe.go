@@ -28,8 +28,8 @@ type observation struct {
 	commits   int                // lower bound on the application commits beyond the end of the log
 	exact     bool               // The commits field is an exact count, not only a lower bound.
 	matched   walstream.Position // log position that the file's content matches; zero if none was found
-	// abandoned is set if the file is already marked for repair (see [apply.Replica.Forget]), so it needs no
-	// quarantine.
+	// abandoned is set if lsnode has already given up the file's content and marked it for repair (see
+	// [apply.Replica.Forget]). That content need not be quarantined.
 	abandoned bool
 }
 
@@ -198,13 +198,13 @@ func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 	switch {
 	case s.MatchesRecord && at.IsZero():
 		s.abandoned = true
-		// If no logged commit is on the timeline, there is no position to truncate to. The repair restarts the log
-		// instead.
+		// If none of the logged commits is part of the cluster's history, there is no position to truncate the
+		// log to. The repair restarts the log instead.
 		s.DivergedTail = s.DivergedTail && !s.cut.IsZero()
 		return nil
-	// The file is behind the log. Trust its recorded position, unless a full scan is required (DoubtAll). After
-	// a power loss, for example, the file may be ahead of the record, and replaying from there would move
-	// readers back in time.
+	// The file is behind the log. Trust its recorded position, unless a full scan is required (DoubtAll). The
+	// scan is needed after a power loss, for example: the file may then be ahead of its record, and replaying
+	// from the recorded position would move readers back in time.
 	case !at.IsZero() && at != s.last && d.Replica.Doubt() != apply.DoubtAll:
 		s.Content, s.matched, s.LogSuffices = reconcile.EarlierState, at, true
 		return nil
@@ -250,7 +250,8 @@ func (d *Database) compareWithLog(ctx context.Context, s *observation, known boo
 	}
 	sum := found.Update().Checksum()
 	if sum == s.last.Checksum {
-		// Corrupt pages in the main file. Readers see the WAL's version of them only until the WAL restarts.
+		// Readers see the right content, but the main file may still have corrupt pages that the WAL hides.
+		// Check for them, because they become visible when the WAL restarts.
 		var wrong []uint32
 		if copied := d.File.Index().Backfill(); known && copied > 0 && copied < snapshot.Header().MaxFrame {
 			wrong, err = d.mismatchedPages(ctx, math.MaxUint32)
@@ -315,8 +316,8 @@ func (d *Database) firstPage(ctx context.Context) (page1 []byte, count uint32, e
 }
 
 // maxSchemaChanges exceeds the number of schema changes that an application could make while lsnode is
-// stopped. A schema cookie that is this far ahead comes from another term or cluster: see
-// [sqlitefile.RenewSchema].
+// stopped. If SQLite's schema cookie (its counter of schema changes) is this far ahead of the log, the file
+// comes from another primary or cluster: see [sqlitefile.RenewSchema].
 const maxSchemaChanges = 1 << 28
 
 // countersPlausible reports whether the change counter and schema cookie in the file's header could have

@@ -18,8 +18,8 @@ import (
 // errReplaced indicates that the open files are no longer the ones that clients reach through the path.
 var errReplaced = errors.New("the replica's file, or its -wal or -shm, was removed or replaced while it was open")
 
-// checkPath returns errReplaced if the path no longer leads to the open files, or if clients cannot
-// continue to use them.
+// checkPath returns an error that wraps errReplaced if the path no longer leads to the open files, or if
+// their WAL or wal-index has become unusable.
 func (d *Database) checkPath() error {
 	if replaced, err := d.File.Replaced(); replaced {
 		return errors.Join(errReplaced, err)
@@ -33,10 +33,12 @@ func (d *Database) checkPath() error {
 // replacedFenceTimeout limits the wait for a write transaction on a file that was replaced.
 const replacedFenceTimeout = 2 * time.Second
 
-// FenceReplaced fences an open file that was removed or replaced, and quarantines it if it has commits that
-// other nodes may lack. They would otherwise be lost, because the file is unreachable and the log is not a
-// complete database. It does nothing if the database has no log, and only logs failures. Afterwards, the
-// caller must not use the database except to close it.
+// FenceReplaced makes an open file read-only after it was removed from its path or replaced. If the file has
+// commits that other nodes may lack, FenceReplaced also quarantines it. Those commits would otherwise be
+// lost, because closing the file deletes it and the log is not a complete database.
+//
+// It does nothing if the database has no log, and only logs failures. Afterwards, the caller must not use the
+// database except to close it.
 func (d *Database) FenceReplaced(ctx context.Context) {
 	if d.TXLog.Last(d.Name).IsZero() {
 		return
@@ -59,8 +61,8 @@ func (d *Database) FenceReplaced(ctx context.Context) {
 	}
 }
 
-// quarantineOpenFiles quarantines the open files if they may have commits that no other node has. No client
-// can write to them any more, and they are about to be closed.
+// quarantineOpenFiles copies the open database into quarantine if it may have commits that no other node has.
+// The caller has locked out all writers and is about to close the database.
 func (d *Database) quarantineOpenFiles(ctx context.Context) error {
 	record := d.Replica.Record()
 	if !record.Open {
@@ -89,8 +91,8 @@ func (d *Database) warnNotQuarantined(err error) {
 		"database", d.Name, "path", d.Path, "error", err)
 }
 
-// replicatedUpTo returns the newest log position that other nodes are known to have, but none after the
-// given position.
+// replicatedUpTo returns the newest log position, up to last, that other nodes are known to have. If the log
+// has no such position, it returns the start of the log.
 func (d *Database) replicatedUpTo(last walstream.Position) walstream.Position {
 	synced := d.Progress.Synced()
 	if h := d.handover.Load(); synced >= last.TXID || h != nil && h.end == last {
@@ -140,9 +142,9 @@ func (d *Database) closeIfReplaced(ctx context.Context) error {
 	return waitErr
 }
 
-// CheckTampering returns an error if the replica was replaced or overwritten, in which case the caller must
-// call [Database.Settle] again. The bool result asks for a full verification: another program wrote to the
-// file, and the checked pages are intact, but the file was too large to check completely.
+// CheckTampering returns an error if the replica was replaced or overwritten. The caller must then call
+// [Database.Settle] again. The bool result is true if the caller should verify the whole file: another
+// program wrote to it, and CheckTampering found no damage but checked only some of its pages.
 func (d *Database) CheckTampering(ctx context.Context) (many bool, err error) {
 	if err := d.checkPath(); err != nil {
 		return false, err
@@ -208,7 +210,8 @@ func (d *Database) Missing() bool {
 	return errors.Is(err, fs.ErrNotExist) || err == nil && st.Size() == 0 || apply.IsPlaceholder(d.Path)
 }
 
-// Unadopted reports whether the file has rows but the database has no log yet.
+// Unadopted reports whether the file has rows but is not replicated yet, that is, the database has no log. A
+// file that an application has locked exclusively is assumed to have rows.
 func (d *Database) Unadopted(ctx context.Context) bool {
 	d.content.Lock()
 	defer d.content.Unlock()

@@ -32,8 +32,8 @@ type Progress struct {
 	committed        walstream.Position
 	committedChanged notify.Notifier    // notified when committed advances
 	tip              walstream.Position // newest known position of the primary
-	// A position that the primary reported before this replica had reached it, used to measure lag. When
-	// readers see it, Current advances to markAt.
+	// A position that the primary reported before this replica had reached it, used to measure lag. When the
+	// replica reaches this position, the Current field is set to markAt.
 	mark   walstream.Position
 	markAt time.Time // When the primary reported the position in mark.
 	// Latest time at which the primary is known to have had no commit that this replica lacks. Lag is measured
@@ -98,7 +98,8 @@ func (p *Progress) Checkpointed(err error) {
 	}
 }
 
-// Expect records that pos is being applied, so readers may see it before [Progress.SetVisible] is called.
+// Expect records that the transaction ending at pos is about to be applied. Readers may see that transaction
+// before [Progress.SetVisible] is called.
 func (p *Progress) Expect(pos walstream.Position) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -218,8 +219,9 @@ func (p *Progress) Position() (walstream.Position, <-chan struct{}) {
 	return p.visible, p.advanced.Next()
 }
 
-// AheadOfFor returns how long the caller has been passing the same txid, measured from the first such call.
-// To measure archive lag, callers pass the last archived commit while the database has newer ones.
+// AheadOfFor returns the time since it was first called with this txid. A call with a different txid restarts
+// the timer. Callers use it to measure archive lag: they pass the last archived commit while the database has
+// newer ones.
 func (p *Progress) AheadOfFor(txid walstream.TXID, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -31,8 +31,8 @@ func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Positi
 	if err := d.setEntryTimes(&entry, from); err != nil {
 		return err
 	}
-	// It is not known yet which of the logged commits the cluster also has, so report only "at least one
-	// commit".
+	// It is not known yet which of the logged commits the cluster also has. Reduce the entry's count to a
+	// lower bound: the uncaptured commits, or 1 if there are none.
 	if logged > 0 && from != s.cut {
 		entry.Logged, entry.Exact = uint64(1-min(s.commits, 1)), false
 	}
@@ -44,8 +44,8 @@ func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Positi
 	if err == nil {
 		err = d.Quarantine.KeepBranch(filepath.Base(path), branch)
 	}
-	// Not fatal: the commits are saved. Without the earlier state, they are only harder to tell apart from the
-	// cluster's later changes.
+	// Not fatal: the commits are already quarantined. The earlier state only helps an operator to tell them
+	// apart from the cluster's later changes.
 	if err != nil {
 		d.Logger.Warn("cannot save the database's state before the quarantined commits", "database", d.Name, "error", err)
 	}
@@ -67,9 +67,9 @@ func (d *Database) lostCommits(from, last walstream.Position) uint64 {
 	return count
 }
 
-// countLost counts the application commits in the log between two positions, and reports whether the count
-// is exact. It excludes the transactions of [Database.RenewSchema], which it recognizes by their missing
-// WAL location.
+// countLost counts the application commits in the log between two positions, and reports whether the count is
+// exact. It excludes the transactions that lsnode itself creates in [Database.RenewSchema], which have no WAL
+// location.
 func (d *Database) countLost(from, last walstream.Position) (count uint64, exact bool) {
 	count, exact = walstream.CommitsBetween(from, last), true
 	if count == 0 {

@@ -10,10 +10,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Recognise turns an unknown file into the replica if the cluster's database once had exactly the same
-// content, so that catching up from there loses nothing. The lookup callback finds that position. Such a
-// file is a replica whose data directory was lost, or an ordinary file that was copied to several hosts.
-// Any other file is left unchanged.
+// Recognise checks whether the unknown file at the path has exactly the content that the cluster's database
+// once had. The lookup callback finds that position by checksum. If so, the file becomes the replica and
+// catches up from there. Any other file is left unchanged.
+//
+// This applies to a replica whose data directory was lost, and to an ordinary file that was copied to several
+// hosts.
 func (d *Database) Recognise(ctx context.Context, lookup ChecksumLookup) (known bool, err error) {
 	if !d.TXLog.Last(d.Name).IsZero() {
 		return false, nil

@@ -81,8 +81,9 @@ func (d *Database) LacksReplica() bool {
 	return d.Missing() || err == nil && r.Mine && !r.Open && r.Position.IsZero()
 }
 
-// MoveUnrepairedAside renames the file if it awaits a repair that will no longer happen. Otherwise a file
-// that an operator copies to the path could be mistaken for it. The database must be closed.
+// MoveUnrepairedAside renames a replica that still awaits repair, when its database is no longer replicated.
+// Otherwise a file that an operator later copies over it could be mistaken for the broken replica. The
+// database must be closed.
 func (d *Database) MoveUnrepairedAside() error {
 	if d.Missing() || !d.LacksReplica() {
 		return nil

@@ -24,8 +24,8 @@ type replacement struct {
 	lockout *sqlitedb.Lockout
 }
 
-// holdPath starts locking writers out of any file that replaces the open database, if this node was primary
-// until now. That lasts until the database is closed.
+// holdPath starts locking writers out of any file that replaces the open database at its path, until the
+// database is closed. It does so only on a current or former primary whose database has a log.
 func (d *Database) holdPath(ctx context.Context) error {
 	if d.replacement == nil && (d.wasPrimary.Load() || d.writable.Load()) && !d.TXLog.Last(d.Name).IsZero() {
 		d.replacement = new(replacement)
@@ -33,8 +33,8 @@ func (d *Database) holdPath(ctx context.Context) error {
 	return d.renewHold(ctx)
 }
 
-// renewHold locks writers out of the file that is at the path now, if [Database.holdPath] is in effect. If
-// there is no file, it creates a placeholder.
+// renewHold locks writers out of the file that has replaced the open database at its path. If the path has no
+// file, it creates a placeholder. It does nothing unless [Database.holdPath] is in effect.
 func (d *Database) renewHold(ctx context.Context) error {
 	r := d.replacement
 	if r == nil || r.lockout != nil && r.lockout.Effective() || d.File.AtPath() {

@@ -30,7 +30,7 @@ import (
 type unusable struct {
 	lockout *sqlitedb.Lockout
 	emptied bool // The file was found empty, so the old WAL must not be used with whatever is copied into it next.
-	sole    bool // this node is the sole voter, so only uncaptured commits need a quarantine
+	sole    bool // This node is the only voter and keeps all logged commits, so only commits beyond the log need quarantine.
 }
 
 // lockOut locks all clients out of an open database by making its wal-index unusable (revoking it). The
@@ -52,7 +52,8 @@ func (d *Database) lockOut(ctx context.Context) error {
 	return nil
 }
 
-// needsLockout reports whether the database is open, has a log, and its file is still at the path but unusable.
+// needsLockout reports whether the open file is still at its path while its WAL or wal-index has become
+// unusable. It is false if the database is closed or has no log.
 func (d *Database) needsLockout() bool {
 	return d.IsOpen() && d.File.AtPath() && !d.TXLog.Last(d.Name).IsZero() && d.checkPath() != nil
 }
@@ -95,9 +96,9 @@ func (d *Database) closeUnusable(ctx context.Context, quarantineErr error) (err 
 	return d.endLockout(u.lockout)
 }
 
-// resetUnusable recovers a closed database whose WAL or wal-index is unusable, for example after the guard
-// has revoked the index. Only the applications have the old WAL open then, so its commits cannot be
-// quarantined.
+// resetUnusable recovers a closed database whose WAL or wal-index is unusable, for example because the guard
+// process invalidated the index to lock writers out. Commits in a removed WAL cannot be quarantined here,
+// because this process does not have that WAL open.
 func (d *Database) resetUnusable(ctx context.Context) (err error) {
 	if d.IsOpen() || d.TXLog.Last(d.Name).IsZero() || d.Missing() && !d.emptied() {
 		return nil
@@ -166,8 +167,8 @@ func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 	if err := lockout.RemoveIndex(); err != nil {
 		return fmt.Errorf("remove the revoked wal-index of %s: %w", d.Path, err)
 	}
-	// Unregister the database. Otherwise the guard would take this node's next write lock as a sign that the
-	// node hangs.
+	// Tell the guard process that the database is no longer writable. Otherwise, when this node next holds the
+	// write lock, the guard would conclude that the node hangs.
 	return d.Guard.Closed(d.Name)
 }
 

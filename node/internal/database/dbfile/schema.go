@@ -11,9 +11,11 @@ import (
 )
 
 // RenewSchema ships and applies a transaction that makes every connection on every node reload the schema,
-// and returns its header. A failover may have lost schema changes. If the schema cookie later reached the
-// same value again, a connection that cached the lost schema would use it for different tables. The replica
-// must be fenced and contain the whole log.
+// and returns its header. It does so by changing the schema cookie, SQLite's counter of schema changes. If
+// the file is already writable, it does nothing and returns last, the log's newest header.
+//
+// This is needed because a failover may have lost schema changes. If the cookie later reached the same value
+// again, a connection that cached the lost schema would use it for different tables.
 func (d *Database) RenewSchema(ctx context.Context, epoch walstream.Epoch, last walstream.Header,
 	ship func(*walstream.Txn) error) (walstream.Header, error) {
 	// This node does not hold the write lock, for example because it reopened the database after a failed start

@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// FlushShared is like [Database.Flush], but callers that are runnable at the same time share one flush. It
-// suits many writers whose commits are reported together.
+// FlushShared is like [Database.Flush], but goroutines that call it at about the same time share one flush.
+// That saves work when many writers commit concurrently.
 func (d *Database) FlushShared(ctx context.Context) (walstream.Position, error) {
 	return d.flushes.do(ctx, d.Flush)
 }
@@ -49,7 +49,8 @@ func (s *sharedFlush) do(ctx context.Context, flush func(context.Context) (walst
 	case <-ctx.Done():
 		return walstream.Position{}, ctx.Err()
 	}
-	if r.err != nil { // The cause may be the leader's context.
+	// The shared flush ran with another caller's context, which may have been canceled. Retry with this caller's.
+	if r.err != nil {
 		return flush(ctx)
 	}
 	return r.pos, nil

@@ -16,7 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// LostWAL reports whether the open file is still at its path while its WAL or wal-index has become unusable.
+// LostWAL reports whether the open file is still at its path, and not empty, while its WAL or wal-index has
+// become unusable.
 func (d *Database) LostWAL() bool { return d.needsLockout() && !d.File.Emptied() }
 
 // RestoreLostWAL recovers a sole voter's database for which [Database.LostWAL] is true. It locks out the connections
@@ -100,8 +101,8 @@ type soleSink struct {
 	last walstream.Header // end of the log when capture resumed
 }
 
-// malformedError reports that a sole voter's file is malformed. Resume extracts it from capture's error,
-// whose text changes with every commit and would be logged again each time.
+// malformedError reports that a sole voter's file is malformed. Resume returns it without capture's wrapping
+// error, because that error's text changes with every commit and would be logged again each time.
 type malformedError struct{ error }
 
 // Unwrap returns the underlying error.

@@ -16,17 +16,17 @@ import (
 // settleRequest holds the parameters and state of one call to settle.
 type settleRequest struct {
 	line state.Line
-	// alone reports whether no other reachable node has a replica. It is nil unless this node is about to
-	// become primary and the next term starts at the end of its log.
+	// alone reports whether this node has the only reachable replica. It is set only if this node is about to
+	// become primary and will continue from the end of its own log.
 	alone  func(context.Context) bool
 	limit  time.Duration // timeout for an application's open transaction; 0 waits until ctx is done
 	waited bool          // settle has already waited for the files to stop changing
 }
 
-// Settle prepares the database to follow a timeline: it fences the file, truncates the log to the timeline,
-// and brings the file to the end of the log. Data that the cluster lacks is quarantined first. repair is
-// true if the file still needs a page-level repair, from another node or from the whole log. Settle returns
-// [ErrAbsent] if there is no file.
+// Settle turns the file into a consistent, read-only replica. It fences the file, removes log entries that
+// are not on the given timeline (the cluster's history), and brings the file to the end of the log. Data that
+// the cluster lacks is quarantined first. repair is true if the file still needs a page-level repair, from
+// another node or from the whole log. Settle returns [ErrAbsent] if there is no file.
 func (d *Database) Settle(ctx context.Context, line state.Line) (repair bool, err error) {
 	return d.settle(ctx, settleRequest{line: line})
 }
@@ -104,8 +104,8 @@ func (d *Database) step(ctx context.Context, a reconcile.Action, q *settleReques
 	return fmt.Errorf("%v %s: not a valid action for a replica", a, d.Path)
 }
 
-// finishSettle records that the replica is at the end of the log. It leaves a candidate's file alone if
-// applications may have written to it.
+// finishSettle records that the replica is at the end of the log. It does nothing if applications may have
+// written to the file, which happens only on a node that is about to become primary.
 func (d *Database) finishSettle(ctx context.Context, s *observation) error {
 	if s.MaybeDirty {
 		return nil

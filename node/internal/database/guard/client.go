@@ -103,15 +103,15 @@ func (c *Client) LeaseTiming(epoch uint64, deadline time.Duration, timing lease.
 	c.slot.epoch, c.slot.deadline = epoch, deadline
 	c.slot.lease, c.slot.margin = timing.Lease, timing.Margin
 	c.page.put(c.slot)
-	// The lease was unlimited (sole voter) and now has a deadline. Wake the guard, which has been polling
-	// slowly.
+	// The node was the only voter, whose lease never expires, and now has a deadline. Wake the guard, because
+	// it polls only slowly while there is no deadline.
 	if begins {
 		c.wakeLocked()
 	}
 }
 
-// Opening registers a database as writable. The node must call it before it unfences the database. The
-// change is visible to the guard when Opening returns.
+// Opening tells the guard that a database is about to become writable. The node must call it before it lifts
+// the fence. The change is visible to the guard when Opening returns.
 func (c *Client) Opening(db Database) error {
 	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
 }
@@ -124,7 +124,7 @@ func (c *Client) Locked(db Database) error {
 	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
 }
 
-// Closed unregisters a database after it has been durably fenced.
+// Closed tells the guard that a database is durably read-only, so that the guard no longer has to fence it.
 func (c *Client) Closed(name string) error {
 	return c.updateTable(func(t *table) { t.Databases = t.without(name) })
 }
@@ -243,7 +243,8 @@ func (c *Client) Await(ctx context.Context) {
 		if s := c.processStatus(); s.Alive || s.Err != "" {
 			return
 		}
-		if !backoff.Sleep(ctx, 2*time.Millisecond) { // The heartbeat is in shared memory, which offers no notification.
+		// Poll, because the heartbeat is in shared memory, which offers no notification.
+		if !backoff.Sleep(ctx, 2*time.Millisecond) {
 			return
 		}
 	}

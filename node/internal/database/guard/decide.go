@@ -14,8 +14,8 @@ const (
 
 const (
 	// pollInterval is the longest time between two reads of the shared memory while a database may have to be
-	// fenced. The guard cannot simply sleep until the lease deadline, because adding voters can move the
-	// deadline earlier. That happens only after each new voter has promised to honor the lease.
+	// fenced. The guard cannot simply sleep until the lease deadline, because the node can publish an earlier
+	// deadline, for example when voters are added.
 	pollInterval = 100 * time.Millisecond
 	// holdPollInterval is how often the guard checks the lease while it blocks writers. It is short so that
 	// they resume soon after a renewal.
@@ -68,17 +68,17 @@ func (v view) needsGuard() bool { return len(v.table.Databases) > 0 && v.deadlin
 // write locks.
 func grace(t table) time.Duration { return t.Margin / 4 }
 
-// holdEarly returns how long before the deadline writers are blocked. By then the node has missed most of
-// its renewals.
+// holdEarly returns how long before the lease deadline the guard starts to block writers. A node that gets
+// this close to its deadline has already missed several lease renewals.
 func holdEarly(t table) time.Duration { return t.Margin }
 
 // stoppedEarly returns how long before the deadline writers are blocked if the node is suspended. Such a
 // node cannot renew its lease until it is resumed.
 func stoppedEarly(t table) time.Duration { return max((t.Lease-t.Margin)/2, t.Margin) }
 
-// killTimeout returns how long a running node may hold a write lock before it is killed, counted from the
-// deadline or the start of fencing, whichever is later. Killing is not urgent: the lock blocks all writers,
-// and the likely cause is a busy machine.
+// killTimeout returns how long a running node may keep a write lock that the guard needs, before the guard
+// kills the node. It counts from the lease deadline or the start of fencing, whichever is later. Killing is
+// not urgent: the lock blocks all writers, and the likely cause is a busy machine.
 func (v view) killTimeout() time.Duration { return v.table.Lease }
 
 // lastLease tracks the latest deadline seen in an epoch. A node that gives up its lease publishes an

@@ -42,8 +42,8 @@ func TestEachIsDealtWithOnce(t *testing.T) {
 	}
 }
 
-// If the node registers a database after the guard's last read but before the guard records the epoch as
-// fenced, the guard still includes it in the databases to fence.
+// The node registers a database as writable just after the guard has last read the list, but before the guard
+// marks the epoch as fenced. The guard must still include that database among those to fence.
 func TestOpenedWhileTheEpochEnds(t *testing.T) {
 	node, shared := newTestPage(t)
 	var writer tableWriter

@@ -29,8 +29,8 @@ const (
 	// retryInterval is the delay after a failed attempt to fence.
 	retryInterval = 200 * time.Millisecond
 	// maxFenceOps limits how many databases are opened at once and, separately, how many fence marks are
-	// written at once, because each operation occupies a thread. The guard takes a database's write lock before
-	// it queues to write the mark, so that wait lets no writer in.
+	// written at once, because each operation occupies a thread. Applications cannot write while a database
+	// waits its turn for the mark, because the guard already holds its write lock.
 	maxFenceOps = 32
 )
 
@@ -101,9 +101,9 @@ func (w *fenceRound) run() outcome {
 	return end
 }
 
-// fence fences one database, retrying until ctx is done. If the write lock is already held, it makes an
-// attempt even if ctx is done. Until the read-only mark is on disk, only this process's locks keep writers
-// out, so it must not give up. It also returns if the path is missing or is not a regular file.
+// fence makes one database read-only. It retries until ctx is done, because only this process's locks keep
+// writers out until the fence mark is on disk. If it already holds the write lock, it makes one attempt even
+// if ctx is done. It does not retry if the path is missing or is not a regular file.
 func (w *fenceRound) fence(ctx context.Context, j *job) outcome {
 	j.await(ctx)
 	warned := ""
@@ -164,8 +164,8 @@ func (w *fenceRound) tryFence(ctx context.Context, j *job) error {
 		j.heldAt = bootTime()
 	}
 	j.blockedAt, j.heldAt = j.heldAt, 0
-	// The guard already holds the write lock, so Fence does not wait for an application while it occupies a
-	// slot.
+	// Limit concurrent mark writes. No application can make Fence wait while it holds a semaphore slot,
+	// because the guard already has the write lock.
 	return withToken(w.marking, func() error { return j.fence.Fence(ctx) })
 }
 
@@ -176,9 +176,9 @@ func withToken(tokens chan struct{}, do func() error) error {
 	return do()
 }
 
-// supervise cancels the jobs for databases that the node has fenced itself. It kills a hung node that holds
-// a write lock, unless the node has reported the lock with [Client.Locked]. It reports whether the node has
-// restarted.
+// supervise runs periodically during fencing. It cancels the jobs for databases that the node has fenced
+// itself. It kills a hung node that holds a write lock, unless the node has announced that lock with
+// [Client.Locked]. It reports whether the node has restarted.
 func (w *fenceRound) supervise() (superseded bool) {
 	g, now := w.g, bootTime()
 	g.page.setBeat(now)
@@ -225,8 +225,8 @@ func (w *fenceRound) close() {
 	}
 }
 
-// blockedAt returns when writers were blocked on the last database, and how long the guard waited for that
-// database's write lock.
+// blockedAt returns the time by which the guard had blocked writers on all databases. It also returns how
+// long the guard waited for the write lock of the database that was blocked last.
 func (w *fenceRound) blockedAt() (at, waited time.Duration) {
 	for _, j := range w.jobs {
 		if j.blockedAt > at {

@@ -51,8 +51,8 @@ func TestMain(m *testing.M) {
 // testTiming is short, so that a hung node is killed soon after its deadline.
 var testTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisecond, Lease: 600 * time.Millisecond, Margin: 100 * time.Millisecond}}
 
-// slowTiming makes the guard block writers long before the deadline, and puts killTimeout beyond the
-// duration of any test.
+// slowTiming has a very long lease. The guard therefore blocks writers many seconds before the deadline, and
+// never kills a node that is running but slow.
 var slowTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisecond, Lease: 2 * time.Minute, Margin: 10 * time.Second}}
 
 // beNode runs a fake primary that registers one writable database and then executes commands from standard

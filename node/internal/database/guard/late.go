@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// lateFile is the file in the data directory that records when a guard blocked writers too late (see
-// [Late]). The guard writes it, usually after its node has died, and later runs of the node read it.
+// lateFile is the file in the data directory that records when a guard blocked writers too late (see [Late]).
+// The guard writes it, and the node reads it for its status, also after a restart.
 const (
 	lateFile    = "guard-late.json"
 	lateVersion = 1

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Layout of the page, in 8-byte words of native byte order:
+// Layout of the memory page that the node shares with its guard, in 8-byte words of native byte order:
 //
 //	 0  magic
 //	 1  version
@@ -24,7 +24,7 @@ import (
 //	28  written by the guard: the fenced epoch, then its heartbeat
 //	30  written by the node: the process group that runs client SQL, or 0
 //
-// Tables follow the page in the same file, in two regions that also alternate.
+// The JSON table of databases follows the page in the same file. It is written to two regions in turn.
 const (
 	pageMagic   = 0x4452_4155_474e_534c // "LSNGUARD" in little-endian ASCII
 	pageVersion = 3
@@ -42,7 +42,7 @@ const (
 	maxTable = 64 << 20
 )
 
-// forever is the deadline of a node that is the only voter.
+// forever is the lease deadline of a node that is the only voter, whose lease never expires.
 const forever = time.Duration(math.MaxInt64)
 
 // errPage is wrapped when the shared memory is corrupt or has another version.
@@ -236,14 +236,16 @@ func (p *page) read() (view, error) {
 			p.cached, p.number = v.table, s.number
 			return newView(s, v.table), nil
 		}
-		// A concurrent update can make a read fail, and then the loop retries. Without an update, report the error.
+		// If the node has published an update meanwhile, that may have caused the error, so retry. Otherwise
+		// return the error.
 		if p.load(wordTurn) == turn {
 			return view{slot: s}, err
 		}
 	}
 }
 
-// tableWriter writes tables to two alternating regions of the file.
+// tableWriter writes the table of databases to the shared file. It alternates between two regions, so that
+// the current table stays intact during a write.
 type tableWriter struct {
 	regions [2]struct{ offset, size int64 }
 	end     int64 // end of the allocated regions

@@ -324,7 +324,8 @@ func TestCalledWhenTheLeaseBeginsToEnd(t *testing.T) {
 	}
 }
 
-// Neither a failed table write nor its retry overwrites the current table.
+// If writing the table of databases fails, neither that write nor the next one overwrites the table that the
+// guard currently reads.
 func TestTableThatHoldsOutlivesAFailedWrite(t *testing.T) {
 	node, guard := newTestPage(t)
 	var writer tableWriter

@@ -179,8 +179,8 @@ func TestWALIsKeptForNextLife(t *testing.T) {
 	}
 }
 
-// A backup is restored in two steps: first the database, then its WAL. The guard must not create a WAL in
-// between, because its wal-index would hide the commits in the backup's WAL.
+// An operator restores a backup in two steps: first the database, then its WAL. The guard must not open the
+// database in between. That would create a wal-index that hides the commits in the backup's WAL.
 func TestReplacedInSteps(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "")

@@ -18,9 +18,9 @@ const (
 	replaceTimeout = 3 * time.Second
 )
 
-// target is a writable database that the guard has prepared for fencing. It belongs to the guard's main
-// goroutine. That goroutine lends the fence field to at most one other goroutine at a time, which opens the
-// files, waits for the write lock, or writes the fence mark.
+// target is a writable database that the guard keeps open, so that it can fence it quickly. The guard's main
+// goroutine owns it. At most one other goroutine at a time uses the fence field, to open the files, wait for
+// the write lock or write the fence mark.
 type target struct {
 	Database
 	fence  *apply.EmergencyFence
@@ -46,9 +46,9 @@ type asyncOp struct {
 	hold bool // true if the operation takes the write lock, false if it opens the files
 }
 
-// newTarget returns a target for db. It opens the files in the background, after the channel argument is
-// closed. The caller uses that channel to wait until any previous target for the file is closed, because
-// SQLite's locks do not allow two owners in one process.
+// newTarget returns a target for db, and opens its files in the background once the channel named before is
+// closed. That channel lets it wait until a previous target for the same file is closed, because SQLite's
+// locks do not allow two owners in one process.
 func newTarget(db Database, before <-chan struct{}, tokens chan struct{}) *target {
 	t := &target{Database: db, fence: apply.NewEmergencyFence(db.Path), tokens: tokens, closed: make(chan struct{})}
 	t.prepare(before)
@@ -112,8 +112,9 @@ func (t *target) idle() bool {
 	return true
 }
 
-// hold acquires the write lock without blocking: immediately if it is free, and otherwise by waiting for it
-// in the background. If the target is not open yet, hold only records when the lock was first wanted.
+// hold starts to acquire the write lock and returns without blocking. It takes a free lock immediately, and
+// otherwise waits for it in the background. If the files are not open yet, hold only records when the lock
+// was first wanted.
 func (t *target) hold() {
 	if t.wantedAt == 0 {
 		t.wantedAt = bootTime()

@@ -28,7 +28,8 @@ const (
 // ErrNotStarted is wrapped by [Watch] if the process was not started by a node as its guard.
 var ErrNotStarted = errors.New("a guard is started by its node, not by hand")
 
-// lingerTime limits how long a guard waits for its node to restart.
+// lingerTime limits how long a guard keeps the fenced databases open after its node has died, waiting for the
+// node to restart.
 const lingerTime = time.Minute
 
 // wakeDelay is how long the guard pauses after the node wakes it, so that it handles a burst of wake-ups at
@@ -52,9 +53,10 @@ type guard struct {
 	opening         chan struct{} // semaphore that limits concurrent opens
 	restorePriority func()        // undoes boostThreads; nil if not boosted
 	targetsKey      targetsKey    // The state for which the targets map was last updated.
-	handled         handledSet    // databases already passed to fenceAll
-	lease           lastLease
-	notifications   sync.WaitGroup // voter notifications in progress
+	// Databases that the guard has already tried to fence in the latest epoch that needed fencing.
+	handled       handledSet
+	lease         lastLease
+	notifications sync.WaitGroup // voter notifications in progress
 	// Databases fenced after the node died. Their files stay open until the node restarts or lingerTime passes.
 	linger []*fenceRound
 	// Identifies the run of the node that started this guard, in order to detect a restart.
@@ -290,9 +292,11 @@ func (g *guard) unboost() {
 	}
 }
 
-// seal records v's epoch as fenced, so that the node no longer unfences in it even if it considers its
-// lease valid. It then rereads the page and returns a view that includes databases registered in the
-// meantime. No database is missed, because the node registers a database before it checks the fenced epoch.
+// seal records v's epoch as fenced in shared memory. From then on, the node makes no database writable in
+// that epoch, even if it considers its lease valid.
+//
+// seal then rereads the shared memory, and returns a view that includes any databases that the node has
+// listed meanwhile. None is missed, because the node lists a database before it checks the fenced epoch.
 func (g *guard) seal(v view) view {
 	g.page.setFenced(v.epoch)
 	now, err := g.page.read()
@@ -343,9 +347,10 @@ func (g *guard) fenceAll(v view) {
 	}
 }
 
-// recordIfLate logs and persists a late fence, meaning that another node may have become writable before
-// writers were blocked here. The two durations are the time that remained until the deadline, and the time
-// spent waiting for an application's transaction.
+// recordIfLate checks whether the guard blocked writers so late that another node may already have been
+// writable. If so, it logs that and records it on disk. The argument left is the lease time that remained
+// when writers were blocked, negative after the deadline. The argument waited is the time spent waiting for
+// an application's transaction.
 func (g *guard) recordIfLate(v view, left, waited time.Duration) {
 	late := -left - v.table.Margin
 	if late <= 0 {

@@ -63,7 +63,8 @@ func (w *world) promote(n *node, o Observation) {
 	}
 	w.epoch++
 	w.terms = append(w.terms, term{w.epoch, n.log.end})
-	// Allow commits that the new term excludes to be lost, because the only file that has them may be damaged.
+	// Pass true to allow the loss of commits that the new term excludes, because the only file that has them
+	// may be damaged.
 	w.checkCommits(true)
 	last := w.entries[n.log.end]
 	at := w.endOf(n) // The file is still fenced, so no application can extend the WAL.
@@ -82,7 +83,8 @@ func (w *world) promote(n *node, o Observation) {
 	}
 }
 
-// sync simulates a sync request, and reports whether a quorum has the primary's last commit.
+// sync simulates a client's request to make the primary's commits durable on a quorum, and reports whether it
+// succeeded.
 func (w *world) sync() bool {
 	if w.primary == none || !w.nodes[w.primary].up {
 		return false

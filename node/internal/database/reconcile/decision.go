@@ -36,9 +36,9 @@ func Classify(o Observation) Relation {
 		return Ahead
 	case o.MaybeDirty && o.WALContinues && !o.CapturedIntact && !o.ExtraCommits && o.Content == FewPagesDiffer:
 		return Damaged
-	// The WAL does not continue from the log, so the extra data may come from another database. Treat it as new
-	// commits only if an operator ran "lsnode release" on the file, or if neither another node nor the log can
-	// restore the database.
+	// The WAL does not continue from the log, so the file's extra data may come from another database. Treat
+	// that data as new commits in only two cases: an operator ran "lsnode release" on the file, or there is no
+	// other way to restore the database.
 	case o.MaybeDirty && !o.WALContinues && o.HadFullLog && o.CountersPlausible && (o.Released || o.OnlyReplica && !o.LogSuffices):
 		return Ahead
 	case !o.MaybeDirty && o.Fenced && o.MatchesRecord:

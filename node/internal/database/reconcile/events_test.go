@@ -128,8 +128,9 @@ var events = []event{
 	})},
 }
 
-// atRest reports whether a file matches its log and is either fenced or being captured. In any other state,
-// corruption would be indistinguishable from an application's write.
+// atRest reports whether a node's file matches its log and is either fenced or being captured. The model
+// corrupts pages only then, because otherwise lsnode could not distinguish corruption from an application's
+// write.
 func (w *world) atRest(n *node) bool {
 	c, closed := w.viewOf(n.atPath)
 	return n.log.end != 0 && c == w.end(n) && (closed && !n.rec.maybeDirty || n.up && n.role == primary)
@@ -172,7 +173,8 @@ func (w *world) other() int {
 	return w.makeFile(databaseFile{pages: w.newDatabase(), foreign: true, resized: w.pick(3) == 0})
 }
 
-// copied returns random content to copy over a file. It is fenced only if it is an old backup.
+// copied returns a random file whose content an operator copies over the database. It carries the fence mark
+// only if it is an unmodified backup that had the mark.
 func (w *world) copied() databaseFile {
 	from := w.files[w.other()]
 	from.fenced = from.fenced && from.pages == w.backup
@@ -219,7 +221,8 @@ func (w *world) restoreBackup(n *node) bool {
 		if n.atPath.file != file {
 			return
 		}
-		// lsnode opened the file before the backup's WAL arrived, so its wal-index hides that WAL's commit.
+		// Violation: lsnode opened the file before the backup's WAL arrived, so its wal-index hides that WAL's
+		// commit.
 		if n.atPath.wal >= 0 && n.open == n.atPath {
 			w.states[later].excused = true
 			w.fail("a backup's WAL is not seen: n%d has opened the first file", n.id)

@@ -2,8 +2,8 @@ package reconcile
 
 import "slices"
 
-// pageCount is the size of a database in the model. Every write gives the page a unique number, so a
-// content value identifies the writes that produced it.
+// pageCount is the number of pages in a simulated database. A page's content is just a number, and every
+// write uses a new one, so the pages show which writes produced them.
 const pageCount = 3
 
 type content [pageCount]int32
@@ -44,8 +44,8 @@ type walFile struct {
 
 	disagrees bool // The wal-index lists frames that the WAL lacks, so lsnode cannot commit the fence mark.
 	revoked   bool // lsnode made the wal-index unusable, to lock all connections out
-	// The node or its guard tried to fence this WAL while disagrees was set. No application may commit
-	// afterwards.
+	// Set once the node or its guard has tried to fence this WAL while its wal-index was inconsistent. An
+	// application's commit after that is a violation.
 	fenced bool
 }
 

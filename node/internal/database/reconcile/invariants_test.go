@@ -2,9 +2,9 @@ package reconcile
 
 import "slices"
 
-// checkCommits checks that every commit that an application made still exists somewhere. After a node's own
-// step, the caller passes false, and a missing commit is a violation. After an external event, it passes
-// true, and missing commits are exempted from later checks.
+// checkCommits checks that every commit that an application made still exists somewhere. If excuse is false,
+// as after a node's own step, a missing commit is a violation. If it is true, as after an external event,
+// missing commits are exempted from later checks.
 func (w *world) checkCommits(excuse bool) {
 	w.resetFound()
 	for _, n := range w.nodes {
@@ -26,8 +26,8 @@ func (w *world) ownOnly(wal int) bool {
 	return !slices.ContainsFunc(w.wals[wal].commits, func(c commit) bool { return !c.own })
 }
 
-// resetFound reinitializes w.found to the states that are in quarantine, in renamed files, or in the
-// cluster's history.
+// resetFound resets w.found, the set of database states that still exist, to those in quarantine, in renamed
+// files, or in the cluster's history.
 func (w *world) resetFound() {
 	w.found = append(w.found[:0], make([]bool, len(w.states))...)
 	for _, n := range w.living() {
@@ -78,8 +78,8 @@ func (w *world) markFound(c content) {
 	}
 }
 
-// markFoundByPages handles a quarantined or renamed file whose content c matches no known state, because it
-// is damaged. Each commit whose pages survive in c is recorded in w.found as still existing.
+// markFoundByPages records in w.found each commit whose pages survive in c, the content of a damaged file. It
+// does nothing if c is exactly a known state.
 func (w *world) markFoundByPages(c content) {
 	if w.byContent[c] != 0 {
 		return

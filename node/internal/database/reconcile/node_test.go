@@ -34,8 +34,8 @@ type node struct {
 	reader          pair  // files that a long-running reader has open
 	mark            int   // Number of WAL commits that the long-running reader sees. Checkpoints stop there.
 	unnoticedChange bool  // an operator changed the file, and lsnode has not dealt with it yet
-	guard           bool  // lsnode has died, and its guard has yet to fence the files in the guarded field.
-	guarded         pair  //
+	guard           bool  // lsnode has died, and its guard process has yet to fence the database.
+	guarded         pair  // The files that the guard fences: those that lsnode had open when it died.
 	witness         bool  // votes, but has no database
 	dead            bool  // permanently down
 	boot            int32 // boot ID of the host
@@ -53,8 +53,8 @@ type node struct {
 	captured        walPosition // how far the WAL has been captured
 	unproven        bool        // Set while a new primary captures a file whose WAL does not continue from the log.
 	lastQuarantined content     // content most recently quarantined
-	// Log entry whose content a repair or seed wrote to the file. The node's next step restarts the log there
-	// and resets this field to 0.
+	// Log entry whose content a repair or seed has just written to the file, or 0. The node's next step
+	// restarts the log at that entry if necessary.
 	repairedTo int32
 	ready      bool
 	// Value of acts when the follower last caught up. If acts differs, the files were changed externally since.
@@ -168,7 +168,7 @@ func (w *world) capturedUpTo(n *node) walPosition {
 }
 
 // lastHere returns the WAL position at which the log's last entry was captured. It skips trailing entries
-// that changed no page and only started another host's term.
+// that changed no page and only mark the start of another host's term.
 func (w *world) lastHere(n *node) walPosition {
 	e := n.log.end
 	for e != n.log.begin && w.entries[e].mask == 0 && w.entries[e].place.boot/100 != n.boot/100 {
@@ -300,8 +300,9 @@ func (w *world) recordOf(n *node, open bool) record {
 	return r
 }
 
-// mark fences or unfences the files by committing page 0 with or without the fence mark. Fencing also
-// writes the mark to the main file, so that a file that later replaces it can be detected.
+// mark fences the files if closed is true, and otherwise unfences them, by committing page 0 with or without
+// the fence mark. Fencing also writes the mark to the main file, so that lsnode notices if an unmarked file
+// is later copied over it.
 func (w *world) mark(p pair, closed bool) {
 	if w.wals[p.wal].disagrees {
 		w.revoke(p.wal)

@@ -24,8 +24,8 @@ const (
 	AtLogEnd                      // matches the end of the log
 )
 
-// Observation holds the known facts about a database file. The observer may leave a field unset once
-// earlier fields determine the outcome: an unset field never permits a riskier action.
+// Observation holds the known facts about a database file. The observer may skip expensive checks, and leave
+// their fields unset, once the other fields determine the outcome.
 type Observation struct {
 	Path      PathState
 	Quiescent bool // Quiescent is set if no process has changed the files recently.
@@ -34,14 +34,14 @@ type Observation struct {
 	// carry it too.
 	Fenced     bool
 	MaybeDirty bool // MaybeDirty is set if the state record says that applications may have written to the file.
-	// MatchesRecord is set if the state record refers to this very file, and not to an earlier one at the same
-	// path.
+	// MatchesRecord is set if the state record (the metadata that this node stores about the file) refers to
+	// this very file, and not to an earlier one at the same path.
 	MatchesRecord bool
 	// Tampered is set if this node, as primary, found changes in the file that no application had committed.
 	Tampered bool
 	Released bool // Released is set if an operator has unfenced the file with "lsnode release".
-	// HadFullLog is set if the file is known to have contained every logged commit, either at a clean shutdown
-	// or since the host last booted.
+	// HadFullLog is set if the file is known to have contained every logged commit at some point. Either it
+	// did at a clean shutdown, or the last logged commit was captured from it since the host last booted.
 	HadFullLog bool
 	// WALContinues is set if the WAL is the one that the last logged commit was captured from, as shown by its
 	// salts and checksums.

@@ -175,8 +175,8 @@ func (w *world) pull(n *node, goal int32) bool {
 	return false
 }
 
-// markHealed records, for the invariant checks, that the file now belongs to the cluster, whatever its
-// origin.
+// markHealed clears the flags that tell the invariant checks that the file was replaced or mixed with
+// another. From now on, the file counts as the cluster's database.
 func (w *world) markHealed(n *node) {
 	w.files[n.open.file].foreign, w.files[n.open.file].mixed, w.wals[n.open.wal].of, n.unnoticedChange = false, false, n.open.file, false
 }

@@ -8,7 +8,7 @@ import (
 // sole models a single voter: a file that is never fenced, and the content at the end of its log.
 type sole struct {
 	file, log content
-	before    []content // all states that the log has had, from which an older copy is picked
+	before    []content // Every state that the log has had. The simulation picks old backups from these.
 	images    int32
 	rotten    uint8 // bit set of pages that changed without a commit
 	committed uint8 // bit set of pages changed by uncaptured commits

@@ -38,8 +38,8 @@ type world struct {
 	found        []bool
 
 	violation string
-	// Ends the simulation: a node captured a replaced file that it cannot detect, which is a documented
-	// limitation.
+	// Set to end the simulation early, when a node has captured a replaced file without any way to detect the
+	// replacement. That is a documented limitation, not a violation.
 	over       bool
 	lastTraced [3]string
 	counts     counts
@@ -118,7 +118,7 @@ func newWorld(r *rules, c chooser, witness bool, trace func(string)) *world {
 	return w
 }
 
-// begin runs the nodes until they have elected a primary and are following it.
+// begin runs 30 steps on each node, which is enough to elect a primary and let the others follow it.
 func (w *world) begin() {
 	for i := range 90 {
 		w.turnOf(w.nodes[i%3])
