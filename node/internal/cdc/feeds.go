@@ -58,8 +58,9 @@ func (k *runningFeed) FollowFilter(ctx context.Context, since string, filter cha
 // errUnregistered is the context cause when a feed stops because its database was unregistered.
 var errUnregistered = fmt.Errorf("%w: it was unregistered; register it again to stream its changes", api.ErrUnknownDatabase)
 
-// followClient is like FollowFilter, but returns [errUnregistered] if the feed was stopped for that reason. A
-// plain cancellation means that the node is stopping, and the client can resume later or on another node.
+// followClient is like FollowFilter, but returns [errUnregistered] if the feed was stopped because its
+// database was unregistered. If the feed stops because the node shuts down, the result is a plain
+// cancellation, and the client can resume later or on another node.
 func (k *runningFeed) followClient(ctx context.Context, since string, filter changelog.Filter,
 	send func(changelog.Event) error) error {
 	err := k.FollowFilter(ctx, since, filter, send)

@@ -8,8 +8,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
 )
 
-// TestStoppedFeed checks that a client's stream fails if the database is unregistered, and is only canceled if
-// the node stops. The API sends an "error" event for every error but a cancellation.
+// TestStoppedFeed checks that a client's stream ends with errUnregistered if the database is unregistered,
+// and with context.Canceled if the node stops. The difference matters because the API reports only the first
+// to the client as an error.
 func TestStoppedFeed(t *testing.T) {
 	for _, cause := range []error{errUnregistered, context.Canceled} {
 		ctx, stop := context.WithCancelCause(t.Context())

@@ -50,8 +50,9 @@ func (s *senders) handleSinks(context.Context, string, []byte) (any, error) {
 	return response, nil
 }
 
-// primaryCheck records which of this follower's sinks the primary does not deliver to. Only the primary
-// delivers, and it cannot report a sink that is missing from its own configuration.
+// primaryCheck records which of this follower's sinks are missing from the primary's configuration. Only the
+// primary delivers changes, so those sinks get nothing. The follower must report that, because the primary
+// does not know of them.
 type primaryCheck struct {
 	mu sync.Mutex
 	// Epoch of the primary that responded, or 0 before the first response; guarded by mu.

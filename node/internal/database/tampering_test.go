@@ -166,8 +166,8 @@ func TestFileBesideTheWALOfTheCopy(t *testing.T) {
 	s.wantQuarantined("1 2 3 4 78")
 }
 
-// The replica is restored after another database is copied over it, even though page 1 is in the WAL and a
-// checkpoint would put it back into the file.
+// Another database is copied over a replica whose page 1 is in the WAL, so the header that readers see is
+// unchanged. The follower still detects the overwrite and restores the replica.
 func TestOtherDatabaseWrittenOverACopyInUse(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -252,8 +252,8 @@ func TestMalformedFileGivesWay(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3")
 }
 
-// A candidate detects tampering before it becomes primary, and never mistakes the new file for the
-// database.
+// A node that is about to become primary detects each manipulation in tamperings, and does not mistake the
+// new file for the database.
 func TestCandidateLooksAtItsPlace(t *testing.T) {
 	t.Parallel()
 	for _, how := range tamperings {
@@ -388,8 +388,8 @@ func TestFilePutAsideIsClosedToWriters(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3")
 }
 
-// A primary that lacks a database fetches it from the only node that has it. That node then follows without
-// quarantining anything.
+// A new primary that lacks a database fetches it from the only node that has it. That other node then becomes
+// a follower without quarantining anything.
 func TestPrimaryGetsTheOnlyCopy(t *testing.T) {
 	t.Parallel()
 	first, second := newTestNode(t), newTestNode(t)

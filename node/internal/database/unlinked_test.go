@@ -41,8 +41,8 @@ func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 	}
 }
 
-// If the file was removed while lsnode was stopped, there is nothing to quarantine. The lost commits are
-// reported instead, unless they were quarantined earlier.
+// If the database file was removed while lsnode was stopped, its unreplicated commits cannot be quarantined.
+// The node logs their loss instead, unless it quarantined them earlier.
 func TestLostTailIsTold(t *testing.T) {
 	t.Parallel()
 	for _, kept := range []bool{false, true} {

@@ -11,9 +11,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// unusableFiles lists ways to damage a database's files so that the fence mark cannot be committed, or does
-// not reach every connection. In the scripts, $1 is the database and $2 is a valid backup. The field kept
-// is true if a commit that exists only in the WAL must end up in quarantine.
+// unusableFiles lists ways to damage a database's files so that the usual fence, a read-only mark committed
+// through the WAL, fails or does not reach every connection. In the scripts, $1 is the database and $2 is a
+// valid backup. The field kept is true if a commit that exists only in the WAL must end up in quarantine.
 //
 // The scripts run in other processes, because closing a descriptor in this one would drop SQLite's locks.
 var unusableFiles = []struct {

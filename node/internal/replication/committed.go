@@ -14,9 +14,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// MethodCommitted is the RPC through which the primary streams the highest TXID of a database that is
-// durable on a quorum, each time it advances. Heartbeats carry the same information with more delay, and
-// are the only source in earlier versions.
+// MethodCommitted is the RPC through which the primary streams a database's highest TXID that is durable on a
+// quorum, each time that TXID advances. Heartbeats carry the same information with more delay. Earlier
+// versions have only the heartbeats.
 const MethodCommitted = "node.final"
 
 type committedRequest struct {
@@ -25,8 +25,8 @@ type committedRequest struct {
 }
 
 const (
-	// committedInterval is the period at which streamCommitted makes new commits durable on a quorum. Each time
-	// costs the other voters an fsync.
+	// committedInterval is how often streamCommitted makes new commits durable on a quorum. Each round costs
+	// the other voters an fsync.
 	committedInterval = 40 * time.Millisecond
 	// committedIntervalSole replaces committedInterval if this node is the only voter. It is longer because
 	// each sync may also fsync the application's database files.
@@ -90,8 +90,10 @@ func (c *Syncer) streamCommitted(ctx context.Context, t *role.Session, d *databa
 }
 
 // WatchCommitted keeps the database's Progress updated with the highest TXID that is durable on a quorum,
-// until ctx is done. A follower subscribes to the primary for that TXID. The primary makes each new commit
-// durable on a quorum itself; if it has live followers, it does so only while hasReaders returns true.
+// until ctx is done. A follower gets that TXID from the primary.
+//
+// On the primary, WatchCommitted itself makes new commits durable on a quorum. If there are live followers,
+// it does so only while hasReaders reports that the change log has readers.
 func (c *Syncer) WatchCommitted(ctx context.Context, name string, hasReaders func() bool) {
 	wait := backoff.MinDelay
 	for ctx.Err() == nil {

@@ -14,12 +14,15 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// FetchMissing obtains a database of which this primary has no data.
+// FetchMissing obtains a database of which this primary has no data. It returns [database.ErrNoSource] if no
+// responding node has the database.
 //
-// If the database is registered, an earlier primary created it and failed before this node had a replica,
-// and FetchMissing fetches it from another node. Otherwise another node may have a file that was placed
-// there before the cluster existed. FetchMissing then hands the primary role to that node, because only a
-// primary adopts a file. It returns [database.ErrNoSource] if no responding node has the database.
+// If the database is registered, an earlier primary created it and failed before this node had a replica.
+// FetchMissing then fetches it from another node.
+//
+// Otherwise another node may have a file that is not replicated yet. FetchMissing then hands the primary role
+// to that node, because only a primary can start replicating a file. If several nodes have one, it returns an
+// error that asks the operator to choose.
 func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluster.PrimaryTerm) error {
 	if len(o.Cluster.State().Nodes) < 2 {
 		return database.ErrNoSource
@@ -51,12 +54,12 @@ func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluste
 		strings.Join(names, " and "), d.Name, names[0])
 }
 
-// HandOverToHolder makes the holder, the node that has the file of a new database, the primary, since only
+// HandOverToHolder tries to make the holder, the node that has the file of a new database, the primary. Only
 // a primary can start replicating a file. It always returns an error, because this node cannot proceed with
 // the database.
 //
 // It does not switch over while this node is about to start replicating a file of its own. If this node is
-// the only voter and already serves databases, it keeps its role unless chosen is true, meaning that the
+// the only voter and already serves databases, it switches over only if chosen is true, meaning that the
 // operator selected the holder.
 func (o *Peers) HandOverToHolder(ctx context.Context, d *database.Database, holder string, chosen bool) error {
 	name := o.Cluster.State().Nodes[holder].Name
@@ -100,8 +103,8 @@ func (o *Peers) AllAlive() bool {
 }
 
 // pendingAdoption returns the name of a local database that this primary is about to add to the cluster, or
-// "". Handing over the primary role first would abort that, and the other node would hand the role straight
-// back.
+// "". The primary must finish that before it hands over its role. Otherwise the next primary would find that
+// this node has the file, and hand the role straight back.
 func (o *Peers) pendingAdoption(ctx context.Context) string {
 	s := o.Cluster.State()
 	for name := range o.Databases.Registry.Local() {

@@ -15,9 +15,9 @@ const MethodOverview = "node.overview"
 // fileNamesTimeout limits the request for the primary's file names.
 const fileNamesTimeout = time.Second
 
-// fetchFileNames asks the primary for its file names and gives new local replicas the same names. It does
-// so only for databases whose file name the cluster has not recorded, because an earlier version registered
-// them.
+// fetchFileNames asks the primary for its file names and gives new local replicas the same names. This is
+// needed only for databases that an earlier version registered, because the cluster state has no file name
+// for those.
 func (r *Follower) fetchFileNames(ctx context.Context, primary string, names []string) {
 	unknown := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		_, placed := r.Databases.Registry.Lookup(name)

@@ -30,8 +30,8 @@ type followerTracker struct {
 type followerState struct {
 	at       time.Time
 	caughtUp bool // The follower has reached all positions that the previous heartbeat announced.
-	// The follower's positions differed from the primary's, so the next heartbeat carries all positions and not
-	// only their digest.
+	// Set if the follower's positions differed from the primary's. The next heartbeat then lists all
+	// positions, not only their hash.
 	behind    bool
 	sent      map[string]walstream.Position
 	positions map[string]walstream.Position

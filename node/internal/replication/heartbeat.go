@@ -130,8 +130,8 @@ func (h *Heartbeats) send(ctx context.Context, r *role.Session, id string, own *
 // databases.
 const publishInterval = 20 * time.Millisecond
 
-// PublishSynced updates each database's Progress with the highest TXID that is durable on a quorum. It does
-// nothing if it ran within the last publishInterval.
+// PublishSynced tells each database's Progress the highest TXID that is durable on a quorum. It is
+// rate-limited: it does nothing if it last did so less than publishInterval ago.
 func (h *Heartbeats) PublishSynced(r *role.Session) {
 	now := time.Now()
 	if last := h.followers.publishedAt.Load(); last != nil && now.Sub(*last) < publishInterval {

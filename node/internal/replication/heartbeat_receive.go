@@ -7,9 +7,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
 )
 
-// Receive handles a heartbeat on a follower. It returns a function that compares the primary's positions
-// with this node's, or nil if the sender is not the primary being followed. It is used as
-// [quorum.Responder.OnHeartbeat].
+// Receive handles a heartbeat on a follower; it is used as [quorum.Responder.OnHeartbeat]. It returns a
+// function that the caller invokes with this node's log positions, to update each database's lag and trigger
+// missing pulls. It returns nil if the sender is not the primary that this node follows.
 func (h *Heartbeats) Receive(from string, q quorum.Request) (compare func(own *quorum.Ends)) {
 	now := time.Now()
 	session := h.follower.FollowerSession()

@@ -13,9 +13,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// raftReplayGrace is how long a new follower session waits before it resumes replicating a database that
-// was unregistered but appears registered again. After a start, Raft replays its log, so a database may
-// briefly appear registered although it was unregistered later and applications now use its file directly.
+// raftReplayGrace is how long a new follower session waits before it resumes replicating a database that this
+// node had unregistered but that the cluster state lists again. After a start, that state may be outdated
+// while Raft replays its log. Resuming too early would take over a file that applications now use directly.
 const raftReplayGrace = 300 * time.Millisecond
 
 // run receives the live stream and maintains one worker per replicated database until ctx is done.

@@ -79,8 +79,8 @@ func (c *Syncer) syncOnce(ctx context.Context, r *role.Session, d *database.Data
 	}
 	nodes, err := c.awaitQuorum(ctx, r, d, pos)
 	if errors.Is(err, dbfile.ErrDeposed) {
-		// This node lost the primary role. Report the commit as unconfirmed: a retry on the new primary could
-		// succeed although that node lacks the commit.
+		// This node lost the primary role. Report the commit as unconfirmed, so that the caller does not retry
+		// on the new primary. That retry could succeed although the new primary lacks the commit.
 		err = fmt.Errorf("%w: %w", api.ErrUnconfirmed, err)
 	}
 	if err != nil {
@@ -117,8 +117,8 @@ func (c *Syncer) awaitQuorum(ctx context.Context, r *role.Session, d *database.D
 }
 
 // syncLocal fsyncs this node's log and records pos as durable here. With at most two voting hosts, it also
-// fsyncs the database's files. The reason is that a sole voter trusts its file over its log at the next
-// start, and one of two voters may soon be the sole voter.
+// fsyncs the database's files. A node that is the only voter trusts its file over its log at the next start,
+// so the file must have the commit too. With two voters, this node may soon be the only one.
 func (c *Syncer) syncLocal(ctx context.Context, r *role.Session, d *database.Database, pos walstream.Position) error {
 	if err := c.Shared.TXLog.Sync(ctx); err != nil {
 		return err
@@ -132,8 +132,8 @@ func (c *Syncer) syncLocal(ctx context.Context, r *role.Session, d *database.Dat
 	return nil
 }
 
-// MayBeSole flushes the files of all databases, as a node must before it becomes the sole voter, and
-// reports whether that succeeded.
+// MayBeSole fsyncs the files of all open databases and reports whether that succeeded. A node must do so
+// before it becomes the only voter.
 func (c *Syncer) MayBeSole() bool {
 	for _, d := range c.Databases.All() {
 		if err := d.SyncFiles(context.Background()); err != nil && !errors.Is(err, dbfile.ErrAbsent) {

@@ -75,9 +75,8 @@ func (w *Source) must(q string) {
 	}
 }
 
-// Commit runs script and logs the changed pages as one transaction. If the argument held is true, the
-// transaction does not count as durable on a quorum until MarkDurable is called. Otherwise it does
-// immediately.
+// Commit runs script and logs the changed pages as one transaction. The transaction counts as durable on a
+// quorum immediately or, if held is true, once MarkDurable is called.
 func (w *Source) Commit(script string, held bool) {
 	w.T.Helper()
 	w.must(script)

@@ -15,8 +15,9 @@ import (
 // pageCacheBytes limits the page cache for the feed's private copy of the database.
 const pageCacheBytes = 8 << 20
 
-// privateCopy is the feed's copy of the database: a file, plus pending pages that must not be written to it
-// until their events are durable. It implements [rows.Pages] and is not safe for concurrent use.
+// privateCopy is the feed's own copy of the database, from which it reads the old version of each page. New
+// pages are buffered, and written to the file only after their change events are durable. It implements
+// [rows.Pages] and is not safe for concurrent use.
 type privateCopy struct {
 	file    *os.File
 	size    int // page size in bytes

@@ -81,15 +81,15 @@ func (c *cursor) close() {
 // sameContent reports whether a database has the same content at p and q. It ignores the epoch.
 func sameContent(p, q walstream.Position) bool { return p.TXID == q.TXID && p.Checksum == q.Checksum }
 
-// find returns the cursor at which a reader resumes after the given event. That is the next entry or, if
-// the event is inside a transaction, the start of that transaction. find returns [errBehind] if the change
-// log starts later, and [errUnknownPosition] if it cannot verify that the event belongs to this change
-// log's history.
+// find returns the cursor at which a reader resumes after the given event. That is the next entry or, if the
+// event is inside a transaction, the start of that transaction. find returns [errBehind] if the change log
+// starts later, and [errUnknownPosition] if it cannot verify that the event belongs to this change log's
+// history.
 //
-// Comparing positions is not enough, because a commit that was lost in a failover still sorts between two
-// entries. So find looks for a recorded position with the same checksum. Transactions without events may
-// have no entry. For those it calls the logged callback, which reports whether the transaction log contains
-// a position.
+// Comparing epoch and TXID is not enough, because a commit that was lost in a failover still sorts between
+// two entries. So find also compares checksums. A transaction without events may have no entry to compare
+// with. In that case find calls the logged callback, which reports whether the transaction log contains the
+// position.
 func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, error) {
 	pos, within := from.at, from.event > 0
 	c := cursor{store: l, no: l.segmentFor(pos, within)}
@@ -118,7 +118,8 @@ func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, err
 			return c, errCorrupt
 		}
 		switch {
-		// Resume inside this transaction, unless it merges several and therefore numbers its events differently.
+		// The reader stopped inside this transaction, so resume at its start. That does not work for an entry
+		// that merges several transactions, because its events are numbered differently.
 		case within && kind == entryHead && h.Post == pos && !h.Merged:
 			return here, nil
 		case h.Post.Compare(pos) <= 0:
@@ -127,7 +128,8 @@ func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, err
 			return c, errUnknownPosition
 		case kind == entryReset: // Resume at the reset, which sends the reader a Begin event and all rows.
 			return here, nil
-		// The reader stopped inside another node's merged transaction, so it is unknown which changes it has.
+		// The reader stopped inside an entry that merged several transactions on another node. This change log
+		// has them separately, so it is unknown which changes the reader already has.
 		case from.mergedEvent > 0 && !h.Merged:
 			return c, errUnknownPosition
 		case matched || h.follows(kind, pos, logged):
@@ -151,9 +153,9 @@ func (l *store) segmentFor(pos walstream.Position, within bool) (no uint64) {
 	return no
 }
 
-// follows reports whether a reader at pos can continue with h, the header of the first entry that ends
-// after pos. It is false if pos lies inside that entry's transaction, or if pos cannot be verified to be an
-// ancestor of the entry.
+// follows reports whether a reader at pos can continue with the entry whose header is h. That entry must be
+// the first one that ends after pos. The result is false if pos lies inside the entry's transaction, or is
+// not known to be part of the history that leads to the entry.
 func (h *head) follows(kind byte, pos walstream.Position, logged func(walstream.Position) bool) bool {
 	start := h.Pre
 	if kind == entryMark {

@@ -165,8 +165,9 @@ func (f *Feed) run(ctx context.Context) (err error) {
 			return err
 		}
 		if f.at.Compare(committed) == 0 {
-			// Wait only for the quorum position to advance. Newer transactions cannot be processed before then, and
-			// waking on every log append would slow the writer.
+			// All transactions that are durable on a quorum are processed, so wait only for that position to
+			// advance. Newer transactions cannot be processed before then, and waking on every log append would
+			// slow the writer.
 			grown = nil
 		}
 		f.publishState(nil)
@@ -194,8 +195,8 @@ func (f *Feed) run(ctx context.Context) (err error) {
 // paused reports whether the feed should leave new transactions unprocessed for now.
 func (f *Feed) paused() bool { return !f.HasReaders() && f.cfg.Database.CanPause(f.at) }
 
-// open opens the change log and the private copy, and replays the copy up to the end of the change log. If
-// either is missing or unusable, the change log is reset.
+// open opens the change log and the feed's private copy of the database, and brings the copy up to the end of
+// the change log. If either is missing or corrupt, the change log starts again from the current database.
 func (f *Feed) open(ctx context.Context) error {
 	was, size, pages, err := f.readCheckpoint()
 	l, listErr := f.store, error(nil)
@@ -322,8 +323,8 @@ func (f *Feed) replay(c *privateCopy, from, to walstream.Position) error {
 }
 
 // flush syncs the change log, writes the buffered pages to the private copy, and applies the retention
-// limits. If the position has advanced since the last checkpoint, flush also takes a checkpoint when one is
-// due or force is set.
+// limits. It also checkpoints the copy (syncs it and records its position) if that is due or force is set,
+// unless the position is unchanged since the last checkpoint.
 func (f *Feed) flush(force bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -150,8 +150,9 @@ func (c truncatedLog) Since(db string, after walstream.Position) iter.Seq2[*wals
 	return c.Log.Since(db, after)
 }
 
-// TestLogTooShort checks that a gap in the transaction log becomes one merged transaction, and that a
-// reader positioned inside the gap gets a Begin event and all rows.
+// TestLogTooShort checks that transactions missing from the transaction log are recorded as one merged
+// transaction. A reader that had received only some of them, from another node, must start again with a Begin
+// event and all rows.
 func TestLogTooShort(t *testing.T) {
 	w := newFixture(t)
 	w.Commit(cdctest.Tables, false)
@@ -202,8 +203,8 @@ func (l *laggingDB) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 	return l.fixture.Snapshot(ctx)
 }
 
-// TestBeginsOnce checks that an oversized transaction causes exactly one reset, even if the database has
-// not applied it yet.
+// TestBeginsOnce checks that a transaction too large for the change log resets it exactly once, even if the
+// database file has not applied that transaction yet.
 func TestBeginsOnce(t *testing.T) {
 	w := &laggingDB{fixture: newFixture(t)}
 	w.Commit(cdctest.Tables, false)

@@ -56,8 +56,8 @@ func (f *Feed) unknownTables(names []string) (unknown []string, ok bool) {
 	}), true
 }
 
-// HasTable reports whether the database has a captured table with the given name, as of the end of the change
-// log. It returns [ErrNoLog] while the private copy is unavailable.
+// HasTable reports whether the change log covers a table with the given name, as of its last entry. It
+// returns [ErrNoLog] while the feed's private copy of the database is unavailable.
 func (f *Feed) HasTable(name string) (bool, error) {
 	unknown, ok := f.unknownTables([]string{name})
 	if !ok {

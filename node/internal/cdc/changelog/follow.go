@@ -106,7 +106,8 @@ type reader struct {
 	after   walstream.Position
 	skipTxn bool // the current transaction is being skipped
 	head    head // header of the current transaction
-	// Number of leading events of the transaction that the consumer received before it resumed.
+	// Number of events to skip at the start of the next transaction, because the consumer received them before
+	// it reconnected.
 	skip  int
 	sent  int // Number of events of the current transaction that the consumer has received.
 	event int // number of the last event read in the current transaction
@@ -270,8 +271,8 @@ func (r *reader) sendPart(data []byte) error {
 		decoded = names
 		event, err := r.route(string(kind), table[0], table[1], event)
 		if errors.Is(err, errRestart) {
-			// Start a new snapshot without sending the event. A consumer that disconnected right after the event would
-			// resume the obsolete snapshot.
+			// Start a new snapshot without sending this event. If it were sent and the consumer then
+			// disconnected, the consumer would resume the obsolete snapshot from the event's ID.
 			return r.startSnapshot(fmt.Sprintf("%s was altered while rows were being read", table[0]))
 		} else if err != nil {
 			return err

@@ -54,9 +54,9 @@ func (f *Feed) ingestLogged(ctx context.Context, committed walstream.Position) e
 	return nil
 }
 
-// ingestTxn appends the events of txn to the change log and applies txn to the private copy. The parameter
-// merged says that txn was built by comparing pages across a gap, so other nodes may have several
-// transactions in its place.
+// ingestTxn appends the events of txn to the change log and applies txn to the private copy. The argument
+// merged is true if txn stands for several transactions that are missing from the transaction log, and was
+// built by comparing pages.
 func (f *Feed) ingestTxn(txn *walstream.Txn, merged bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -21,13 +21,15 @@ func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 	case !r.filter.Wants(table):
 		return nil, nil
 	case p.pending(table):
-		// The snapshot reads the table later, with this change included, so the event can be skipped. The exception
-		// is a drop during a backfill: the table will not be read, and the consumer may still have its old rows.
+		// The snapshot has not reached this table yet and will include this change, so skip the event. One
+		// event must still be sent: a DROP TABLE during a backfill (a resend of some tables), because the
+		// consumer may still have the table's old rows.
 		if p.backfill && kind == Schema && debezium.IsDrop(event) {
 			return event, nil
 		}
 		return nil, nil
-	// The consumer has only some of the table's rows and cannot renumber them, so send the table again.
+	// The table's rowids changed while the snapshot was reading it. The consumer cannot renumber a partial
+	// table, so send the table again.
 	case kind == Renumbered && p.reading(table):
 		return nil, r.backfill(table)
 	// The schema change may have reordered the rows, so read the table again from its start.
@@ -37,10 +39,14 @@ func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 	return event, nil
 }
 
-// routeRename handles an event that renames a table. It returns the event unchanged if the filter selects
-// both names and no backfill is reading or has queued either name. Otherwise it returns a drop event for
-// the old name and schedules a backfill of the new name, each only if the filter selects that name. It
-// returns errRestart if a selected table is renamed during a full snapshot, or if the backfill queue is
+// routeRename handles an event that renames a table. If the filter selects both names, it normally returns
+// the event unchanged.
+//
+// If the filter selects only one name, or a backfill (a resend of some tables) involves either name, the
+// rename is split. routeRename returns a drop event if the old name is selected, and schedules a backfill if
+// the new name is selected.
+//
+// It returns errRestart if a selected table is renamed during a full snapshot, or if the backfill queue is
 // full.
 func (r *reader) routeRename(table, was string, event []byte) ([]byte, error) {
 	p, wanted, wants := r.id.scan, r.filter.Wants(was), r.filter.Wants(table)

@@ -9,11 +9,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// scanPos is the progress of a snapshot. A full snapshot reads the tables in name order, so all tables that
-// sort before the current one are complete. A backfill reads only the current table and then the tables in
-// queue.
+// scanPos is the progress of a snapshot, which sends a reader the existing rows of tables. A full snapshot
+// reads the tables in name order, so all tables that sort before the current one are complete. A backfill is
+// a partial snapshot: it reads only the current table and then the tables in queue.
 //
-// A scanPos is immutable once a reader points to it, so a different pointer means different progress.
+// A scanPos is not modified once a reader points to it, so the reader can detect a change by comparing
+// pointers.
 type scanPos struct {
 	table string // Lower-case name of the current table; empty before the first table.
 	begun bool   // some rows of the table have been read
@@ -30,8 +31,8 @@ type scanPos struct {
 // them. Beyond this limit the reader gets a full snapshot.
 const maxQueueBytes = 160
 
-// pending reports whether the snapshot has yet to start table. Its changes need not be sent, because the
-// snapshot includes them. p may be nil.
+// pending reports whether the snapshot will read table but has not started it. Changes to such a table need
+// not be sent, because the snapshot includes them. p may be nil.
 func (p *scanPos) pending(table string) bool {
 	if p == nil {
 		return false

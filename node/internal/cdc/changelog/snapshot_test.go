@@ -103,8 +103,9 @@ func TestSnapshotWhileRowsMove(t *testing.T) {
 	}
 }
 
-// Change log entries of earlier versions do not record moved rows, so a snapshot must restart its current
-// table after one. Recorded moves that cannot hide an unread row leave the position unchanged.
+// Change log entries written by earlier versions do not record which rows got new rowids, so after such an
+// entry a snapshot must read its current table again. After a newer entry, it keeps its position if no unread
+// row moved to a rowid that it has passed.
 func TestSnapshotAcrossOldEntries(t *testing.T) {
 	p := &scanPos{table: "s", begun: true, rowid: 50}
 	if got := p.after(head{}); got.begun || got.table != "s" {
@@ -179,8 +180,8 @@ func TestRenameAcrossFilter(t *testing.T) {
 	}
 }
 
-// A backfill gives the consumer the correct rows even if its current table (a) and a queued table (b) are
-// changed, dropped, renamed, altered or vacuumed meanwhile.
+// While tables a and b are being sent again (a backfill), they are changed, dropped, renamed, altered or
+// vacuumed. The consumer must still end up with the correct rows.
 func TestBackfill(t *testing.T) {
 	for _, script := range []string{
 		"DELETE FROM a WHERE v IN (2,9); UPDATE b SET v=0; INSERT INTO c VALUES(2)",

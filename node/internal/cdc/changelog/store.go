@@ -44,8 +44,8 @@ type head struct {
 	Pre     walstream.Position `json:"pre"`               // position before the transaction
 	Post    walstream.Position `json:"post"`              // position after the transaction, or of the mark or reset
 	Time    int64              `json:"time,omitempty"`    // Unix time in milliseconds
-	// Merged means that this transaction was built by comparing pages across a gap in the transaction log.
-	// Other nodes may have several transactions in its place.
+	// Merged is set if this entry stands for several transactions that were missing from the transaction log,
+	// and was built by comparing pages. Other nodes may have those transactions as separate entries.
 	Merged bool   `json:"merged,omitempty"`
 	Reason string `json:"reason,omitempty"` // why the change log was reset
 
@@ -347,9 +347,11 @@ func (l *store) rotate(at walstream.Position, reason string) (err error) {
 	return nil
 }
 
-// expire applies the size and age limits. Only whole segments can be removed, so it starts a new segment
-// once the first transaction in the current one is older than age/8. An event is thus retained for about
-// 9/8 of age at most, however little is written. All entries must be committed before the call.
+// expire applies the size and age limits. All entries must be committed before the call.
+//
+// Only whole segments can be removed, so expire starts a new segment once the first transaction in the
+// current one is older than age/8. An event is thus retained for about 9/8 of age at most, however little is
+// written.
 func (l *store) expire(bytes int64, age time.Duration) error {
 	if err := l.trim(bytes, age); err != nil || l.oldest.IsZero() || time.Since(l.oldest) <= age/8 {
 		return err

@@ -82,9 +82,9 @@ func parseRow(event []byte) (e rowEvent, ok bool) {
 	return e, e.before != nil || e.after != nil
 }
 
-// parseImage decodes the "before" or "after" row of an event. The event's "source" object says how each
-// value is encoded, in members such as "base64". If a member also exists with the given suffix, such as
-// "base64_before", that one is used.
+// parseImage decodes the "before" or "after" row of an event. Members of the event's "source" object, such as
+// "base64", say how each value is encoded. A member whose name has the given suffix, such as "base64_before",
+// takes precedence over the plain one.
 func parseImage(data []byte, source object, suffix string) []column {
 	row := parseObject(data)
 	if row == nil {

@@ -95,8 +95,8 @@ func appendFrom(b []byte, e *rows.Event) []byte {
 	return append(b, `]}`...)
 }
 
-// AppendRenumbered appends the event for a table without a primary key whose rows now have the rowids 1, 2,
-// 3 and so on, in the same order.
+// AppendRenumbered appends an event that reports new rowids for a table without a primary key. The rows keep
+// their order, and now have the rowids 1, 2, 3 and so on.
 func (s *Source) AppendRenumbered(b []byte, t *rows.Table) []byte {
 	b = append(s.append(append(b, `{"source":`...), t.Name), '}')
 	return append(s.appendTime(b), '}')

@@ -40,8 +40,9 @@ func (s *Sender) Backfill(ctx context.Context, pair Pair, tables []string) error
 	d.mu.Lock()
 	held := d.err
 	d.mu.Unlock()
-	// Delivery is stalled to protect excluded values. A backfill would skip the table's undelivered events,
-	// such as the rename of an excluded column, and could then reveal those values.
+	// Reject the backfill if delivery is stalled to protect excluded columns. A backfill skips the table's
+	// undelivered events. If one of those renames an excluded column, the resent rows would reveal its values
+	// under the new name.
 	if errors.Is(held, errExclusion) {
 		return fmt.Errorf("%w: %w", ErrBackfill, held)
 	}

@@ -16,8 +16,8 @@ const (
 	batchBytes = 256 << 10
 	// maxOffsetLen limits the length in bytes of an encoded offset, which is stored in the cluster state.
 	maxOffsetLen = 1024
-	// maxBackoff limits the exponential backoff between attempts. maxRetryAfter limits the delay that a
-	// receiver can request.
+	// maxBackoff limits the exponential backoff between attempts, before jitter is added. maxRetryAfter limits
+	// the delay that a receiver can request.
 	maxBackoff    = 5 * time.Minute
 	maxRetryAfter = 24 * time.Hour
 )
@@ -31,7 +31,9 @@ type delivery struct {
 	done     <-chan struct{} // closed when the delivery is stopped
 
 	backfills chan backfillRequest
-	blocked   bool // The next event failed an exclusion check and cannot be sent. Only the event handler uses this field.
+	// Set while the next event cannot be sent because it might reveal an excluded table or column. Only the event
+	// handler uses this field.
+	blocked bool
 
 	mu      sync.Mutex
 	offset  offset    // guarded by mu
@@ -150,8 +152,8 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 		if err := flush(); err != nil {
 			return err
 		}
-		// Clear the delivery's error, unless this is a heartbeat (empty Type) and the next event is still blocked.
-		// Each retry starts with a heartbeat.
+		// The send succeeded, so clear the delivery's error. A heartbeat (empty Type) does not clear it while
+		// delivery is blocked: each retry starts with a heartbeat, before it reaches the blocked event again.
 		if e.Type != "" || !d.blocked {
 			d.blocked = false
 			d.recordResult(nil)

@@ -19,8 +19,9 @@ const ifExists = "-if-exists"
 // errExclusion means that delivery is suspended because it might reveal excluded values.
 var errExclusion = errors.New("delivery is held to protect excluded values")
 
-// exclusion is an exclude-table or exclude-column option whose table or column must exist. If it does not,
-// the name is mistyped or the values may have moved to another name, so rows are not safe to send.
+// exclusion is an exclude-table or exclude-column option whose table or column must exist. If it does not
+// exist, the name is mistyped or was changed by a migration. Rows are then not safe to send, because they may
+// hold the values under another name.
 type exclusion struct {
 	table, column string // in lower case; column is empty for exclude-table
 }
@@ -52,10 +53,12 @@ func (x exclusion) checkSchema(tables map[string][]string) error {
 	return x.unmatched("no table has that column")
 }
 
-// checkEvent returns an error if e suggests that an excluded column was renamed. That is the case if e is a
-// row that lacks the column, or if e drops the column's table, as a rename combined with other changes
-// does. Only exclusions that name a specific table are checked. The result depends only on the event, so it
-// does not matter how far the delivery lags.
+// checkEvent returns an error if e suggests that an excluded column was renamed. There are two signs: a row
+// that lacks the column, and a drop of the column's table. A table that is renamed and otherwise changed in
+// one transaction appears as a drop.
+//
+// Only exclusions that name a specific table are checked. The result depends only on the event, so it does
+// not matter how far the delivery lags.
 func checkEvent(required []exclusion, e changelog.Event) error {
 	drop := e.Type == changelog.Schema && debezium.IsDrop(e.Data)
 	if e.Type != changelog.Change && !drop || !slices.ContainsFunc(required, func(x exclusion) bool { return x.column != "" }) {
@@ -96,12 +99,14 @@ func hasColumn(row map[string]json.RawMessage, folded string) bool {
 // exclusionCheck decides whether events are safe to send, during one call to [Node.Follow].
 type exclusionCheck struct {
 	*delivery
-	current bool  // the schema was checked after the last event that could introduce a table or a column
+	// Set once the current schema has been read successfully. The check is repeated for each schema or begin
+	// event.
+	current bool
 	hold    error // why rows must not be sent, according to the last schema check; nil if they may be
 }
 
-// check returns an error if sending e might reveal excluded values. If an excluded table does not exist,
-// only row events are rejected, so an empty database causes no error.
+// check returns an error if sending e might reveal excluded values. An excluded table that does not exist
+// blocks only row events, so a database without rows causes no error.
 func (c *exclusionCheck) check(e changelog.Event) error {
 	s := c.to.selection
 	if len(s.required) == 0 && len(s.tables) == 0 {

@@ -17,7 +17,7 @@ import (
 // message is an event prepared for delivery.
 type message struct {
 	database string
-	key      string          // deduplication key, unique across receivers and databases
+	key      string          // ID by which the receiver detects duplicates; see keyGenerator.next
 	read     time.Time       // when the event was read from the change log
 	ID       string          `json:"id"` // event ID in the change log
 	Event    string          `json:"event"`
@@ -49,9 +49,10 @@ type keyGenerator struct {
 	repeated int    // Number of further row events that had the same ID, used to keep their keys distinct.
 }
 
-// next returns the deduplication key of e, given the receiver's current offset. The key includes the number
-// of resets and backfills, so that resent rows are not dropped as duplicates. Dots in the key become "~",
-// because a webhook signature uses dots to separate the key from the other signed fields.
+// next returns the deduplication key of e, given the receiver's current offset. The key includes how often
+// rows have been sent again (resets and backfills), so that the receiver does not drop those rows as
+// duplicates. Dots in the key become "~", because a webhook signature uses dots to separate the key from the
+// other signed fields.
 func (n *keyGenerator) next(e changelog.Event, at offset) string {
 	if e.ID != n.last {
 		n.last, n.repeated = e.ID, 0

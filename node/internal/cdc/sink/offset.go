@@ -12,13 +12,13 @@ import (
 //
 //	ID[/BEGINS[/TAG;EPOCH;SELECTION][/complete]]
 //
-// Older versions do not write the third part. They read an offset that has it as one with zero begins, and
-// resume at the same event.
+// Older versions do not write the TAG;EPOCH;SELECTION part. If they read an offset that has it, they take
+// BEGINS as zero and resume at the same event.
 type offset struct {
 	// id is the last acknowledged event ID. It is empty if there is none, and [changelog.Start] if the receiver
 	// needs all rows.
 	id       string
-	begins   int  // Number of begin events sent plus the number of backfills started.
+	begins   int  // How often the receiver was sent existing rows: the number of begin events plus the number of backfills.
 	complete bool // All rows were delivered, but the "complete" event that ends them was not.
 
 	// tag is a random part of the message IDs. It separates this stream from those of other receivers, and from
@@ -85,14 +85,16 @@ func (p offset) withBackfill(tables []string) (_ offset, err error) {
 type resumeFacts struct {
 	saved      offset // from the cluster state; zero if there is none
 	startAtEnd bool   // The receiver was configured after the database existed, so it may skip the existing rows.
-	// Another receiver of this database uses an older version's message IDs, which could equal this receiver's.
+	// Set if another receiver of this database has an offset from an older version, whose message IDs lack the
+	// random tag. Those IDs could equal this receiver's.
 	shared bool
 	epoch  uint64 // epoch in which this node is primary
 	tag    string // A new random tag for message IDs, used if the offset needs one.
 }
 
-// firstOffset returns the offset at which a delivery to r starts. Unless r is new, the result either
-// continues the saved offset or requests all rows.
+// firstOffset returns the offset at which a delivery to r starts. It continues the saved offset, if there is
+// one, and may also request the rows of newly selected tables. Without a saved offset it requests all rows,
+// unless r is new and wants only new changes.
 func (r *Receiver) firstOffset(f resumeFacts) offset {
 	at := f.saved
 	at.selection = r.selection.String()

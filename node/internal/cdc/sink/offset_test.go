@@ -42,8 +42,8 @@ func TestMissingOffset(t *testing.T) {
 	}
 }
 
-// Two receivers at one endpoint get distinct message IDs. After an upgrade, the older version's ID format
-// is kept for events that it may already have sent, and if there is only one receiver.
+// Two receivers at one endpoint get distinct message IDs. After an upgrade, the older version's IDs are kept
+// in two cases: for events that the older version may already have sent, and if there is only one receiver.
 func TestMessageIDs(t *testing.T) {
 	for name, c := range map[string]struct {
 		receivers []string

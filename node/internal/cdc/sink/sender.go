@@ -151,9 +151,9 @@ func (s *Sender) saveOffsets(ctx context.Context) error {
 	return s.saveOffsetsUnless(ctx, func() bool { return false })
 }
 
-// saveOffsetsUnless stores changed offsets in the cluster state. It first waits for any concurrent save,
-// and does nothing if the saved callback then returns true. That lets one save serve many waiting
-// deliveries.
+// saveOffsetsUnless stores changed offsets in the cluster state, unless the saved callback returns true. It
+// calls the callback after any concurrent save has finished, because that save may already have stored the
+// caller's offset.
 func (s *Sender) saveOffsetsUnless(ctx context.Context, saved func() bool) error {
 	s.saveMu.Lock()
 	defer s.saveMu.Unlock()

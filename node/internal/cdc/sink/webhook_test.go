@@ -13,9 +13,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// TestWebhook checks that a receiver that deduplicates requests gets every change once and in order,
-// despite error responses and nodes that die before saving their offsets. Resent requests must be
-// identical.
+// TestWebhook checks that a receiver that deduplicates requests ends up with the database's rows, despite
+// error responses and nodes that die before saving their offsets. The receiver also compares each resent
+// request with the original; see shop.apply.
 func TestWebhook(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -260,8 +260,8 @@ func TestParseReceiver(t *testing.T) {
 	}
 }
 
-// A large value of HTML characters arrives whole, because escaping does not inflate the request beyond 1
-// MiB.
+// A large value that consists of "<" characters arrives whole. The sender does not escape them, which would
+// inflate the request beyond 1 MiB.
 func TestHTMLIsNotEscaped(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'page',printf('%.*c',500000,'<'))")
 	send(t, m, receiver)

@@ -13,8 +13,9 @@ import (
 	"time"
 )
 
-// threeWayDiff creates a branch point and two diverged databases, and compares them. It returns the current
-// database's path, the SQL and the report.
+// threeWayDiff creates a database with the SQL in before, and lets two copies diverge: lost runs on the
+// quarantined copy, and later on the current database. It compares them and returns the current database's
+// path, the generated SQL and the report.
 func threeWayDiff(t *testing.T, before, lost, later string) (now, sql string, report Report) {
 	t.Helper()
 	kept, now := pair(t, before, lost, later)
@@ -44,8 +45,8 @@ func compareFrom(t *testing.T, branch, kept, now string, report *Report) *string
 	return &sql
 }
 
-// The generated SQL restores the quarantined changes and preserves the cluster's later commits, for a range
-// of schemas, names and values.
+// The generated SQL restores the quarantined changes that do not conflict, and preserves the cluster's later
+// commits. The cases cover a range of schemas, names and values.
 func TestLostComesBack(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ name, before, lost, later, query, want string }{
@@ -129,7 +130,8 @@ func TestConflictIsTold(t *testing.T) {
 	}
 }
 
-// If the branch point is unknown, the SQL only inserts rows.
+// If the last state that both databases shared (the branch point) is unknown, the generated SQL only inserts
+// rows.
 func TestUnknownBranchPointOnlyAdds(t *testing.T) {
 	t.Parallel()
 	kept, now := pair(t, "CREATE TABLE t(id PRIMARY KEY, v); INSERT INTO t VALUES(1,'a'),(2,'b')",

@@ -14,9 +14,11 @@ type Options struct {
 	Limit int  // Maximum number of statements per table, and also of row comments; default 100.
 	Still bool // no process writes to the current database, so it is read without locks
 	// Branch creates a new database file at path, with the content at the branch point (the last state that
-	// both sides shared). It may take pages from its first argument, the path of an unfenced copy of the
-	// current database. If Branch returns false, the branch point is unknown and rows are only inserted. If
-	// Branch is nil, the current database serves as the branch point.
+	// both sides shared). Its first argument is the path of a writable copy of the current database, from
+	// which it may take pages.
+	//
+	// If Branch returns false, the branch point is unknown, and the generated SQL only inserts rows. If Branch
+	// is nil, the current database serves as the branch point.
 	Branch func(now, path string) (known bool, err error)
 	// Dir is the directory for temporary copies. It needs room for one copy of the database, or two if Branch
 	// is set. The default is TMPDIR, or else /var/tmp, because /tmp may be in memory.
@@ -27,11 +29,11 @@ type Options struct {
 type Report struct {
 	Schema   int     // number of schema objects that differ
 	Tables   []Table // tables that have differing rows or could not be compared
-	Compared int     // number of tables compared
+	Compared int     // number of tables that Compare tried to compare, including those that failed
 }
 
-// Table counts the differing rows of one table. If the branch point is known, it counts only changes by the
-// quarantined commits that the current database lacks.
+// Table counts the differing rows of one table. If the last state that both sides shared is known, it counts
+// only rows that the quarantined commits changed and that differ in the current database.
 type Table struct {
 	Name      string
 	Kept      int64 // rows only in the quarantined copy
@@ -91,8 +93,8 @@ func Compare(ctx context.Context, kept, now string, out Out, o Options) (report 
 
 // comparison is one run of [Compare].
 type comparison struct {
-	// The three compared databases: the quarantined copy, the last state that both sides shared (the branch
-	// point), and the current database. If no branch point is available, branch == now.
+	// The three compared databases: the quarantined copy (kept), the last state that both sides shared
+	// (branch), and the current database (now). If the shared state is unavailable, branch == now.
 	kept, branch, now *side
 	out               Out
 	limit             int

@@ -56,8 +56,9 @@ func backup(ctx context.Context, into, of *sqlite3.SQLiteConn) error {
 	return errors.Join(err, b.Finish())
 }
 
-// asPlainFile sets the header's write and read versions to 1 (rollback journal), which removes the fence
-// mark. The file must not be open elsewhere.
+// asPlainFile makes a database file writable by setting the header's write and read versions to 1 (rollback
+// journal). That overwrites the mark with which lsnode makes a file read-only. The file must not be open
+// elsewhere.
 func asPlainFile(path string) (err error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {

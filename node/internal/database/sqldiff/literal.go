@@ -154,7 +154,7 @@ func same(a, b any) bool {
 		w, ok := b.(float64)
 		return ok && math.Float64bits(v) == math.Float64bits(w)
 	}
-	return a == b // cannot panic if b is a blob, because the types then differ
+	return a == b // This comparison cannot panic even if b is a []byte, because a then has a different type.
 }
 
 // sameRow reports whether two rows are equal or both nil.

@@ -160,9 +160,10 @@ func (t *tableDiff) where(key []any, more ...string) string {
 	return joinExprs(append(tests, more...), " AND ")
 }
 
-// unchangedConditions returns SQL conditions that are true while the row still has its old values. They
-// cover the non-key columns for which the callback returns true, except floats that may not survive
-// parsing. They use each column's collation, so they can miss a change of letter case, for example.
+// unchangedConditions returns SQL conditions that are true while the row still has its old values. There is
+// one for each non-key column for which the callback returns true. Floats that SQLite may not parse back
+// exactly are skipped. The conditions use each column's collation, so they can miss a change of letter case,
+// for example.
 func (t *tableDiff) unchangedConditions(was []any, matters func(i int) bool) (tests []string) {
 	for i, c := range t.columns {
 		inKey := slices.ContainsFunc(t.key, func(k string) bool { return folded(k) == folded(identifier(c)) })

@@ -85,10 +85,11 @@ func (c *comparison) tableNames() (names []string) {
 	return names
 }
 
-// selectSuspendedTriggers selects the triggers that the generated SQL drops and recreates, so that they do
-// not fire: those on the tables that it modifies. Triggers that mention a virtual table stay active,
-// because no statement is generated for that table's rows. So do triggers whose definition is not safe to
-// print.
+// selectSuspendedTriggers selects the triggers on the tables that the generated SQL modifies. The SQL drops
+// and recreates them, so that they do not fire.
+//
+// A trigger that mentions a virtual table stays active, because it is the only thing that updates that table.
+// A trigger whose definition is not safe to print also stays active.
 func (c *comparison) selectSuspendedTriggers() {
 	var virtual []*regexp.Regexp
 	for _, o := range c.now.schema {

@@ -54,7 +54,7 @@ func (s *side) close() error {
 }
 
 // scan runs a query. For each row, it stores the values through the given pointers and calls onRow. The
-// string argument names the rows in error messages.
+// argument what describes the rows in error messages.
 func (s *side) scan(ctx context.Context, what string, into []any, onRow func(), query string, args ...any) error {
 	rows, err := s.conn.QueryContext(ctx, query, args...)
 	if err != nil {

@@ -35,8 +35,8 @@ type step struct {
 }
 
 // dropMisdirectedChildren replaces a statement with a comment if it would attach a row to the wrong parent.
-// That happens if the row references a quarantined row whose key now belongs to a different row in the
-// current database. The function repeats until it has covered all descendants.
+// That happens if the row has a foreign key to a quarantined row whose key now belongs to a different row in
+// the current database. Rows that reference a skipped row are skipped too.
 func (c *comparison) dropMisdirectedChildren() {
 	for before := -1; before != len(c.steps); {
 		before = len(c.steps)
@@ -91,7 +91,8 @@ func (t *trial) run(ctx context.Context) error {
 		return err
 	}
 	for _, o := range t.now.schema {
-		// Drop all triggers. A trigger that maintains a virtual table may need a module that lsnode lacks.
+		// Drop all triggers for the trial run. One that maintains a virtual table may need an SQLite module
+		// that lsnode lacks.
 		if o.kind != "trigger" {
 			continue
 		}

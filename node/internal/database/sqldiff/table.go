@@ -15,15 +15,16 @@ type tableDiff struct {
 	stats   *Table
 	key     []string // columns that identify a row, quoted as needed
 	columns []string // columns to compare
-	// Rows are matched by implicit rowid, so new rows on different sides may share a key by chance.
+	// Set if rows are matched by implicit rowid. Unrelated new rows in the two databases may then have the
+	// same key.
 	implicitRowid bool
 	// Set if the columns field includes all of the table's current columns, so a row can be deleted and
 	// reinserted.
 	allColumns  bool
 	dropped     bool // the table is missing from the current database
 	baseUnknown bool // Set if it is unknown what the table held before the two databases diverged.
-	// Looks up a row in the current database. It is nil if the table is missing there, or that database also
-	// serves as the branch point.
+	// Looks up a row in the current database. It is nil if the table is missing there, or if the current
+	// database also stands in for the table's earlier state.
 	currentRow  *sql.Stmt
 	foreignKeys map[string]string // maps a foreign key column to the referenced table
 	statements  int               // rows that need a statement, including those over the limit

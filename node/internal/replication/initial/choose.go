@@ -15,10 +15,12 @@ import (
 // database.
 const pollInterval = 20 * time.Millisecond
 
-// Choose makes one node's files win wherever the cluster is still comparing the hosts' files of a new
-// database. The node is given by name or ID, and the primary then switches over to it. Choose returns once
-// those files have become the cluster's databases. It returns nil immediately if no comparison is pending,
-// or if the node is unknown, is down or cannot become primary.
+// Choose selects one node's files for all new databases whose files the hosts are still comparing. The node
+// is given by name or ID, and the primary then switches over to it. Choose returns once those files have
+// become the cluster's databases.
+//
+// It returns nil immediately if no comparison is pending, or if the node is unknown, is down or cannot become
+// primary.
 func (f *Files) Choose(ctx context.Context, node string) error {
 	s := f.Cluster.State()
 	m, ok := s.Find(node)
@@ -44,8 +46,9 @@ func comparing(d *database.Database) bool {
 	return c != nil || err != nil
 }
 
-// chooseOwn prefers this node's files in the pending comparisons, and waits until those end. It skips a
-// database for which several hosts have files but this node has none.
+// chooseOwn selects this node's files for the new databases whose files the hosts are still comparing, and
+// waits until those comparisons end. It skips a database for which several hosts have files but this node has
+// none.
 func (f *Files) chooseOwn(ctx context.Context) error {
 	var chosen []*database.Database
 	for _, d := range f.Databases.All() {
@@ -68,8 +71,8 @@ func (f *Files) chooseOwn(ctx context.Context) error {
 	return nil
 }
 
-// Prefer makes this host's file of a database win the comparison, until done is called. A choice lasts only as long as
-// the operator's command, so a command that failed has no effect later.
+// Prefer selects this host's file as the initial content of a new database, until done is called. The choice
+// lasts only as long as the operator's command runs, so a command that failed has no effect later.
 func (f *Files) Prefer(name string) (done func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

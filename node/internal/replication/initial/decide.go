@@ -44,7 +44,7 @@ func decide(hosts []host, pending *dbfile.Comparison) verdict {
 		return verdict{source: Holder{ID: holders[i].id, Chosen: true}}
 	}
 	own := slices.ContainsFunc(holders, func(h host) bool { return h.self })
-	// If the operator chose a host that has no file, stop waiting for absent hosts.
+	// Any choice by the operator ends the wait for absent hosts, even if the chosen host has no file.
 	chosen := slices.ContainsFunc(hosts, func(h host) bool { return h.Chosen })
 	var files []host
 	for _, h := range holders {

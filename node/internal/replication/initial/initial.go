@@ -117,8 +117,8 @@ func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holde
 	return Holder{}, errors.Join(o.err(), record(d, o))
 }
 
-// adoptedElsewhere handles a database that an earlier primary started replicating and that this node has
-// not received. If the hosts' files were being compared, that primary's file has won.
+// adoptedElsewhere handles a database that an earlier primary started replicating and that this node has not
+// received. If the hosts were comparing their files, the earlier primary's file counts as the chosen one.
 func (f *Files) adoptedElsewhere(ctx context.Context, d *database.Database, holder string,
 	pending, registered bool) (source Holder, err error) {
 	switch {
@@ -130,7 +130,8 @@ func (f *Files) adoptedElsewhere(ctx context.Context, d *database.Database, hold
 	never := func(context.Context, walstream.Checksum) (walstream.Position, error) {
 		return walstream.Position{}, nil
 	}
-	// The lookup function never finds a match, so the database is then fetched from the host that has its log.
+	// Pass a lookup that never matches, so that this node's own file is renamed instead of reused. The
+	// database is then fetched from the host that has its log.
 	return Holder{}, d.ResolveComparison(ctx, never)
 }
 

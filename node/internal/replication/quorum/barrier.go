@@ -26,36 +26,37 @@ import (
 type Barrier struct {
 	epoch walstream.Epoch
 	self  string
-	// Returns the current voters. The bool is false once a later Raft leader may have changed the list, so that
-	// it no longer applies to this term.
+	// Returns the current voters. The bool is false once the list can no longer be trusted for this term,
+	// because a later Raft leader may have changed it.
 	voters  func() ([]string, bool)
 	request RequestFunc
 	// DataVoters filters a list of voters down to those that store databases. Only those are asked for a
 	// quorum.
 	DataVoters func(voters []string) []string
-	// Replicated reports whether a database is currently registered. Positions of unregistered databases are
-	// not requested from any node, even if earlier syncs acknowledged them.
+	// Replicated reports whether a database is currently registered. The barrier requests no positions of an
+	// unregistered database, even if it confirmed some earlier.
 	Replicated func(db string) bool
 	// Await blocks until a voter can accept a request. Positions that callers need in the meantime are batched
 	// into that request. If Await is nil, every voter is always ready.
 	Await func(ctx context.Context, voter string) error
-	// CheckReachable returns an error if a position is known to be unable to reach a quorum. It receives the
-	// voters that already have the position, and all voters. Wait calls it only after waiting for lateAfter.
+	// CheckReachable returns an error if it is known that a position cannot reach a quorum, so that Wait can
+	// fail early. It receives the voters that already have the position, and all voters. Wait calls it only
+	// after waiting for lateAfter.
 	CheckReachable func(have, voters []string) error
 
 	mu     sync.Mutex
 	wanted map[string]walstream.Position // Highest position by database that a caller needs on a quorum. Guarded by mu.
 	wants  uint64                        // Number of times that a position in the wanted map has advanced. Guarded by mu.
-	// required holds, with reference counts, the nodes that must have a position in addition to the quorum. See
-	// [Barrier.Expect]. It is guarded by mu.
+	// Nodes that must have a position on disk in addition to the quorum, each with the number of
+	// [Barrier.Expect] calls that require it. Guarded by mu.
 	required map[string]int
 	// Positions known to be on disk, by node and database. Guarded by mu.
 	durable map[string]map[string]walstream.Position
 	// highest position that Wait has confirmed, by database; guarded by mu
 	acked    map[string]walstream.Position
 	inFlight map[string]bool // nodes with a running requestLoop; guarded by mu
-	// late records, for each voter, the last time that a slow sync completed without its acknowledgement. It is
-	// guarded by mu.
+	// For each voter, the last time that a sync took longer than lateAfter and completed without that voter.
+	// Such voters are asked last. Guarded by mu.
 	late        map[string]time.Time
 	askAllUntil time.Time     // all voters are asked until this time; guarded by mu
 	changed     chan struct{} // closed and replaced to wake the waiters; guarded by mu
@@ -65,15 +66,17 @@ type Barrier struct {
 	calls       sync.WaitGroup
 }
 
-// RequestFunc asks a voter to make the given positions durable, and passes each response to the callback.
+// RequestFunc asks a voter to make the given positions durable, and passes each response to the callback. It
+// returns after the last response.
+//
 // The voter first responds once it has all the positions on disk. For a limited time it then responds again
-// whenever its log grows; the int argument limits the number of these extra responses. A voter that has
-// promised a higher epoch rejects the request. The function returns after the last response.
+// whenever its log grows, at most as many times as the int argument says. A voter that has promised a higher
+// epoch to a candidate rejects the request.
 type RequestFunc func(ctx context.Context, voter string, positions map[string]walstream.Position, more int,
 	has func(map[string]walstream.Position)) error
 
-// HostRequester returns a [RequestFunc] with which the primary of epoch asks voters that are hosts, as
-// opposed to the archive.
+// HostRequester returns a [RequestFunc] that sends its requests by RPC, on behalf of the primary of the given
+// epoch. It works for voters that are hosts, but not for the archive when that acts as a voter.
 func HostRequester(c Caller, epoch walstream.Epoch) RequestFunc {
 	return func(ctx context.Context, voter string, await map[string]walstream.Position, more int,
 		onDurable func(map[string]walstream.Position)) error {
@@ -256,9 +259,9 @@ const (
 	catchUpWindow = time.Second
 )
 
-// chosenLocked returns the voters to ask. These are normally just enough hosts for a quorum, preferring
-// those that have not been slow recently. Until askAllUntil, or if no other host stores databases, it
-// returns all voters that store databases.
+// chosenLocked returns the voters to ask for acknowledgements. These are normally just enough hosts for a
+// quorum, preferring those that have not been slow recently. It returns all voters that store databases while
+// b.askAllUntil is in the future, or if no other host stores databases.
 func (b *Barrier) chosenLocked(voters []string) []string {
 	dataVoters := b.DataVoters(voters)
 	if time.Now().Before(b.askAllUntil) {
@@ -315,9 +318,9 @@ func (b *Barrier) neededLocked(id string, lacks, recent bool) bool {
 	return (lacks && b.waiting > 0 || recent) && slices.Contains(b.chosenLocked(voters), id)
 }
 
-// requestLoop sends requests to a node while a waiter needs a position that the node lacks, or while
-// callers keep asking for new positions. The more new positions they asked for during one request, the more
-// streamed acknowledgements the next request asks for.
+// requestLoop sends requests to a node while a waiter needs a position that the node lacks, or while callers
+// keep asking for new positions. Each request also asks the node to stream further acknowledgements. Their
+// number grows with the number of new positions that callers asked for during the previous request.
 func (b *Barrier) requestLoop(ctx context.Context, id string) {
 	wait, recent := backoff.MinDelay, uint64(1)
 	for {
@@ -365,8 +368,8 @@ func (b *Barrier) requestLoop(ctx context.Context, id string) {
 	}
 }
 
-// maxArchiveBackoff caps the backoff for the archive voter. One database may fail there for a long time
-// while others still need it.
+// maxArchiveBackoff caps the retry delay for requests to the archive when it acts as a voter. One database
+// may keep failing there, and a long delay would hold up the syncs of all others.
 const maxArchiveBackoff = 200 * time.Millisecond
 
 // maxStreamedAcks limits the extra acknowledgements that one request asks a voter to stream. They are
@@ -377,7 +380,7 @@ const maxStreamedAcks = 64
 // the latest positions that callers need.
 const requestTimeout = 2 * time.Second
 
-// Holds reports whether a node has on disk every position for which Wait has succeeded, ignoring
+// Holds reports whether a node is known to have on disk every position for which Wait has succeeded, ignoring
 // unregistered databases. If not, it starts requesting those positions from the node so that it catches up.
 // Canceling term stops the requests.
 func (b *Barrier) Holds(term context.Context, node string) bool {

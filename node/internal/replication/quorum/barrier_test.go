@@ -241,8 +241,9 @@ func TestBarrierExpects(t *testing.T) {
 	}
 }
 
-// A voter streams further acknowledgements, so later syncs need no new request. Each request asks for more
-// of them while syncs keep coming, and requests stop when the syncs do.
+// One request makes a voter stream several acknowledgements, so later syncs need no request of their own.
+// While syncs keep coming, each request asks for more acknowledgements than the last. When the syncs stop, so
+// do the requests.
 func TestBarrierStreamsAcks(t *testing.T) {
 	type call struct {
 		positions map[string]walstream.Position

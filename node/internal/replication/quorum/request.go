@@ -14,8 +14,8 @@ const Method = "node.positions"
 
 // Request asks a node for the durable ends of its logs.
 type Request struct {
-	// Epoch is the epoch of the primary that relies on the response, or 0 if none does. A node rejects the
-	// request if it has promised a candidate of a higher epoch to ignore earlier primaries.
+	// Epoch is the epoch of the primary that relies on the response, or 0 if none does. If it is not 0, a node
+	// that has promised a higher epoch to a candidate rejects the request.
 	Epoch uint64 `json:"epoch"`
 	// Await delays the response until the logs have reached these positions. The response lists only these
 	// databases.
@@ -29,8 +29,8 @@ type Request struct {
 	*Heartbeat
 }
 
-// Heartbeat describes where the primary's logs end. Digest, a hash of all positions, is always set.
-// Positions is set only if the follower may be behind.
+// Heartbeat describes where the primary's logs end. Digest, a hash of all positions, is always set. Positions
+// is set only if the follower may be behind or Silent is set.
 type Heartbeat struct {
 	Digest    uint64                        `json:"digest"`
 	Positions map[string]walstream.Position `json:"positions,omitempty"`

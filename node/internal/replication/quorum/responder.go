@@ -99,11 +99,12 @@ func (a *Responder) firstResponse(ctx context.Context, from string, q Request) (
 	return resp, err
 }
 
-// acknowledge returns the durable positions of the named databases, or of all databases for a heartbeat.
+// acknowledge returns the durable positions of the named databases, or of all databases for a heartbeat. The
+// caller has already synced the log.
 //
-// A node that has promised a candidate to reject lower epochs must never acknowledge such an epoch
-// afterwards. acknowledge therefore checks the epoch after the fsync, and holds the [dbfile.Gate] while it
-// reads the positions, which blocks new promises.
+// Once a node has promised a higher epoch to a candidate, it must not acknowledge anything to the old
+// primary. acknowledge therefore checks q.Epoch at the [dbfile.Gate], and holds the gate while it reads the
+// positions, so that no promise can complete in between.
 func (a *Responder) acknowledge(q Request, names []string, compare func(*Ends)) (Response, error) {
 	if q.Epoch != 0 {
 		release, err := a.Shared.Gate.Enter(walstream.Epoch(q.Epoch))

@@ -73,8 +73,8 @@ func (r *Roles) Current() cluster.Role {
 }
 
 // Reported returns the role to show to users and load balancers. A primary is reported as a candidate until
-// it has opened its databases for writes, because SQLite keeps a connection read-only if it was opened
-// before that.
+// its databases are writable. An application must not connect earlier, because a SQLite connection that opens
+// a fenced file stays read-only.
 func (r *Roles) Reported() api.Role {
 	if r.Config.Witness {
 		return api.RoleWitness
@@ -86,8 +86,8 @@ func (r *Roles) Reported() api.Role {
 	return api.Role(role)
 }
 
-// primaryTimeout returns how long this node keeps naming a primary from which it hears nothing. The value
-// is chosen to exceed the duration of a normal failover.
+// primaryTimeout returns how long this node keeps reporting another node as primary without hearing from it.
+// The value is chosen to exceed the duration of a normal failover.
 func (r *Roles) primaryTimeout() time.Duration { return max(5*time.Second, 3*r.Cluster.Timing().Lease) }
 
 // Primary returns the ID of the primary, or "" if none is known or it has been silent for longer than
@@ -153,7 +153,8 @@ func (r *Roles) NotPrimary() error {
 	return fmt.Errorf("%w: the primary is %s", api.ErrNotPrimary, primary)
 }
 
-// NodeNames returns the sorted names of the nodes with the given IDs. The archive voter is named "archive".
+// NodeNames returns the sorted names of the nodes with the given IDs, skipping unknown IDs. If the archive
+// acts as a voter, its name is "archive".
 func (r *Roles) NodeNames(ids []string) []string {
 	names := []string{}
 	for _, id := range ids {

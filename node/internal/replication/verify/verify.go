@@ -31,7 +31,7 @@ type Verifier struct {
 	work   sync.WaitGroup
 
 	mu     sync.Mutex
-	checks map[string]*deepCheck // the latest deep check of each database; guarded by mu
+	checks map[string]*deepCheck // The latest deep check (a read of every page from disk) of each database; guarded by mu.
 }
 
 // New returns a Verifier for this node.
@@ -46,9 +46,9 @@ func (v *Verifier) Close() {
 	v.work.Wait()
 }
 
-// MethodVerify is the RPC that asks a node for its state of a database at a position. A deep check, which
-// reads every page from disk, takes a long time, so the caller repeats the same request until the response
-// has Done set.
+// MethodVerify is the RPC that asks a node for its checksums of a database once it has reached a given
+// position. The request can also ask the node to read every page from disk. That takes a long time, so the
+// caller repeats the same request until the response has Done set.
 const MethodVerify = "node.verify"
 
 const (
