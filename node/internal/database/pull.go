@@ -33,7 +33,8 @@ func (f *Follower) pull(ctx context.Context, query pull.Since) error {
 }
 
 // timeline returns the cluster's current timeline (the history of its terms). If t.Now is nil or a newer term
-// has begun, it returns the timeline as of the start of this term.
+// has begun, it returns the timeline as of the start of this term. The follower quarantines any local commits
+// that are not on the returned timeline.
 func (t *Upstream) timeline() state.Line {
 	if t.Now != nil {
 		if line := t.Now(); line.Newest() == uint64(t.Epoch) {

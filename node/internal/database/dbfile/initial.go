@@ -169,7 +169,8 @@ func (d *Database) thawLocked() error {
 
 // ResolveComparison handles this host's own file after the primary has chosen another host's file as the
 // initial content of a new database. If the file matches a state of the cluster's database, it becomes the
-// replica. Otherwise it is renamed, unless it has changed since the hosts compared their files.
+// replica. Otherwise it is renamed. A file that was never compared, or differs and has changed since the
+// comparison, is left alone.
 func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup) error {
 	r, err := d.readComparison()
 	if err != nil || r.Version == 0 {

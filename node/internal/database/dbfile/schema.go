@@ -11,8 +11,9 @@ import (
 )
 
 // RenewSchema ships and applies a transaction that makes every connection on every node reload the schema,
-// and returns its header. It does so by changing the schema cookie, SQLite's counter of schema changes. If
-// the file is already writable, it does nothing and returns last, the log's newest header.
+// and returns its header. It does so by changing the schema cookie, SQLite's counter of schema changes. The
+// replica must contain the whole log. If the file is already writable, RenewSchema does nothing and returns
+// last, the log's newest header.
 //
 // This is needed because a failover may have lost schema changes. If the cookie later reached the same value
 // again, a connection that cached the lost schema would use it for different tables.

@@ -14,8 +14,9 @@ const (
 
 const (
 	// pollInterval is the longest time between two reads of the shared memory while a database may have to be
-	// fenced. The guard cannot simply sleep until the lease deadline, because the node can publish an earlier
-	// deadline, for example when voters are added.
+	// fenced. The guard cannot simply sleep until the lease deadline, because adding voters can move the
+	// deadline earlier. The node publishes that deadline only after each new voter has promised to honor the
+	// lease.
 	pollInterval = 100 * time.Millisecond
 	// holdPollInterval is how often the guard checks the lease while it blocks writers. It is short so that
 	// they resume soon after a renewal.

@@ -52,7 +52,7 @@ func TestMain(m *testing.M) {
 var testTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisecond, Lease: 600 * time.Millisecond, Margin: 100 * time.Millisecond}}
 
 // slowTiming has a very long lease. The guard therefore blocks writers many seconds before the deadline, and
-// never kills a node that is running but slow.
+// its timeout for killing a running node does not expire during a test.
 var slowTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisecond, Lease: 2 * time.Minute, Margin: 10 * time.Second}}
 
 // beNode runs a fake primary that registers one writable database and then executes commands from standard
