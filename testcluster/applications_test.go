@@ -160,13 +160,13 @@ func expectReplies(programs []*program, want, line string) {
 
 const insert = "INSERT INTO item(n) VALUES(1)"
 
-// reopenPause is how often, at most, the extension checks whether a read-only connection can write again,
-// if the connection's transactions begin with a read. Tests sleep longer than this after a failover,
-// because the last check may have happened just before the primary was killed.
+// reopenPause is the minimum time between the SQLite extension's checks whether a read-only connection can
+// write again. It applies to transactions that begin with a read. Tests sleep longer than this after a
+// failover, because the last check may have happened just before the primary was killed.
 const reopenPause = 100 * time.Millisecond
 
-// checkSurvivesFailover checks that programs with open connections to n can write exactly when n is
-// primary. It switches over from old to n and back, and then kills old.
+// checkSurvivesFailover checks that programs with open connections to n can write while n is primary, and get
+// a read-only error while it is not. It switches over from old to n and back, and then kills old.
 func (w *world) checkSurvivesFailover(old, n *testcluster.Node, programs []*program) {
 	w.t.Helper()
 	for _, p := range programs {

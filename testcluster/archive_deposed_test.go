@@ -231,8 +231,8 @@ func (a *onS3) waitCommitsElsewhere(banks map[*testcluster.Node]*app.Child, exce
 	a.eventually("commits on other nodes", func() bool { return count() >= from+n }, from)
 }
 
-// eventually polls ok until it returns true. On timeout it fails the test. The failure message describes
-// the condition with the string what, and prints last as the observed state.
+// eventually polls ok until it returns true, and fails the test on timeout. The arguments what and last
+// appear in the failure message: what names the awaited condition, and last is additional state to print.
 func (w *world) eventually(what string, ok func() bool, last any) {
 	w.t.Helper()
 	for !ok() {

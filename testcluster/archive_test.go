@@ -58,7 +58,7 @@ func TestRestoreToAnyPoint(t *testing.T) {
 	a.runSteps(s, primary, length)
 	_, err := primary.Run(a.ctx, "snapshot", testcluster.DatabaseName)
 	a.must(err)
-	sure := []int{s.count()} // Numbers of the commits that stay restorable exactly, even after compaction.
+	sure := []int{s.count()} // Numbers of the commits that can still be restored exactly after compaction has merged others.
 	a.runSteps(s, primary, length/2)
 	_, err = primary.Run(a.ctx, "switchover")
 	a.must(err)
@@ -92,10 +92,9 @@ func (a *onS3) runSteps(s *steps, primary *testcluster.Node, commits int) {
 	})
 }
 
-// restoreToPoint runs a restore with args, verifies the rows, and returns the number of the restored
-// commit. The parameter most is the number of the target commit; the result must not be later. The
-// parameter sure lists commits known to be restorable; the result must not be earlier than any of them that
-// precede the target.
+// restoreToPoint runs a restore with args, verifies the rows, and returns the number of the restored commit.
+// That commit must not be later than the target commit, whose number is most. It must also not be earlier
+// than any commit in sure that precedes the target; sure lists the commits known to be restorable.
 func (a *onS3) restoreToPoint(s *steps, sure []int, most int, args ...string) int {
 	a.t.Helper()
 	r, err := a.restore(a.direct(), args...)

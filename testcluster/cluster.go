@@ -52,8 +52,8 @@ type Cluster struct {
 	small   map[string]*SmallDisk // Disks created for Options.Small, keyed by mount point.
 }
 
-// New creates a cluster without starting it. It assigns addresses, creates directories, and creates the
-// first node's databases with the tables of the bank test application.
+// New creates a cluster without starting it. It assigns addresses, creates directories, and creates the first
+// node's databases with the tables of the bank test application.
 func New(o Options) (*Cluster, error) {
 	if o.Size == 0 {
 		o.Size = 3
@@ -293,9 +293,9 @@ func (c *Cluster) PrimaryNow(ctx context.Context, except ...*Node) (*Node, strin
 	return nil, strings.Join(seen, "; ")
 }
 
-// Heir finds the node that took over from old, which may be nil. It waits until a writer on another node
-// commits later than since, an [app.Clock] reading. It returns that node and the time when the writer's
-// current run of successful commits began. A refused write ends a run.
+// Heir finds the node that took over from the primary old, which may be nil. It waits until a writer on any
+// other node commits later than since, an [app.Clock] time. It returns that node, and the time of the
+// writer's first commit since its last rejected write.
 func Heir(ctx context.Context, writers map[*Node]*app.Child, old *Node, since int64) (*Node, int64, error) {
 	for {
 		for n, c := range writers {

@@ -253,8 +253,8 @@ import os; os._exit(0)`, db, fmt.Sprint(version)).CombinedOutput()
 	}
 }
 
-// Windows ignores probes within an excluded interval, and returns no window that extends across such an
-// interval.
+// Windows ignores probes that overlap an excluded interval. A window ends before an excluded interval, and a
+// new one starts after it.
 func TestWindowsExcept(t *testing.T) {
 	notes := filepath.Join(t.TempDir(), "windows")
 	text := "S\nW 10 11\nW 20 21\nR 30 31\nW 40 41\nW 50 51\nW 60 61\nS\nW 70 71\nW 8"

@@ -156,9 +156,11 @@ func (w *writer) prepared(query string) (_ *sql.Stmt, err error) {
 	return w.stmts[query], err
 }
 
-// commit runs one transaction, which calls the callback change and inserts row seq into the table
-// "register". If the writer keeps a commit log (w.log), commit records the attempt there, and then the
-// outcome if it is known. Use [IsReadonly] and [IsBusy] to recognize retryable errors.
+// commit runs one transaction, which calls the callback change and inserts row seq into the table "register".
+// If the writer keeps a commit log (w.log), commit records the attempt there, and then the outcome if it is
+// known.
+//
+// Use [IsReadonly] and [IsBusy] to recognize retryable errors.
 func (w *writer) commit(seq int64, payload []byte, change func() error) error {
 	crc := oracle.Sum(payload)
 	if err := w.exec("BEGIN IMMEDIATE"); err != nil {
@@ -281,7 +283,8 @@ func (r *run) write(ctx context.Context, step func(w *writer, seq int64) error) 
 	start, tries, refused := time.Now(), int64(0), int64(0)
 	end := start.Add(r.stopAfter)
 	for ctx.Err() == nil && (r.count == 0 || r.report.Count < r.count) && (r.stopAfter == 0 || time.Now().Before(end)) {
-		// Restart the rate limiter after a rejected write, or the writer would later commit in a burst to catch up.
+		// Restart the rate limiter after a rejected write. Otherwise the writer would later commit in a burst
+		// to catch up with its schedule.
 		if r.report.Refused > refused {
 			start, tries, refused = time.Now(), 0, r.report.Refused
 		}

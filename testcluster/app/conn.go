@@ -109,9 +109,10 @@ func IsBusy(err error) bool {
 func isDisk(err error) bool { return isCode(err, sqlite3.ErrFull) || isCode(err, sqlite3.ErrIoErr) }
 
 // isMissing reports whether err can mean that the replica does not exist yet: the file is absent, cannot be
-// opened, lacks a table or is not a database. The last two occur with the empty placeholder file that
-// lsnode creates before it installs a replica. A connection that is still open on the placeholder then gets
-// SQLITE_NOTADB.
+// opened, lacks a table or is not a database.
+//
+// lsnode creates an empty placeholder file before it installs a replica. The placeholder has no tables. A
+// connection that was opened on it gets SQLITE_NOTADB once the replica is installed.
 func isMissing(err error) bool {
 	return errors.Is(err, os.ErrNotExist) || isCode(err, sqlite3.ErrCantOpen) || isCode(err, sqlite3.ErrNotADB) ||
 		isCode(err, sqlite3.ErrError) && strings.Contains(err.Error(), "no such table")

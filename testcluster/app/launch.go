@@ -24,7 +24,8 @@ type Report struct {
 	App   string `json:"app"`
 	Done  bool   `json:"done,omitempty"` // set in the final report
 	Count int64  `json:"count"`          // commits, reads, probes or checkpoints that succeeded
-	// Highest sequence number written. A reader reports the sum of all writers' highest numbers.
+	// Seq is the highest sequence number that a writer has committed. For a reader, it is the sum of the
+	// highest numbers it has seen from each writer.
 	Seq      int64 `json:"seq,omitempty"`
 	First    int64 `json:"first,omitempty"`    // [Clock] time of the first success since the last rejection
 	Last     int64 `json:"last,omitempty"`     // [Clock] time of the latest success
@@ -33,7 +34,8 @@ type Report struct {
 	Restarts int64 `json:"restarts,omitempty"` // restarts of a supervised application
 	Synced   int64 `json:"synced,omitempty"`   // commits confirmed as durable on a quorum
 	Busy     int64 `json:"busy,omitempty"`     // attempts that failed with "busy" or "locked"
-	// commits made through lsnode_exec that were not yet visible locally when it returned
+	// Unseen counts commits made through the SQL function lsnode_exec that were not yet visible in the local
+	// database when the function returned.
 	Unseen  int64  `json:"unseen,omitempty"`
 	Slowest int64  `json:"slowest,omitempty"` // duration of the slowest success, in nanoseconds
 	Slow    int64  `json:"slow,omitempty"`    // successes that took longer than --limit
@@ -177,7 +179,7 @@ func (c *Child) WaitFor(ctx context.Context, what string, ok func(Report) bool) 
 	}
 }
 
-// ErrEnded is wrapped by the error from [Child.WaitFor] when the application exits prematurely.
+// ErrEnded is wrapped by the error from [Child.WaitFor] when the application exits while WaitFor is waiting.
 var ErrEnded = errors.New("it was to go on")
 
 // Finish sends SIGTERM to the application and waits for its final report. If it has not exited after 20

@@ -32,8 +32,8 @@ func runMixed(ctx context.Context, r *run) error {
 // mixed commits one transaction, whose kind depends on seq and on the random generator. Occasionally it
 // runs VACUUM first.
 func (w *writer) mixed(seq int64) error {
-	// With --grow-to the database may exceed a gigabyte, so vacuum it only once: each VACUUM rewrites and
-	// replicates the whole database.
+	// Each VACUUM rewrites and replicates the whole database. With --grow-to, the database may exceed a
+	// gigabyte, so it is vacuumed only once.
 	if seq%700 == 350 && (w.maxSize == 0 || !w.vacuumed) {
 		w.vacuumed = true
 		if err := w.exec("VACUUM"); err != nil {

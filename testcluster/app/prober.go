@@ -136,9 +136,8 @@ type Window struct {
 	From, Until int64
 }
 
-// Windows returns the intervals in which the node accepted writes, according to the prober's output file at
-// path. The except argument lists intervals to exclude: probes that overlap one are ignored, and no window
-// extends across one.
+// Windows parses the prober's output file at path and returns the intervals in which the node accepted
+// writes. Probes that overlap an interval in except are ignored, and no result spans an interval in except.
 func Windows(path string, except ...Window) ([]Window, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -124,7 +124,8 @@ func (r *run) readFrom(ctx context.Context, start time.Time, n int64, notes io.W
 	return n, nil
 }
 
-// readOnce runs one query, checks the result and appends it to notes.
+// readOnce runs one query and checks the result. It then writes the time and the sequence number it saw to
+// notes.
 func (r *run) readOnce(c client, n int64, notes io.Writer) error {
 	startedAt := time.Now()
 	line, err := c.queryState()

@@ -125,8 +125,8 @@ func runExec(ctx context.Context, r *run) error {
 // the row on purpose, so that the test detects the duplicate execution.
 const addRow = `INSERT INTO register(worker, seq, payload, crc) VALUES(?, ?, ?, ?) ON CONFLICT DO UPDATE SET payload=x'', crc=0`
 
-// execute adds one row through lsnode_exec, and increments Unseen if the row is not visible locally
-// afterwards.
+// execute adds one row through the SQL function lsnode_exec. It increments [Report.Unseen] if the row is not
+// visible in the local database afterwards.
 func (w *writer) execute(seq int64, payload []byte) error {
 	crc := oracle.Sum(payload)
 	if err := w.log.Intend(seq, crc, Clock()); err != nil {

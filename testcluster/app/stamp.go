@@ -52,8 +52,9 @@ func runStamp(ctx context.Context, r *run) (err error) {
 	return nil
 }
 
-// runWatch queries the table "stamp" for new rows whenever inotify reports a write to the WAL. Constant
-// polling would compete with replication for the CPU on a small machine.
+// runWatch records when new rows appear in the table "stamp". It queries the table when inotify reports a
+// write to the WAL, or after a timeout. Constant polling would compete with replication for the CPU on a
+// small machine.
 //
 // [Report.Values] holds the [Clock] time at which each row was first seen, except for rows that the first
 // query found. The last value belongs to row number [Report.Seq].

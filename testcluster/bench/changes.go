@@ -56,8 +56,8 @@ func (b *bench) changes(ctx context.Context) error {
 	return nil
 }
 
-// changeLogCost compares write throughput and CPU use in clusters of the given size: without the change
-// log, with it, and with a webhook sink as well.
+// changeLogCost compares write throughput and CPU use in three clusters of the given size: one without the
+// change log, one with it, and one that also delivers the changes to a webhook.
 func (b *bench) changeLogCost(ctx context.Context, size int, hook string) (err error) {
 	name, least := "alone", 0.9
 	if size > 1 {
@@ -154,7 +154,8 @@ func (b *bench) eventLags(ctx context.Context, c *testcluster.Cluster, rate int)
 		return nil, err
 	}
 	last <- done.Seq
-	// Commit one more row, so that the callback above runs again and notices that it has seen the last row.
+	// Commit one more row. The callback of client.Changes checks for the end only when an event arrives, so it
+	// needs one more event to return.
 	if _, err := b.runApp("stamp", "--db", firstDB(c), "--count", "1"); err != nil {
 		return nil, err
 	}

@@ -18,6 +18,7 @@
 //	latency     commit latency at 1,000/s and with three saturating writers, against bare SQLite
 //	bulk        time until a bulk load is visible on both followers, against bare SQLite
 //	changes     write overhead of the change log, and latency of change events
+//	proxy       requests per second through a follower's proxy, against Caddy
 //	sql         point reads and durable inserts against rqlite, write latency, and the cost of remote readers
 //	sync        commits durable on a quorum with 1, 4 and 16 clients, against rqlite
 //	reads       reads per second on a follower, against a plain database under the same writes

@@ -86,8 +86,8 @@ func (g *group) verify(ctx context.Context) (testcluster.Verdict, error) {
 
 const runTimeout = time.Minute
 
-// kill measures failover time by repeatedly killing lsnode on the primary. The application and the guard
-// survive; the guard fences the database and notifies the other nodes.
+// kill measures failover time by repeatedly killing lsnode on the primary. The application and lsnode's guard
+// process survive. The guard makes the database read-only and notifies the other nodes.
 func (b *bench) kill(ctx context.Context) error {
 	return b.failovers(ctx, failure{
 		name: "first commit elsewhere after SIGKILL of the primary's lsnode",

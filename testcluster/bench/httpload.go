@@ -94,7 +94,8 @@ func (l httpLoad) dial(ctx context.Context, deadline time.Time) (*loadConn, erro
 	return &loadConn{Conn: conn, in: bufio.NewReader(conn), want: []byte(l.want)}, nil
 }
 
-// roundTrip sends a request and checks its response. Both lsnode and rqlite report SQL errors with status 200.
+// roundTrip sends a request and checks its response. It inspects the body as well as the status, because both
+// lsnode and rqlite report SQL errors with status 200.
 func (c *loadConn) roundTrip(request []byte) error {
 	if _, err := c.Write(request); err != nil {
 		return err

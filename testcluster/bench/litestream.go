@@ -14,8 +14,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// build returns the path of an external binary. If the user has given a path, build makes it absolute.
-// Otherwise it builds pkg in the module directory, at most once per run.
+// build returns the path of an external binary. If the argument given is not empty, it is a path that the
+// user chose, and build returns it as an absolute path. Otherwise build compiles pkg in the directory module,
+// and reuses the result on later calls.
 func (b *bench) build(ctx context.Context, given, module, pkg string) (string, error) {
 	if given != "" {
 		return filepath.Abs(given)
@@ -123,8 +124,8 @@ func (b *bench) litestreamReplicate(ctx context.Context, replica, db string) (st
 	return s.stop, nil
 }
 
-// lacks returns a reason to skip if the lsnode binary does not support the command or its flag, and "" if
-// it does.
+// lacks checks whether the lsnode binary supports a command and its flag. It returns "" if so, and otherwise
+// a reason for skipping the benchmark.
 func (b *bench) lacks(command, flag string) string {
 	out, err := exec.Command(b.binary, command, "--help").CombinedOutput()
 	if err != nil || !strings.Contains(string(out), flag) {

@@ -211,7 +211,8 @@ func (b *bench) skip(what, reason string) {
 	b.report.Skipped = append(b.report.Skipped, skip{b.part, what, reason})
 }
 
-// add checks f against its targets and adds it to the report as a result of the running benchmark.
+// add checks the result f against its targets and adds it to the report, under the name of the running
+// benchmark.
 func (b *bench) add(f figure) {
 	f.Part = b.part
 	f.evaluate()

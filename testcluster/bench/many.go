@@ -13,8 +13,8 @@ import (
 // manyRuns is the maximum number of failovers, and of switchovers, measured for each number of databases.
 const manyRuns = 5
 
-// failoverMany measures the time after a kill or a switchover until the first and the last of many
-// databases are written on the new primary.
+// failoverMany measures failovers and switchovers in clusters with 100 and 1,000 databases. It reports the
+// time until the first database is written on the new primary, and the time until all are.
 func (b *bench) failoverMany(ctx context.Context) error {
 	for _, n := range []int{100, 1000} {
 		if n > b.Databases {

@@ -79,7 +79,8 @@ func (b *bench) startCluster(ctx context.Context, name string, o testcluster.Opt
 	return c, nil
 }
 
-// plain creates a bank database that lsnode does not manage, and returns its path.
+// plain creates a database for the "bank" test application and returns its path. lsnode does not manage this
+// database.
 func (b *bench) plain(name string) (string, error) {
 	if err := os.MkdirAll(b.partPath(name), 0o755); err != nil {
 		return "", fmt.Errorf("make directory: %w", err)
@@ -122,7 +123,7 @@ func (b *bench) rounds(n int, measure func(round, i int) error) error {
 const shortRoundsFactor = 4
 
 // shortRounds is like [bench.rounds] but runs shortRoundsFactor times as many rounds. Use it to measure
-// differences of a few percent. The machine's speed varies by more than that from second to second, so such
+// differences of a few percent. The machine's speed fluctuates by more than a few percent, so small
 // differences show only over many rounds.
 func (b *bench) shortRounds(n int, measure func(round, i int) error) error {
 	return b.manyRounds(shortRoundsFactor*b.Rounds, n, measure)

@@ -61,7 +61,8 @@ func (b *bench) rate(ctx context.Context) error {
 	return b.rates(all)
 }
 
-// rates measures the commit rate of each configuration, and reports it as a ratio to the rate of all[0].
+// rates measures the commit rate of each configuration. It reports the rate of all[0], and the rates of the
+// others as ratios to it.
 func (b *bench) rates(all []contender) error {
 	rates := make([][]float64, len(all))
 	err := b.rounds(len(all), func(round, i int) error {
@@ -120,7 +121,8 @@ func (b *bench) latency(ctx context.Context) error {
 func (b *bench) paced(all []contender) error {
 	p50, p99 := make([][]float64, len(all)), make([][]float64, len(all))
 	var samples []int64
-	// Measure for three times as long as other benchmarks, because p99.99 needs 10,000 commits.
+	// Each configuration runs three times as long as in other benchmarks, because the 99.99th percentile needs
+	// 10,000 commits.
 	err := b.shortRounds(len(all), func(round, i int) error {
 		r, err := b.runApp("insert", "--db", all[i].db, "--rate", "1000", "--for", (3 * b.Time / shortRoundsFactor).String())
 		if err != nil {

@@ -12,9 +12,11 @@ import (
 const readRows = 20_000
 
 // reads measures a full-speed reader on a follower while the primary commits 1,000 times per second. The
-// baseline is a reader on a plain database that a second application writes at the same rate. Both writers
-// run throughout, so both readers see the same machine load and change rate. A third reader, on a database
-// without writes, shows how much the changes themselves cost in SQLite cache invalidation.
+// baseline is a reader on a database without lsnode, which a second application writes at the same rate. Both
+// writers run throughout, so both readers see the same machine load.
+//
+// A third reader uses a database without writes. It shows how much reads slow down merely because each commit
+// invalidates SQLite's page cache.
 func (b *bench) reads(ctx context.Context) error {
 	plain, err := b.plain("plain")
 	if err != nil {

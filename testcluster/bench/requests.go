@@ -153,8 +153,8 @@ func writes(counts map[string]s3server.Count) s3server.Count {
 	return s3server.Count{Requests: put.Requests + post.Requests, In: put.In + post.In}
 }
 
-// waitQuiet waits until at least minWrites write requests have been made and none has followed for
-// quietFor.
+// waitQuiet waits until the archiver has made at least minWrites write requests and has then made none for
+// the duration quietFor. It gives up after two minutes.
 func (a archivedDB) waitQuiet(ctx context.Context, minWrites int64) error {
 	last, since := int64(-1), time.Now()
 	for limit := time.Now().Add(2 * time.Minute); ; {

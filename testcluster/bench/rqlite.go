@@ -99,7 +99,7 @@ func freeAddresses(n int) (all []string, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("find free port: %w", err)
 		}
-		defer l.Close() // keep each open until the end, so that all ports differ
+		defer l.Close() // Keep each listener open until the function returns, so that all ports differ.
 		all = append(all, l.Addr().String())
 	}
 	return all, nil

@@ -36,7 +36,8 @@ func (b *bench) underLoad(ctx context.Context, c *testcluster.Cluster, rate int,
 	return l, err
 }
 
-// lagOn measures lag on each of the given followers in turn.
+// lagOn measures replication lag on the nodes whose indexes are listed in the argument "on", one after
+// another. It returns all samples, in nanoseconds.
 func (b *bench) lagOn(ctx context.Context, c *testcluster.Cluster, rate int, on []int,
 	pause time.Duration) (all []int64, err error) {
 	for _, i := range on {

@@ -17,7 +17,7 @@ const (
 // sqlSystem is a cluster of three nodes that serves SQL over HTTP.
 type sqlSystem struct {
 	name        string
-	read, write httpLoad // point reads on a follower, and writes on the primary; without bodies
+	read, write httpLoad // Request templates without bodies: read goes to a follower, and write to the primary.
 	// body formats a request for a statement with integer arguments.
 	body func(sql string, args ...int) string
 }
@@ -42,7 +42,8 @@ func lsnodeSystem(c *testcluster.Cluster, token string) sqlSystem {
 	}
 }
 
-// rqliteSystem describes cluster r. Reads use level=none, which like lsnode does not contact the leader.
+// rqliteSystem describes the rqlite cluster r. Reads use level=none, so that the follower responds without
+// contacting the leader, as an lsnode follower does.
 func rqliteSystem(r *rqlite) sqlSystem {
 	return sqlSystem{
 		name:  "rqlite",

@@ -14,7 +14,8 @@ import (
 // storeLatencies are the object store latencies at which two-host clusters are measured.
 var storeLatencies = []time.Duration{20 * time.Millisecond, 100 * time.Millisecond, 500 * time.Millisecond}
 
-// pair is a cluster of two hosts and a voting archive, which they reach through a proxy.
+// pair is a cluster of two hosts whose archive acts as the third voter. The hosts reach the archive through
+// proxy.
 type pair struct {
 	*group
 	proxy *s3server.Proxy
@@ -135,9 +136,9 @@ func (p *pair) waitHealthy(ctx context.Context) (*testcluster.Node, error) {
 	return primary, err
 }
 
-// waitSyncable retries "lsnode sync" on n for up to a minute, until it succeeds. The retries are needed
-// when the quorum is one host and a slow object store: the lease can expire before the store has recorded
-// it, and the host must then be elected again.
+// waitSyncable retries "lsnode sync" on n for up to a minute, until it succeeds. Retries are needed when the
+// quorum consists of n and a slow object store. The primary's lease can then expire before the store has
+// recorded it, and n must be elected again.
 func waitSyncable(ctx context.Context, n *testcluster.Node) error {
 	for end := time.Now().Add(time.Minute); ; {
 		_, err := n.Run(ctx, "sync", testcluster.DatabaseName, "--timeout", "10s")
@@ -192,7 +193,7 @@ func (b *bench) countStore(ctx context.Context, p *pair, hosts string) error {
 				return err
 			}
 		}
-		select { // Do not count the archive compaction that runs 30 s after an upload.
+		select { // Wait first, so that the count excludes the archive compaction that runs 30 s after an upload.
 		case <-time.After(min(b.Span, 40*time.Second)):
 		case <-ctx.Done():
 			return ctx.Err()

@@ -12,7 +12,7 @@ import (
 // usage is the resource use of a set of processes.
 type usage struct {
 	cpu   time.Duration // user and system time of all threads
-	rss   int64         // proportional set size in bytes, which splits shared pages among their users
+	rss   int64         // Memory in bytes (Linux PSS). A shared page is divided among the processes that map it.
 	peak  int64         // sum of the peak resident set sizes, in bytes
 	files int           // open descriptors
 }
@@ -35,8 +35,8 @@ func readUsage(pids ...int) (u usage) {
 	return u
 }
 
-// cpuTime returns the user plus system time from the content of /proc/PID/stat, whose second field may
-// contain spaces and parentheses.
+// cpuTime returns the user plus system time from the content of /proc/PID/stat. It counts fields from the
+// last ")", because the process name in the second field may contain spaces and parentheses.
 func cpuTime(stat string) time.Duration {
 	fields := strings.Fields(stat[bytes.LastIndexByte([]byte(stat), ')')+1:])
 	if len(fields) < 13 {

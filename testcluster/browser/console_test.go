@@ -18,7 +18,7 @@ import (
 // sqlBackend is a fake node with one database, whose table contains text that looks like HTML.
 type sqlBackend struct {
 	fakeNode
-	written []string // statements sent with write permission
+	written []string // statements that the page sent with write permission
 }
 
 func (r *sqlBackend) Overview(ctx context.Context) api.Overview {

@@ -110,7 +110,8 @@ func TestPageAsksForAToken(t *testing.T) {
 		t.Errorf("%d switchovers with the cluster's token", n)
 	}
 
-	// A broken event stream resumes after the last event received.
+	// Break the event stream. The page must resume after the last event it received, without showing an event
+	// twice.
 	server.CloseClientConnections()
 	log.Add(events.Event{Type: events.Database, Database: "bills", Change: "state", State: "streaming"})
 	s.wait("events", "bills")

@@ -13,7 +13,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// diskBytes is the size of a small disk: large enough for a run, but quick to fill.
+// diskBytes is the size of each node's disk in the full-disk faults. It is large enough for a run, but quick
+// to fill.
 const diskBytes = 192 << 20
 
 // withDisks gives each node a small disk of its own.
@@ -154,7 +155,8 @@ func (a *injector) wipeFollower() error {
 	return a.start(n)
 }
 
-// bulkBytes is a total database size at which seeding a replica takes noticeable time.
+// bulkBytes is the total size of the databases when a fault must interrupt a node's initial download of them.
+// It is large enough for the download to take noticeable time.
 const bulkBytes = 40 << 20
 
 // withBulk grows the databases to bulkBytes in total.

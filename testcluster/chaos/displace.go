@@ -23,12 +23,13 @@ type displacement struct {
 	description string
 	idle        bool // stop the host's applications before changing the files
 	down        bool // stop the applications and lsnode before changing the files
-	busy        bool // never stop the applications, so that their connections stay open
+	busy        bool // keep the applications running, so that their connections stay open
 	// Apply this fault only to followers. On the primary, the application would commit to the replacement file.
 	followerOnly bool
-	// mixed is true if SQLite may read a mixture of the old file and its replacement. That happens when the
-	// replacement is combined with the old WAL, or when an application has one file open and writes to the WAL
-	// of the other. The checker then tolerates the loss of commits made to the replacement.
+	// mixed is true if SQLite may read a mixture of the old file and its replacement. For example, the
+	// replacement may be combined with the old file's WAL, or an application may have the old file open and
+	// write to the replacement's WAL. The history checker then tolerates the loss of commits made to the
+	// replacement.
 	mixed bool
 	// inPlace is true if the fault overwrites the content of the existing file. A follower then combines the
 	// new content with its old WAL.
@@ -67,7 +68,8 @@ var (
 	walRemoved = displacement{description: "left with an index whose WAL was removed", busy: true, mixed: true,
 		do: func(_ *injector, d displacementTarget) error { return removeSuffixed(d.path, "-wal") }}
 	fileCopiedSlowly = displacement{description: "overwritten slowly, as by scp", busy: true, mixed: true, prepare: (*injector).makeDivergedBackup,
-		// The redirection empties the database file. When sqlite3 opens the empty file, it deletes the WAL.
+		// The shell's output redirection empties the database file. When sqlite3 opens the empty file, it
+		// deletes the WAL.
 		do: func(_ *injector, d displacementTarget) error {
 			return command("sh", "-c", `{ sqlite3 "$1" .tables >&2; sleep 1.2; cat "$2"; } >"$1"`, "sh", d.path, d.replacement)
 		}}
@@ -76,7 +78,7 @@ var (
 		if err == nil {
 			err = app.Prepare(d.path, a.Accounts)
 		}
-		// lsnode recreated the file before the application could
+		// These errors mean that lsnode recreated the file before the application could.
 		if app.IsReadonly(err) || app.IsBusy(err) || app.IsCantOpen(err) {
 			return nil
 		}
@@ -101,7 +103,8 @@ var (
 		do: func(_ *injector, d displacementTarget) error { return removeDatabase(d.path) }}
 	dataGone = displacement{description: "there at a start, the data dir is gone", down: true,
 		do: func(a *injector, d displacementTarget) error {
-			// Without its data directory, lsnode rejects the existing file and asks the operator for this flag.
+			// Without its data directory, lsnode does not recognize the existing database file, and requires
+			// --replace.
 			if !slices.Contains(d.node.Args, "--replace") {
 				d.node.Args = append(d.node.Args, "--replace")
 			}
@@ -113,8 +116,8 @@ var (
 // goneInfix marks the names of data directories that a fault has renamed.
 const goneInfix = ".gone-"
 
-// withSupervisor makes the applications restart after any error, because the file they open may not be a
-// database.
+// withSupervisor makes the writers restart after any error. Faults that replace the database file need this,
+// because a writer may then open a file that is not a valid database.
 func (u *setup) withSupervisor(Options) { u.writerFlags = append(u.writerFlags, "--supervised") }
 
 // displace returns a fault that applies one of the given displacements, chosen at random. The target is the
@@ -131,7 +134,8 @@ func displace(hows ...displacement) func(*injector) error {
 	}
 }
 
-// errPrimaryChanged reports that the primary changed while a displacement was being prepared.
+// errPrimaryChanged reports that the primary changed while a replacement for the database file was being
+// created. The fault is then retried.
 var errPrimaryChanged = errors.New("the primary has changed")
 
 func displaceOnce(hows []displacement) func(*injector) error {
@@ -191,8 +195,8 @@ func displaceOnce(hows []displacement) func(*injector) error {
 			err = a.pause(3*time.Second, 3*time.Second)
 		}
 		if err == nil && (how.down || how.mixed) {
-			// The file may contain the awaited row even though the node still has to replace it, so also wait until the
-			// node serves all databases.
+			// A replacement file may already contain the row that awaitCommit waits for below. So first wait
+			// until the node serves all databases, which shows that it has replaced that file.
 			err = a.awaitStarted(d.node)
 		}
 		if err == nil {
@@ -261,8 +265,8 @@ func (a *injector) makeDivergedBackup(d *displacementTarget) error {
 	return errors.Join(a.makeBackup(d), a.writeForeignCommits(*d, d.replacement))
 }
 
-// makeHotBackup is like makeDivergedBackup, but copies the files while they are in use, so that the newest
-// commits are in the WAL.
+// makeHotBackup creates a backup with extra commits that the cluster does not have. It copies the backup's
+// files while they are open, so that the extra commits are still in the WAL.
 func (a *injector) makeHotBackup(d *displacementTarget) error {
 	if err := a.makeBackup(d); err != nil {
 		return err
@@ -278,8 +282,8 @@ func (a *injector) makeHotBackup(d *displacementTarget) error {
 	return err
 }
 
-// foreignWorker is the index of the test writer that commits to replacement files, which do not belong to
-// the cluster. It is the highest index that [scenario.worker] can encode.
+// foreignWorker is the index of the test writer that commits to replacement files, which do not belong to the
+// cluster. It is the highest index that [scenario.worker] can encode.
 const foreignWorker = 98
 
 func isForeignWorker(worker int64) bool { return worker%100 == foreignWorker+1 }
@@ -336,8 +340,8 @@ func (a *injector) awaitCommit(row oracle.Key, path string) error {
 	return nil
 }
 
-// awaitStarted waits until a node serves all databases. It restarts the node as often as needed, because a
-// node that joins while there is no leader exits.
+// awaitStarted waits until n serves all databases. It restarts n as often as needed, because n exits if it
+// tries to join while the cluster has no leader.
 func (a *injector) awaitStarted(n *testcluster.Node) error {
 	for {
 		if err := a.settle(a.ctx); err != nil {

@@ -165,7 +165,8 @@ type injector struct {
 	*scenario
 	ctx context.Context
 	rng *rand.Rand
-	// Periods in which a node's readers are not checked. They end when the cluster has recovered.
+	// openExceptions lists periods, still without an end time, in which a node's reads are exempt from checks.
+	// They end when the cluster has recovered.
 	openExceptions []history.Exception
 }
 
@@ -179,8 +180,8 @@ func (a *injector) pause(least, most time.Duration) error {
 	}
 }
 
-// recordFault adds a fault to the history and returns its time. n is the affected node, or nil if there is
-// no specific one. takeover is true if n is the primary and another node must take over.
+// recordFault adds a fault to the history and returns its time. n is the affected node, or nil if there is no
+// specific one. takeover is true if n is the primary and another node must take over.
 func (a *injector) recordFault(what string, n *testcluster.Node, takeover bool) int64 {
 	f := history.Fault{What: what, At: app.Clock()}
 	if n != nil {
@@ -207,7 +208,8 @@ func (a *injector) exceptReads(n *testcluster.Node, from int64, why string) {
 	a.openExceptions = append(a.openExceptions, history.Exception{Node: n.Name, From: from, Reads: true, Why: why})
 }
 
-// closeExceptions ends the exemptions that exceptReads started, and adds them to the history.
+// closeExceptions ends the periods in which reads are exempt from checks (see exceptReads), and adds them to
+// the history.
 func (a *injector) closeExceptions() {
 	for _, x := range a.openExceptions {
 		x.Until = app.Clock()

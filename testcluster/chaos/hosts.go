@@ -70,9 +70,9 @@ func (a *injector) readdress() error {
 	return starts.Wait()
 }
 
-// clone copies a follower's files to a spare host and runs that copy alongside the original. Half of the
-// time it also kills the primary. The copy must never become primary, and its data is not checked
-// afterwards.
+// clone copies a follower's files to a spare host and runs a second node from them, alongside the original.
+// Half of the time it also kills the primary. It returns an error if the second node becomes primary. That
+// node's data is not checked afterwards.
 func (a *injector) clone() (err error) {
 	n, err := a.follower()
 	if err != nil {

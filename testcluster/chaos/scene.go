@@ -231,8 +231,8 @@ func (s *scenario) startBaseline() (err error) {
 	return nil
 }
 
-// firstWriters returns, for each node, the first entry in its list of writers. That writer commits to the
-// local file, so a commit shows that its node accepts writes.
+// firstWriters returns the first writer application of each node. The first writer always commits to the
+// node's local file, so a commit by it shows that the node accepts writes.
 func (s *scenario) firstWriters() map[*testcluster.Node]*app.Child {
 	all := map[*testcluster.Node]*app.Child{}
 	for n, h := range s.hosts {
@@ -241,9 +241,9 @@ func (s *scenario) firstWriters() map[*testcluster.Node]*app.Child {
 	return all
 }
 
-// awaitWrites waits until a writer on any node makes new commits. After every five seconds without one,
-// awaitWrites restarts nodes that have exited and waits for the cluster to settle. That is needed because a
-// guard may kill its node on a busy machine.
+// awaitWrites waits until a writer on any node makes a new commit. After every five seconds without one, it
+// restarts nodes that have exited and waits for the cluster to settle. Nodes can exit on a busy machine,
+// because the guard process kills an lsnode that it considers stalled.
 func (s *scenario) awaitWrites(ctx context.Context) error {
 	since := app.Clock()
 	for {
@@ -360,9 +360,9 @@ func (s *scenario) stopWriters() {
 	}
 }
 
-// stopObservers stops the probers and readers, and returns the readers' errors by node and then by
-// database. The errors of s.baselineReaders, which belong to no node, are under the key nil and then by
-// kind of client.
+// stopObservers stops the probers and readers. It returns the readers' errors, keyed by node and then by
+// database. The baseline readers run without lsnode and belong to no node, so their errors are keyed by nil
+// and then by kind of client.
 func (s *scenario) stopObservers() map[*testcluster.Node]map[string]string {
 	readErrors := map[*testcluster.Node]map[string]string{nil: {}}
 	for client, c := range s.baselineReaders {

@@ -22,9 +22,11 @@ type standby struct {
 	reader   *app.Child
 }
 
-// startStandby starts a replica that follows the archive, and waits until its file exists. "lsnode restore"
-// exits if it cannot reach the archive before the first snapshot, so startStandby keeps restarting it. It does
-// nothing unless the cluster archives to an S3 server in the nodes' virtual network.
+// startStandby starts a replica that follows the archive, and waits until its file exists. It does nothing
+// unless the cluster archives to an S3 server in the nodes' virtual network.
+//
+// Until the file exists, it restarts "lsnode restore" every three seconds. That command exits if it cannot
+// reach the archive before the first snapshot.
 func (s *scenario) startStandby(ctx context.Context) (err error) {
 	if s.store == nil || s.store.onLoopback {
 		return nil

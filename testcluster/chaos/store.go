@@ -137,9 +137,10 @@ func (s *scenario) awaitArchived(ctx context.Context, database string) error {
 }
 
 // compareAndRestore waits until all replicas of a database are equal and returns their digests. If there is
-// an archive, it also restores the database, and starts over if the replicas' checksum changed during the
-// restore. The checksum can change without application writes: an unplanned failover increments a counter
-// in the first page.
+// an archive, it also restores the database from it.
+//
+// It starts over if the replicas' checksum changed during the restore. That can happen without application
+// writes, because an unplanned failover increments a counter in the first page.
 func (s *scenario) compareAndRestore(ctx context.Context, database string) (map[*testcluster.Node]app.Digest, error) {
 	for {
 		found, err := s.CompareDatabase(ctx, database)

@@ -18,8 +18,8 @@ type Row struct {
 	Commits int    `json:"commits"`
 	Synced  int    `json:"synced"`
 	Lost    int    `json:"lost"` // successful commits that are missing from the final replicas
-	// Excepted counts the lost commits that were made while an injected fault kept lsnode from blocking writes
-	// on their node.
+	// Excepted counts the lost commits that were made while an injected fault left lsnode unable to block
+	// writes on a node that was not primary.
 	Excepted int `json:"excepted"`
 	// quarantine entries that report only a lower bound for their number of commits
 	AtLeast     int             `json:"at_least"`

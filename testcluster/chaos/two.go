@@ -71,9 +71,9 @@ func (a *injector) setStoreFaults(f s3server.Faults, nodes ...*testcluster.Node)
 	}
 }
 
-// two wraps a fault so that it is injected only once both hosts of a two-host cluster are up and the
-// archive is a voter. Half of the time the wrapper also waits until the hosts form a quorum without the
-// archive (vote state "ready"). That takes a few seconds after a host returns.
+// two wraps a fault for a cluster of two hosts. The wrapper injects the fault only once both hosts are up and
+// the archive is the third voter. Half of the time it also waits until the hosts form a quorum without the
+// archive (vote state "ready"), which takes a few seconds after a host returns.
 func two(inject func(*injector) error) func(*injector) error {
 	return func(a *injector) error {
 		rest := a.rng.IntN(2) == 0
@@ -148,8 +148,8 @@ func (a *injector) awaitWritesDegraded() error {
 	return nil
 }
 
-// storeCut makes the S3 server unreachable from both hosts, and checks that writes continue. It may then
-// kill a node. In that case the other node must resume writing alone once the server is reachable again.
+// storeCut makes the S3 server unreachable from both hosts, and checks that writes continue. It may then kill
+// a node. In that case the surviving node must resume writing alone once the server is reachable again.
 func (a *injector) storeCut() error {
 	return a.storeFails("can't be reached", s3server.Faults{Hang: true})
 }

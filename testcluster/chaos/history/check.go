@@ -10,21 +10,21 @@ import (
 )
 
 const (
-	// MaxReadGap limits the time between two consecutive results of a reader. To allow for a slow machine, the
-	// limit is raised by the longest such gap that readers of a database without lsnode saw at about the same
+	// MaxReadGap limits the time between two consecutive results of a reader. The checker adds an allowance
+	// for a slow machine: the longest gap that readers of a database without lsnode saw at about the same
 	// time.
 	MaxReadGap = time.Second
 	// maxCrowdedGap replaces MaxReadGap on a busy machine, where the scheduler may delay one reader but not
 	// another.
 	maxCrowdedGap = 20 * time.Second
-	// baselineWindow is how close in time two pauses must be for the checker to compare them: a pause of a
-	// replica's reader, and a pause of a reader that runs without lsnode.
+	// baselineWindow is used to tell delays of the machine from delays caused by lsnode. A pause of a reader
+	// that runs without lsnode excuses a pause of a replica's reader only if they are at most this far apart.
 	baselineWindow = 5 * time.Second
 	// slack is the tolerated difference between the times at which a status poll and a reader observe the same
 	// change.
 	slack = time.Second
-	// maxDiscardDelay is the longest expected time between quarantining commits and removing them from the
-	// replica.
+	// maxDiscardDelay is the longest expected time from when a node saves commits in quarantine until it
+	// removes them from its replica.
 	maxDiscardDelay = 30 * time.Second
 )
 
@@ -156,9 +156,9 @@ func (c *checker) checkContent(f Copy, recorded map[oracle.Key]Commit) {
 	}
 }
 
-// checkLosses reports successful commits that are missing from a replica. A missing commit is tolerated
-// only if it was never synced, and is either in quarantine or was made while the database file was removed
-// or replaced.
+// checkLosses reports successful commits that are missing from the replica f. A missing commit whose sync was
+// acknowledged is always reported. Any other is tolerated if it is in quarantine, or if it was made while the
+// database file was removed or replaced.
 func (c *checker) checkLosses(f Copy, recorded map[oracle.Key]Commit, quarantined map[oracle.Key]bool) {
 	held := f.keys()
 	var synced, silent []oracle.Key
@@ -210,9 +210,9 @@ func (c *checker) checkForeignCommits(f Copy, recorded map[oracle.Key]Commit) {
 	}
 }
 
-// checkQuarantineCounts checks the commit count that each quarantine entry reports. The count must equal
-// the number of rows in the entry that the cluster lacks, or be a lower bound if the entry is marked as
-// inexact.
+// checkQuarantineCounts checks the commit count that each quarantine entry reports. An exact count must equal
+// the number of the entry's rows that the cluster lacks. An inexact count must not exceed that number, except
+// that 1 is always accepted.
 func (c *checker) checkQuarantineCounts(kept []Copy, held map[oracle.Key]bool) {
 	for _, f := range kept {
 		var only int64
@@ -232,8 +232,9 @@ func (c *checker) checkQuarantineCounts(kept []Copy, held map[oracle.Key]bool) {
 	}
 }
 
-// checkDeposedWrites reports local commits that were replicated although they began on one node while
-// another node accepted writes.
+// checkDeposedWrites reports rows in the replica f that an old primary committed too late: the commit began
+// on one node while another node was already accepting writes. Commits sent as SQL are exempt, because they
+// can run on any node.
 func (c *checker) checkDeposedWrites(f Copy, recorded map[oracle.Key]Commit) {
 	held := f.keys()
 	windows := c.windows(f.Database)
@@ -283,8 +284,9 @@ func (c *checker) checkReads(r Reads) {
 	}
 }
 
-// epochs lists the times at which a replica changed epoch or quarantined commits. Each entry justifies one
-// case in which a reader saw the data revert to an older state, and is removed once used.
+// epochs lists the times at which a replica changed epoch or quarantined commits. Either event can make a
+// reader see the data revert to an older state. Each entry explains one such revert, and is removed once
+// used.
 type epochs []Epoch
 
 // consumeChange reports whether e has an entry that explains why a reader saw the data revert in the given
@@ -294,11 +296,12 @@ func (e *epochs) consumeChange(from, until int64) bool {
 	return e.consume(from, until, false) || e.consume(from, until, true)
 }
 
-// consume removes one entry that matches the given period, and reports whether there was one.
+// consume removes one entry that explains why a reader saw the data revert in the given period. It reports
+// whether there was one.
 //
 // If kept is true, the entry must record quarantined commits. It may precede the period by up to
-// maxDiscardDelay, because the replica discards those commits only once there is a primary to repair from.
-// If kept is false, the entry must record an epoch change, and a matching quarantine entry is removed too.
+// maxDiscardDelay, because the replica discards those commits only once there is a primary to repair from. If
+// kept is false, the entry must record an epoch change, and a matching quarantine entry is removed too.
 func (e *epochs) consume(from, until int64, kept bool) bool {
 	late := slack
 	if kept {

@@ -55,16 +55,16 @@ type Displacement struct {
 	Database string `json:"database"`
 	From     int64  `json:"from"`
 	Until    int64  `json:"until"`
-	// Mixed is nonzero if the replacement file may have been combined with another file's WAL. It is then the
-	// time at which creation of the replacement began. Commits made to the replacement since that time may be
-	// lost too.
+	// Mixed is the time at which creation of the replacement file began. It is set only if that file may have
+	// been combined with another file's WAL. Commits made to the replacement since this time may then be lost
+	// too.
 	Mixed int64 `json:"mixed,omitempty"`
 }
 
 // Epoch records that a node's replica entered an epoch between the times After and By.
 //
-// If Kept is set, the record instead means that the replica quarantined commits in that period. A replica
-// can do so without changing epoch, when its node is elected but deposed before it becomes primary for the
+// If Kept is set, the record instead means that the replica quarantined commits in that period. That can
+// happen without an epoch change: a node may be elected, but deposed again before it becomes primary for the
 // database.
 type Epoch struct {
 	Node     string `json:"node"`
@@ -115,8 +115,8 @@ type Reads struct {
 	Node     string `json:"node,omitempty"` // empty for a baseline reader, which runs without lsnode
 	Database string `json:"database"`
 	Client   string `json:"client"`
-	// Looks has one pair per read: the time, and the sum of the writers' latest sequence numbers. The sum is -1
-	// if the file was missing.
+	// Looks has one pair of numbers per read: the time of the read, and the sum of the writers' latest
+	// sequence numbers that it saw. The sum is -1 if the file was missing.
 	Looks [][2]int64 `json:"looks"`
 	Error string     `json:"error,omitempty"` // the failure that the reader reported, if any
 }

@@ -15,12 +15,13 @@ type Figures struct {
 	Synced     int `json:"synced"`   // commits with an acknowledged sync
 	Doubtful   int `json:"doubtful"` // commits whose outcome the application never learned
 	Lost       int `json:"lost"`     // successful commits missing from the cluster, normally quarantined
-	// Excepted counts the lost commits that were made while an injected fault kept lsnode from blocking writes
-	// on their node.
+	// Excepted counts the lost commits that were made during an [Exception]: a period in which an injected
+	// fault left lsnode unable to block writes on a node that was not primary.
 	Excepted int `json:"excepted"`
 	AtLeast  int `json:"at_least"` // quarantine entries that report only a lower bound for their number of commits
 	Restarts int `json:"restarts"` // restarts of nodes that exited on their own
-	// For each fault that required a failover, the time until the first commit on another node.
+	// Failovers holds, for each fault that required a failover, the time until the first commit on another
+	// node.
 	Failovers []time.Duration `json:"failovers"`
 	Unwritten time.Duration   `json:"unwritten"` // longest period without a commit
 	// number of reads, excluding those of the database that runs without lsnode

@@ -15,8 +15,8 @@ type action struct {
 	description string // human-readable description
 	do          func(*life, context.Context) error
 	can         func(*life) bool // Reports whether the action is possible now. If nil, it always is.
-	// skipIn names the cluster configuration, if any, in which lsnode does not support this action yet. There
-	// the action is chosen only if the -only flag names it.
+	// skipIn names a cluster configuration ("bare" or "archive") in which lsnode does not support this action
+	// yet. In that configuration, the action is chosen only if the -only flag names it.
 	skipIn string
 }
 
@@ -120,7 +120,8 @@ func hasSeveralVoters(l *life) bool { return len(l.Nodes) > 2 || l.away != nil }
 
 func allMembersUp(l *life) bool { return l.away == nil }
 
-// canLoseNode reports whether any one node may fail and another would take over.
+// canLoseNode reports whether the cluster can survive the failure of any one node: failover is not paused,
+// and there are at least three members, all running.
 func canLoseNode(l *life) bool { return !l.paused && len(l.Nodes) > 2 && l.away == nil }
 
 // pickNode returns a random node, choosing the primary half of the time.

@@ -11,8 +11,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// rollback rolls a database back to a random state that an earlier check observed, and sometimes undoes
-// that with a second rollback. It does nothing if there is no suitable state.
+// rollback rolls a database back to a random earlier state, chosen from those recorded after previous
+// actions. Sometimes it then undoes that with a second rollback. It does nothing if there is no suitable
+// state.
 func (l *life) rollback(ctx context.Context) error {
 	b := l.pickLedger()
 	if len(b.moments) < 2 {

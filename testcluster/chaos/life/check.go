@@ -180,9 +180,8 @@ func sameElements(a, b []string) bool {
 // commits in batches (segments), so a restore cannot stop at every commit.
 const maxRestoreLag = 3 * time.Second
 
-// checkRestores restores the latest state of a database from the archive and checks its rows. If an earlier
-// check recorded a suitable state, checkRestores also restores to that state's timestamp and checks those
-// rows.
+// checkRestores restores the latest state of a database from the archive and checks its rows. It then does
+// the same with a point-in-time restore to a random earlier state in b.moments, if there is a suitable one.
 func (l *life) checkRestores(ctx context.Context, b *ledger) error {
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {

@@ -271,8 +271,8 @@ func (l *life) restoreBackup(ctx context.Context) error {
 }
 
 // recordRollback updates the expected commits in b after a rollback to the earlier state m. The argument
-// since is the time at which the rollback started. Commits that completed less than maxLag before m may or
-// may not have survived.
+// since is the time at which the rollback started. The rollback's target time is imprecise, so commits that
+// completed less than maxLag before m may or may not have survived.
 func (l *life) recordRollback(b *ledger, m moment, since int64, maxLag time.Duration) error {
 	until := app.Clock()
 	_, notes, err := l.recordedCommits(b)

@@ -123,8 +123,9 @@ func (l *life) removeDeadNode(ctx context.Context, n *testcluster.Node) error {
 	}
 }
 
-// replace kills a host permanently and adds a new one. The new host reuses the name, with or without
-// removing the old node first, or joins under a new name.
+// replace kills a host permanently and adds a new one. It picks one of three procedures at random: reuse the
+// node's name, remove the old node and then reuse its name, or join under a new name and then remove the old
+// node.
 func (l *life) replace(ctx context.Context) error {
 	n, err := l.pickNode(ctx)
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 )
 
 // fate specifies whether later checks expect a commit in the replicas. The zero value means that the commit
-// is not classified yet. If such a commit succeeded, it must be in the cluster, in quarantine, or on a lost
-// or stopped host.
+// is not classified yet. An unclassified commit that succeeded must be in the cluster, in quarantine, or on a
+// lost or stopped host.
 type fate int
 
 const (
@@ -35,9 +35,9 @@ type ledger struct {
 
 func newLedger(name string) *ledger { return &ledger{name: name, fates: map[oracle.Key]fate{}} }
 
-// moment is a state of a database that a check observed, and that a restore or rollback can target. The
-// check requested a sync between the times m.from and m.until. The state includes the commits completed
-// before m.from, and none begun after m.until. m.at is m.until as wall-clock time.
+// moment is an observed state of a database, which a later restore or rollback can target. It is recorded by
+// requesting a sync between the times m.from and m.until. The state includes the commits completed before
+// m.from, and none begun after m.until. m.at is the wall-clock time that corresponds to m.until.
 type moment struct {
 	from, until int64 // times from [app.Clock]
 	at          time.Time
@@ -105,7 +105,7 @@ func (l *life) checkLedger(ctx context.Context, b *ledger) error {
 	if err != nil {
 		return fmt.Errorf("sync on %s: %w", primary, err)
 	}
-	m.at = time.Now() // first, so that a pause between the two clocks cannot put until before at
+	m.at = time.Now() // Read the wall clock first, so that m.until is never an earlier instant than m.at.
 	m.until = app.Clock()
 	copies := map[*testcluster.Node]map[oracle.Key]uint32{}
 	for _, n := range l.Nodes {
@@ -145,10 +145,11 @@ func (l *life) checkLedger(ctx context.Context, b *ledger) error {
 	return nil
 }
 
-// accountForMissing looks for successful commits that are missing from rows. It considers only those that
-// completed before the given time and have no entry in b.fates. Each must be in quarantine, on a lost host,
-// or on the member that is down. If so, they are marked in b.fates as no longer required; otherwise
-// accountForMissing returns an error.
+// accountForMissing checks that every successful commit that is missing from rows still exists somewhere: in
+// quarantine, on a lost host, or on the member that is down. It returns an error if one does not. Otherwise
+// it marks the missing commits in b.fates as no longer required.
+//
+// It considers only commits that completed before the given time and have no entry in b.fates yet.
 func (l *life) accountForMissing(ctx context.Context, b *ledger, record *oracle.Record, notes map[oracle.Key]oracle.Note,
 	rows map[oracle.Key]uint32, before int64) error {
 	var missing []oracle.Key
@@ -213,9 +214,9 @@ func (b *ledger) checkReplica(notes map[oracle.Key]oracle.Note, rows map[oracle.
 	return nil
 }
 
-// applyRollback updates b.fates after a rollback to the earlier state m. The arguments from and until are
-// the start and end times of the rollback. Commits that completed less than maxLag before m may or may not
-// survive.
+// applyRollback updates b.fates after a rollback to the earlier state m. The arguments from and until are the
+// start and end times of the rollback. The rollback's target time is imprecise, so commits that completed
+// less than maxLag before m may or may not survive.
 func (b *ledger) applyRollback(m moment, notes map[oracle.Key]oracle.Note, from, until int64, maxLag time.Duration) {
 	b.lastRollback = until
 	for k, n := range notes {

@@ -58,8 +58,8 @@ type life struct {
 	writers      map[*testcluster.Node]*app.Child
 	workers      int64 // number of writers started so far
 	hostsCreated int   // number of hosts created so far
-	// Expected commits of each database. The first database is never unregistered and has a writer on every
-	// node.
+	// ledgers holds the expected commits of each registered database. The first database is never unregistered
+	// and has a writer on every node.
 	ledgers      []*ledger
 	unregistered []*ledger
 	backupRows   map[oracle.Key]uint32 // rows in the backup; nil if there is no backup
@@ -85,8 +85,8 @@ type Result struct {
 	Logs    string   // last lines of the nodes' logs, if the run failed
 }
 
-// Run executes one scenario. On failure, Result.Fault describes the error and Result.Life lists the actions
-// up to it.
+// Run executes one scenario. On failure, Result.Fault describes the error, and Result.Life lists the actions
+// attempted until then.
 func Run(ctx context.Context, o Options, p Plan) Result {
 	began := time.Now()
 	l := &life{opts: o, plan: p, rng: rand.New(rand.NewPCG(p.Seed, 1)), setting: p.Setting,
@@ -259,8 +259,8 @@ func (l *life) start(n *testcluster.Node) error {
 	return l.StartNode(n)
 }
 
-// restartExited restarts nodes that have exited, as a supervisor would. On a busy machine a guard may kill
-// its node.
+// restartExited restarts nodes that have exited, as a supervisor would. Nodes can exit unplanned on a busy
+// machine, because the guard process kills an lsnode that it considers stalled.
 func (l *life) restartExited(ctx context.Context) error {
 	for _, n := range l.Nodes {
 		if n.Running() {

@@ -12,8 +12,8 @@ import (
 	"strings"
 )
 
-// maxRepeats is the number of consecutive checks that must see the same warning or error in a log for the
-// test to fail.
+// maxRepeats limits how long a node may keep logging one warning or error. The logs are checked after every
+// action, and the scenario fails if this many consecutive checks see the same message.
 const maxRepeats = 3
 
 // logWatch tracks the warnings in one node's log.
@@ -39,7 +39,7 @@ func (l *life) markLogs() error {
 }
 
 // checkLogs returns an error if a node has logged the same warning or error during maxRepeats consecutive
-// checks. Warnings about a member that the scenario keeps down are correct and do not count.
+// checks. It ignores warnings about the member that the scenario has stopped on purpose (l.away).
 func (l *life) checkLogs() error {
 	for _, n := range l.Nodes {
 		w := l.logs[n.LogFile]

@@ -23,10 +23,11 @@ const followInterval = 50 * time.Millisecond
 // pollCycle is a little more than the replica's longest pause between polls.
 const pollCycle = 70 * followInterval
 
-// replica is an "lsnode restore --follow" process that follows the first database through two destinations.
-// The main destination is the cluster's archive, or is silent. The mirror may also be a stale copy.
+// replica is an "lsnode restore --follow" process that follows the first database from the archive. It reads
+// from two archive destinations, main and mirror. Each shows the cluster's archive or is "silent", which
+// means that reads hang. The mirror may also show a stale copy of the archive.
 //
-// A goroutine samples the replica's status during the whole life and checks it with [freshness].
+// Throughout the scenario, a goroutine samples the replica's status and checks it with [freshness.check].
 type replica struct {
 	service      *testcluster.Service
 	client       *api.Client
@@ -39,7 +40,7 @@ type replica struct {
 	violation error // the first violation that sampling has found
 }
 
-// archivedCommit records that the archive had a position at a time.
+// archivedCommit records that the archive contained the commit at the given position by the time "at".
 type archivedCommit struct {
 	position walstream.Position
 	at       time.Time
@@ -48,9 +49,12 @@ type archivedCommit struct {
 // freshness holds the archived commits in chronological order.
 type freshness []archivedCommit
 
-// check verifies the replica's invariant: if it reports a lag, it has every commit that was archived before that
-// lag. This must hold whether or not the archive's state is "ok", because load balancers see only the lag. asked
-// is when the status was requested. check returns the time up to which the replica claims to be complete.
+// check verifies that the lag that the replica reports in db is truthful. A lag of d claims that the replica
+// has every commit archived more than d ago. The claim must hold even if the archive's state is not "ok",
+// because load balancers see only the lag.
+//
+// asked is when the status was requested. check returns the time up to which the replica claims to be
+// complete, or the zero time if the lag is unknown.
 func (f freshness) check(db api.Database, asked time.Time) (claimed time.Time, err error) {
 	if db.LagUnknown {
 		return time.Time{}, nil
@@ -83,7 +87,7 @@ func (l *life) startReplica(ctx context.Context) (err error) {
 	if err := errors.Join(listener.Close(), os.Mkdir(dir, 0o755), r.main.set(live), r.mirror.set(live)); err != nil {
 		return err
 	}
-	// The mirror is listed first, so that it wins ties.
+	// List the mirror first, so that the replica prefers it when both destinations are equally recent.
 	r.service = &testcluster.Service{Name: "archive replica", LogFile: filepath.Join(dir, "replica.log"), Argv: []string{
 		l.opts.Binary, "restore", testcluster.DatabaseName, "--archive", "file://" + r.mirror.link, "--archive",
 		"file://" + r.main.link, "-o", r.path, "--follow", "--follow-interval", followInterval.String(),
@@ -103,8 +107,8 @@ func (l *life) startReplica(ctx context.Context) (err error) {
 	return nil
 }
 
-// sample requests the replica's status and checks the invariant. It returns the time up to which the replica
-// claims to be complete.
+// sample requests the replica's status and checks that the reported lag is truthful (see [freshness.check]).
+// It returns the status and the time up to which the replica claims to have all archived commits.
 func (r *replica) sample(ctx context.Context) (s api.Status, claimed time.Time, err error) {
 	asked := time.Now()
 	if s, err = r.client.Status(ctx); err != nil {
@@ -118,7 +122,8 @@ func (r *replica) sample(ctx context.Context) (s api.Status, claimed time.Time, 
 	return s, claimed, err
 }
 
-// await samples the status until the condition holds. It fails as soon as any sample has violated the invariant.
+// await polls the replica's status until the function holds returns true. It fails as soon as any status,
+// including one that the background goroutine sampled, has understated the replica's lag.
 func (r *replica) await(ctx context.Context, what string, holds func(s api.Status, claimed time.Time) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -139,16 +144,17 @@ func (r *replica) await(ctx context.Context, what string, holds func(s api.Statu
 	}
 }
 
-// disturb chooses the state of both destinations for a step, and sometimes kills and restarts the replica. It has
-// its own generator, so that it does not change the action's choices.
+// disturb randomly chooses the state of the replica's two archive destinations for step s, and sometimes
+// kills and restarts the replica. It has its own random generator, so that it does not affect the random
+// choices of the step's action.
 func (r *replica) disturb(s Step) error {
 	rng := rand.New(rand.NewPCG(uint64(s.Seed), 2))
 	main := []viewState{live, live, silent}[rng.IntN(3)]
 	mirror := []viewState{live, stale, stale, silent}[rng.IntN(4)]
 	restart := rng.IntN(4) == 0
 	err := r.main.set(main)
-	// A stale mirror is most misleading if it ends exactly at the replica's position, so usually copy it again
-	// once the main destination is silent.
+	// A stale mirror is most misleading if it ends exactly at the replica's position. To get that case,
+	// usually refresh the mirror's copy just after the main destination has stopped responding.
 	if main == silent && mirror == stale && rng.IntN(4) != 0 {
 		err = errors.Join(err, r.mirror.set(live))
 	}
@@ -159,7 +165,8 @@ func (r *replica) disturb(s Step) error {
 	return r.service.Start()
 }
 
-// noteArchived waits until the archive has the primary's commits, and records that for the invariant.
+// noteArchived waits until the archive has the primary's commits. It then records the position and the time
+// in l.replica.freshness, against which the replica's reported lag is checked.
 func (l *life) noteArchived(ctx context.Context) (archivedCommit, error) {
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {
@@ -173,7 +180,7 @@ func (l *life) noteArchived(ctx context.Context) (archivedCommit, error) {
 	if c.position, err = walstream.ParseBookmark(synced.Bookmark); err != nil {
 		return c, err
 	}
-	// Record only a commit that every node has, so that a later recovery from any of them keeps it.
+	// Record the commit only once every node has it. It then survives a later "lsnode recover" on any node.
 	for _, n := range l.Nodes {
 		if _, err := client(n).Wait(ctx, testcluster.DatabaseName, synced.Bookmark, checkTimeout); err != nil {
 			return c, fmt.Errorf("wait for commit %s on %s: %w", synced.Bookmark, n, err)
@@ -185,8 +192,9 @@ func (l *life) noteArchived(ctx context.Context) (archivedCommit, error) {
 	return c, nil
 }
 
-// checkArchiveReplica checks that the replica reports a silent main destination. If it can reach the archive, it
-// must catch up and hold the expected rows.
+// checkArchiveReplica checks the replica that follows the archive. If reads from the main destination hang,
+// the replica must report that destination as failing. If either destination shows the current archive, the
+// replica must catch up and hold the expected rows.
 func (l *life) checkArchiveReplica(ctx context.Context) error {
 	r, b := l.replica, l.ledgers[0]
 	archived, err := l.noteArchived(ctx)
@@ -194,7 +202,8 @@ func (l *life) checkArchiveReplica(ctx context.Context) error {
 		return err
 	}
 	if r.main.state == silent {
-		// Sample for a full poll cycle, so that the replica has the chance to claim too much.
+		// With a stale mirror, keep sampling for a full poll cycle. A replica that wrongly trusts the mirror
+		// then has time to report too small a lag.
 		err := r.await(ctx, "report the silent destination", func(s api.Status, _ time.Time) bool {
 			return s.Archive.Places[1].State == api.ArchiveFailing &&
 				(r.mirror.state != stale || time.Since(archived.at) > pollCycle)
@@ -221,7 +230,7 @@ func (l *life) checkArchiveReplica(ctx context.Context) error {
 	return nil
 }
 
-// close stops the replica and returns the violation, if any.
+// close stops the replica. It returns an error if any sampled status understated the replica's lag.
 func (r *replica) close() error {
 	r.stopSampling()
 	r.service.Kill()

@@ -8,7 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// The replica's invariant fails exactly if the reported lag hides an archived commit.
+// freshness.check returns an error if the replica lacks a commit that, by its reported lag, it should have.
+// It accepts a replica that is current or that reports its lag truthfully.
 func TestFreshness(t *testing.T) {
 	now := time.Now()
 	f := freshness{{walstream.Position{Epoch: 2, TXID: 10, Checksum: 1}, now.Add(-time.Second)}}

@@ -15,12 +15,12 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// returnTogether kills all nodes but one, runs "lsnode recover" on the survivor, and then restarts the
-// killed nodes together. Those nodes form a quorum of the old cluster, but none of them may become primary:
-// they must rejoin the survivor.
+// returnTogether kills all nodes but one, runs "lsnode recover" on the survivor, and then restarts the killed
+// nodes together. Those nodes form a quorum of the old cluster, but none of them may become primary: they
+// must rejoin the survivor.
 //
-// If there is an archive, half of the time the survivor is down when they start. They can then learn of the
-// recovery only from the archive.
+// If there is an archive, half of the time the survivor is down when the killed nodes restart. They can then
+// learn of the recovery only from the archive.
 func (l *life) returnTogether(ctx context.Context) error {
 	survivor, err := l.pickNode(ctx)
 	if err != nil {
@@ -103,8 +103,9 @@ func (l *life) startAfterElection(ctx context.Context, recovered *testcluster.No
 }
 
 // checkNeverPrimary returns an error if n became primary although "lsnode recover" had removed it from the
-// cluster. It searches n's event log from the end of the given earlier events to n's next stop. Later
-// events are ignored, because n then rejoins the cluster.
+// cluster. The argument before lists the events that n had logged before it restarted. Only events after
+// those, and before n next stops, are searched. After that stop, n rejoins the cluster and may become
+// primary.
 func checkNeverPrimary(n *testcluster.Node, before []events.Event) error {
 	all, err := recordedEvents(n)
 	for _, e := range all {

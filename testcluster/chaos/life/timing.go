@@ -15,9 +15,10 @@ import (
 // maxStalls is how many times raiseTiming stalls the primary's host before it gives up.
 const maxStalls = 4
 
-// canRaiseTiming reports whether the nodes adapt their timeouts automatically and another node can take
-// over from the primary. All members must also be running, because the cluster changes its timeouts only
-// after every member has confirmed that it supports such a change.
+// canRaiseTiming reports whether the raiseTiming action is possible. The nodes must adapt their timeouts
+// automatically, and another node must be able to take over from the primary. All members must also be
+// running, because the cluster changes its timeouts only after every member has confirmed that it supports
+// such a change.
 func canRaiseTiming(l *life) bool {
 	return l.opts.Timing == "" && canLoseNode(l)
 }

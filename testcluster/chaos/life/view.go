@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// viewState is what a reader finds at a [view].
+// viewState selects what a simulated archive destination (a [view]) shows to the replica that reads it.
 type viewState string
 
 const (
@@ -21,7 +21,8 @@ const (
 	silent viewState = "silent" // a directory in which reading the manifest blocks
 )
 
-// view is an archive destination as the replica sees it: a symbolic link whose target depends on the state.
+// view is a simulated archive destination for the replica that follows the archive. It is a symbolic link
+// that points, depending on state, to the real archive, a stale copy, or a directory in which reads hang.
 type view struct {
 	link, archive string
 	state         viewState
@@ -29,11 +30,13 @@ type view struct {
 	changes       int
 }
 
-// silentFolder is the only folder of a silent view. Its epoch is higher than any real one, so every poll
-// reads its manifest, which is a named pipe.
+// silentFolder is the only epoch folder in a destination that simulates hanging reads. Its epoch is higher
+// than any real one, so the replica reads its manifest at every poll. The manifest is a named pipe, so that
+// read blocks.
 var silentFolder = layout.EpochFolder(testcluster.DatabaseName, 1<<62, true)
 
-// set changes the view's state atomically. A view that is already stale keeps its content, and so gets older.
+// set switches the view to the given state atomically. It does nothing if the view is already in that state,
+// so a stale copy is not refreshed.
 func (v *view) set(state viewState) (err error) {
 	if state == v.state {
 		return nil
