@@ -14,8 +14,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// deployCluster is a webCluster whose nodes supervise their web applications. Each start script runs the
-// release's migration with "lsnode once", and notes the start.
+// deployCluster is a test cluster in which each lsnode supervises a web application. The application's start
+// script runs the release's migration with "lsnode once", and then appends a line about the start to the
+// notes file.
 type deployCluster struct {
 	*webCluster
 	notes notes
@@ -68,8 +69,11 @@ func (w *deployCluster) awaitApplication(n *testcluster.Node, what string, ok fu
 	})
 }
 
-// TestDeploy deploys a release under load, then one with a failing migration, and then one by restarting lsnode
-// on the primary's host. Finally the primary's application keeps crashing.
+// TestDeploy checks three deployments of an application that lsnode supervises. One under load must not fail
+// a request. One with a failing migration must not restart the followers' applications. One by restarting
+// lsnode on the primary's host must migrate exactly once.
+//
+// Finally, the primary's application keeps crashing, and another node must take over.
 func TestDeploy(t *testing.T) {
 	t.Parallel()
 	w := startDeployCluster(t)
@@ -113,7 +117,7 @@ func TestDeploy(t *testing.T) {
 	w.must(primary.Signal(syscall.SIGHUP))
 	w.primary(primary)
 	w.awaitApplication(primary, "failing", func(a api.Application) bool { return a.State == api.ApplicationFailing })
-	w.must(w.WaitSettled(w.ctx)) // the node keeps replicating
+	w.must(w.WaitSettled(w.ctx)) // The node must keep replicating although its application fails.
 }
 
 // TestHostDiesDuringDeploy crashes the primary's host while its application is starting. The deploy must fail

@@ -26,8 +26,8 @@ type archived struct {
 	*world
 	url, dir string
 	token    string   // path of the saved token
-	base     []string // Files that list the commits known to be archived when all nodes were last destroyed.
-	before   int      // Index in records of the first writer started since all nodes were last destroyed.
+	base     []string // Commit record files from before all nodes were last destroyed, limited to commits known to be archived.
+	before   int      // Index in world.records of the first writer started since all nodes were last destroyed.
 }
 
 // newArchived creates a cluster that archives to a local directory.
@@ -123,8 +123,9 @@ func (a *archived) waitArchived(n *testcluster.Node) string {
 	return s.Archived(testcluster.DatabaseName).TXID
 }
 
-// archivedRecords copies the files in which the writers record their commits, and waits until the archive
-// has all of those commits. It returns the paths in a.base followed by the paths of the copies.
+// archivedRecords returns the paths of commit record files that list only archived commits. It copies the
+// writers' current record files, and waits until the archive has all commits made so far. The result is
+// a.base followed by the paths of the copies.
 func (a *archived) archivedRecords(n *testcluster.Node) (copies []string) {
 	a.t.Helper()
 	copies = slices.Clone(a.base)
@@ -139,8 +140,8 @@ func (a *archived) archivedRecords(n *testcluster.Node) (copies []string) {
 	return copies
 }
 
-// checkCommits checks the database at path against the writers' commit records. The database must contain
-// every commit recorded in the files that the parameter sure lists. It must not contain a commit that no
+// checkCommits checks the database at path against the writers' commit records. The argument sure lists
+// record files, and the database must contain every commit in them. It must not contain a commit that no
 // writer recorded, or one that differs from its record.
 func (a *archived) checkCommits(path string, sure []string) {
 	a.t.Helper()

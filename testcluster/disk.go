@@ -97,8 +97,9 @@ const (
 	shutdownNow  = 2
 )
 
-// Fail cuts the power: nothing more is written to the disk, and processes with open files on it get I/O
-// errors. Just before that, it writes back random ranges of random files, as the kernel may do at any time.
+// Fail simulates a power failure: nothing more is written to the disk, and processes with open files on it
+// get I/O errors. Just before that, Fail may flush random ranges of random files, as the kernel can at any
+// time.
 func (d *Disk) Fail(rng *rand.Rand) error {
 	if err := d.writeSome(rng); err != nil {
 		return fmt.Errorf("write a part of disk %s: %w", d.image, err)
@@ -167,8 +168,9 @@ func writeRange(path string, rng *rand.Rand) error {
 
 // PowerOff unmounts the disk if it is mounted. No file on it may be open.
 //
-// It then replaces the image file with a copy, so that the next PowerOn mounts a fresh file system. The old
-// one may stay alive in the kernel, because mount namespaces created since PowerOn still have it mounted.
+// It then replaces the image file with a copy, so that the next PowerOn mounts a separate file system. The
+// old file system may still be active in the kernel, because mount namespaces created since PowerOn have it
+// mounted.
 func (d *Disk) PowerOff() error {
 	if !d.mounted {
 		return nil

@@ -122,8 +122,8 @@ func (c *connections) run(number int, sql string) (r result) {
 	return r
 }
 
-// want runs statements in order on the given connection. It checks that the last statement's result equals
-// the parameter want and that the other statements succeed.
+// want runs statements in order on the connection with the given number. It checks that the last statement's
+// result, formatted as text, equals the expected string, and that the other statements succeed.
 func (c *connections) want(number int, want string, statements ...string) {
 	c.w.t.Helper()
 	for i, sql := range statements {
@@ -252,7 +252,7 @@ func TestCommitSurvivesKill(t *testing.T) {
 			old.Kill()
 		}
 	}
-	old.Kill() // The loop may have ended on a failed commit before it killed the primary.
+	old.Kill() // Kill the primary in case a commit failed, and ended the loop, before the loop could kill it.
 	n := w.primary(old)
 	r := pools[n].run(0, fmt.Sprintf("SELECT count(*) FROM filled WHERE x <= %d", committed))
 	if r.String() != fmt.Sprint(committed) {

@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// takeover waits for the first commit on a node other than old. It returns that node and the time from
-// since, an [app.Clock] reading, to that commit.
+// takeover waits for the first commit on a node other than old. It returns that node, and how long after
+// since (an [app.Clock] time) the commit was made.
 func (w *world) takeover(banks map[*testcluster.Node]*app.Child, old *testcluster.Node, since int64) (*testcluster.Node, time.Duration) {
 	w.t.Helper()
 	n, first, err := testcluster.Heir(w.ctx, banks, old, since)
@@ -39,8 +39,9 @@ func (w *world) startReader(n *testcluster.Node) *app.Child {
 	return w.app(n, "reader", "--forward=false")
 }
 
-// ready waits until the cluster has settled and the primary's writer in banks is committing, and returns
-// the primary. If probers were started (see world.probers), the primary's prober must be committing too.
+// ready waits until the cluster has settled and the writer on the primary is committing. It returns the
+// primary. banks holds each node's writer. If the test has called world.probers, ready also waits for
+// successful test writes on the primary, and records the primary in w.primaries.
 func (w *world) ready(banks map[*testcluster.Node]*app.Child) *testcluster.Node {
 	w.t.Helper()
 	for {
@@ -61,8 +62,9 @@ func (w *world) ready(banks map[*testcluster.Node]*app.Child) *testcluster.Node 
 	}
 }
 
-// keepsWriting waits until c has made n more commits or a write is refused, and reports whether it made the
-// commits. A refusal is always possible, because the primary can change at any time on a busy machine.
+// keepsWriting waits until the writer c has made n more commits or has had a write refused. It reports
+// whether c made the commits. A refusal is always possible, because the primary can change at any time on a
+// busy machine.
 func (w *world) keepsWriting(c *app.Child, n int64) bool {
 	w.t.Helper()
 	from := c.Last()
@@ -135,7 +137,7 @@ func TestPrimaryLost(t *testing.T) {
 	t.Logf("%+v; by the nodes' own count %d, exact: %v", v, reported, exact)
 	low, high := int64(v.Quarantined), int64(v.Quarantined+v.Doubtful)
 	if !exact {
-		// An inexact count may be too low, so check only that it is not 0 if commits are in quarantine.
+		// An inexact count may be too low. Require only that it is not 0 if there are commits in quarantine.
 		low = min(low, 1)
 	}
 	if reported < low || reported > high {

@@ -70,7 +70,8 @@ type smallDiskCluster struct {
 
 func newSmallDiskCluster(t *testing.T) *smallDiskCluster {
 	t.Helper()
-	// Followers vote only in long mode, because on a busy machine voters may elect another primary.
+	// Make the followers nonvoters, except with LSNODE_LONG=1. On a busy machine, voters may elect another
+	// primary.
 	w := started(t, 4*time.Minute, testcluster.Options{
 		Small: smallBytes, Nonvoters: !long(), Args: append([]string{"--log-bytes", fmt.Sprint(64 << 20)}, calm...),
 	})
@@ -109,10 +110,12 @@ func (f *smallDiskCluster) checkRecovery(d *testcluster.SmallDisk) {
 	f.waitReads()
 }
 
-// TestDiskFull fills the data directory disk and the database disk of a follower and of the primary, one at
-// a time. Readers must keep working, and the node must recover automatically once there is space. The node
-// must report the full disk, except when it is the primary's database disk; then the application must get
-// errors.
+// TestDiskFull fills four disks, one at a time: those of the data directory and of the database, on a
+// follower and on the primary. Readers must keep working, and the node must recover automatically once there
+// is space.
+//
+// If the primary's database disk is full, the application must get errors. In the other three cases, the node
+// must report the full disk.
 func TestDiskFull(t *testing.T) {
 	t.Parallel()
 	f := newSmallDiskCluster(t)

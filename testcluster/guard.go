@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// Guards returns the PIDs of the node's guard processes. A running node has one guard, and the guards of
-// earlier processes that were killed may linger briefly.
+// Guards returns the PIDs of the node's guard processes. A running node has one guard. The guard of an
+// earlier lsnode process that was killed may also linger briefly.
 func (n *Node) Guards() []int {
 	var pids []int
 	entries, err := filepath.Glob("/proc/[0-9]*/cmdline")

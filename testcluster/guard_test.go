@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// waitRefused waits until c's count of refused writes exceeds the parameter before. It returns the time
-// elapsed since the given [app.Clock] reading.
+// waitRefused waits until the writer c has had more refused writes than the count given as before. It returns
+// the time elapsed from since, an [app.Clock] time.
 func (w *world) waitRefused(c *app.Child, before, since int64) time.Duration {
 	w.t.Helper()
 	w.waitReport(c, "a refusal", func(r app.Report) bool { return r.Refused > before })
@@ -82,8 +82,8 @@ func TestGuardMakesTakeoverQuick(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// TestGuardIsReplaced checks that a node replaces a guard that dies or hangs and logs the loss, that a
-// graceful shutdown also stops the guard, and that a guard cannot be started by hand.
+// TestGuardIsReplaced checks that a node replaces a guard process that dies or hangs, and logs that. It also
+// checks that a graceful shutdown stops the guard, and that a guard cannot be started by hand.
 func TestGuardIsReplaced(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{})
@@ -113,8 +113,8 @@ func TestGuardIsReplaced(t *testing.T) {
 	}
 }
 
-// TestGuardLeavesSoleVoterOpen checks that a sole voter's database stays writable when lsnode is suspended
-// or killed.
+// TestGuardLeavesSoleVoterOpen checks that the database of a single-node cluster stays writable when lsnode
+// is suspended or killed. No other node can take over, so the guard need not make it read-only.
 func TestGuardLeavesSoleVoterOpen(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 1})

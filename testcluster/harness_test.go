@@ -81,7 +81,8 @@ type world struct {
 	rng     *rand.Rand
 	records []string
 	workers int
-	// Each node's prober, an application that keeps trying to write; nil until probers is called.
+	// probing holds each node's prober, an application that keeps trying to write. It is nil until
+	// world.probers is called.
 	probing   map[*testcluster.Node]*app.Child
 	primaries []*testcluster.Node // Nodes that the test has seen as writable primaries, in order.
 }
@@ -242,9 +243,11 @@ func (w *world) pause(most time.Duration) {
 	time.Sleep(time.Duration(w.rng.Int64N(int64(most))))
 }
 
-// checkSingleWriter fails the test if two nodes were writable at the same time. notes holds, for each node,
-// the file of writable intervals that world.probers returned. To rule out a vacuous pass, it also requires
-// at least two entries in w.primaries and at least as many intervals.
+// checkSingleWriter fails the test if two nodes were writable at the same time. notes maps each node to its
+// file of writable intervals, as returned by world.probers.
+//
+// To rule out a vacuous pass, it also requires that the test has seen at least two primaries (w.primaries),
+// and that there are at least as many intervals as primaries.
 func (w *world) checkSingleWriter(notes map[*testcluster.Node]string) {
 	w.t.Helper()
 	if len(w.primaries) < 2 {

@@ -98,8 +98,8 @@ func TestHistory(t *testing.T) {
 	if f.Cause != "guard" && f.Cause != "lost" || f.Was != second.Name || f.Primary != heir.Name {
 		t.Errorf("failover: %+v", f)
 	}
-	// The last contact with the killed primary must be later than its first write. Do not compare it with the
-	// time of the kill, because the other nodes may read buffered messages after that.
+	// The last contact with the killed primary must not precede that primary's first write. It may be later
+	// than the kill, because the other nodes can still read buffered messages then.
 	if contact.Before(switched) {
 		t.Errorf("the last contact was at %v; it was primary from %v on", contact, switched)
 	}

@@ -30,8 +30,8 @@ func (w *world) epoch(n *testcluster.Node) uint64 {
 	return w.status(n).Epoch
 }
 
-// TestHooks checks that the hooks run during a switchover, a failover and a shutdown, and that the database
-// is already writable or fenced, as appropriate, when they do.
+// TestHooks checks that the hooks run during a switchover, a failover and a shutdown. The database must
+// already be writable when the promote hook runs, and read-only when the demote hook runs.
 func TestHooks(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 3*time.Minute, testcluster.Options{Args: calm})
@@ -79,8 +79,9 @@ func TestHooks(t *testing.T) {
 	t.Logf("told of:\n%s", hookLog.read())
 }
 
-// TestHooksThatFail checks that a hook that hangs or fails delays neither fencing nor promotion, and that
-// with "--hook-failure stepdown" a failed promote hook makes the node hand over.
+// TestHooksThatFail checks that a hook that hangs or fails does not block a switchover: the old primary
+// becomes read-only and the new one is promoted. With "--hook-failure stepdown", a node whose promote hook
+// fails must give up the primary role.
 func TestHooksThatFail(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 3*time.Minute, testcluster.Options{})

@@ -86,9 +86,9 @@ var activities = map[string]activity{
 		}},
 }
 
-// waitUncaptured waits until bank has made five more commits, or until a write is refused because the guard
-// has made the database read-only. The caller has suspended bank's node, so these commits are not
-// replicated.
+// waitUncaptured waits for commits that lsnode does not replicate, because the caller has suspended it. It
+// returns once the writer bank has made five more commits, or the guard has made the database read-only and a
+// write is refused.
 func (w *world) waitUncaptured(bank *app.Child) {
 	w.t.Helper()
 	from := bank.Last()

@@ -11,9 +11,12 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// TestOnlyCopyIsAway kills all three nodes of a cluster with two databases. It deletes one database on two
-// nodes and restarts only those two; their logs are too short to rebuild it. The other database must become
-// writable, and the deleted one must be recovered from the third node when that node returns.
+// TestOnlyCopyIsAway kills all three nodes of a cluster with two databases. On two nodes it deletes one
+// database, and then restarts only those two. Their transaction logs are too short to rebuild the deleted
+// database.
+//
+// The intact database must become writable. The deleted one must be recovered from the third node when that
+// node returns.
 func TestOnlyCopyIsAway(t *testing.T) {
 	if !long() {
 		t.Skip("package node/internal/database shows it without a cluster; LSNODE_LONG=1 runs it with one")

@@ -169,9 +169,11 @@ func TestPausedFailover(t *testing.T) {
 	w.verify()
 }
 
-// highestEpoch returns the highest epoch that the nodes report, skipping the given node. It also checks
-// that they report failover as paused. A node that wins a Raft election raises the epoch even if it then
-// declines to become primary.
+// highestEpoch returns the highest epoch that the nodes other than except report. It also checks that they
+// report failover as paused.
+//
+// A higher epoch shows that an election took place: its winner raises the epoch even if it then declines to
+// become primary.
 func (w *world) highestEpoch(except *testcluster.Node) (highest uint64) {
 	w.t.Helper()
 	for _, n := range w.Nodes {

@@ -84,7 +84,8 @@ func (s Namespace) inside(f func() error) error {
 		}
 		err = f()
 		if unix.Setns(int(home.Fd()), unix.CLONE_NEWNET) == nil {
-			// If switching back failed, the thread stays locked, so that Go discards it when this goroutine exits.
+			// Unlock the thread only if it is back in its own namespace. Go discards a thread that is still
+			// locked when its goroutine exits.
 			runtime.UnlockOSThread()
 		}
 		done <- err
@@ -101,7 +102,7 @@ type Network struct {
 	prefix string
 	hosts  int
 	spaces []string // namespaces for Close to remove
-	relay  *relay   // Forwards packets with a delay between Slow and Quicken; otherwise nil.
+	relay  *relay   // relay delays the packets between hosts. It is nil unless Slow is in effect.
 }
 
 // NetworkMissing returns the reason why a Network cannot be created on this machine, or "" if it can.
@@ -192,13 +193,14 @@ func (n *Network) Space(host int) Namespace {
 // Address returns the IP address of a host.
 func (n *Network) Address(host int) string { return fmt.Sprintf("10.77.0.%d", host) }
 
-// Drop discards all packets that the first host sends to the second, until [Network.Heal] is called.
+// Drop discards all packets from one host to another, until [Network.Heal] is called. The opposite direction
+// is not affected.
 func (n *Network) Drop(from, to int) error {
 	return runTool("ip", "netns", "exec", n.Space(to).name, "nft", "add rule inet cut in ip saddr "+n.Address(from)+" drop")
 }
 
-// Lose randomly discards the given percentage (1 to 100) of the packets that the first host sends to the
-// second, until [Network.Heal] is called.
+// Lose randomly discards the given percentage (1 to 100) of the packets from one host to another, until
+// [Network.Heal] is called. The opposite direction is not affected.
 func (n *Network) Lose(from, to, percent int) error {
 	return runTool("ip", "netns", "exec", n.Space(to).name, "nft",
 		fmt.Sprintf("add rule inet cut in ip saddr %s numgen random mod 100 <= %d drop", n.Address(from), percent-1))
@@ -216,7 +218,7 @@ func (n *Network) Cut(host int) error {
 	return errors.Join(errs...)
 }
 
-// Unplug takes a host's link down. Unlike with Cut, the host's kernel notices.
+// Unplug takes a host's link down. Unlike with [Network.Cut], the host's kernel sees that the link is down.
 func (n *Network) Unplug(host int) error {
 	return runTool("ip", "-n", n.prefix+"-hub", "link", "set", fmt.Sprintf("p%d", host), "down")
 }

@@ -300,7 +300,8 @@ func (n *Node) Terminate(timeout time.Duration) error {
 	}
 }
 
-// WaitExit waits for the node's process to exit and returns its exit error.
+// WaitExit waits until the node's process exits or ctx is done. It returns the process's exit error, which is
+// nil for status 0 or if the node was never started.
 func (n *Node) WaitExit(ctx context.Context) error {
 	p := n.current()
 	if p == nil {
@@ -328,9 +329,8 @@ func (n *Node) Dial(ctx context.Context, network, address string) (net.Conn, err
 // because not every status change produces an event.
 const statusPoll = 25 * time.Millisecond
 
-// WaitFor polls the node's status until cond returns true, ctx is done, or the process exits. Error
-// messages use the parameter what to describe the condition. On error, WaitFor returns the last status that
-// it received.
+// WaitFor polls the node's status until cond returns true. It returns an error, along with the last status
+// received, if ctx is done or the process exits first. The string what describes the condition in that error.
 func (n *Node) WaitFor(ctx context.Context, what string, cond func(Status) bool) (Status, error) {
 	var last Status // most recent successful response
 	for {

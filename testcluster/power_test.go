@@ -22,8 +22,8 @@ import (
 type powerCluster struct {
 	*world
 	cut map[int64]bool // worker IDs of the writers whose host lost power
-	// Commits that must survive any power failure, because a sync covered them or they were visible on a
-	// primary that kept running.
+	// sealed holds the commits that must survive any later power failure: those that a sync has covered, and
+	// those seen on a primary that did not lose power.
 	sealed map[oracle.Key]bool
 }
 
@@ -40,9 +40,9 @@ func (p *powerCluster) host(n *testcluster.Node) *testcluster.Host {
 // chance returns true with probability 1/n.
 func (p *powerCluster) chance(n int) bool { return p.rng.IntN(n) == 0 }
 
-// startSyncing sends sync requests to n in a loop. record is the file in which a writer records its
-// commits. The returned function stops the loop and returns the commits recorded before the last successful
-// sync. Those commits must survive a power failure.
+// startSyncing sends sync requests to n in a loop. record is the file in which a writer records its commits.
+// The returned function stops the loop and returns the commits that were recorded before the last successful
+// sync began. Those commits must survive a power failure.
 func (p *powerCluster) startSyncing(n *testcluster.Node, record string) (sealed func() []oracle.Key) {
 	var (
 		wg   sync.WaitGroup
@@ -81,9 +81,9 @@ func (p *powerCluster) sealVisible(n *testcluster.Node) {
 	}
 }
 
-// load starts a writer on primary that, like most applications, does not fsync its commits. Two times in
-// three it also starts a sync loop. It returns after a random delay. The returned function stops the sync
-// loop, if any, and returns the synced commits.
+// load starts a writer on primary that, like most applications, does not fsync its commits. With probability
+// 2/3 it also starts a loop of sync requests. After a random delay, it returns the writer, its worker ID, and
+// a function that stops the sync loop and returns the synced commits.
 func (p *powerCluster) load(primary *testcluster.Node) (bank *app.Child, worker int64, sealed func() []oracle.Key) {
 	p.t.Helper()
 	// Vary the checkpoint interval. Frequent checkpoints reset the WAL often; rare ones leave many commits in a
@@ -91,7 +91,7 @@ func (p *powerCluster) load(primary *testcluster.Node) (bank *app.Child, worker 
 	every := []string{"20", "200", "1000"}[p.rng.IntN(3)]
 	bank = p.writer(primary, "bank", "--rate", []string{"0", "300"}[p.rng.IntN(2)], "--autocheckpoint", every)
 	sealed = func() []oracle.Key { return nil }
-	if !p.chance(3) { // Skip the sync loop one time in three, so that the node fsyncs its log only after a delay.
+	if !p.chance(3) { // One time in three, request no syncs. The node then fsyncs its log only after a delay.
 		sealed = p.startSyncing(primary, p.records[len(p.records)-1])
 	}
 	p.waitMore(bank, 30)
@@ -191,17 +191,15 @@ func (p *powerCluster) quarantineEntries() (all []quarantineEntry) {
 	return all
 }
 
-// checkQuarantineEntry checks that a quarantined file has at least as many commits as the node had logged.
-// It also updates the map newest, which holds each writer's last surviving commit, from the file's rows.
+// checkQuarantineEntry checks that a quarantined database file has at least as many commits as the node had
+// logged. It also updates newest, which maps each writer to its last surviving commit, from the file's rows.
 //
-// The file must have at least TXID minus epoch rows, where both are from the last logged commit (e.To).
-// Each transaction adds a row, except the first of each epoch. A transaction that lsnode reconstructed by
-// comparing pages may add several.
+// The minimum number of rows is the TXID minus the epoch of the last logged commit (e.To). That is because
+// every transaction adds at least one row, except the first of each epoch.
 //
-// The count is not checked in two cases:
-//   - The cluster has nonvoters (Options.Nonvoters).
-//   - The entry has no log range (From equals To). That file was saved as the power failure left it, before
-//     the log was replayed, so it may lag behind the log without any loss.
+// The count is not checked if the cluster has nonvoters, or if the entry has no log range (e.From equals
+// e.To). In the second case the file was saved as the power failure left it, before the log was replayed. It
+// may then be behind the log although nothing was lost.
 func (p *powerCluster) checkQuarantineEntry(e quarantineEntry, newest map[int64]int64) {
 	p.t.Helper()
 	got, err := oracle.Rows(p.ctx, e.path)
@@ -283,10 +281,11 @@ func (p *powerCluster) allFail() {
 	p.finish(early...)
 }
 
-// TestPowerFails cuts the power under an application that does not fsync its commits. Commits must survive
-// if a sync covered them or they were visible on a primary that kept running. Commits that a node had
-// logged but the cluster lacks must be in quarantine, even if the power failure removed them from that
-// node's database file.
+// TestPowerFails cuts the power of the primary, a follower or all hosts, while an application commits without
+// fsync. A commit must survive if a sync covered it, or if it was seen on a primary that did not lose power.
+//
+// A commit that a node had logged but the cluster lacks must be in quarantine. That holds even if the power
+// failure removed it from the node's database file.
 func TestPowerFails(t *testing.T) {
 	t.Parallel()
 	p := newPowerCluster(t, time.Duration(pick(4, 40))*time.Minute, testcluster.Options{Args: calm})

@@ -95,7 +95,7 @@ func (e *statusError) Error() string { return fmt.Sprintf("%d %.300s", e.code, e
 // visitor simulates a browser that sends requests to random nodes. It checks that it reads its own writes
 // and that its reads never go back in time. It is not safe for concurrent use.
 type visitor struct {
-	deaths bool // Tolerate reads that lack commits seen earlier, because a failover may lose other visitors' commits.
+	deaths bool // If set, a read may show fewer rows than an earlier one, because a failover can lose other visitors' commits.
 	w      *webCluster
 	id     int64
 	rng    *rand.Rand
@@ -171,13 +171,13 @@ func (v *visitor) check(n *testcluster.Node, method string, page app.Page) error
 	return nil
 }
 
-// satisfied reports whether the visitor has done enough to stop: one write, and reads on at least two nodes
-// that the node's own application served.
+// satisfied reports whether the visitor has done enough to stop. It needs one write, and a locally served
+// read on each of two nodes.
 func (v *visitor) satisfied() bool { return v.writes > 0 && len(v.local) > 1 }
 
-// startVisitors starts size simulated browsers. The returned function waits until each one has failed or
-// has made enough requests (see visitor.satisfied), and returns them. Set deaths if the test kills
-// primaries.
+// startVisitors starts size simulated browsers. The returned function stops them and returns them. Before
+// stopping, each browser that has not failed must complete a minimum of requests (see visitor.satisfied). Set
+// deaths if the test kills primaries.
 func (w *webCluster) startVisitors(size int, deaths bool) (end func() []*visitor) {
 	var (
 		wg   sync.WaitGroup

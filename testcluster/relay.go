@@ -62,9 +62,9 @@ func openRelay(hub Namespace, ports int, delay time.Duration) (*relay, error) {
 	return r, nil
 }
 
-// openPort opens a packet socket on the named interface (see packet(7)). Frames on a virtual link may not
-// have their checksum computed yet. The socket therefore reads and writes each frame with a virtio header,
-// which passes that information on.
+// openPort opens a packet socket on the named interface (see packet(7)). The socket reads and writes each
+// frame with a virtio header. Frames on a virtual link may not have their checksum computed yet, and the
+// header tells the receiver so.
 func openPort(name string) (*os.File, error) {
 	link, err := net.InterfaceByName(name)
 	if err != nil {

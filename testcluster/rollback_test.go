@@ -103,7 +103,8 @@ func (a *archived) rollBackUnderLoad(by string) {
 		a.must(err)
 		to = url.Values{"timestamp": {s.Archived(testcluster.DatabaseName).At}}
 	}
-	// The rollback must keep every commit in earlier, and undo at least the commits recorded after this read.
+	// The rollback must keep every commit in the record "earlier". It must undo at least those made between
+	// the records "before" and "undone".
 	before := committed()
 	a.waitMore(bank, 50)
 	a.waitMore(mixed, 20)
@@ -138,8 +139,9 @@ func (a *archived) rollBackUnderLoad(by string) {
 	a.checkPreRollbackState(back.From, undone)
 }
 
-// checkPreRollbackState restores the archive to txid, the last commit before a rollback. The result must
-// contain every commit in undone, the commit record as it was read before that rollback.
+// checkPreRollbackState checks that the state before a rollback can still be restored from the archive. txid
+// is the last commit before the rollback. undone is the writers' commit record from before the rollback, and
+// the restored database must contain all its commits.
 func (a *archived) checkPreRollbackState(txid string, undone *oracle.Record) {
 	a.t.Helper()
 	path := filepath.Join(a.t.TempDir(), "left.db")

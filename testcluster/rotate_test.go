@@ -79,8 +79,8 @@ func (w *world) postWithToken(t secure.Token, n *testcluster.Node) int {
 	return res.StatusCode
 }
 
-// checkToken waits for a token rotation to finish. Every node must then store and accept the new token (the
-// parameter now), and reject the former token.
+// checkToken waits for a token rotation to finish. Every node must then store and accept the new token, given
+// as now, and reject the former token.
 func (w *world) checkToken(now, former secure.Token) {
 	w.t.Helper()
 	for _, n := range w.Nodes {
@@ -244,8 +244,8 @@ func (a *archived) onlyNewTokenRestores(primary *testcluster.Node, first secure.
 	}
 }
 
-// TestRotateTokenThroughKills kills the primary in each phase of a token rotation. All nodes must end up
-// with the new token, and no commit may be lost.
+// TestRotateTokenThroughKills kills the primary in each phase of a token rotation. All nodes must end up with
+// the new token, and every commit must be in the database or in quarantine.
 func TestRotateTokenThroughKills(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 4*time.Minute, testcluster.Options{Args: calm})
@@ -304,9 +304,9 @@ func (w *world) another(not *testcluster.Node) *testcluster.Node {
 	return w.another(not)
 }
 
-// killInPhase waits until the given phase of a token rotation is stalled, and then kills and restarts the
-// primary. The parameter away is the stopped node that stalls the phase, which killInPhase then restarts
-// too. If away is nil, the archive must be what stalls the phase.
+// killInPhase waits until a token rotation is stalled in the given phase, and then kills and restarts the
+// primary. If away is not nil, the phase must be waiting for that stopped node, and killInPhase restarts it
+// too. If away is nil, the phase must be waiting for the archive.
 func (a *archived) killInPhase(phase string, primary, away *testcluster.Node) {
 	a.t.Helper()
 	_, err := primary.WaitFor(a.ctx, "phase "+phase, func(s testcluster.Status) bool {

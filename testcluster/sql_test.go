@@ -71,9 +71,9 @@ func (w *world) post(n *testcluster.Node, path, body string) io.ReadCloser {
 	return resp.Body
 }
 
-// cursor runs a statement through n's cursor endpoint of Hrana, the libSQL HTTP protocol. It returns the
-// numbers of rows and bytes received, and the baton, a token that continues the same session in the next
-// request.
+// cursor runs a statement on n through the cursor endpoint of Hrana, the libSQL HTTP protocol. It returns the
+// numbers of rows and bytes received, and a new baton. A baton is a token that continues the same session in
+// the next request.
 func (w *world) cursor(n *testcluster.Node, baton, sql string) (rows, bytes int, next string) {
 	w.t.Helper()
 	text, err := json.Marshal(hrana.Cursor{Baton: baton, Batch: &hrana.Batch{Steps: []hrana.Step{{Stmt: hrana.Stmt{SQL: &sql}}}}})

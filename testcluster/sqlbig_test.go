@@ -37,8 +37,9 @@ func workerPeak(n *testcluster.Node) (mb int) {
 	return mb
 }
 
-// TestSQLLoadsAndExportsLargeData loads a dump that is one transaction through "lsnode sql" and exports it
-// again. The dump is 20 MB, or 500 MB in long mode, and neither direction may need memory in proportion.
+// TestSQLLoadsAndExportsLargeData loads a dump, as one transaction, through "lsnode sql" and checks that an
+// export returns the same rows. The dump is 20 MB. With LSNODE_LONG=1 it is 500 MB, and no process may use
+// more than 200 MB of memory.
 func TestSQLLoadsAndExportsLargeData(t *testing.T) {
 	t.Parallel()
 	const rowSize, limitMB = 1000, 200

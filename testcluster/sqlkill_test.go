@@ -167,7 +167,7 @@ func TestSQLWhenPrimaryIsKilled(t *testing.T) {
 
 // TestSQLWhenKilledBeforeMajority kills the primary after a commit but before a quorum has it. The client
 // must learn whether the commit survived. If the other voters were dead, the commit must be lost. If they
-// were suspended, it may survive, because they can find it in their socket buffers.
+// were suspended, it may survive, because they can read it from their socket buffers when they resume.
 func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 	t.Parallel()
 	m := newSQLCluster(t)
@@ -212,10 +212,11 @@ func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 	}
 }
 
-// TestSQLWhenTheWayBreaks checks that writes succeed exactly once when a follower forwards them to a
-// healthy primary and the path breaks. First the follower's connection to the primary breaks during a
-// statement, outside and inside a transaction. Then the follower dies and the client continues through
-// another node.
+// TestSQLWhenTheWayBreaks sends writes through a follower to a healthy primary, and interrupts the
+// forwarding. Each write must succeed exactly once.
+//
+// First the follower's connection to the primary breaks during a statement, both outside and inside a
+// transaction. Then the follower dies, and the client commits through another node.
 func TestSQLWhenTheWayBreaks(t *testing.T) {
 	t.Parallel()
 	m := newSQLCluster(t)

@@ -95,7 +95,8 @@ func (p *project) composeIn(ctx context.Context, args ...string) (string, error)
 		return "", err
 	}
 	file := filepath.Join(root, "docker-compose.yml")
-	if _, err := os.Stat(file); err != nil { // The Stat makes "go test" rerun the test when the file changes.
+	// Stat the file, so that "go test" does not reuse a cached result after the file has changed.
+	if _, err := os.Stat(file); err != nil {
 		return "", err
 	}
 	argv := append(append([]string{}, p.tool...), "--project-name", p.name, "--project-directory", root, "--file", file)

@@ -70,8 +70,8 @@ func remove(t *testing.T, image string) {
 	}
 }
 
-// buildBinaries fills dir with the files that the compile stages would produce, and returns the base image
-// that they need.
+// buildBinaries fills dir with the files that the Dockerfile's compile stages would produce. It returns the
+// name of a base image on which those binaries can run.
 func buildBinaries(t *testing.T, ctx context.Context, root, dir string) (base string) {
 	t.Helper()
 	out, s3 := filepath.Join(dir, "build"), filepath.Join(dir, "build-s3")

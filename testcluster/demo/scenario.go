@@ -18,8 +18,8 @@ const (
 	appKillDelay = 300 * time.Millisecond // how long the applications keep running after their node is killed
 )
 
-// scenario holds the state of one demo run. One goroutine runs the steps. Another draws the status table
-// and reads the maps s.writers and s.readers, so changing those maps requires screen.mu.
+// scenario holds the state of one demo run. One goroutine runs the steps. Another draws the status table and
+// reads the maps s.writers and s.readers, so s.screen.mu must be held to change those maps.
 type scenario struct {
 	*testcluster.Cluster
 	two     bool   // two hosts and a voting archive
@@ -112,8 +112,8 @@ func (s *scenario) startApps(n *testcluster.Node) (err error) {
 	if err != nil {
 		return err
 	}
-	// A failover may discard commits that had not reached a quorum, so a reader can legitimately see an older
-	// state then. Disable the check for monotonic reads.
+	// --forward=false lets the reader see an older state than before. That is legitimate after a failover,
+	// which may discard commits that had not reached a quorum.
 	s.readers[n.Name], err = s.Apps.Start("reader", "--db", db, "--rate", "500", "--forward=false")
 	return err
 }

@@ -18,8 +18,8 @@ func (s *scenario) words(three, two string) string {
 	return three
 }
 
-// waitArchiveVote waits until the archive is the third voter, so that one host may fail. It does nothing
-// with three nodes.
+// waitArchiveVote waits until the archive is the third voter, so that one host may fail. It does nothing in
+// the three-node demo.
 func (s *scenario) waitArchiveVote(ctx context.Context) error {
 	if !s.two {
 		return nil
@@ -37,8 +37,8 @@ func (s *scenario) waitArchiveVote(ctx context.Context) error {
 	return nil
 }
 
-// checkSync checks that, with one of two hosts left, a sync stores the latest commit in two locations: that
-// host and the archive. It does nothing with three nodes.
+// checkSync runs "lsnode sync" after one of the two hosts was killed. It checks that the latest commit is
+// still stored in two locations: the remaining host and the archive. It does nothing in the three-node demo.
 func (s *scenario) checkSync(ctx context.Context) error {
 	if !s.two {
 		return nil

@@ -15,7 +15,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// consumer keeps a mirror of one database from events alone. It is safe for concurrent use.
+// consumer rebuilds the rows of one database from change events alone. It is safe for concurrent use.
 type consumer struct {
 	name     string
 	database string
@@ -35,7 +35,8 @@ func newConsumer(name, database string, filter []string) *consumer {
 	return &consumer{name: name, database: database, filter: filter, tables: tables{}}
 }
 
-// apply applies an event to the mirror and returns its decoded data.
+// apply applies an event to the consumer's copy of the rows and returns the event's decoded data. It records
+// the first invalid event in c.violation.
 func (c *consumer) apply(change api.Change) (e event) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -66,13 +67,14 @@ func (c *consumer) apply(change api.Change) (e event) {
 	return e
 }
 
-// quietLimit is how long to wait for another event when a mirror has the last commit but still differs from
-// the database. The wait is needed because a snapshot may still be in progress.
+// quietLimit is how long to wait for another event when a consumer has received the last commit but its rows
+// still differ from the database. A snapshot of existing rows may still be in progress then.
 const quietLimit = 15 * time.Second
 
-// compare returns an error if the mirror differs from want or has received an invalid event. It also
-// reports whether the caller should stop waiting for more events. That is so after a match or an invalid
-// event, or if the mirror has the last commit and no event has arrived for quietLimit.
+// compare returns an error if the consumer's rows differ from want, or if it has received an invalid event.
+//
+// final is true if waiting for more events cannot change the result. That is so if the rows match, if an
+// event was invalid, or if the consumer has the last commit and no event has arrived for quietLimit.
 func (c *consumer) compare(want tables) (final bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -130,8 +132,8 @@ type sink struct {
 	delay     time.Duration // Delay before each response, so that new commits arrive while a snapshot is being sent.
 }
 
-// service is the HTTP server that receives the webhooks of all sinks. It drops duplicates by message ID,
-// with one set of IDs for all sinks, as a JetStream stream shared by those sinks would.
+// service is the HTTP server that receives the webhooks of all sinks. It drops duplicates by message ID. All
+// sinks share one set of IDs, as they would if they published to one NATS JetStream stream.
 type service struct {
 	sinks []sink
 

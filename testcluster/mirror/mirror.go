@@ -34,8 +34,8 @@ type Mirror struct {
 	Moves        int      // number of times that Follow has moved on to the next node
 	Begins       int      // number of "begin" events, each of which starts a full snapshot
 	BeginReasons []string // the reason given in each "begin" event
-	// CRC-32 of each change event, by event ID. Events that belong to a snapshot or combine several commits are
-	// excluded.
+	// Events maps the ID of each change event to the CRC-32 of its data. It excludes events that belong to a
+	// snapshot or combine several commits.
 	Events map[string]uint32
 	Proved int // number of times that a mirrored table matched the checksum stored by the writer
 
@@ -68,9 +68,9 @@ var ErrWrong = errors.New("the changes don't add up")
 // errReached stops the stream once the target position is reached.
 var errReached = errors.New("reached")
 
-// Follow streams changes from nodes[first] and moves to the next node whenever the stream ends. It returns
-// nil when ctx is done. If the callback until is not nil, Follow also returns nil on reaching the position
-// that the callback returns. Any error wraps [ErrWrong].
+// Follow applies the change stream of nodes[first], and moves to the next node whenever the stream ends. It
+// returns nil when ctx is done. If until is not nil, Follow also returns nil once the mirror has reached the
+// position that until returns. Any error wraps [ErrWrong].
 func (m *Mirror) Follow(ctx context.Context, nodes []*testcluster.Node, first int,
 	until func() walstream.Position) error {
 	for i := first; ctx.Err() == nil; i++ {

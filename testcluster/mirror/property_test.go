@@ -141,8 +141,8 @@ func newWorld(t *testing.T, seed uint64) *world {
 }
 
 // emptyFirstDatabase waits until the webhook sinks are set up, and then drops the tables that the cluster
-// started with. Sinks without from=start never receive the existing rows of those tables, so they could not
-// match the database.
+// started with. A sink configured without from=start never receives rows that already existed, so it could
+// not match a database that kept those tables.
 func (w *world) emptyFirstDatabase() {
 	w.await("set up the sinks", func() error {
 		st, err := w.client(w.primary).Status(w.ctx)
@@ -215,8 +215,9 @@ func (w *world) run(t *testing.T, s step) {
 	}
 }
 
-// migrate applies a step's migration and then its cluster event, such as a failover, if it has one. In that
-// case it first stalls the webhook responses, so that the event can interrupt a delivery.
+// migrate applies a step's migration. If the step has a cluster event, such as a failover, migrate then
+// injects it. Webhook responses are stalled from before the migration, so that the event can interrupt a
+// delivery.
 func (w *world) migrate(d *database, t *table, s step) {
 	if s.disturb != nil {
 		resume := w.service.stall(w.rng.IntN(20))
@@ -228,8 +229,9 @@ func (w *world) migrate(d *database, t *table, s step) {
 	}
 }
 
-// readInto leaves c in the middle of a snapshot. It connects c to a random node and disconnects after the
-// given number of rows of the table. If c's filter excludes the table, c reads the whole snapshot.
+// readInto leaves c in the middle of a snapshot, the initial transfer of all existing rows. It connects c to
+// a random node and disconnects after the given number of rows of the table. If c's filter excludes the
+// table, c reads the whole snapshot.
 func (w *world) readInto(c *consumer, table string, rows int) {
 	node, bookmark := pick(w.rng, w.clients), w.sync(c.database)
 	w.await("start a snapshot", func() error {

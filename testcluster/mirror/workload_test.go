@@ -67,7 +67,8 @@ func (s *schema) newColumn(declaration string) column {
 }
 
 // create returns a new table and the statements that create and fill it, replacing any table of that name.
-// The statements also delete the oldest third of the rows, so that a rebuild or VACUUM changes the rowids.
+// The statements also delete the oldest third of the rows. That leaves a gap in the rowids, so a later
+// rebuild or VACUUM can renumber them.
 func (s *schema) create(name, key string, rows int) (*table, []string) {
 	statements := s.drop(name)
 	t := &table{name: name, key: key}
@@ -167,8 +168,8 @@ func (s *schema) tuple(t *table, n int) string {
 	return text + ")"
 }
 
-// write returns a statement that changes a few rows of t. It leaves most rows alone: a change event resends
-// its row, which would hide that a consumer had lost that row.
+// write returns a statement that changes a few rows of t. It leaves most rows alone on purpose. Every change
+// sends the whole row to the consumers again, which would hide a bug that had lost the row.
 func (s *schema) write(t *table) string {
 	n := 1 + s.rng.IntN(t.serial)
 	switch s.rng.IntN(5) {

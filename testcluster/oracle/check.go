@@ -36,8 +36,8 @@ func (f Found) Err() error {
 
 func firstFew(keys []Key) []Key { return keys[:min(5, len(keys))] }
 
-// Check compares the database at path with the record, row by row. It opens the
-// file as an ordinary reader and changes nothing.
+// Check compares the database at path with the record, row by row. It opens the file as an ordinary SQLite
+// client and changes no rows.
 func (r *Record) Check(ctx context.Context, path string) (Found, error) {
 	rows, err := Rows(ctx, path)
 	if err != nil {
@@ -111,9 +111,9 @@ func Quarantined(dataDir string) ([]string, error) {
 	return paths, nil
 }
 
-// Rows returns the CRC-32 of the payload of each register row in the database at path. It recomputes each
-// CRC and returns an error if the row's crc column differs. It opens the file as an ordinary reader and
-// changes nothing.
+// Rows returns the CRC-32 of the payload of each row of the table "register" in the database at path. It
+// recomputes each CRC and returns an error if the row's crc column differs. It opens the file as an ordinary
+// SQLite client and changes no rows.
 func Rows(ctx context.Context, path string) (rows map[Key]uint32, err error) {
 	if _, err := os.Stat(path); err != nil {
 		return nil, fmt.Errorf("read register: %w", err)

@@ -69,8 +69,8 @@ func (l *Log) writeEntry(format string, args ...any) error {
 	return nil
 }
 
-// Key identifies a row of the table "register", to which every test commit adds one row, by writer ID and
-// sequence number.
+// Key identifies a test commit by writer ID and sequence number. It is also the primary key of the row that
+// the commit adds to the table "register".
 type Key struct {
 	Worker, Seq int64
 }

@@ -35,7 +35,7 @@ func (r Row) Sum() (sum uint32) {
 	for column, value := range r {
 		sum += crc32.ChecksumIEEE(fmt.Append(nil, column, "=", value))
 	}
-	// Hash the sum again. Callers add up the row checksums, so swapping values between rows would otherwise go
-	// undetected.
+	// Hash the sum again. Callers add up the checksums of all rows, and a plain sum would stay the same if two
+	// rows swapped the values of a column.
 	return crc32.ChecksumIEEE(fmt.Append(nil, sum))
 }

@@ -13,16 +13,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Ports are chosen below Linux's ephemeral range, which starts at 32768. An outgoing connection could take
-// an ephemeral port before the server first binds it or while the server is restarting.
+// first and last delimit the ports to choose from. They are below Linux's ephemeral range, which starts at
+// 32768 by default. An outgoing connection could take an ephemeral port while the server that needs it is not
+// listening.
 const first, last = 10_000, 32_767
 
 // tries is the maximum number of random ports that Free tests.
 const tries = 1000
 
 // reserved holds the ports allocated to this process. A port is often unbound for a long time, before its
-// server starts or after it is killed. To exclude other processes, each port is reserved by locking one
-// byte of a shared file. The locks are released when the process exits.
+// server starts or after it is killed, so another test process could pick it. To prevent that, each port is
+// reserved by locking one byte of a shared file. The locks are released when the process exits.
 var reserved struct {
 	sync.Mutex
 	file  *os.File // opened on first use

@@ -53,8 +53,8 @@ func build(ctx context.Context, module, pkg string, flags []string) (string, err
 	return "", errors.New("the Go command doesn't keep what it has linked")
 }
 
-// ownTags returns the -tags flag that this process was built with, if any. A test and the binary that it
-// starts then have the same SQLite features, and SQLite is compiled only once.
+// ownTags returns the -tags flag that this process was built with, if any. Building the binary under test
+// with the same tags gives it the same SQLite features as the test, and compiles SQLite only once.
 func ownTags() []string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, s := range info.Settings {
@@ -120,7 +120,8 @@ func inputs(ctx context.Context, module, pkg string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	// go.mod is always an input. If pkg comes from a dependency, it is the only one, since it pins the version.
+	// go.mod is always an input. If pkg comes from a dependency, go.mod is the only input, because it pins
+	// that dependency's version.
 	paths := []string{filepath.Join(module, "go.mod")}
 	for line := range strings.Lines(out) {
 		if path := strings.TrimSuffix(line, "\n"); path != "" {

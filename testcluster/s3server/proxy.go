@@ -232,8 +232,8 @@ func (p *Proxy) handler() http.Handler {
 	})
 }
 
-// detached buffers the body of r and returns a copy of r that survives a client disconnect. Only the
-// returned function cancels the copy. If the body is incomplete, detached returns nil.
+// detached buffers the body of r and returns a copy of r that is not canceled when the client disconnects.
+// The returned function cancels the copy. If the body is incomplete, detached returns nil.
 func detached(r *http.Request) (late *http.Request, done context.CancelFunc) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {

@@ -44,7 +44,7 @@ func (c client) printed(stdout io.Reader) (all []result) {
 	return all
 }
 
-// file runs the unit as a script on the standard input of "lsnode sql".
+// file runs the statements u as a script on the standard input of "lsnode sql".
 func (c client) file(u unit) (o outcome) {
 	var stdout, stderr bytes.Buffer
 	cmd := c.command()
@@ -56,8 +56,9 @@ func (c client) file(u unit) (o outcome) {
 	return o
 }
 
-// terminal pastes the unit into "lsnode sql" on a pseudoterminal. The outcome's failure holds everything
-// that the terminal has shown.
+// terminal pastes the statements u into an interactive "lsnode sql" on a pseudoterminal. Errors cannot be
+// told apart from other output there, so the outcome's failure field holds everything that the terminal has
+// shown.
 func (c client) terminal(u unit) outcome {
 	screen, device := c.openTerminal()
 	defer screen.Close()

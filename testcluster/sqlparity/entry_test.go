@@ -67,7 +67,7 @@ func (s statement) hrana() *hrana.Stmt {
 	return stmt
 }
 
-// batch returns a batch that stops at the first error.
+// batch converts the statements to a Hrana (libSQL protocol) batch that stops at the first error.
 func (u unit) batch() *hrana.Batch {
 	b := new(hrana.Batch)
 	for i, s := range u {
@@ -98,7 +98,8 @@ func (c client) closeStream(baton string) {
 	c.post("v3/pipeline", hrana.Pipeline{Baton: baton, Requests: []hrana.Request{{Type: "close"}}})
 }
 
-// pipeline sends each statement in a request of its own, on one stream.
+// pipeline sends each statement in a separate request to the Hrana (libSQL protocol) pipeline endpoint. All
+// requests use one session.
 func (c client) pipeline(u unit) (o outcome) {
 	var response struct {
 		Baton   string
@@ -121,7 +122,8 @@ func (c client) pipeline(u unit) (o outcome) {
 	return o
 }
 
-// cursor sends the unit as two cursors on one stream, so that a transaction spans both.
+// cursor sends the statements to the Hrana (libSQL protocol) cursor endpoint. It splits them into two
+// requests on one session, so that a transaction spans both.
 func (c client) cursor(u unit) (o outcome) {
 	var head struct{ Baton string }
 	for _, part := range []unit{u[:len(u)/2], u[len(u)/2:]} {
@@ -176,7 +178,7 @@ func (c client) v1Batch(u unit) (o outcome) {
 	return o
 }
 
-// statements uses POST /db/NAME/, which must stop at the first error by itself.
+// statements sends all statements in one request to POST /db/NAME/. The server must stop at the first error.
 func (c client) statements(u unit) (o outcome) {
 	var all []any
 	for _, s := range u {
@@ -238,8 +240,9 @@ func (c client) exec(u unit) outcome {
 	return runShell(c.t, c.node.DB(c.database), ".load "+c.library+"\n"+c.setup, unit{call})
 }
 
-// asExec converts the expected outcome to that of lsnode_exec, which returns the first value of the first
-// row, NULL for a query without rows, or else the number of changed rows.
+// asExec converts the outcome expected from plain SQLite into the one expected from the SQL function
+// lsnode_exec. That function returns the first value of the first row, NULL for a query without rows, or else
+// the number of changed rows.
 func asExec(u unit, want outcome) outcome {
 	if want.failure != "" {
 		return want
@@ -252,7 +255,7 @@ func asExec(u unit, want outcome) outcome {
 	} else if u[0].changesRows() {
 		value = r.changed
 	} else if strings.HasPrefix(u[0].sql, "CREATE VIRTUAL") {
-		value = anything{} // the module's own inserts may count
+		value = anything{} // Accept any count, because it may include rows that the virtual table's module inserts.
 	}
 	return outcome{results: []result{{rows: [][]any{{value}}}}}
 }

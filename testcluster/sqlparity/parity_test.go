@@ -37,7 +37,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// entryPoint is one way to send SQL to a node. Each has a database of the same name.
+// entryPoint is one way to send SQL to a node. Each entry point is tested on its own database, which is named
+// after it.
 type entryPoint struct {
 	name   string
 	run    func(client, unit) outcome
@@ -123,12 +124,14 @@ func TestSameAsSQLite(t *testing.T) {
 	}
 }
 
-// checkScript runs one seed's script in the shell and through an entry point. It compares each unit's
-// outcome, and then the shell's database with the follower's replica and with a dump of that replica.
+// checkScript generates a script from seed, and runs it both in the sqlite3 shell and through the entry point
+// e. It compares the outcomes of each group of statements. At the end, it compares the shell's database with
+// the follower's replica and with a dump of that replica.
 func checkScript(c client, e entryPoint, seed uint64) {
 	t := c.t
 	g := generator{rand.New(rand.NewPCG(seed, 0)), fmt.Sprintf("s%x_", seed)}
-	c.setup = "PRAGMA foreign_keys=ON;" // lsnode's default, except in lsnode_exec, which uses its caller's setting
+	// Match lsnode's default. lsnode_exec instead uses its caller's setting, so it is tested both ways.
+	c.setup = "PRAGMA foreign_keys=ON;"
 	if e.name == "exec" && seed%2 == 1 {
 		c.setup = ""
 	}
@@ -139,11 +142,12 @@ func checkScript(c client, e entryPoint, seed uint64) {
 		case e.name == "exec":
 			want = asExec(u, want)
 		case e.name == "terminal" && want.failure != "":
-			u = u[:len(want.results)+1] // an interactive shell continues after an error, so the user must stop
+			// An interactive shell continues after an error, so send nothing after the failing statement.
+			u = u[:len(want.results)+1]
 		}
 		got := e.run(c, u)
 		if e.name == "terminal" && want.failure == "" && len(got.results) == len(u) {
-			got.failure = "" // the screen holds only prompts and the echo
+			got.failure = "" // There was no error: the captured screen output holds only prompts, echoed input and results.
 		}
 		if difference := compare(u, got, want, e.name != "exec"); difference != "" {
 			t.Fatalf("%.3000s\nin\n%.3000s", difference, u.text())
