@@ -78,8 +78,8 @@ func (h *hosts) writeFile(name, text string, mode os.FileMode) {
 	}
 }
 
-// run runs hosts.sh and returns its output. The argument lost makes one SSH call fail: "-N" fails call
-// number N before it runs, "+N" fails it afterwards, and "" fails none.
+// run runs hosts.sh and returns its output. The argument lost simulates a broken SSH connection. "-N" fails
+// the Nth SSH call before its command runs, "+N" fails it after the command has run, and "" fails no call.
 func (h *hosts) run(lost string, argv ...string) (output string, err error) {
 	h.t.Helper()
 	ssh, err := filepath.Abs(filepath.Join("testdata", "ssh"))
@@ -174,8 +174,8 @@ func TestHosts(t *testing.T) {
 	}
 }
 
-// hosts.sh accepts SSH aliases, private addresses, flags with separate values and a .env file from Windows.
-// Later runs keep the addresses, and a reinstalled host gets the settings of a member.
+// hosts.sh accepts SSH aliases, private addresses, flags with separate values and a .env file from Windows. A
+// later run keeps the hosts' addresses, and a newly added host gets the settings of an existing member.
 func TestHostsInput(t *testing.T) {
 	h := newHosts(t)
 	h.writeFile("app.env", "\ufeff# keys\r\nexport API_KEY='hunter2 $x' # test\r\n", 0o600)
@@ -289,8 +289,8 @@ func (h *hosts) verifyUnit(files map[string]string) {
 	}
 }
 
-// If any SSH call fails, before or after it takes effect, repeating the command gives the same result as an
-// uninterrupted run.
+// If an SSH call fails, before or after it takes effect, repeating the command gives the same result as an
+// uninterrupted run. The test tries three random failures, or all of them with LSNODE_LONG=1.
 func TestHostsInterrupted(t *testing.T) {
 	h := newHosts(t)
 	h.mustRun(h.argv...)

@@ -54,8 +54,8 @@ func TestSwitchoverFailsNoSQL(t *testing.T) {
 	w.checkSQL(w.primary(), fmt.Sprint("n\n", written.Load()), "SELECT count(*) AS n FROM notes")
 }
 
-// TestLargeSQLResponse checks that a response that the nodes stream arrives whole through every node, also if
-// its request committed.
+// TestLargeSQLResponse checks that a 1 MB SQL response, which the nodes stream, arrives complete through
+// every node. It covers both a read and a write.
 func TestLargeSQLResponse(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: calm})
@@ -74,8 +74,9 @@ func TestLargeSQLResponse(t *testing.T) {
 	}
 }
 
-// TestUnconfirmedSQLWrite loses one of two data nodes in a cluster with a witness. The primary then commits a
-// write that no quorum can confirm, and must not report that the write had no effect.
+// TestUnconfirmedSQLWrite kills one of two data nodes in a cluster with a witness. The primary then commits a
+// write that no quorum can confirm. It must report the outcome as unknown, and not claim that the write had
+// no effect.
 func TestUnconfirmedSQLWrite(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 3, Args: calm})

@@ -12,9 +12,10 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// TestCopyFollowsArchive checks that a standby ("lsnode restore --follow") that reads only the archive
-// keeps up across a failover and a rollback, and that its reader never sees a partial commit. After the
-// cluster is destroyed, the standby is promoted and must accept writes.
+// TestCopyFollowsArchive checks that a standby ("lsnode restore --follow"), which reads only the archive,
+// keeps up across a failover and a rollback. During the failover, a reader of the standby must see neither a
+// partial commit nor an older state. After the cluster is destroyed, the standby is promoted and must accept
+// writes.
 func TestCopyFollowsArchive(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 2*time.Minute, testcluster.Options{})

@@ -133,7 +133,7 @@ func (s *steps) at(commit int) (begun, done time.Time) {
 	return s.begun[commit], s.done[commit]
 }
 
-// before returns the last commit that had started by time t.
+// before returns the number of the last commit that had started by time t, or 0 if there is none.
 func (s *steps) before(t time.Time) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -148,7 +148,7 @@ func (s *steps) before(t time.Time) int {
 func (s *steps) txid(commit int) string { return strconv.FormatUint(s.base+uint64(commit), 10) }
 
 // check fails the test unless the restored database r has exactly the rows expected at its TXID. It returns
-// the number of the writer's commit that has that TXID.
+// the number of the commit with that TXID, counting the writer's commits from 1.
 func (s *steps) check(t *testing.T, r restored) int {
 	t.Helper()
 	txid, err := strconv.ParseUint(r.TXID, 16, 64)

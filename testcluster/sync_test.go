@@ -70,9 +70,9 @@ type syncClients struct {
 	ends  []error       // final result of each finished client; guarded by mu
 }
 
-// startSyncClients starts count clients on n, which insert rows and sync after each insert. A client stops
-// at its first error, or after the number of rows given by the parameter most, unless that is 0. The
-// counter next supplies the row numbers.
+// startSyncClients starts count clients on n, which insert rows and sync after each insert. Each client stops
+// at its first error. If most is not 0, each client also stops after that many rows. The counter next
+// supplies the row numbers.
 func (w *world) startSyncClients(n *testcluster.Node, count, most int, next *atomic.Int64) *syncClients {
 	w.t.Helper()
 	c := &syncClients{grown: make(chan struct{})}
@@ -274,8 +274,8 @@ func TestSyncedSurvivesPrimary(t *testing.T) {
 	}
 }
 
-// TestVotersUnderSyncs checks that joining nodes become voters under a continuous stream of syncs. The
-// existing voters keep acknowledging new commits, so a joining node is nearly always slightly behind.
+// TestVotersUnderSyncs checks that joining nodes become voters under a continuous stream of syncs. That is
+// the hard case: new commits keep being acknowledged, so a joining node is nearly always slightly behind.
 func TestVotersUnderSyncs(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{Args: calm})

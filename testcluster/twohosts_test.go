@@ -42,8 +42,8 @@ func (a *twoHosts) waitVoting() (primary, other *testcluster.Node) {
 }
 
 // syncRows starts clients on n and waits until they have synced the given number of rows. The clients
-// continue until n dies or is deposed. The returned function waits for that and adds their synced rows to
-// a.rows.
+// continue until n dies or is no longer primary. The returned function waits for the clients to stop, and
+// adds their synced rows to a.rows.
 func (a *twoHosts) syncRows(n *testcluster.Node, rows int) (end func()) {
 	a.t.Helper()
 	c := a.startSyncClients(n, 3, 0, &a.next)
@@ -112,7 +112,8 @@ func (a *twoHosts) dieInTurn() {
 	a.t.Logf("%d rows are synced", len(a.rows))
 }
 
-// second returns its second argument, so that a (node, error) result can be passed to must.
+// second returns its second argument. It lets a test check only the error of a call that returns (node,
+// error).
 func second(_ *testcluster.Node, err error) error { return err }
 
 // TestTwoHostsApart checks that two partitioned hosts are never writable at the same time. The primary
@@ -148,9 +149,11 @@ func TestTwoHostsApart(t *testing.T) {
 	t.Logf("%d rows are synced", len(a.rows))
 }
 
-// TestTwoHostsLost syncs commits while one host is down. The archive then stores them as the third voter,
-// but regular archiving has not uploaded them yet. After both hosts are destroyed, a restore, a promoted
-// standby and a node bootstrapped from the archive must all have those commits.
+// TestTwoHostsLost syncs commits while one of two hosts is down. The archive, as the third voter, then stores
+// these commits before regular archiving has uploaded them.
+//
+// The test then destroys both hosts. A restore, a promoted standby and a node bootstrapped from the archive
+// must all have the commits.
 func TestTwoHostsLost(t *testing.T) {
 	t.Parallel()
 	o := twoHostOptions()
@@ -171,8 +174,8 @@ func TestTwoHostsLost(t *testing.T) {
 	first.Crash()
 	end()
 	a.must(second(a.WaitPrimary(a.ctx, first)))
-	// These rows reach the archive only through its vote, because the new primary has not uploaded a segment
-	// yet.
+	// Regular archiving does not run during this test, so these rows reach the archive only because it stores
+	// synced commits as a voter.
 	end = a.syncRows(last, 20)
 	last.Crash()
 	end()

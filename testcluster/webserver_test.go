@@ -53,12 +53,12 @@ func (w *webCluster) nginx(path string) string {
 	return address
 }
 
-// caddyfile adapts the documented Caddy configuration with the given number, writes it to a file and
-// returns the path. Caddy will listen on address. Each example upstream, 10.0.0.N:port, is replaced by that
-// node's address in the map named behind.
+// caddyfile adapts a Caddy configuration from the documentation, writes it to a file and returns the path.
+// number selects the code block, counted from 0. Caddy will listen on address. Each example upstream,
+// 10.0.0.N:port, is replaced by behind[node N].
 //
-// In the test all nodes share one IP address, and Caddy uses a single health check port. All health checks
-// therefore go to one node, the parameter health.
+// All health checks go to the node health. Caddy uses one health check port for all upstreams, and in the
+// test all nodes share one IP address.
 func (w *webCluster) caddyfile(number int, address, port string, behind map[*testcluster.Node]string, health *testcluster.Node) string {
 	w.t.Helper()
 	config := w.snippet("caddy", number)
@@ -81,8 +81,9 @@ func (w *webCluster) behind(address string) *webCluster {
 	return b
 }
 
-// checkBookmarkCookie checks that server forwards the bookmark cookie in both directions. This needs an
-// explicit check, because replication is too fast for a lost cookie to show up as a stale read.
+// checkBookmarkCookie checks that the web server at address forwards lsnode's bookmark cookie in both
+// directions. The cookie records a client's last write, for read-your-writes consistency. Replication in the
+// test is too fast for a lost cookie to cause a stale read, so this needs an explicit check.
 func (w *webCluster) checkBookmarkCookie(server, address string, primary *testcluster.Node) {
 	w.t.Helper()
 	jar, err := cookiejar.New(nil)
@@ -101,9 +102,11 @@ func (w *webCluster) checkBookmarkCookie(server, address string, primary *testcl
 	}
 }
 
-// documented reports whether failed, the description of a failed request, is a failure that the
-// documentation allows for the named web server after the primary dies. A write with an unknown outcome
-// gets 502, and Caddy before 2.7.5 rejects writes with 503 while it knows of no healthy node.
+// documented reports whether the documentation allows a request to fail this way after the primary dies.
+// server names the web server, and failed describes the request and its error.
+//
+// Only writes may fail. They get 502 if the outcome is unknown. Caddy before 2.7.5 also returns 503 while it
+// knows of no healthy node.
 func documented(server, failed string) bool {
 	return strings.HasPrefix(failed, http.MethodPost) &&
 		(strings.Contains(failed, ": 502 ") || server == "Caddy" && strings.HasSuffix(failed, ": 503 "))

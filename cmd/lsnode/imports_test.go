@@ -14,9 +14,9 @@ import (
 
 const module = "github.com/lsnode/lsnode/"
 
-// clusterBase lists the packages of this module that the higher-level subpackages of cluster, such as
-// member and joining, may all import. An entry covers a package and its subpackages; the suffix " itself"
-// excludes the subpackages.
+// clusterBase lists the packages that every higher-level subpackage of cluster, such as member or joining,
+// may import. An entry covers a package and its subpackages. An entry that ends in " itself" covers only the
+// package.
 var clusterBase = []string{
 	"cluster/aligned", "cluster/archivevoter", "cluster/consensus", "cluster/discover", "cluster/gossip", "cluster/identity", "cluster/internal",
 	"cluster/lease", "cluster/mux", "cluster/promote", "cluster/rpc", "cluster/secure", "cluster/state", "walstream itself", "walstream/durable", "walstream/notify", "walstream/rawio",
@@ -69,8 +69,9 @@ var nodeLayers = [][]string{
 	{"internal/host", "internal/units", "events", "quarantine", "sql/hrana", "sqldriver", "web", "extension/native",
 		"internal/cdc/debezium"},
 	{"api", "child", "proxy", "internal/database/dbtest"},
-	// Packages fanout and changelog are in a lower layer than their parent directories, because config imports
-	// them to validate settings, and database notifies fanout of each commit.
+	// Packages fanout and changelog are in a lower layer than their parent directories, because lower layers
+	// use them. Package config imports them to validate settings, and package database notifies fanout of each
+	// commit.
 	{"internal/metrics", "internal/archiving/fanout", "internal/cdc/changelog"},
 	{"internal/cdc/sink"},
 	{"config"},

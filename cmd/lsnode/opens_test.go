@@ -11,12 +11,12 @@ import (
 	"testing"
 )
 
-// allowedCallers maps each restricted function to the packages that may call it. A function is restricted
-// if it opens, creates or releases a database file, or writes to one without SQLite.
+// allowedCallers maps each restricted function to the packages that may call it. A function is restricted if
+// it opens, creates or releases a database file, or writes to one without SQLite.
 //
-// Within a node, the main caller is dbfile, which knows whether a file is a replica, may be written, or has
-// been quarantined. Package database creates replicas, and archive/livecopy maintains replicas outside any
-// node. walstream implements these functions and is exempt.
+// Within a node, the main caller is package dbfile, which tracks whether a file is a replica, may be written,
+// or has been quarantined. Package database creates replicas, and archive/livecopy maintains replicas outside
+// any node. The packages under walstream implement these functions and are exempt.
 var allowedCallers = map[string][]string{
 	// Package archiving opens a file to check that a new cluster does not start from a fenced (write-blocked)
 	// database.

@@ -14,8 +14,8 @@ import (
 )
 
 // notes accesses the notes database. Each call opens a new connection, because a connection that has read
-// while the node was a follower stays read-only. A real application would limit the lifetime of its pooled
-// connections instead.
+// while the node was a follower stays read-only even after a promotion. A real application would limit the
+// lifetime of its pooled connections instead.
 type notes struct {
 	path string
 }

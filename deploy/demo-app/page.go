@@ -36,8 +36,8 @@ type notesResponse struct {
 // requestTimeout limits requests to the node and to other application instances.
 const requestTimeout = 5 * time.Second
 
-// client does not follow redirects, because forward treats the redirect after a POST as the sign of
-// success.
+// client is the HTTP client for the node and for other application instances. It does not follow redirects,
+// because the function forward needs to see the redirect that signals a successful POST.
 var client = &http.Client{Timeout: requestTimeout, CheckRedirect: func(*http.Request, []*http.Request) error {
 	return http.ErrUseLastResponse
 }}

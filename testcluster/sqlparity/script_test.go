@@ -32,7 +32,8 @@ func (s statement) changesRows() bool {
 	return verb == "INSERT" || verb == "UPDATE" || verb == "DELETE"
 }
 
-// literal returns an expression without affinity whose value is exactly v in every SQLite version.
+// literal returns an SQL expression whose value is exactly v in every SQLite version. Like a bound parameter,
+// the expression has no type affinity.
 func literal(v any) string {
 	switch v := v.(type) {
 	case int64:
@@ -42,12 +43,14 @@ func literal(v any) string {
 			return fmt.Sprintf("(%.0f*9e999)", math.Copysign(1, v))
 		}
 		scale := int64(1)
-		for v*float64(scale) != math.Trunc(v*float64(scale)) { // ends, because generated reals are n/2^k with k < 62
+		// The loop ends, because generated reals have the form n/2^k with k < 62.
+		for v*float64(scale) != math.Trunc(v*float64(scale)) {
 			scale *= 2
 		}
 		return fmt.Sprintf("(%d*1.0/%d)", int64(v*float64(scale)), scale)
 	case string:
-		if strings.ContainsAny(v, "\x00\r") || !utf8.ValidString(v) { // shells and terminals do not pass these on
+		// Use hex, because shells and terminals alter NUL, carriage returns and invalid UTF-8.
+		if strings.ContainsAny(v, "\x00\r") || !utf8.ValidString(v) {
 			return fmt.Sprintf("(CAST(X'%x' AS TEXT)||'')", v)
 		}
 		return "'" + strings.ReplaceAll(v, "'", "''") + "'"
@@ -57,11 +60,12 @@ func literal(v any) string {
 	return "NULL"
 }
 
-// unit is a list of statements for one connection. It stops at the first error, and any open transaction
-// is then rolled back.
+// unit is a list of statements that run on one connection. Execution stops at the first error, and any open
+// transaction is then rolled back.
 type unit []statement
 
-// generator creates a script. All of its objects have a prefix, so that scripts can share a database.
+// generator creates a random SQL script. The names of all its tables, indexes and triggers start with prefix,
+// so that several scripts can share a database.
 type generator struct {
 	*rand.Rand
 	prefix string
@@ -151,7 +155,8 @@ func (g generator) statement() statement {
 	return g.stmt("SELECT ?, ?, ?", g.value(), g.value(), g.value())
 }
 
-// script returns the schema followed by random units. If single is set, every unit has one statement.
+// script returns the schema statements followed by the given number of random statement groups (units). If
+// single is set, every group has one statement.
 func (g generator) script(units int, single bool) (all []unit) {
 	for _, s := range g.schema() {
 		all = append(all, unit{s})

@@ -16,7 +16,8 @@ type result struct {
 	changed int64
 }
 
-// outcome is the result of a unit: one result per successful statement, and the error that stopped it.
+// outcome is the result of running a group of statements: one result per successful statement, and the error
+// that stopped the group.
 type outcome struct {
 	results []result
 	failure string // "" if every statement succeeded
@@ -29,7 +30,7 @@ var (
 	shellError = regexp.MustCompile(`error near line \d+: (.*?)(?: \(\d+\))?\n`)
 )
 
-// runShell runs a unit in the sqlite3 shell, after the commands in setup.
+// runShell runs the statements u in the sqlite3 shell on the database at path, after the commands in setup.
 func runShell(t *testing.T, path, setup string, u unit) (o outcome) {
 	t.Helper()
 	const marker = "end of statement"
@@ -71,7 +72,7 @@ func runShell(t *testing.T, path, setup string, u unit) (o outcome) {
 	return o
 }
 
-// unquote converts a value in the shell's quote mode.
+// unquote converts a value that the sqlite3 shell printed in ".mode quote" to a Go value.
 func unquote(t *testing.T, text string) any {
 	t.Helper()
 	switch {
@@ -87,7 +88,7 @@ func unquote(t *testing.T, text string) any {
 		return n
 	}
 	f, err := strconv.ParseFloat(text, 64)
-	if err != nil && f == 0 { // an overflow yields infinity, as intended
+	if err != nil && f == 0 { // Ignore a range error on overflow: f is then infinity, as intended.
 		t.Fatalf("cannot parse the value %q of sqlite3", text)
 	}
 	return f

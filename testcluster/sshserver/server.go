@@ -50,7 +50,7 @@ func Start(dir, command string) (*Server, error) {
 	return s, nil
 }
 
-// findSSHD returns the absolute path of sshd, which refuses to be run by a relative one.
+// findSSHD returns the absolute path of sshd. sshd refuses to start if it is invoked by a relative path.
 func findSSHD() (string, error) {
 	for _, name := range []string{"sshd", "/usr/sbin/sshd", "/usr/local/sbin/sshd"} {
 		if path, err := exec.LookPath(name); err == nil {

@@ -7,7 +7,8 @@ import (
 	"github.com/compose-spec/compose-go/v2/cli"
 )
 
-// checkCompose loads a Compose file as the Docker plugin does, with its schema.
+// checkCompose loads and validates a Compose file as "docker compose" does, and prints the names of its
+// services.
 func checkCompose(path string) error {
 	options, err := cli.NewProjectOptions([]string{path}, cli.WithName("check"), cli.WithOsEnv,
 		cli.WithProfiles([]string{"*"}))

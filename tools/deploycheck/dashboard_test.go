@@ -42,7 +42,8 @@ func exposed(t *testing.T) string {
 			if labels != "" {
 				labels += ","
 			}
-			values := strings.Repeat(" "+value, 121) // the shorthand VALUEx120 does not accept NaN
+			// Repeat the value, because promqltest's shorthand VALUEx120 does not accept NaN.
+			values := strings.Repeat(" "+value, 121)
 			load += fmt.Sprintf("\t%s{%sinstance=%q,job=\"lsnode\"}%s\n", name, labels, node+":7480", values)
 		}
 	}

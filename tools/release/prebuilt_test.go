@@ -16,13 +16,15 @@ const (
 	// binaryVariable names an lsnode binary to package instead of building a release. "{version}" in the path
 	// is replaced by v1.0.0 or v1.0.1, for the tests that check which version runs.
 	binaryVariable = "LSNODE_TEST_BINARY"
-	// cacheVariable names a directory that keeps the Debian systems, and the last packages of that binary.
+	// cacheVariable names a directory that persists between test runs. It holds the Debian root file systems
+	// for the tests, and the packages last built from the binary in LSNODE_TEST_BINARY.
 	cacheVariable = "LSNODE_TEST_CACHE"
 )
 
 func cacheDir() string { return cmp.Or(os.Getenv(cacheVariable), releases) }
 
-// repackaged holds the versions that prebuilt has packaged in this run. Packages from earlier runs may be stale.
+// repackaged holds the versions that the function prebuilt has packaged in this test run. Packages left by an
+// earlier run are rebuilt, because they may be stale.
 var repackaged = map[string]bool{}
 
 // prebuilt creates hosts.sh and the packages for an existing binary, and returns their directory.

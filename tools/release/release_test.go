@@ -36,8 +36,8 @@ func built(t *testing.T, version string) string {
 	return builtFor(t, version, filepath.Join(releases, version), targets)
 }
 
-// packaged builds a release for this machine's architecture only, unless it is cached, and returns its
-// directory.
+// packaged returns a directory with the packages of a version, for this machine's architecture only. It
+// builds a release unless one is cached. If LSNODE_TEST_BINARY is set, it packages that binary instead.
 func packaged(t *testing.T, version string) string {
 	t.Helper()
 	if binary := os.Getenv(binaryVariable); binary != "" {
@@ -149,7 +149,8 @@ func TestHostsInput(t *testing.T) {
 	t.Log(runOnHosts(t, filepath.Join("testdata", "input.sh"), djangoPackages...))
 }
 
-// The commands of docs/deploy.md adopt a Django application and deploy a migration under load.
+// The commands in docs/deploy.md put an existing Django application under lsnode and deploy a migration under
+// load.
 func TestDjango(t *testing.T) {
 	long(t)
 	if err := copyFile(filepath.Join("..", "..", "docs", "deploy.md"), filepath.Join(packaged(t, "v1.0.1"), "deploy.md")); err != nil {

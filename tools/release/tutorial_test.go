@@ -68,7 +68,8 @@ func TestTutorial(t *testing.T) {
 	script.WriteString("set +e\nmkdir tutorial && cp /old/hosts.sh /old/*.deb tutorial && cd tutorial\nstart_s3\nSECONDS=0\n")
 	deploys := 0
 	for _, s := range steps {
-		before, after := "", "" // what the user, or the application's users, do around the commands
+		// Shell commands to run before and after the tutorial's step, such as generating load or waiting.
+		before, after := "", ""
 		switch {
 		case strings.Contains(s.commands, "hosts.sh") && strings.Contains(s.commands, "--exec-dir") && !strings.Contains(s.commands, "--db"):
 			deploys++
