@@ -54,7 +54,8 @@ type Database struct {
 	flushWaiters    waiters          // callers waiting for an upload to finish
 	testWaiters     waiters          // callers waiting for a test restore to finish
 	uploadedSizes   map[string]int64 // sizes, by key, of the objects uploaded since the last restorability check
-	// The result of the last successful restorability check, which [Archiver.FlushVerified] reuses.
+	// The result of the last successful restorability check. [Archiver.FlushVerified] builds on it instead of
+	// checking the whole archive again.
 	checked checked
 
 	// Only this database's running upload job uses the next field, so it needs no lock.
@@ -62,8 +63,8 @@ type Database struct {
 	// Only this database's running maintenance job uses the following fields, so they need no lock.
 	heal   bool             // The archive is damaged, so the next snapshot must be read from the live database.
 	proven map[string]int64 // Sizes, by key, of the objects that passed the last restorability check.
-	// outline summarizes the restore plan of the last restorability check, so that the next check can list
-	// fewer objects. If it is nil, the next check lists all objects.
+	// outline summarizes the objects that a restore needed at the last restorability check. With it, the next
+	// check can list fewer objects. If it is nil, the next check lists all objects.
 	outline    *restore.Outline
 	fullListAt time.Time // when a periodic check last started to list all objects
 	// The encryption keys have changed, and a snapshot with the new keys has already been requested.
@@ -97,8 +98,8 @@ func New(cfg Config) *Archiver {
 	return &Archiver{cfg: cfg, wake: make(chan struct{}, 1), databases: map[string]*Database{}}
 }
 
-// Database registers the named database, if necessary, and returns it. If the log ends at a position other
-// than the one last reported to the cluster, an upload is scheduled.
+// Database returns the named database, and registers it on the first call. Registering schedules an upload if
+// the log does not end at the position that was last reported as archived.
 func (a *Archiver) Database(name string) *Database {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -231,7 +232,7 @@ func (a *Archiver) run(ctx context.Context, t *task, j job) {
 	t.running = false
 	a.running[t.lane]--
 	switch {
-	case t.lane == laneTest: // test restores record their own result in the planner
+	case t.lane == laneTest: // A test restore records its result in the planner itself, so only the waiters are left to notify.
 		t.d.testWaiters.notify(err)
 	case err == nil:
 		if t.d.plan.succeeded(t.lane, j) {
@@ -298,8 +299,8 @@ func (a *Archiver) maintain(ctx context.Context, d *Database, j job) error {
 	return a.remove(ctx, s, d, now)
 }
 
-// scheduleLocked queues each task of d that is neither running nor already due, for the time when its next
-// job is due. It does nothing if d was unregistered.
+// scheduleLocked puts each task of d in the queue, at the time when the task's next job is due. It skips
+// tasks that are running or waiting for a free slot. It does nothing if d was unregistered.
 func (a *Archiver) scheduleLocked(d *Database, now time.Time) {
 	if d.forgotten {
 		return
@@ -366,7 +367,7 @@ type Status struct {
 	Proven   walstream.TXID
 	ProvenAt time.Time // When the last successful restorability check ran.
 	Tested   Proof     // the last successful test restore
-	Err      error     // errors of failed jobs and overdue checks, if any
+	Err      error     // the last error of each kind of job that is failing, joined with errors for overdue checks
 	// Found reports whether this archiver has confirmed in the store that the database is archived, by an
 	// upload, a lookup or a restorability check. If false, TXID comes only from the progress recorded in the
 	// Raft state.

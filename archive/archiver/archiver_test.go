@@ -55,8 +55,9 @@ func TestArchive(t *testing.T) {
 	})
 }
 
-// TestTerms checks that each term continues in its own folder without a new snapshot, and that a term
-// without commits writes nothing and sends no request after its first restorability check.
+// TestTerms checks that the archive continues across changes of primary (terms) without a new snapshot. A
+// term without commits must write nothing, and must send no request in the minute after its first
+// restorability check.
 func TestTerms(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -338,8 +339,8 @@ func TestRetention(t *testing.T) {
 	})
 }
 
-// TestManyIdle checks that one idle archived database and a thousand empty ones cause only one to five
-// store requests in a day.
+// TestManyIdle checks that idle databases are cheap. One archived database and a thousand empty ones must
+// together cause one to five store requests in a day.
 func TestManyIdle(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t

@@ -20,7 +20,8 @@ const retryClocks = time.Minute
 // for a local directory, this host's. The error wraps [errClocks] if Config.Agree rejects the clocks. The
 // caller must then delete nothing, because a wrong clock could make the only copy of the data look expired.
 func (a *Archiver) storeTime(ctx context.Context, s store.Store) (time.Time, error) {
-	// Read the local clock first. If it jumped before this reading, Agree below can still detect the jump.
+	// Read the local clock before calling Agree, so that Agree can detect any clock jump that affected the
+	// reading.
 	here := time.Now()
 	now, err := store.Now(ctx, s)
 	if err != nil {

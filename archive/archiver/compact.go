@@ -13,9 +13,10 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// compact merges the pending segments of one level into a segment of the next level. If an input is lost
-// and cannot be rebuilt from the log, compact merges the segments on either side of it separately and
-// requests a snapshot from the database, so that later commits can be restored.
+// compact merges the pending segments of one level into a segment of the next level.
+//
+// If an input is lost and cannot be rebuilt from the log, compact merges the remaining segments and returns
+// an error. It also requests a snapshot of the live database, so that later commits can be restored.
 func (a *Archiver) compact(ctx context.Context, s store.Store, d *Database) error {
 	var lost error
 	for {

@@ -44,8 +44,8 @@ type Source struct {
 	Time      time.Time // commit time at Position
 	PageSize  uint32
 	PageCount uint32
-	// Read copies page number no into dst. Page 1 must have the header of a writable database, without the byte
-	// that makes a replica read-only.
+	// Read copies the page with the given number into dst. Page 1 must have the header of a writable database,
+	// even if the file is currently marked read-only.
 	Read  func(no uint32, dst []byte) error
 	Close func() error
 }
@@ -92,7 +92,8 @@ type Config struct {
 	// epoch's manifest.
 	Start func(db string) walstream.Position
 	Dir   string // directory for unnamed temporary files
-	// Policy must have its defaults applied. SetPolicy changes it, so Archiver.mu guards it.
+	// Policy must already have its defaults applied. After New, it is guarded by Archiver.mu, because
+	// SetPolicy changes it.
 	Policy  Policy
 	Observe func(Event) // called after each event; must not block
 	// Test runs a test restore of a database, as [restore.Source.Test] does, possibly on a less busy node. By

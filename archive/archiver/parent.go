@@ -14,10 +14,10 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// findEnd finds where the archive ends on this node's timeline and records that position in the planner. It
-// searches the folders from newest to oldest for the last segment boundary whose checksum matches the log.
-// Objects beyond that boundary can hold commits that were lost in a recovery from quorum loss. If no
-// boundary matches, findEnd records nothing, and this term's folder starts with a snapshot.
+// findEnd finds the last archived position that is also in this node's history, and records it in the
+// planner. It searches the folders from newest to oldest for a segment that ends with the same checksum as
+// the log. Later objects may hold commits that were lost in a recovery from quorum loss. If no segment
+// matches, findEnd records nothing, and this term's folder starts with a snapshot.
 func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) error {
 	epochs, err := restore.NewSource(s, d.name).Epochs(ctx)
 	if err != nil {
@@ -110,9 +110,9 @@ func (a *Archiver) unmerged(ctx context.Context, s store.Store, d *Database) (al
 	return all, nil
 }
 
-// findEndInFolder returns the newest segment boundary in the epoch's folder that is on this node's
-// timeline. The result has a zero position if there is none. If lastReport names this folder and matches
-// the log, only raw segments after the reported position are listed.
+// findEndInFolder returns the last archived position in the epoch's folder that is also in this node's
+// history. The result has a zero position if there is none. To save requests, it starts from the position in
+// lastReport if that position is in this folder and matches the log.
 func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Database, epoch walstream.Epoch,
 	lastReport Report) (archiveEnd, error) {
 	f := layout.EpochFolder(d.name, epoch, s.Directory())

@@ -61,8 +61,8 @@ type planner struct {
 	// Position of the last archived transaction that is in this node's history; zero if not yet known.
 	archived walstream.Position
 	at       time.Time // Commit time of the last archived transaction.
-	// The TXID last passed to Archiver.Keep; 0 if none. A segment must end exactly there, so that a restore can
-	// stop at it.
+	// The last transaction for which Archiver.Keep requested an exact restore point; 0 if none. A segment must
+	// end at this transaction, because a restore can stop only at the end of a segment.
 	restorePoint walstream.TXID
 
 	// For each compaction level, the segments that are not yet merged into the next level, in TXID order.
@@ -290,8 +290,8 @@ func (s *planner) inputs(now time.Time) []object {
 	return nil
 }
 
-// compacted records that the input segments were merged into o. If the policy retains merged segments of
-// that level only for a limited time, it schedules a search for expired objects for the end of that time.
+// compacted records that the input segments were merged into o. The policy may limit how long the inputs are
+// retained after that. If so, compacted schedules a search for expired objects for when they expire.
 func (s *planner) compacted(inputs []object, o object, now time.Time) {
 	s.dropPending(inputs, now)
 	s.add(o, now)
@@ -307,9 +307,9 @@ func (s *planner) sweepBy(at time.Time) {
 	}
 }
 
-// backlog reports whether the unmerged segments of a level span at least two compaction intervals, as after
-// an outage. The planner then merges one interval at a time, so that the merged segments cover their usual
-// time span.
+// backlog reports whether the unmerged segments of a level span at least two compaction intervals, as they do
+// after an outage. The planner then merges one interval at a time, so that each merged segment covers the
+// usual time span.
 func (s *planner) backlog(level int) bool {
 	all := s.pending[level]
 	return len(all) > 0 && all[len(all)-1].Time.Sub(all[0].Time) >= 2*s.policy.Compaction[level]
@@ -395,10 +395,11 @@ func (s *planner) swept(ranges []Range, next, now time.Time) {
 // maxDeletes limits the number of pending deletions, to keep the Raft state small.
 const maxDeletes = 100
 
-// removable returns the pending deletions that may run now: they were reported to the cluster, and their
-// grace period has passed. The time now must come from the store's clock. The result next is the delay
-// until more deletions may be ready. The result void lists deletions whose decision time is in the future,
-// because a clock ran ahead. The caller must discard those.
+// removable returns, in ranges, the pending deletions that may run now: they were reported to the cluster,
+// and their grace period has passed. The argument now must come from the store's clock.
+//
+// The result void lists deletions that are dated in the future because a clock ran ahead. The caller must
+// discard them. The result next is the delay until more deletions may be ready.
 func (s *planner) removable(now time.Time) (ranges, void []Range, next time.Duration) {
 	next = s.policy.Grace
 	for _, r := range s.deletes {
@@ -437,8 +438,9 @@ func (s *planner) failed(l lane, j job, now time.Time) {
 	s.lastFailed[l], s.retry[l] = j, now.Add(wait)
 }
 
-// succeeded clears the lane's retry delay and reports whether the lane's error can be cleared too. A
-// successful restorability check does not clear the error of another job, which may still be failing.
+// succeeded records that job j succeeded, and clears the retry delay of its lane. It reports whether the
+// caller may clear the lane's error too. That is false if j is a restorability check and the error came from
+// another job, which may still be failing.
 func (s *planner) succeeded(l lane, j job) bool {
 	s.retry[l] = time.Time{}
 	if j == jobProve && s.failures[l] > 0 && s.lastFailed[l] != jobProve {

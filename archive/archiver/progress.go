@@ -45,9 +45,9 @@ func (r Range) covers(o Range) bool {
 	return r.Epoch == o.Epoch && (r.Folder || !o.Folder && r.Level == o.Level && r.Max >= o.Max)
 }
 
-// same reports whether the newer report o adds nothing worth publishing to r. Both must have the same
-// position, snapshot time and deletions. In addition, o must have no new restorability check or test
-// restore that [Proof.worthReporting] accepts.
+// same reports whether the newer report o is so similar to r that it need not be published. The position,
+// snapshot time and deletions must be equal. The results of checks and test restores may differ slightly; see
+// [Proof.worthReporting].
 func (r Report) same(o Report) bool {
 	return r.Epoch == o.Epoch && r.TXID == o.TXID && r.Checksum == o.Checksum && r.Snapshot.Equal(o.Snapshot) &&
 		slices.Equal(r.Deletes, o.Deletes) &&

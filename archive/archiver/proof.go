@@ -19,15 +19,15 @@ const (
 	// proofGrace is how long a restorability check may be overdue before the archive counts as failing. A test
 	// restore may be overdue by proofGrace or by its own interval, whichever is longer.
 	proofGrace = 6 * time.Hour
-	// proofReportInterval limits the reports of an idle database. A check that reaches the same transaction as
-	// the last reported check triggers a report only if it is at least this much newer.
+	// proofReportInterval limits how often an idle database reports its checks to the cluster. If a check ends
+	// at the same transaction as the last reported one, it is reported only after this interval.
 	proofReportInterval = time.Hour
 )
 
-// Expired returns an error if the restorability check (due at least daily) or the test restore is overdue
-// by more than its grace period. The argument since is the earliest time at which a node could have run
-// them, so neither counts as due before then. A check or test that has never succeeded is not an error,
-// because the report may come from an earlier version or from a new archive.
+// Expired returns an error if the restorability check (due at least daily) or the test restore is overdue by
+// more than its grace period. Neither counts as due before since, the earliest time at which a node could
+// have run them. A check or test that has never succeeded is not an error, because the report may come from
+// an earlier version or from a new archive.
 func (r Report) Expired(p Policy, since, now time.Time) error {
 	return errors.Join(
 		r.Proven.expired("restorability check", proveIdle, proofGrace, since, now),

@@ -20,8 +20,9 @@ const (
 	// databases does not flood the store.
 	proveFirst     = 2 * time.Second
 	proveFirstEach = 250 * time.Millisecond
-	// An idle database gets a restorability check every proveIdleEach times the number of registered databases,
-	// but at least every proveIdle. The multiplication keeps the total rate of store requests low.
+	// The interval between restorability checks of an idle database is proveIdleEach times the number of
+	// registered databases, capped at proveIdle. The multiplication keeps the total rate of store requests
+	// low.
 	proveIdleEach = time.Hour
 	proveIdle     = 24 * time.Hour
 	// fullListInterval is how often a restorability check lists all of a database's objects. Checks in between
@@ -33,9 +34,9 @@ const (
 	healLongest = 6 * time.Hour
 )
 
-// prove runs the restorability check: it plans a restore from the contents of the store, not from this
-// node's state, and inspects the plan's objects. It repairs damage from the log where possible, and
-// otherwise schedules a snapshot from the database.
+// prove checks that the archive of d can be restored. It plans a restore from the contents of the store, and
+// inspects the objects that the restore would read. It repairs damage from the log where possible. Otherwise
+// it schedules a snapshot of the live database.
 func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error {
 	if time.Since(d.fullListAt) >= fullListInterval {
 		d.outline, d.fullListAt = nil, time.Now()
@@ -163,8 +164,8 @@ func (s *planner) proved(txid walstream.TXID, now time.Time) {
 	s.proven = Proof{TXID: txid, At: now.UTC()}
 	s.proveAt, s.healWait = now.Add(proveIdle), 0
 	if s.archived.IsZero() && !s.renewAt().After(now) {
-		// The snapshot is due for renewal, which needs to know where the archive ends. Schedule an upload job,
-		// which looks that up.
+		// The snapshot is due to be uploaded again, but the end of the archive is not known yet. Schedule an
+		// upload job, which looks it up.
 		s.sawCommit(now)
 	}
 }

@@ -16,9 +16,9 @@ type encrypting interface {
 	Current(ctx context.Context, manifest string) (bool, error)
 }
 
-// snapshotForNewRecipients requests a snapshot after the encryption recipients (public keys) have changed,
-// so that the new keys alone can restore the database. It does so if the restore plan uses a folder that is
-// not encrypted for exactly the current recipients, and at most once per registered database.
+// snapshotForNewRecipients requests a snapshot if the restore plan uses a folder that was encrypted for other
+// recipients (public keys) than the current ones. After that snapshot, the new keys alone can restore the
+// database. The request is made only once for d.
 func (a *Archiver) snapshotForNewRecipients(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
 	e, ok := s.(encrypting)
 	if !ok || d.rekeyRequested {

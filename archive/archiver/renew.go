@@ -19,7 +19,8 @@ func (s *planner) renewAt() time.Time {
 }
 
 // levelSpare is the compaction level that holds a temporary copy of a snapshot while the original is
-// replaced. A restore can start from the copy, because it accepts a complete database at any level.
+// replaced. A restore can start from that copy, because it accepts an object of any level that holds a
+// complete database.
 const levelSpare = layout.LevelSnapshot - 1
 
 // replaceSnapshot uploads a snapshot even if one exists for the same transaction. Objects are never

@@ -41,9 +41,9 @@ func (k key) keys(t *testing.T, older ...key) *sealed.Keys {
 	return keys
 }
 
-// TestOtherRecipients starts with an unencrypted archive and rotates through three keys. Within a minute of
-// each change the newest key alone must restore the database, even if it is idle. An old key must not open
-// new objects, and all keys together must restore the old states.
+// TestOtherRecipients starts with an unencrypted archive and rotates through three keys. About a minute after
+// each change, the newest key alone must restore the database, even if it is idle. At the end, the first key
+// must fail to restore the newest state, and all keys together must restore the old states.
 func TestOtherRecipients(t *testing.T) {
 	first, second, third := newKey(t), newKey(t), newKey(t)
 	for _, atRest := range []bool{false, true} {

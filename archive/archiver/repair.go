@@ -50,8 +50,8 @@ func (a *Archiver) repairLevelGaps(ctx context.Context, s store.Store, d *Databa
 }
 
 // repair rebuilds a missing or damaged segment from the log, or rewrites this epoch's manifest from memory.
-// In an earlier epoch's folder it only adds missing segments. The error wraps [compose.ErrGap] if the
-// object cannot be repaired this way, as is the case for a snapshot.
+// In an earlier epoch's folder it adds missing segments but does not replace damaged ones. The error wraps
+// [compose.ErrGap] if the object cannot be rebuilt; a snapshot never can.
 func (a *Archiver) repair(ctx context.Context, s store.Store, d *Database, hole *restore.Hole) (err error) {
 	folder := hole.Folder.Folder
 	own := folder == a.termFolder(d, s)
@@ -92,9 +92,9 @@ func (a *Archiver) repair(ctx context.Context, s store.Store, d *Database, hole 
 	return err
 }
 
-// firstMissing returns the first segment to rebuild for a missing TXID range, which may have spanned
-// several segments. The planner remembers the boundaries of segments that still await compaction, and
-// firstMissing reuses those where it can.
+// firstMissing returns the first segment to rebuild for a missing TXID range, which may have spanned several
+// segments. If those segments still await compaction, the planner knows their boundaries, and the result
+// keeps them.
 func (s *planner) firstMissing(missing layout.Segment) layout.Segment {
 	if int(missing.Level) >= len(s.pending) {
 		return missing

@@ -63,7 +63,7 @@ func TestLostIsWrittenAgain(t *testing.T) {
 					name  string
 					bad   []byte // content that overwrites the objects; nil deletes them
 					again bool   // delete the objects a second time, after they were repaired and merged
-					dies  bool   // the term ends before the primary notices the loss
+					dies  bool   // start a new term before the primary notices the loss
 				}{{name: "gone"}, {name: "gone again", again: true}, {name: "emptied", bad: []byte{}}, {name: "gone for the next term", dies: true}, {name: "other bytes", bad: make([]byte, 2000)}} {
 					all := w.commitUnmerged(10 * time.Second)
 					lost := []string{all[1], all[3], all[5]}

@@ -12,9 +12,9 @@ import (
 // Reset starts a new archive after the store has lost its content, as when its disk was replaced.
 //
 // It waits for running jobs and then calls prepare, which must make the store writable. No job starts
-// meanwhile, so nothing that continues the lost objects is written. If prepare succeeds, Reset forgets the
-// progress of every database, and returns once the store has them all. After an error from one of those
-// uploads, the archiver keeps retrying.
+// meanwhile, because it could upload a segment that depends on the lost objects. If prepare succeeds, Reset
+// forgets the progress of every database and waits until all are archived again. If an upload fails, Reset
+// returns the error and the archiver keeps retrying.
 func (a *Archiver) Reset(ctx context.Context, prepare func(context.Context) error) error {
 	names, err := a.forgetProgress(ctx, prepare)
 	if err != nil {
@@ -65,8 +65,9 @@ func (a *Archiver) idle() bool {
 	return a.running == [lanes]int{}
 }
 
-// resetLocked forgets what was archived and schedules an upload, which inspects the store again. It keeps
-// the requests that callers are waiting for. No job may be running.
+// resetLocked forgets what was archived and schedules an upload, which inspects the store again. Requests for
+// a snapshot or a restore point stay pending. Callers that wait for a test restore get errReset. No job may
+// be running.
 func (d *Database) resetLocked(now time.Time) {
 	old := d.plan
 	d.plan = newPlanner(old.policy, Report{}, now)
@@ -81,5 +82,5 @@ func (d *Database) resetLocked(now time.Time) {
 	d.folder.parent, d.folder.hasManifest, d.folder.text = archiveEnd{}, false, nil
 }
 
-// errReset is returned to callers that wait for a test restore of the lost archive.
+// errReset is returned to callers that are waiting for a test restore when Reset starts a new archive.
 var errReset = errors.New("the archive was reinitialized; retry the test restore")

@@ -24,8 +24,8 @@ func (a *Archiver) Keep(ctx context.Context, name string, txid walstream.TXID) e
 	return a.publishReport(ctx, d)
 }
 
-// segmentLimit returns the last TXID that a segment starting after from may contain: the pending restore
-// point if it lies between from and goal, and otherwise the TXID of goal.
+// segmentLimit returns the last TXID that the next segment may contain, when the archive ends at from and is
+// to reach goal. That is the TXID of goal, unless a restore point requested by Keep lies between the two.
 func (a *Archiver) segmentLimit(d *Database, from, goal walstream.Position) walstream.TXID {
 	a.mu.Lock()
 	defer a.mu.Unlock()

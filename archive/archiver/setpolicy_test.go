@@ -33,7 +33,7 @@ func TestSetPolicy(t *testing.T) {
 		if err := w.archiver.SetPolicy(testPolicy()); err != nil {
 			t.Fatal(err)
 		}
-		// The default policy's interval has passed for the waiting commits, so give their upload time to finish.
+		// Under the new policy, the waiting commits are due immediately. Give their upload time to finish.
 		time.Sleep(5 * time.Second)
 		if _, err := w.restored(restore.Target{}); err != nil {
 			t.Errorf("what has waited: %v", err)

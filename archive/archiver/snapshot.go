@@ -67,10 +67,12 @@ func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 	return nil
 }
 
-// prepareSnapshot reports whether the next snapshot may have to replace an existing one of the same
-// transaction. That is the case if the database has not changed and the snapshot was not requested, because
-// it can then only be due to the old one's age or to damage. If a test restore found damage,
-// prepareSnapshot also sets d.heal, so that the snapshot is read from the live database.
+// prepareSnapshot reports whether the next snapshot may have to replace an existing snapshot of the same
+// transaction. That is so if the database is unchanged and no caller requested the snapshot. The old snapshot
+// must then have become too old or been damaged.
+//
+// If a test restore found damage, prepareSnapshot also sets d.heal, so that the snapshot is read from the
+// live database.
 func (a *Archiver) prepareSnapshot(d *Database) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -80,8 +82,8 @@ func (a *Archiver) prepareSnapshot(d *Database) bool {
 	return !d.plan.wanted && !d.plan.changed
 }
 
-// Unusable reports whether a restore error means that the archive is incomplete, damaged, or encrypted for
-// keys that are not available.
+// Unusable reports whether a restore error means that the archive is incomplete, damaged, or encrypted with a
+// key that is not available.
 func Unusable(err error) bool {
 	return damaged(err) || errors.Is(err, store.ErrSealed) || errors.Is(err, restore.ErrMissing) ||
 		errors.Is(err, restore.ErrDamaged) || errors.Is(err, ltxfile.ErrPageSize) ||

@@ -17,12 +17,14 @@ import (
 type epochFolder struct {
 	layout.Epoch
 	levels [layout.LevelSnapshot + 1][]layout.Listed // the objects of each level, in order
-	// limit is the last TXID that a restore reads from this folder. It is 0 unless this is the newest folder or
-	// one of its ancestors.
+	// limit is the highest TXID that a restore of the current history may read from this folder. It is 0 if
+	// that history does not include the folder, which is then neither the newest folder nor one of its
+	// ancestors.
 	limit walstream.TXID
 }
 
-// listFolders lists all folders of a database that have a manifest, in epoch order.
+// listFolders lists the objects in each folder of a database, in epoch order. It skips folders whose manifest
+// is missing or cannot be decrypted.
 func listFolders(ctx context.Context, s store.Store, db string) ([]*epochFolder, error) {
 	epochs, err := restore.NewSource(s, db).Epochs(ctx)
 	if err != nil {
@@ -96,8 +98,8 @@ type sweep struct {
 	next   time.Time
 }
 
-// old reports whether t is at least the given duration in the past. If not, it makes sure that w.next is no
-// later than the moment when t reaches that age.
+// old reports whether t is at least the given duration in the past. If not, it brings the next search
+// (w.next) forward to the moment when t reaches that age, unless the search is due earlier.
 func (w *sweep) old(t time.Time, limit time.Duration) bool {
 	at := t.Add(limit)
 	if !at.After(w.now) {
@@ -177,8 +179,8 @@ func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment
 }
 
 // folder marks the entire folder f as expired once its newest object is older than the retention period. If
-// based is true, a later folder has a snapshot that is itself older than the retention period. f is then no
-// longer needed and expires immediately.
+// based is true, f expires immediately. The caller sets based if a later folder has a snapshot older than the
+// retention period, which makes f unnecessary.
 func (w *sweep) folder(f *epochFolder, based bool) {
 	newest := f.Created
 	for _, level := range f.levels {

@@ -57,8 +57,8 @@ func (t *testState) failed(now time.Time, damaged bool) {
 	t.after, t.damaged, t.wanted = now.Add(t.wait), damaged, false
 }
 
-// healed records that a new snapshot was uploaded. If the last test restore found damage, it schedules
-// another test restore to confirm the repair.
+// healed records that a new snapshot was uploaded. If the last test restore found damage, healed schedules
+// another one to confirm the repair.
 func (t *testState) healed(now time.Time) {
 	if t.damaged {
 		t.after, t.damaged, t.last.At = now.Add(t.wait), false, time.Time{}

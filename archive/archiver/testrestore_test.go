@@ -145,8 +145,8 @@ func TestExpired(t *testing.T) {
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	p, hour := testPolicy(), time.Hour
 	for _, c := range []struct {
-		// How long ago the last restorability check, the last test restore and the node's start were. For the first
-		// two, 0 means never.
+		// proven, tested and since are the times elapsed since the last restorability check, the last test
+		// restore and the node's start. For proven and tested, 0 means never.
 		proven, tested, since time.Duration
 		want                  string
 	}{

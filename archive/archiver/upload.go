@@ -113,9 +113,9 @@ func (a *Archiver) uploadSegment(ctx context.Context, s store.Store, d *Database
 	return nil
 }
 
-// checkParent verifies, before this epoch's folder is created, that its segments can continue those of the
-// earlier epoch's folder. The error wraps [compose.ErrGap] if the earlier folder's manifest is unusable or
-// has another page size. The caller then uploads a snapshot instead.
+// checkParent verifies that this epoch's first segment can follow the segments in the earlier epoch's folder.
+// It does nothing once this epoch's folder has been started. The error wraps [compose.ErrGap] if the earlier
+// folder's manifest is unusable or has another page size. The caller then uploads a snapshot instead.
 func (a *Archiver) checkParent(ctx context.Context, s store.Store, d *Database, pageSize uint32) error {
 	parent, ok := d.folder.pendingParent()
 	if !ok {
@@ -149,7 +149,8 @@ func (a *Archiver) collect(ctx context.Context, c *ltxfile.Collector, d *Databas
 			return d.retryEnd == 0 && (c.Bytes() >= policy.SegmentBytes || !t.Time.Before(full))
 		}
 		full = t.Time.Add(policy.Span(end.Time.Sub(t.Time), slow))
-		// If the later commits span less time than this segment, include them too, to avoid a short final segment.
+		// Avoid a short final segment: if the remaining commits span less time than this segment, include them
+		// in it.
 		if rest := end.Time.Sub(full); rest < full.Sub(t.Time) {
 			full = end.Time.Add(1)
 		}

@@ -30,8 +30,8 @@ func (a *Archiver) FlushVerified(ctx context.Context, name string) error {
 	goal := a.cfg.Log.Last(name).TXID
 	a.mu.Lock()
 	d := a.databases[name]
-	// Determine whether Flush has anything to upload. If not, it may succeed on recorded progress alone, so the
-	// store must be checked below.
+	// If Flush has nothing to upload, it succeeds without contacting the store. In that case, the store must
+	// be checked below.
 	uploads := d != nil && d.plan.report().TXID < goal
 	a.mu.Unlock()
 	if err := a.Flush(ctx, name); err != nil || uploads || goal == 0 {
@@ -53,9 +53,9 @@ func (a *Archiver) FlushVerified(ctx context.Context, name string) error {
 	}
 }
 
-// verify checks that the archive is restorable up to goal, and otherwise schedules the job that repairs it.
-// It only reads from the store. It runs in the caller's goroutine and not as a maintenance job, because
-// such a job could wait minutes behind a snapshot.
+// verify checks that the archive is restorable up to goal. If it finds damage, it schedules a repair, but
+// does not write to the store itself. It runs in the caller's goroutine, because a maintenance job could wait
+// minutes behind a snapshot.
 func (a *Archiver) verify(ctx context.Context, name string, goal walstream.TXID) error {
 	d, last := a.lastChecked(name)
 	if d == nil {

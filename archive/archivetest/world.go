@@ -41,8 +41,9 @@ type Options struct {
 	PageSize uint32 // default 512
 	Pages    uint32 // initial size of the database; default 20
 	Seed     uint64
-	// Litestream makes the World write a Litestream replica at the store's root and not an lsnode archive. The
-	// replica has no manifest and no metadata except the time. The database name is ignored.
+	// Litestream makes the World write a Litestream backup at the store's root instead of an lsnode archive.
+	// That backup has no manifest, and its objects have only a timestamp as metadata. The database name is
+	// ignored.
 	Litestream bool
 	// Compressible makes every page compress to about half its size.
 	Compressible bool
@@ -229,7 +230,7 @@ func (w *World) Encode(epoch walstream.Epoch, s layout.Segment) []byte {
 	return b.Bytes()
 }
 
-// commit returns transaction txid from epoch r or its ancestors, generating it if necessary.
+// commit returns transaction txid from epoch r or its ancestors, and generates it if it does not exist yet.
 func (w *World) commit(r *term, txid walstream.TXID) commit {
 	w.t.Helper()
 	if txid <= r.branch {

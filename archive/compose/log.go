@@ -1,6 +1,6 @@
 // Package compose builds the files of an archive: segments from a node's log, and snapshots from archived
-// objects. The same segment boundaries produce the same bytes at any time and on any node, as long as the
-// log reaches back that far. The package does not upload anything.
+// objects. A segment with given boundaries has the same bytes whenever and on whichever node it is built. The
+// package does not upload anything.
 package compose
 
 import (

@@ -41,8 +41,8 @@ type Epoch struct {
 	PageSize uint32          `json:"pageSize"`
 
 	// Parent is the epoch of the folder that this folder continues, or zero if this folder starts with a
-	// snapshot. Branch is the last transaction taken from the parent, and a segment ends there. BranchChecksum
-	// is the database checksum at Branch. This folder's segments start at Branch+1.
+	// snapshot. Branch is the last transaction that a restore reads from the parent, so this folder's segments
+	// start at Branch+1. BranchChecksum is the database checksum at Branch.
 	Parent         walstream.Epoch    `json:"parent"`
 	Branch         walstream.TXID     `json:"branch"`
 	BranchChecksum walstream.Checksum `json:"branchChecksum"`
@@ -51,8 +51,9 @@ type Epoch struct {
 	Start walstream.Position `json:"start"`
 }
 
-// Left reports whether p is a commit of an earlier epoch that this epoch abandoned: p lies beyond e.Start,
-// or has the same TXID and another checksum. It returns false if the manifest has no Start.
+// Left reports whether p is a commit of an earlier epoch that is not in this epoch's history. That is so if p
+// lies beyond e.Start, or has the same TXID as e.Start and another checksum. Left returns false if the
+// manifest has no Start.
 func (e Epoch) Left(p walstream.Position) bool {
 	s := e.Start
 	return p.Epoch < e.Epoch && !s.IsZero() &&

@@ -16,8 +16,8 @@ type relation int
 const (
 	same      relation = iota // the destination's newest state is the replica's
 	ahead                     // the destination has a newer state of the same cluster, or there is no replica
-	behind                    // the destination has an older or abandoned state of the same cluster
-	unrelated                 // the destination holds another history
+	behind                    // the destination has an older state of the same cluster, or one that the cluster has discarded
+	unrelated                 // the destination holds a history that is not the replica's, such as another cluster's
 )
 
 // answer is the result of polling one destination.
@@ -54,7 +54,8 @@ func (a answer) relate(replica restore.Head) relation {
 	return unrelated // the same epoch and TXID, but another checksum
 }
 
-// superseded reports whether the destination's history has been replaced by that of newest.
+// superseded reports whether the destination's history is obsolete, given the newest known state. That is so
+// if newest belongs to another cluster, or its epoch has discarded the destination's last commit.
 func (a answer) superseded(newest restore.Head) bool {
 	return newest.OtherCluster(a.head) || newest.Abandons(a.head)
 }
@@ -71,12 +72,12 @@ func rank(answers []answer) (order []int) {
 	return order
 }
 
-// candidates returns the indexes of the destinations that the replica may follow, best first. The others serve
-// as fallbacks if the best cannot be read.
+// candidates returns the indexes of the destinations that the replica may follow, best first. The later ones
+// serve as fallbacks if the best cannot be read.
 //
-// The replica never moves to an older state of its cluster. It moves to an unrelated history if that is newer,
-// or if every destination has answered and none holds the replica's history: the operator has then pointed it
-// at another archive.
+// The replica never moves to an older state of its cluster. It moves to an unrelated history in two cases.
+// Either that history is newer, or every destination has answered and none holds the replica's history. The
+// second case means that the operator has configured another archive.
 func candidates(answers []answer, replica restore.Head) (usable []int) {
 	order := rank(answers)
 	repointed := !slices.ContainsFunc(answers, func(a answer) bool { return !a.ok() || a.relate(replica) != unrelated })
@@ -91,17 +92,17 @@ func candidates(answers []answer, replica restore.Head) (usable []int) {
 	return usable
 }
 
-// assessment is what the destinations' answers prove about the replica.
+// assessment says how fresh the replica is and which destinations have problems, based on one round of polls.
 type assessment struct {
-	// errs holds each destination's problem. A destination that merely trails another has none.
+	// errs holds an error or nil for each destination. Lagging behind another destination is not an error.
 	errs     []error
 	complete bool // every destination has answered
 	// current is the time up to which the replica is known to have every archived commit; zero if unknown.
 	current time.Time
 }
 
-// assess evaluates the answers after the replica has been updated. committed is the commit time of the
-// replica's position, if known.
+// assess determines from the polls how fresh the replica is, after it has been updated. committed is the
+// commit time of the replica's position, if known.
 //
 // Freshness requires that one destination's newest state is the replica's and that none has a newer one. If
 // every destination has answered, the replica is then current as of the earliest time that a poll has

@@ -58,7 +58,8 @@ func fetch(ctx context.Context, trail *restore.Trail, plan *restore.Plan, dir st
 	return f, nil
 }
 
-// close closes the file and removes it, unless it has become the replica.
+// close closes the temporary file and removes it. If the file was renamed to become the replica, it is left
+// in place.
 func (f *fetched) close() error {
 	err := f.file.Close()
 	if errors.Is(err, fs.ErrClosed) {

@@ -36,13 +36,15 @@ type Config struct {
 	Logger   *slog.Logger           // Default: slog.Default()
 }
 
-// ErrBehind means that a destination has only an older state than the replica, or an abandoned history.
+// ErrBehind means that a destination cannot update the replica: it has only an older state, or a history that
+// the cluster has discarded.
 var ErrBehind = restore.ErrBehind
 
 // pollTimeout is how long a poll may take before its destination is reported as unresponsive.
 const pollTimeout = 5 * time.Second
 
-// maxInitialPauses replaces [MaxPauses] while there is no replica yet.
+// maxInitialPauses is the longest backoff between polls while there is no replica yet, as a multiple of
+// Config.Interval.
 const maxInitialPauses = 5
 
 // MaxPauses is the longest backoff between polls, as a multiple of Config.Interval.
@@ -53,10 +55,10 @@ type Status struct {
 	Path     string
 	Position walstream.Position // position visible to readers; zero if there is no replica yet
 	Time     time.Time          // commit time at Position; zero until this Follower has applied a change
-	// Current is the time up to which the replica is known to have every archived commit. It advances with each
-	// poll in which all destinations respond, one has the replica's state as its newest, and none has a newer
-	// one. While a destination does not respond, it advances only to the commit time of new commits. Current is
-	// zero until there is such evidence.
+	// Current is the time up to which the replica is known to have every archived commit, or zero if that is
+	// unknown. It advances with each poll in which all destinations respond and the replica has the newest
+	// state among them. While a destination does not respond, it advances only to the commit time of newly
+	// applied commits.
 	Current time.Time
 	Anew    int // number of times that an existing replica needed a download of the entire database
 	Places  []PlaceStatus
@@ -65,7 +67,7 @@ type Status struct {
 // PlaceStatus reports whether a destination is readable.
 type PlaceStatus struct {
 	URL    string
-	Err    error // why the destination cannot be followed, if so
+	Err    error // why the destination cannot be followed; nil if there is no problem
 	Polled bool  // at least one poll of this destination has succeeded, failed or timed out
 }
 
@@ -73,7 +75,8 @@ type PlaceStatus struct {
 // The other methods are safe for concurrent use.
 type Follower struct {
 	cfg Config
-	// timeout and grace are pollTimeout and [restore.ShortPatience], except in tests.
+	// timeout limits one poll, and grace is how long Promote waits for a slow destination. They are
+	// pollTimeout and [restore.ShortPatience], except in tests.
 	timeout, grace time.Duration
 	// committed is the commit time of the replica's position, if known. Only Run and Promote use it.
 	committed time.Time
@@ -154,8 +157,8 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 	return nil
 }
 
-// worthWaiting reports whether a destination with this error may yet provide the first snapshot without the
-// operator's help.
+// worthWaiting reports whether to keep polling a destination that returned err while there is no replica yet.
+// It is true if the first snapshot may still appear without the operator's help.
 func worthWaiting(err error) bool {
 	return err == nil || errors.Is(err, restore.ErrNoDatabase) || errors.Is(err, restore.ErrMissing) ||
 		errors.Is(err, restore.ErrNoResponse)
@@ -193,7 +196,8 @@ func (f *Follower) catchUp(ctx context.Context, l *live) error {
 	p := newPoller(f.cfg.Places, f.timeout)
 	p.start(ctx, l.head())
 	p.awaitAll(ctx, f.grace, func(url string) { f.cfg.Logger.Info("waiting for archive destination", "archive", url) })
-	// There is no second round, so a stalled download is abandoned only if another destination can take over.
+	// Promote makes only one attempt. So give up early on a stalled download only if another destination is
+	// left to try.
 	usable := candidates(p.answers(), l.head())
 	for n, i := range usable {
 		if p.all[i].stallMax = f.grace; n == len(usable)-1 {
@@ -238,7 +242,8 @@ func nextDelay(before, interval time.Duration, moved bool) time.Duration {
 	return min(2*before, MaxPauses*interval)
 }
 
-// evaluate assesses the replica after a round, including the errors of downloads and the state of its content.
+// evaluate assesses the replica's freshness after a round of polls, as assess does. It adds the errors of
+// failed downloads, and an error if the replica's content does not match its position.
 func (f *Follower) evaluate(l *live, p *poller) assessment {
 	s := assess(p.answers(), l.head(), f.committed)
 	intact := l.matchesPosition()
@@ -272,7 +277,8 @@ func (f *Follower) publish(l *live, p *poller, s assessment) {
 		for i, d := range p.all {
 			status.Places[i].Err, status.Places[i].Polled = s.errs[i], !d.answer.began.IsZero()
 		}
-		// Evidence from all destinations replaces an estimate from commit times, even if that was later.
+		// If every destination answered, s.current is exact and replaces the old value even if that was later.
+		// Otherwise it is an estimate from commit times, and may only advance the value.
 		if !s.current.IsZero() && (s.complete || s.current.After(status.Current)) {
 			status.Current = s.current
 		}

@@ -91,7 +91,8 @@ func TestFollowAfterAbsence(t *testing.T) {
 	}
 }
 
-// A Litestream replica can be followed too, and is restored in full after it is reinitialized.
+// A follower can also follow a Litestream backup. If that backup is deleted and started again, the follower
+// downloads the entire database.
 func TestFollowLitestream(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := newApplication(t, st)
@@ -217,7 +218,8 @@ func TestFollowTwoPlaces(t *testing.T) {
 	}
 }
 
-// A promoted replica has everything in the archive, is writable, and cannot be promoted again.
+// After Promote, the replica has every commit in the archive, is writable, and cannot be promoted again.
+// Promote fails while a follower is running or the archive is unreachable.
 func TestPromote(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := newWorld(t, st)

@@ -18,10 +18,10 @@ const (
 	historyVersion = 1
 )
 
-// history identifies the history that the replica follows; a position alone does not. It is stored in
-// historyFile before a replica is created, and after an existing one has moved on. A replica of an earlier
-// lsnode version has no such file, and adopts the history of the first destination that confirms its
-// checksum.
+// history identifies the cluster and epoch whose commits the replica follows, which a position alone does
+// not. It is stored in historyFile before a replica is created, and updated when it changes. A replica from
+// an earlier lsnode version has no such file. It adopts the history of the first destination that confirms
+// its checksum.
 type history struct {
 	Version int `json:"version"`
 	// These fields come from the manifest of the highest epoch that the replica has followed.
@@ -29,10 +29,11 @@ type history struct {
 	Epoch   walstream.Epoch    `json:"epoch"`
 	Created time.Time          `json:"created"`
 	Start   walstream.Position `json:"start"`
-	// Reached is a position of the replica in its current epoch. After a crash, the recorded position may be
-	// in an earlier epoch.
-	Reached      walstream.Position    `json:"reached"`
-	Fingerprints []restore.Fingerprint `json:"fingerprints,omitempty"` // only for a Litestream replica
+	// Reached is a position that the replica has reached in its current epoch. It is needed after a crash,
+	// when the replica's recorded position may still be in an earlier epoch.
+	Reached walstream.Position `json:"reached"`
+	// identify the history of a Litestream backup; empty for an lsnode archive
+	Fingerprints []restore.Fingerprint `json:"fingerprints,omitempty"`
 	// Directory is the inode number of the state directory. It changes when the directory is copied.
 	Directory uint64 `json:"directory"`
 }
@@ -59,8 +60,9 @@ func (l *live) head() restore.Head {
 	}
 }
 
-// recordHistory stores that the replica is in the history of head. The epoch never decreases, unless the
-// replica has switched to an unrelated history. Most calls change nothing and write nothing.
+// recordHistory durably records that the replica follows the history to which head belongs. The recorded
+// epoch never decreases, unless switched is set, which means that the replica has moved to an unrelated
+// history. Most calls change nothing and write nothing.
 func (l *live) recordHistory(head restore.Head, switched bool) error {
 	h, m := l.history, head.Manifest
 	if switched || m.Epoch >= h.Epoch {
@@ -73,7 +75,8 @@ func (l *live) recordHistory(head restore.Head, switched bool) error {
 	return l.saveHistory(h)
 }
 
-// saveHistory stores h with the current inode number of the state directory, unless it is stored already.
+// saveHistory writes h to the history file, with the current inode number of the state directory. It skips
+// the write if nothing has changed.
 func (l *live) saveHistory(h history) error {
 	dir, err := os.Stat(l.dir)
 	if err != nil {

@@ -86,7 +86,7 @@ func replicaOf(t *testing.T, w *world, places ...Place) string {
 	return path
 }
 
-// promote promotes the replica at path and returns the log.
+// promote promotes the replica at path and returns the log output.
 func promote(t *testing.T, path string, places ...Place) (string, error) {
 	var log bytes.Buffer
 	f := New(Config{Path: path, Places: places, Logger: slog.New(slog.NewTextHandler(&log, nil))})
@@ -166,8 +166,9 @@ func TestFollowTwoHistories(t *testing.T) {
 	}
 }
 
-// A Litestream replica that was reinitialized and has passed the follower's TXID is restored in full. One that
-// has merely grown is not.
+// If a Litestream backup was deleted and started again, the follower must end up with the new content, even
+// though the new backup's TXID is already past the follower's. If the backup has only grown and been
+// compacted, no full download is needed.
 func TestFollowLitestreamReinitialized(t *testing.T) {
 	st := store.NewMemory(nil)
 	place := Place{URL: "replica", Open: func(context.Context) (*restore.Source, error) { return restore.NewReplica(st), nil }}
@@ -199,8 +200,9 @@ func TestFollowLitestreamReinitialized(t *testing.T) {
 	w.equals(path)
 }
 
-// A stale destination is no evidence of freshness while the other one is silent, and the silent one does not
-// keep new commits from arriving.
+// One destination is stale and the other stops responding. The stale one must not make the replica count as
+// current. When the stale one hangs instead, new commits must still arrive from the other, and Promote must
+// succeed with a warning.
 func TestFollowSilentDestination(t *testing.T) {
 	live := store.NewMemory(nil)
 	w := newWorld(t, live)
@@ -246,7 +248,8 @@ func TestFollowStalledDownload(t *testing.T) {
 	follow(t, filepath.Join(t.TempDir(), "copy.db"), placeOf(stalling), placeOf(w.st)).waitForNewest(w)
 }
 
-// An archive directory that has become empty is an error, and the lag grows.
+// If the archive's directory becomes empty, as when its disk is unmounted, the follower reports an error and
+// stops advancing Status.Current. It recovers when the directory is back.
 func TestFollowUnmounted(t *testing.T) {
 	root := filepath.Join(t.TempDir(), "archive")
 	st, err := dir.New(root, nil)

@@ -174,7 +174,8 @@ func (l *live) open(ctx context.Context) (err error) {
 		}
 	}
 	if l.history.Version != 0 {
-		if err := l.saveHistory(l.history); err != nil { // The directory may have been copied.
+		// Update the recorded inode number of the state directory, which changes if the directory was copied.
+		if err := l.saveHistory(l.history); err != nil {
 			return err
 		}
 	}
@@ -182,7 +183,8 @@ func (l *live) open(ctx context.Context) (err error) {
 		l.log.Info("verifying the replica", "path", l.path, "start", l.replica.Start())
 		return l.verify(ctx)
 	}
-	if _, err := l.db.Touched(); err != nil { // Later changes are detected relative to this call.
+	// Touched reports changes since its previous call, so this call sets the baseline.
+	if _, err := l.db.Touched(); err != nil {
 		return err
 	}
 	l.startCheckpoints(ctx)
@@ -239,8 +241,8 @@ func (l *live) applyFetched(ctx context.Context, f *fetched, head restore.Head) 
 	return l.replica.Sync(ctx)
 }
 
-// replace installs the fetched file as the replica. Connections to an old replica get an error and must
-// reopen the path.
+// replace installs the fetched file as the replica. Connections to the previous replica, if there is one, get
+// an error and must reopen the path.
 func (l *live) replace(ctx context.Context, f *fetched, head restore.Head) error {
 	// Close the file before it becomes the replica. Closing it later would release this process's SQLite locks
 	// on it.

@@ -13,15 +13,16 @@ import (
 // destination is a Place with its polling state.
 type destination struct {
 	Place
-	trail *restore.Trail // nil until Open succeeds; it belongs to the poll's goroutine while one is running
+	trail *restore.Trail // reads the destination; nil until Open succeeds. While a poll runs, only its goroutine may use trail.
 
 	polling time.Time // start of the running poll; zero if none is running
 	answer  answer    // result of the last poll, or a timeout error while an overdue poll is still running
-	unused  bool      // answer is a success that arrived between two rounds
-	suspect bool      // the last poll failed or was overdue, so a round does not wait for the next one
+	unused  bool      // a successful answer arrived between two rounds, so the next round uses it instead of polling again
+	// the last poll failed or was overdue, so rounds stop waiting for this destination once another has answered
+	suspect bool
 
 	readErr  error         // error of the last attempt to update the replica from here
-	retryAt  time.Time     // no further attempt is made before this time
+	retryAt  time.Time     // after a failed update, the next update from this destination waits until this time
 	stallMax time.Duration // how long a download may make no progress; see [Follower.download]
 	logged   bool          // a problem has been logged, and the recovery has not
 }
@@ -49,8 +50,8 @@ func newPoller(places []Place, timeout time.Duration) *poller {
 	return p
 }
 
-// poll returns the destination's newest state. fingerprints identify the replica's history if that came from a
-// Litestream replica.
+// poll returns the destination's newest state. If the local replica was built from a Litestream backup,
+// fingerprints identify that backup's history, and poll also checks that the destination still holds it.
 func (d *destination) poll(ctx context.Context, fingerprints []restore.Fingerprint) (a answer) {
 	a.began = time.Now()
 	if d.trail == nil {
@@ -75,7 +76,8 @@ func (d *destination) poll(ctx context.Context, fingerprints []restore.Fingerpri
 	return a
 }
 
-// start polls each destination that has neither a running poll nor an unused answer.
+// start begins a round: it polls each destination in the background. It skips destinations that have a poll
+// running, or whose answer arrived since the last round.
 func (p *poller) start(ctx context.Context, replica restore.Head) {
 	for _, d := range p.all {
 		if d.polling.IsZero() && !d.unused {
@@ -97,12 +99,13 @@ func (p *poller) running() []*destination {
 	return slices.DeleteFunc(slices.Clone(p.all), func(d *destination) bool { return d.polling.IsZero() })
 }
 
-// answered reports whether a destination has finished its latest poll successfully.
+// answered reports whether any destination has finished its latest poll successfully.
 func (p *poller) answered() bool {
 	return slices.ContainsFunc(p.all, func(d *destination) bool { return d.polling.IsZero() && d.answer.ok() })
 }
 
-// markOverdue replaces the answer of each destination whose running poll has exceeded the timeout.
+// markOverdue sets a timeout error as the answer of each destination whose running poll has exceeded the
+// timeout. The poll itself keeps running.
 func (p *poller) markOverdue() {
 	for _, d := range p.running() {
 		if waited := time.Since(d.polling); waited >= p.timeout {
@@ -113,8 +116,8 @@ func (p *poller) markOverdue() {
 	}
 }
 
-// await waits for the running polls, at most for the timeout. Once one destination has answered, it does not
-// wait for those that are suspect.
+// await waits for the running polls, at most for the timeout. Once one destination has answered, it stops
+// waiting for those whose previous poll failed or was overdue.
 func (p *poller) await(ctx context.Context) {
 	defer p.markOverdue()
 	timeout := time.After(p.timeout)
@@ -157,8 +160,8 @@ func (p *poller) awaitAll(ctx context.Context, grace time.Duration, onWait func(
 	}
 }
 
-// sleep pauses between two rounds. It returns early when a poll that outlasted its round succeeds with news:
-// the destination has recovered, or its newest state has changed.
+// sleep pauses between two rounds of polls. It returns early if a poll from an earlier round succeeds and
+// shows that its destination has recovered or has a new state.
 func (p *poller) sleep(ctx context.Context, delay time.Duration) {
 	for wake := time.After(delay); ; {
 		select {

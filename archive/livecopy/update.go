@@ -33,7 +33,8 @@ func (f *Follower) advance(ctx context.Context, l *live, p *poller) (moved bool)
 		if moved = l.position() != before; d.readErr == nil || moved {
 			break
 		}
-		// Leave the other destinations at least as much time as the failed attempt took.
+		// Do not retry this destination for as long as the failed attempt took, so that a slow failure leaves
+		// time for the other destinations.
 		d.retryAt = time.Now().Add(time.Since(began))
 	}
 	// A read error is obsolete once the replica no longer needs anything from that destination.
@@ -60,8 +61,9 @@ func (f *Follower) updateFrom(ctx context.Context, l *live, d *destination) erro
 		at, why = walstream.Position{}, restore.ErrBegunAnew
 	case r == unrelated:
 		at, why = walstream.Position{}, errUnrelated
-	// After a crash the content may be ahead of the position, and the next segments then repair it. Only a
-	// checksum recorded in the archive can prove that.
+	// The replica's content does not match its position. After a crash it may just be ahead, and newer
+	// segments would fix that. Restore in full if there are no newer segments, or if the archive has no
+	// checksum to verify the result.
 	case l.db != nil && !l.matchesPosition() && (r == same || head.Position.Checksum == 0):
 		at, why = walstream.Position{}, errContent
 	}
@@ -72,8 +74,9 @@ func (f *Follower) updateFrom(ctx context.Context, l *live, d *destination) erro
 	return err
 }
 
-// applyFrom downloads what follows the position at and applies it to the replica. The zero position requests a
-// full restore, for the reason why. switching is set if the replica moves to an unrelated history.
+// applyFrom downloads the changes after the position at and applies them to the replica. If at is zero, it
+// downloads the entire database and logs why as the reason. switching is set if the replica moves to an
+// unrelated history.
 func (f *Follower) applyFrom(ctx context.Context, l *live, d *destination, at walstream.Position, switching bool,
 	why error) (err error) {
 	got, plan, err := f.download(ctx, l, d, at, why)
@@ -157,8 +160,8 @@ func (f *Follower) download(ctx context.Context, l *live, d *destination, at wal
 	if err != nil || plan.After == 0 || len(l.history.Fingerprints) == 0 {
 		return got, plan, err
 	}
-	// Litestream records no database checksum that would reveal segments of a replica that was reinitialized
-	// after the poll.
+	// The Litestream backup may have been started again since the poll. Its segments have no database checksum
+	// that would reveal this, so check once more that it holds the same history.
 	continues, err := d.trail.Continues(ctx, l.history.Fingerprints)
 	if err != nil || !continues {
 		return nil, nil, errors.Join(cmp.Or(err, restore.ErrBegunAnew), got.close())

@@ -32,7 +32,8 @@ func (l *live) scan(ctx context.Context, at walstream.Position) (err error) {
 func (l *live) verify(ctx context.Context) error {
 	l.stopCheckpoints()
 	defer l.startCheckpoints(ctx)
-	if _, err := l.db.Touched(); err != nil { // The scan covers every change up to now.
+	// Reset the detection of outside changes, because the scan below covers all changes up to now.
+	if _, err := l.db.Touched(); err != nil {
 		return err
 	}
 	l.replica.Distrust()
@@ -52,8 +53,9 @@ func (l *live) verify(ctx context.Context) error {
 	return nil
 }
 
-// checkFile returns an error if the path no longer refers to the open replica. It verifies the replica if
-// another process has touched the file, if only by chmod, because checkpoints are suspended until then.
+// checkFile returns an error if the path no longer refers to the open replica. If another process has changed
+// the file or its attributes, checkFile verifies the replica. Even a chmod counts, because checkpoints stay
+// suspended after any such change until the replica is verified.
 func (l *live) checkFile(ctx context.Context) error {
 	if l.db == nil {
 		return nil
@@ -68,10 +70,10 @@ func (l *live) checkFile(ctx context.Context) error {
 	return l.verify(ctx)
 }
 
-// recognizeMoved returns the recorded position if the open file is the replica that the state directory
-// describes, although its identity has changed. That is the case if it has the recorded checksum, kept its
-// inode number through a remount, or was copied together with the directory. Any other file may belong to
-// someone else, and the error is [ErrInTheWay].
+// recognizeMoved decides whether the open file is still the replica that the state directory describes,
+// although its device or inode number has changed. If so, it returns the recorded position. It accepts a file
+// that kept its inode number through a remount, was copied together with the state directory, or has the
+// recorded checksum. For any other file it returns [ErrInTheWay].
 func (l *live) recognizeMoved(ctx context.Context) (walstream.Position, error) {
 	at, sameInode := l.replica.Previous()
 	if at.IsZero() {

@@ -32,7 +32,7 @@ func TestFollowMoved(t *testing.T) {
 	if s := f.waitForCurrent(); s.Anew != 0 {
 		t.Errorf("%+v", s)
 	}
-	unclean := copyReplica(t, path) // Its content is ahead of its recorded position.
+	unclean := copyReplica(t, path) // The follower is still running, so this copy's content is ahead of its recorded position.
 	must(t, f.end())
 	w.step()
 	follow(t, unclean, w.places()...).waitForNewest(w)

@@ -43,7 +43,7 @@ type Collector struct {
 	free   []byte // unused part of the last block
 	held   int    // bytes of page data allocated for batch
 	spool  *Spool
-	runs   []run // sorted sequences of pages in the spool, oldest first
+	runs   []run // the sorted sequences of pages in the temporary file, oldest first
 	total  int64
 }
 
@@ -164,9 +164,9 @@ func (c *Collector) put(no uint32, data []byte) error {
 	return nil
 }
 
-// flush moves the pages in memory to the temporary file, in ascending order. They extend the last run if
-// their numbers are all higher than that run's, as within one large transaction, and the database has not
-// shrunk since. Otherwise they start a new run.
+// flush moves the pages in memory to the temporary file, in ascending order. They normally start a new run.
+// They extend the last run instead if they all come after its pages, as within one large transaction, and the
+// database has not shrunk since.
 func (c *Collector) flush() error {
 	if len(c.batch) == 0 {
 		c.resetBatch()

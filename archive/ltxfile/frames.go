@@ -72,9 +72,11 @@ func (f *Frames) Next() (uint32, error) {
 	return f.frame.no, nil
 }
 
-// Page decompresses the page that Next returned into dst, which must be one page long. It returns the
-// page's checksum as [pagesum.Page] would, except for page 1, whose checksum the caller must compute with
-// pagesum.Page. Page must be called for every page, because the file checksum covers the uncompressed data.
+// Page decompresses the page that Next returned into dst, which must be one page long. It must be called for
+// every page, because the file checksum covers the uncompressed data.
+//
+// Page returns the same checksum as [pagesum.Page], except for page 1. For that page the caller must call
+// pagesum.Page itself.
 func (f *Frames) Page(dst []byte) (walstream.Checksum, error) {
 	f.pending = false
 	if err := f.unpack.unpack(f.frame, dst); err != nil {

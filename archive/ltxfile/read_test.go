@@ -281,8 +281,8 @@ func TestReadRefuses(t *testing.T) {
 	}
 }
 
-// Truncation at any length is detected, and so is a flipped bit. If the altered data still decompresses to
-// the same page, the CRC of the raw bytes must differ.
+// Truncation at any length must be detected. A flipped bit must cause an error, or at least change the CRC of
+// the stored bytes. The latter happens if the altered data still decompresses to the same page.
 func TestReadTellsEveryDamage(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	for kind, good := range map[string][]byte{

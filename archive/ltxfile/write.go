@@ -90,8 +90,8 @@ func (w *writer) finish() (*File, error) {
 // abort releases the writer's resources.
 func (w *writer) abort() error { return errors.Join(w.enc.Cleanup(), w.file.Close()) }
 
-// Snapshot builds a snapshot by calling the function read for each page of a database, except SQLite's
-// lock-byte page. Page 1 must have the header of a writable database, without the byte that makes a replica
+// Snapshot builds a snapshot by calling read for each page of a database, except SQLite's lock-byte page.
+// read must return page 1 with the header of a writable database, even if the file is currently marked
 // read-only. A large snapshot spills to a file in dir.
 func Snapshot(ctx context.Context, dir string, h Header, read func(no uint32, dst []byte) error) (_ *File, err error) {
 	w, err := newWriter(dir, h)

@@ -96,9 +96,9 @@ func (o Owner) Check(s store.Store, cluster string, began uint64, keys ...[]byte
 // that has just been created may not have started epoch 1 yet.
 func (o Owner) Known() uint64 { return max(o.Floor, o.Epoch, 1) }
 
-// Renew hands the archive to a cluster that is being bootstrapped from it and will use epochs above floor.
-// It fails if cluster.json has changed since o was read. floor must exceed the current floor, because the
-// cluster that set the current floor may still be running.
+// Renew transfers the archive to a cluster that is being bootstrapped from it and will use epochs above
+// floor. It fails if cluster.json has changed since o was read. It also fails unless floor exceeds o.Floor,
+// because the cluster that set o.Floor may still be using those epochs.
 func (o Owner) Renew(ctx context.Context, s store.Store, floor uint64) error {
 	if floor <= o.Floor {
 		return fmt.Errorf("bootstrap from archive %s above epoch %d: a cluster was already bootstrapped from it above epoch %d",

@@ -89,8 +89,8 @@ func TestExpected(t *testing.T) {
 	}
 }
 
-// A node is recovered on its own while the rest of its cluster also runs. Only one side may archive: the
-// rest of the cluster if it had a primary at the time of the recovery, and otherwise the recovered node.
+// One node is recovered as a cluster of its own, while the other nodes run too. Only one side may archive.
+// The other nodes win if they had a primary at the time of the recovery; otherwise the recovered node wins.
 func TestOneOfTwoParts(t *testing.T) {
 	const alone = 1_000_700 // epoch of the recovered node
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)

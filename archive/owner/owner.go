@@ -62,9 +62,11 @@ type Owner struct {
 	// to the archive.
 	Epoch uint64
 	// These fields record recoveries, in which an operator restarts a single node as the whole cluster after
-	// quorum loss. Recovered and RecoveredAt are the epoch and time of the last recovery of the cluster that
-	// now writes to the archive. Refused is the epoch of the newest recovery whose node may not write, because
-	// the other nodes had kept running. Zero means none.
+	// quorum loss. Zero means none.
+	//
+	// Recovered and RecoveredAt are the epoch and time of the last recovery of the cluster that now owns the
+	// archive. Refused is the epoch of the newest recovery that was denied the archive because the other nodes
+	// had kept running.
 	Recovered   uint64
 	RecoveredAt time.Time
 	Refused     uint64
@@ -207,12 +209,11 @@ func Claim(ctx context.Context, s store.Store, cluster string, keys ...[]byte) e
 }
 
 // Share starts a token rotation: it durably stores HMACs for both the old and the next key in cluster.json.
-// It does nothing if the archive has no owner or the next key already matches, so a late call cannot make
-// the old token valid again.
+// It does nothing if the archive has no owner. It also does nothing if the next key already matches, so that
+// a late call cannot make the old token valid again.
 //
 // The argument began is the cluster's first epoch; a superseded cluster gets [ErrOutlived], as in
-// [ClaimForEpoch]. Share calls the function named still before each write, and aborts if it returns an
-// error.
+// [ClaimForEpoch]. Share calls the callback still before each write, and aborts if that returns an error.
 func Share(ctx context.Context, s store.Store, cluster string, began uint64, old, next []byte,
 	still func() error) error {
 	return replaceProofs(ctx, s, cluster, began, still, [][]byte{next, old}, func(o Owner) bool { return o.ProvedBy(next) })
@@ -267,15 +268,17 @@ func (o Owner) check(s store.Store, cluster string, keys ...[]byte) error {
 }
 
 // Adopt durably transfers the archive from old, as returned by [Read], to the given cluster. The previous
-// owner is rejected at its next ownership check. If cluster.json has changed since it was read, the error
-// wraps [store.ErrChanged], or is a [*ForeignError] if a third cluster now owns the archive.
+// owner is rejected at its next ownership check. If the previous owner has changed cluster.json since it was
+// read, the error wraps [store.ErrChanged]. If a third cluster now owns the archive, the error is a
+// [*ForeignError].
 func Adopt(ctx context.Context, s store.Store, old Owner, cluster string, key []byte) error {
 	return write(ctx, s, old, Owner{Cluster: cluster}.withProofs(key))
 }
 
 // write replaces cluster.json with next, by compare-and-swap against old. It first probes that the store
-// supports conditional writes. On a conflict it rereads cluster.json. If the owner has changed to the
-// cluster and HMAC of next, write succeeds, because an earlier attempt may have lost only its response.
+// supports conditional writes. On a conflict it rereads cluster.json, because an earlier attempt may have
+// succeeded and lost its response. If the archive has passed to the cluster of next, with the same HMAC,
+// write returns nil.
 func write(ctx context.Context, s store.Store, old, next Owner) error {
 	text, err := next.encode()
 	if err != nil {

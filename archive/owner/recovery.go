@@ -18,9 +18,9 @@ type Recovery struct {
 	Joined func(names []string, since time.Time) bool
 }
 
-// BeyondError means that a node was recovered on its own and archived in epochs up to Epoch, while the rest
-// of the cluster kept running. The caller's cluster owns the archive, but must move to a higher epoch
-// before it writes, because restores use the highest epoch.
+// BeyondError means that the caller's cluster owns the archive, but must move to an epoch above Epoch before
+// it writes. It occurs after a recovery has split the cluster and the other part has archived in epochs up to
+// Epoch. Restores use the highest epoch, so they would ignore writes in a lower one.
 type BeyondError struct{ Epoch uint64 }
 
 // Error implements error.
