@@ -71,7 +71,8 @@ func TestRenewedProof(t *testing.T) {
 	}
 }
 
-// Share detects a concurrent change and does not overwrite it.
+// If Retire completes while Share is about to write, Share must not overwrite cluster.json and make the old
+// token valid again.
 func TestRenewRace(t *testing.T) {
 	s := store.NewMemory(nil)
 	if err := owner.Claim(t.Context(), s, "c", keyA); err != nil {

@@ -21,8 +21,8 @@ type Policy struct {
 	Snapshot time.Duration
 	// Retention is how far back a database can be restored. Default 720h (30 days).
 	Retention time.Duration
-	// Detail[i] is how long a segment of level i is retained, provided that it has been merged into a higher
-	// level. Deleting such segments leaves fewer restore points. Levels without an entry are retained for
+	// Detail[i] is how long a segment of level i is retained if it has been merged into a higher level.
+	// Deleting it loses no data, but leaves fewer restore points. Levels without an entry are retained for
 	// Retention. Default 24h, 168h.
 	Detail []time.Duration
 	// Grace is the delay between deciding to delete an object and deleting it. It must be longer than the

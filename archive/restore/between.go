@@ -12,10 +12,12 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// checkExact returns an error wrapping [ErrBetween] if the target lies between two restore points. For a
-// target time, that applies only if the time falls in a gap of the archive or the next restore point is
-// dated in the future. txid is the target transaction or, for a time, the newest restore point at or before
-// it. If there is no earlier restore point, checkExact returns nil and MakePlan reports the error.
+// checkExact returns an error wrapping [ErrBetween] if the archive cannot restore the target t exactly. txid
+// is the target transaction or, for a target time, the newest restore point at or before that time.
+//
+// A target transaction must be a restore point. A target time is rejected only if it falls in a gap of the
+// archive, or if the next restore point is dated in the future. If there is no earlier restore point at all,
+// checkExact returns nil and leaves the error to MakePlan.
 func (s *Source) checkExact(ctx context.Context, chain Chain, t Target, txid walstream.TXID) error {
 	before := chain.newest(txid)
 	if before == 0 || txid == math.MaxUint64 || t.TXID == before {
@@ -101,9 +103,9 @@ func (c Chain) nearestRestorable(from walstream.TXID, direction int) walstream.T
 	return points[i]
 }
 
-// restorePoints returns, in ascending order, the TXIDs at which an object ends and for which [MakePlan]
-// succeeds. The end of an object qualifies if the object holds the entire database, or if it starts no
-// later than just after the previous restore point.
+// restorePoints returns, in ascending order, the TXIDs to which the database can be restored exactly. Such a
+// TXID is the end of an object that either holds the entire database or continues from the previous restore
+// point without a gap.
 func (c Chain) restorePoints() (points []walstream.TXID) {
 	steps := c.stepsUntil(math.MaxUint64)
 	slices.SortFunc(steps, func(a, b Step) int { return cmp.Compare(a.Max, b.Max) })

@@ -60,8 +60,9 @@ func TestTimesThatGoBack(t *testing.T) {
 	}
 }
 
-// TestMomentsBetween checks that a target between restore points yields an error naming the points on both
-// sides, and that Target.Before selects the earlier one.
+// TestMomentsBetween checks targets that lie between two restore points. A TXID there, or a time within a gap
+// of the archive, must yield an error that names both points. With Target.Before, the earlier point must be
+// selected instead.
 func TestMomentsBetween(t *testing.T) {
 	const hole = "epoch 1\nsnapshot 1\nraw 2-3 4-6\nsnapshot 12\nraw 13-14\nepoch 2 parent 1 branch 14\nsnapshot 20\nraw 21-22"
 	half := func(txid walstream.TXID) time.Time { return archivetest.Time(txid).Add(time.Second / 2) }

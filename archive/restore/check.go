@@ -29,7 +29,8 @@ type Checked struct {
 // Problem describes one defect in an archive.
 type Problem struct {
 	Err error `json:"-"`
-	// Unread means that a default restore does not use the object, because it belongs to an abandoned timeline.
+	// Unread means that the problem does not affect a default restore, because it lies in a timeline that the
+	// cluster has abandoned.
 	Unread bool   `json:"unread"`
 	Text   string `json:"error"`
 }
@@ -112,9 +113,11 @@ func (c *checker) addProblems(unread bool, errs ...error) {
 	}
 }
 
-// checkCompleteness records as problems the folders and objects that are missing according to the given
-// listing. If objects vanished while Check was reading, the caller must pass a listing made afterwards. A
-// vanished object that is no longer listed is assumed to have been deleted by retention.
+// checkCompleteness records a problem for each folder or object that is missing according to the given
+// listing.
+//
+// If objects vanished while Check was reading, the caller must pass a listing made afterwards. A vanished
+// object counts as a problem only if it is still listed. Otherwise retention is assumed to have deleted it.
 func (c *checker) checkCompleteness(all *survey) {
 	c.addProblems(false, all.lost)
 	c.addProblems(false, all.chain.gaps()...)

@@ -55,8 +55,9 @@ func damages(rng *rand.Rand, good []byte) map[string][]byte {
 	return all
 }
 
-// After any damage to one object, a restore returns either the correct database or an error that identifies
-// the damage. Check reports all damage except the removals listed in undetectable.
+// TestEveryDamageIsTold damages each object in turn, in several ways. A restore must then return either the
+// correct database or an error. Check must report the damage, except for the removal of the objects in the
+// undetectable map.
 func TestEveryDamageIsTold(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -120,8 +121,8 @@ var undetectable = map[string]bool{
 	"1/9/1":     true, "1/9/4": true, "3/9/12": true, // These are snapshots. If one is removed, the other two remain.
 }
 
-// errorNamesKey reports whether err is a missing, damaged or too-early error that names the object or its
-// folder.
+// errorNamesKey reports whether err wraps ErrMissing, ErrDamaged or ErrTooEarly, and mentions the given key
+// or its folder.
 func errorNamesKey(err error, key string) bool {
 	named := errors.Is(err, restore.ErrMissing) || errors.Is(err, restore.ErrDamaged) || errors.Is(err, restore.ErrTooEarly)
 	if strings.Contains(err.Error(), key) {

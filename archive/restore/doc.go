@@ -28,7 +28,7 @@
 //     and for a transaction that is not a boundary, unless the caller asks for the nearest earlier point.
 //   - The end of the archive is not marked, because that would cost another write per segment. An archive
 //     that lost only its newest objects looks as it did before they were written. List and a restore report
-//     where it ends, and the primary detects the loss when it rereads the objects for compaction.
+//     where it ends, and the primary detects the loss in its next restorability check.
 //   - The target path holds either nothing, the previous file, or the complete and durable database.
 //
 // This package never writes to an archive.

@@ -26,7 +26,8 @@ func encrypted(t *testing.T, st store.Store) store.Store {
 	return sealed.New(st, keys)
 }
 
-// A restore from an encrypted archive never returns wrong data, wherever an object is altered.
+// Flipping a bit in an encrypted object never makes a restore return wrong data. The test tries about 50
+// positions in each object.
 func TestDamageOfAnEncryptedArchiveIsTold(t *testing.T) {
 	m := store.NewMemory(nil)
 	st := encrypted(t, m)

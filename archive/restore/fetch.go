@@ -69,8 +69,8 @@ func (o *opened) read(ctx context.Context, st store.Store, small int64) error {
 }
 
 // validate checks an object's header against its name and its folder's manifest, and returns the object's
-// metadata. A Litestream replica has none. If the metadata was lost in a copy, validate returns only the
-// folder's epoch and the header's time.
+// metadata. For a Litestream backup, which has no metadata, it returns the zero value. If the object was
+// copied without its metadata, the result has only the folder's epoch and the header's time.
 func (s Step) validate(h ltxfile.Header, o store.Object) (layout.Contents, error) {
 	if h.Min != s.Min || h.Max != s.Max {
 		return layout.Contents{}, fmt.Errorf("%w: it holds transactions %d to %d", ltxfile.ErrCorrupt, h.Min, h.Max)

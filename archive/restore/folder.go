@@ -37,7 +37,7 @@ type Object struct {
 	Size int64 // bytes
 }
 
-// Folder is the listing of one epoch of a database, or of a Litestream replica.
+// Folder lists the objects of one epoch of a database, or of a whole Litestream backup.
 type Folder struct {
 	layout.Folder
 	Manifest layout.Epoch // the folder's epoch.json; zero in a Litestream replica
@@ -152,9 +152,9 @@ func (c Chain) base(target walstream.TXID) (base Step, ok bool) {
 	return base, ok
 }
 
-// suffices reports whether a restore to target needs no folders older than those in c. That is so if the
-// oldest folder has no parent, or if c has a usable snapshot at or after the point where that folder
-// branches off.
+// suffices reports whether the folders in c are enough for a restore to target, so that no older folder must
+// be listed. That is so if the oldest folder has no parent. It is also so if c has a snapshot for target that
+// includes all transactions taken from that parent.
 func (c Chain) suffices(target walstream.TXID) bool {
 	last := c.last().Manifest
 	if last.Parent == 0 {
@@ -164,8 +164,8 @@ func (c Chain) suffices(target walstream.TXID) bool {
 	return ok && base.Max >= last.Branch
 }
 
-// missingSegment returns the error for a range of transactions that no object contains. If the range spans
-// several folders, the [Hole] describes the part in the oldest one.
+// missingSegment returns a [Hole] error for the transactions first to last, which no object contains. If the
+// range spans several folders, the Hole's segment covers only the part in the oldest of them.
 func (c Chain) missingSegment(first, last walstream.TXID) error {
 	i := slices.IndexFunc(c, func(f *Folder) bool { return f.Manifest.Branch < first })
 	if i < 0 {

@@ -14,10 +14,11 @@ import (
 
 // Head is the newest state of a database in one destination, together with the history that it belongs to.
 type Head struct {
-	// Manifest is that of the newest epoch. It names the cluster and the position at which that epoch started.
-	// It is zero for a Litestream replica.
+	// Manifest is the manifest of the newest epoch. It names the cluster and the position at which that epoch
+	// started. It is zero for a Litestream replica.
 	Manifest layout.Epoch
-	// Position has no checksum if the archive records none, and no epoch in a Litestream replica.
+	// Position is that of the last archived transaction. Its checksum is zero if the archive records none, and
+	// its epoch is zero in a Litestream replica.
 	Position walstream.Position
 	Time     time.Time // commit time at Position; zero in a Litestream replica
 	// Fingerprints identify the history of a Litestream replica, which records neither a cluster nor database
@@ -28,8 +29,9 @@ type Head struct {
 // Compare returns +1 if h is newer than other, -1 if it is older, and 0 for a tie. Restores and replicas both
 // use it to choose among destinations.
 //
-// Within a cluster the higher epoch wins, and then the higher TXID, except that a state loses if the other's
-// epoch abandoned it. Epochs of different clusters are unrelated, so there the epoch that began later wins.
+// Within a cluster, a state is older if the other state's epoch has discarded its last commit (see
+// [Head.Abandons]). Otherwise the higher epoch wins, and then the higher TXID. Epoch numbers of different
+// clusters cannot be compared, so between clusters the more recently created manifest wins.
 func (h Head) Compare(other Head) int {
 	switch {
 	case h.OtherCluster(other):
@@ -49,17 +51,18 @@ func (h Head) OtherCluster(other Head) bool {
 	return a != "" && b != "" && a != b
 }
 
-// Abandons reports whether h's epoch started from a state that lacks other's last commit. Both must come
-// from the same cluster.
+// Abandons reports whether h has a later epoch than other, and that epoch started without other's last
+// commit. Both must come from the same cluster.
 func (h Head) Abandons(other Head) bool {
 	p := other.Position
-	if p.Checksum == 0 { // An unrecorded checksum is no evidence of a difference.
+	if p.Checksum == 0 { // The checksum of other is unknown. Assume that it matches, so that only the epoch and TXID decide.
 		p.Checksum = h.Manifest.Start.Checksum
 	}
 	return h.Manifest.Epoch > other.Manifest.Epoch && h.Manifest.Left(p)
 }
 
-// Is reports whether h is the state at position p. If either lacks a checksum, it compares the epochs instead.
+// Is reports whether h is at position p, by comparing TXIDs and checksums. If either checksum is unknown, it
+// compares TXIDs and epochs instead.
 func (h Head) Is(p walstream.Position) bool {
 	if h.Position.Checksum == 0 || p.Checksum == 0 {
 		return h.Position.Compare(p) == 0
@@ -76,8 +79,9 @@ func (p *Plan) Manifest() layout.Epoch {
 	return p.chain[0].Manifest
 }
 
-// head returns the Head that ranks p among the results of a search for target. A search for a past state
-// compares positions only, because a later epoch does not change what the database held at the time.
+// head returns the Head by which p is compared with the restore points of other destinations. If target is a
+// past TXID or time, the Head has no manifest, so only positions are compared. A later epoch does not change
+// what the database held in the past.
 func (p *Point) head(target Target) Head {
 	h := Head{Position: p.Position, Time: p.Time}
 	if target.TXID == 0 && target.Time.IsZero() {
@@ -88,12 +92,13 @@ func (p *Point) head(target Target) Head {
 
 // Fingerprint identifies the content of one object of a Litestream replica.
 type Fingerprint struct {
-	Level     layout.Level   `json:"level"`
-	Min       walstream.TXID `json:"min"`
-	Max       walstream.TXID `json:"max"`
-	Directory bool           `json:"directory"` // see [layout.Folder]
-	Size      int64          `json:"size"`
-	Trailer   string         `json:"trailer"` // the LTX trailer in hex; it includes the object's checksum
+	Level layout.Level   `json:"level"`
+	Min   walstream.TXID `json:"min"`
+	Max   walstream.TXID `json:"max"`
+	// the object's key has the layout of a local directory, not that of S3; see [layout.Folder]
+	Directory bool   `json:"directory"`
+	Size      int64  `json:"size"`
+	Trailer   string `json:"trailer"` // the LTX trailer in hex; it includes the object's checksum
 }
 
 // fingerprint reads the fingerprint of an object.
@@ -109,9 +114,9 @@ func (s *Source) fingerprint(ctx context.Context, step Step) (Fingerprint, error
 		Size: step.Size, Trailer: fmt.Sprintf("%x", trailer)}, nil
 }
 
-// Continues reports whether a Litestream replica still holds the history that an earlier [Head] had the given
-// fingerprints of. The first of these objects that still exists decides. If retention has deleted them all,
-// there is no evidence and the result is false.
+// Continues reports whether a Litestream replica still holds the same history as when the fingerprints were
+// taken by [Trail.Head]. It finds the first fingerprinted object that still exists and checks that it is
+// unchanged. If retention has deleted them all, the result is false.
 func (t *Trail) Continues(ctx context.Context, fingerprints []Fingerprint) (bool, error) {
 	for _, want := range fingerprints {
 		step := Step{&Folder{Folder: layout.Folder{Directory: want.Directory}},

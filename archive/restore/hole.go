@@ -31,7 +31,8 @@ func (h *Hole) Gone() bool { return errors.Is(h.Err, ErrMissing) }
 // IsManifest reports whether the hole is a folder's manifest.
 func (h *Hole) IsManifest() bool { return h.Max == 0 }
 
-// objectError adds the object's key to err and classifies it as [ErrDamaged], [ErrMissing] or [ErrReadFailed].
+// objectError adds the object's key to err and classifies it as [ErrDamaged], [ErrMissing] or
+// [ErrReadFailed]. The first two are returned as a [*Hole].
 func objectError(step Step, err error) error {
 	for _, damage := range []error{ltxfile.ErrTruncated, ltxfile.ErrCorrupt, ltxfile.ErrNotLTX, ltxfile.ErrVersion,
 		layout.ErrManifest, store.ErrChanged, store.ErrDamaged} {

@@ -44,8 +44,8 @@ func (p *Plan) RequireExact() error {
 	return fmt.Errorf("%w: %s; select one with --txid, or omit --exact", ErrBetween, p.Inexact)
 }
 
-// inexact checks a plan for the time t. It returns nil if the plan is known to include every archived
-// commit up to t.
+// inexact returns nil if the plan p is known to include every archived commit up to the time t. Otherwise it
+// returns the restore points on both sides of t.
 func (s *Source) inexact(ctx context.Context, p *Plan, t time.Time) *Inexact {
 	if p.TXID == p.chain.newest(math.MaxUint64) {
 		return nil

@@ -20,7 +20,8 @@ func TestInexact(t *testing.T) {
 	st := store.NewMemory(nil)
 	archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\n30s 2-6\nraw 7-7 8-8\nepoch 2 parent 1 branch 8\nraw 9-10 13-14")
 	for _, tt := range []struct {
-		after, want, next walstream.TXID // the target is just after the commit of the first
+		// the target time is just after transaction "after"; want and next are the expected restore points around it
+		after, want, next walstream.TXID
 		inexact           bool
 	}{{1, 1, 6, true}, {5, 1, 6, true}, {6, 6, 0, false}, {7, 7, 0, false}, {9, 8, 10, true}, {11, 10, 0, true}} {
 		at := archivetest.Time(tt.after).Add(time.Second / 2)

@@ -38,7 +38,7 @@ type ListedEpoch struct {
 	Created  time.Time       `json:"created,omitzero"`
 	Parent   walstream.Epoch `json:"parent"`
 	Branch   walstream.TXID  `json:"branch"`
-	// This is the newest epoch or one of its ancestors, so a default restore may use it.
+	// OnChain means that this is the newest epoch or one of its ancestors, so a default restore may use it.
 	OnChain bool `json:"on_chain"`
 	// Number of objects that restores ignore because they end after the point where a later epoch branched off.
 	Beyond    int              `json:"beyond"`
@@ -56,8 +56,9 @@ type ListedSnapshot struct {
 	Bytes int64          `json:"bytes"`
 }
 
-// List summarizes the archive without reading any pages. It lists each folder once and fetches the times of
-// the snapshots and of the ends of each range. Missing parts are reported in Problems.
+// List summarizes the archive without reading any pages. It lists each folder once, and fetches the commit
+// times of the snapshots and of the ends of each restorable range. Missing objects are reported in
+// Listing.Problems.
 func (s *Source) List(ctx context.Context) (*Listing, error) {
 	all, err := s.survey(ctx)
 	if err != nil {

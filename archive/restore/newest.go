@@ -17,8 +17,8 @@ type Place struct {
 }
 
 // Patience is a long timeout for [Newest], for callers that would lose data by restoring an older state. It
-// gives the other destinations time to respond after the first one has, even if they must list hundreds of
-// thousands of objects.
+// limits the wait for the remaining destinations once one has responded. It is long enough to list hundreds
+// of thousands of objects.
 const Patience = 10 * time.Minute
 
 // ShortPatience is the timeout for commands that an operator is waiting for.

@@ -118,7 +118,8 @@ func TestUse(t *testing.T) {
 	}
 }
 
-// A download that hangs after the search is abandoned for another destination, later if that one is behind.
+// If a download hangs, Use switches to another destination. It waits longer before it switches if that
+// destination has only an older state.
 func TestUseStalledDownload(t *testing.T) {
 	const long, short = "epoch 1\nsnapshot 1\nraw 2-5 6-9", "epoch 1\nsnapshot 1\nraw 2-5"
 	for _, tt := range []struct {
@@ -165,7 +166,8 @@ func TestUseStalledDownload(t *testing.T) {
 	}
 }
 
-// A search names a silent destination while it waits and when it gives up, and lists the other's databases.
+// If one of two destinations hangs, the search calls OnWait and then OnTimeout for it, and still returns the
+// databases of the other.
 func TestSearchSilentDestination(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		silent, healthy := store.NewMemory(nil), store.NewMemory(nil)

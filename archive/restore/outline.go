@@ -12,12 +12,13 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// outlineAbove is the folder size, in objects, from which PlanNewest lists only the objects that it is
-// likely to need. A smaller folder takes only one or two requests to list in full.
+// outlineAbove is the number of objects in a folder at which PlanNewest stops listing all of them, and lists
+// only those that it is likely to need. A smaller folder takes only one or two requests to list in full.
 const outlineAbove = 2000
 
-// segmentLevels returns the levels to list in f, from the longest interval to the shortest: those of the
-// default policy, and any higher level that has segments or was in the previous outline.
+// segmentLevels returns the compaction levels to list in f, highest first. It always includes the levels of
+// the default policy. It includes a higher level if f has segments there, or if the previous outline (was)
+// had that level.
 func segmentLevels(f *Folder, was folderOutline) (levels []layout.Level) {
 	for level := layout.LevelSnapshot - 1; level >= layout.LevelRaw; level-- {
 		_, known := was.from[level]
@@ -41,7 +42,8 @@ type folderOutline struct {
 	// The largest number of objects seen in the folder by the last full listing or any listing since.
 	count int
 	from  map[layout.Level]walstream.TXID // for each level, the TXID from which to list
-	// Segments of the last plan that a listing from those TXIDs may miss. They are looked up individually.
+	// Segments that the last plan used but that may start before the TXID in from for their level. They are
+	// looked up individually.
 	extra []layout.Segment
 }
 
@@ -62,8 +64,8 @@ func (p *Plan) outline(before *Outline) *Outline {
 			for _, s := range p.Steps[1:] {
 				switch {
 				case s.Folder != f || s.Level != level:
-				// The plan uses this segment before a segment of a higher level. Listing its level from that early
-				// would be slow, so look it up individually.
+				// This segment ends within the range that the snapshot or higher levels already cover. Listing
+				// its level from that early would be slow, so look it up individually.
 				case s.Max <= covered:
 					x.extra = append(x.extra, s.Segment)
 				default:
@@ -77,9 +79,8 @@ func (p *Plan) outline(before *Outline) *Outline {
 	return o
 }
 
-// nextStart returns the TXID at which a listing of the level must start in order to find the objects that
-// end after txid. That is one past the end of the level's last object that ends at or before txid. The
-// argument from is a lower limit for the result.
+// nextStart returns the TXID from which to list a level in order to find the objects that end after txid. It
+// skips the objects that end at or before txid. The result is never less than from.
 func (f *Folder) nextStart(level layout.Level, txid, from walstream.TXID) walstream.TXID {
 	for _, o := range f.Objects {
 		if o.Level == level && o.Max <= txid {

@@ -15,7 +15,9 @@ type Plan struct {
 	Database string
 	TXID     walstream.TXID // The transaction to which the plan restores.
 	Newest   bool           // TXID is the end of the archive
-	Steps    []Step         // A full copy of the database (omitted if incremental), then segments in ascending order.
+	// The objects to apply in order: a full copy of the database, then segments. If After is set, there are only
+	// segments.
+	Steps []Step
 	// For a plan that updates an existing replica, the TXID that the replica is at; 0 for a full restore.
 	After walstream.TXID
 	// Inexact is set if the target is a time and the plan may lack commits made before that time.

@@ -23,8 +23,8 @@ type Point struct {
 
 	target Target
 	search Search  // the search that found the point
-	others []Place // other destinations to fall back to
-	spare  *Point  // the newest point that the search found in others; nil if it found none
+	others []Place // the destinations other than this point's, to fall back to
+	spare  *Point  // the newest point that the search found in the other destinations; nil if it found none
 }
 
 // Use calls the function read with p. If that fails because an object is damaged, missing or unreadable,
@@ -63,8 +63,9 @@ func (p *Point) newerThan(other *Point) bool {
 	return p.head(p.target).Compare(other.head(p.target)) > 0
 }
 
-// withStallLimit returns p with a plan whose download fails if it stalls, or p itself if there is no spare point.
-// Falling back to an older point loses commits, so in that case the limit is a multiple of the search's timeout.
+// withStallLimit returns a copy of p whose download fails if it stalls, so that Use can switch to another
+// destination. It returns p itself if no other destination has a restore point. If the other destination's
+// point is older, switching loses commits, so the limit is longer.
 func (p *Point) withStallLimit() *Point {
 	if p.spare == nil {
 		return p

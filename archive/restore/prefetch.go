@@ -7,8 +7,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// prefetcher opens a plan's objects concurrently and ahead of use, from the last step to the first. Small
-// objects stay in memory until they are released, so the number of unreleased objects is limited.
+// prefetcher opens a plan's objects concurrently and ahead of use, from the last step to the first. A small
+// object stays in memory until the caller releases it. To bound memory use, the prefetcher limits the number
+// of unreleased objects.
 type prefetcher struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup

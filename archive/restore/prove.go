@@ -8,13 +8,14 @@ import (
 // proveSmall is the size in bytes up to which Prove fetches an entire object, which takes a single request.
 const proveSmall = 64 << 10
 
-// Prove is a quick check that the newest state is restorable. It plans a restore and checks that each
-// planned object exists and has the listed size, a valid header and trailer, and the same page size as the
-// others.
+// Prove is a quick check that the newest state is restorable. It plans a restore and checks that each planned
+// object exists and has the listed size, a valid header and trailer, and the same page size as the others.
 //
-// The map seen holds the sizes, by key, of objects that passed earlier; these are not opened again unless
-// their size has changed. The argument before is as in [Source.PlanNewest]. Prove returns both values for
-// the next call. Errors are those of [Source.Plan], or wrap [ErrDamaged], [ErrMissing] or [ErrReadFailed].
+// The arguments before and seen are the outline and the map that the previous call returned, or nil. With the
+// outline, Prove lists fewer objects; see [Source.PlanNewest]. The map holds the sizes, by key, of the
+// objects that passed. They are not opened again unless their size has changed.
+//
+// Errors are those of [Source.Plan], or wrap [ErrDamaged], [ErrMissing] or [ErrReadFailed].
 func (s *Source) Prove(ctx context.Context, before *Outline,
 	seen map[string]int64) (*Plan, *Outline, map[string]int64, error) {
 	plan, outline, err := s.PlanNewest(ctx, before)

@@ -92,9 +92,10 @@ func (s *existingFiles) copyOwnership(f *os.File) error {
 	return durable.TakeOver(f, info)
 }
 
-// removeWithSidecars removes the old database and its sidecar files, which would corrupt the new database.
-// It does nothing if there are no sidecar files. Any data that is only in the -wal or -journal file is
-// lost. The database is removed first, so that it is never seen without its sidecar files.
+// removeWithSidecars removes the old database and its -wal, -shm and -journal files, because SQLite would
+// apply those to the new database and corrupt it. If none of these sidecar files exists, it leaves the
+// database for the rename to replace. The database is removed first, so that it is never seen without its
+// sidecar files.
 func (s *existingFiles) removeWithSidecars(path string) error {
 	if len(s.sidecars) == 0 {
 		return nil

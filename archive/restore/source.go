@@ -15,7 +15,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Source is one database in a store. It is safe for concurrent use.
+// Source reads one database from a store: it lists the database's objects and plans restores. It is safe for
+// concurrent use.
 type Source struct {
 	store    store.Store
 	database string // empty if the store is a Litestream replica
@@ -167,8 +168,8 @@ func (s *Source) replica(ctx context.Context) (*Folder, error) {
 	return f, nil
 }
 
-// chain reads the folder of the given epoch, or of the newest epoch if epoch is 0, and returns it as a
-// Chain of one element. For a Litestream replica it ignores epoch.
+// chain reads the folder of the given epoch, or of the newest epoch that has objects if epoch is 0. It
+// returns the folder as a Chain of one element. For a Litestream replica it ignores epoch.
 func (s *Source) chain(ctx context.Context, epoch walstream.Epoch) (Chain, error) {
 	if s.database == "" {
 		f, err := s.replica(ctx)

@@ -13,8 +13,8 @@ import (
 // errStalled means that a download was abandoned in favor of another destination.
 var errStalled = fmt.Errorf("%w during a download", ErrNoResponse)
 
-// stallGuard is a store whose downloads fail with errStalled if one call waits longer than limit. The stores
-// have timeouts of their own, but with retries those add up to several minutes.
+// stallGuard wraps a store so that a download fails with errStalled if one Get or Read call takes longer than
+// limit. The stores have timeouts of their own, but with retries those add up to several minutes.
 type stallGuard struct {
 	store.Store
 	limit time.Duration
@@ -34,7 +34,8 @@ func (g stallGuard) Get(ctx context.Context, key string, offset, length int64) (
 	return r, object, nil
 }
 
-// guardedReader runs its timer only during a call to the store, so that a slow consumer is not taken for a stall.
+// guardedReader is a download that is canceled if one Read takes longer than limit. The timer runs only
+// during a Read, so that a slow consumer is not mistaken for a stalled store.
 type guardedReader struct {
 	body   io.ReadCloser
 	ctx    context.Context
@@ -56,7 +57,8 @@ func (r *guardedReader) Close() error {
 	return r.body.Close()
 }
 
-// finishCall stops the timer. It replaces the error of a call that the timer has canceled.
+// finishCall stops the timer and returns the error of the call that just ended. If the timer canceled the
+// call, it returns an error wrapping errStalled instead.
 func (r *guardedReader) finishCall(err error) error {
 	r.timer.Stop()
 	if err != nil && err != io.EOF && errors.Is(context.Cause(r.ctx), errStalled) {

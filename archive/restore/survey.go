@@ -88,8 +88,8 @@ func (s *Source) followParents(ctx context.Context, all *survey) error {
 	return nil
 }
 
-// has reports whether the survey has already visited an epoch's folder, as the newest folder or one of its
-// ancestors. That includes an ancestor that could not be read.
+// has reports whether the epoch is the newest one or one of its ancestors that the survey has reached. That
+// includes the ancestor whose read error is in v.lost.
 func (v *survey) has(epoch walstream.Epoch) bool {
 	last := v.chain.last().Manifest
 	return v.lost != nil && last.Parent == epoch ||
@@ -142,9 +142,9 @@ func (c Chain) gaps() []error {
 	return nil
 }
 
-// Holes returns the segments that are missing between two others of the same compaction level in the plan's
-// folders, even if another level covers their transactions. The result is valid only if the plan was made
-// from a listing of all objects.
+// Holes returns the missing segments in the plan's folders: the gaps between two segments of the same
+// compaction level. It includes a gap even if another level covers its transactions. The result is valid only
+// if the plan was made from a listing of all objects.
 func (p *Plan) Holes() (all []*Hole) {
 	for i, f := range p.chain {
 		limit := p.chain.limit(i)

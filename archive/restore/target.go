@@ -75,7 +75,8 @@ func (s *Source) checkNotPastEnd(ctx context.Context, chain Chain, t Target) err
 	}
 	requested := fmt.Sprintf("transaction %d", t.TXID)
 	if t.TXID == 0 {
-		// The time is in the future here but not after the last commit, so the primary's clock is ahead. Accept it.
+		// The target time is in the future by this host's clock. If the archive has a commit at or after that
+		// time, the primary's clock is ahead, so accept the target.
 		if !t.Time.After(at) {
 			return nil
 		}
@@ -110,8 +111,8 @@ func (s *Source) searchByTime(ctx context.Context, ends []Step, t time.Time) (wa
 	return ends[n-1].Max, nil
 }
 
-// ends returns the folder's objects that end at or before limit, sorted by their last TXID. If several end
-// at the same TXID, it returns only one of them.
+// ends returns the folder's objects that end at or before limit, sorted by their last TXID. If several end at
+// the same TXID, it returns only one of them.
 func (f *Folder) ends(limit walstream.TXID) []Step {
 	byEnd := map[walstream.TXID]Object{}
 	for _, o := range f.Objects {

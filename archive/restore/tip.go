@@ -13,17 +13,18 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// maxUnobserved is how long a tip without raw segments stays valid between two polls. After a longer pause,
-// segments may have been written, compacted and deleted without a poll seeing them.
+// maxUnobserved is the longest pause between two polls for which a cached end of the archive is trusted, if
+// the cache knows no uncompacted segment. In a longer pause, new segments may have been written, compacted
+// and deleted unnoticed.
 const maxUnobserved = 2 * time.Minute
 
 // tip caches the end of a database's archive, so that the cost of a poll does not depend on the archive's size.
 type tip struct {
-	folder   Folder    // the newest folder, with only its last maxRawSteps raw segments
+	folder   Folder    // the newest epoch's folder; its Objects are only the last maxRawSteps uncompacted segments
 	snapshot Object    // the newest object in that folder that holds the entire database; zero if there is none
 	last     Step      // the object with which the history ends, which may be in an older folder
-	head     Head      // the state after last
-	polled   time.Time // wall-clock time of the last poll, so that a suspended host notices the pause
+	head     Head      // the database's state at the end of the object in last
+	polled   time.Time // time of the last poll, without a monotonic reading, so that time spent in system suspend counts too
 }
 
 // Head returns the destination's newest state. Every call confirms that the object with that state exists, so
@@ -94,8 +95,8 @@ func lastRawSteps(objects []Object) []Object {
 	return slices.Clone(objects[max(0, len(objects)-maxRawSteps):])
 }
 
-// readHead returns the state after the object last. For a Litestream replica it keeps the fingerprint of the
-// tip's snapshot.
+// readHead reads the database's state at the end of the object last. For a Litestream replica, the result has
+// that object's fingerprint, followed by the snapshot fingerprint already cached in t.
 func (s *Source) readHead(ctx context.Context, t *tip, last Step) (Head, error) {
 	h := Head{Manifest: t.folder.Manifest, Position: walstream.Position{Epoch: last.Folder.Manifest.Epoch, TXID: last.Max}}
 	if last.Folder.Litestream() {
@@ -170,9 +171,11 @@ func (t *Trail) refreshTip(ctx context.Context, mayProbe bool) (valid bool, err 
 	return true, nil
 }
 
-// hasNewSnapshotOrEpoch reports whether the archive has a newer epoch than t, or a snapshot beyond the given
-// TXID. One listing suffices, because snapshots and newer epochs sort after all segments of the newest folder.
-// In a Litestream replica every new snapshot counts, because it needs a fingerprint.
+// hasNewSnapshotOrEpoch reports whether the archive has a newer epoch than the cached one in t, or a snapshot
+// beyond the TXID end. It records other new snapshots in t. For a Litestream replica, any new snapshot makes
+// the result true, because the caller must fingerprint it.
+//
+// One listing suffices, because snapshots and newer epochs sort after all segments of the newest folder.
 func (s *Source) hasNewSnapshotOrEpoch(ctx context.Context, t *tip, end walstream.TXID) (bool, error) {
 	prefix, snapshots := s.database+"/", t.folder.Level(layout.LevelSnapshot)
 	if t.folder.Litestream() {

@@ -25,8 +25,8 @@ var (
 	ErrBehind = errors.New("the archive is older than the replica")
 )
 
-// maxRawSteps is the maximum number of new uncompacted segments that a Trail plans to download without first
-// looking for compacted segments that cover them.
+// maxRawSteps is the number of recent uncompacted segments that a Trail caches. For a replica that is further
+// behind, the Trail lists the archive again and can use compacted segments.
 const maxRawSteps = 100
 
 // Trail polls one destination for its newest state, and plans how to bring a live replica there. It is not
@@ -38,8 +38,8 @@ type Trail struct {
 	probe  probe.Tail // used only by Poll
 }
 
-// avoided holds the keys of all objects of an incremental plan that failed because one of them was damaged.
-// Later plans exclude these objects, until a plan has been executed successfully.
+// avoided holds the keys of the objects that a Trail must not use for now. If an incremental plan fails on a
+// damaged object, later plans exclude all objects of that plan, until a plan succeeds.
 type avoided struct {
 	keys map[string]bool
 	why  error
@@ -48,9 +48,9 @@ type avoided struct {
 // NewTrail returns a Trail for the database s.
 func NewTrail(s *Source) *Trail { return &Trail{source: s} }
 
-// Next calls [Trail.Head] and then [Trail.Plan]. The error wraps [ErrBehind] if the destination has only an
-// older state than the given position. A position does not name its cluster, so a caller that may be given
-// another cluster's archive must compare heads itself.
+// Next calls [Trail.Head] and then [Trail.Plan]. For an lsnode archive, the error wraps [ErrBehind] if the
+// destination has only an older state than the given position. Next cannot detect that the archive belongs to
+// another cluster. If that is possible, the caller must call Head and compare the clusters itself.
 func (t *Trail) Next(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	head, err := t.Head(ctx)
 	if err != nil {
@@ -102,9 +102,11 @@ func (t *Trail) Write(ctx context.Context, plan *Plan, w io.WriterAt, o Options)
 	return r, err
 }
 
-// next returns the segments that bring a replica from the given position to the end of the chain. It
-// returns an error if the replica needs a full restore, which includes a chain that ends at or before the
-// replica's TXID: the caller has established that the replica is not at the chain's newest state.
+// next returns the segments that bring a replica from the given position to the end of the chain. If the
+// replica needs a full restore instead, next returns the reason.
+//
+// The caller must already know that the replica is not at the chain's newest state. A chain that ends at or
+// before the replica's TXID therefore means that the histories have diverged.
 func (c Chain) next(at walstream.Position) (steps []Step, why error) {
 	if at.IsZero() {
 		return nil, ErrNoCopy
@@ -156,7 +158,8 @@ func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan 
 	}
 	steps, why := t.avoid.without(chain).next(at)
 	if ahead, _ := chain.next(at); len(ahead) > 0 && (errors.Is(why, ErrLeft) || errors.Is(why, ErrBegunAnew)) {
-		return nil, nil, t.avoid.why // Only avoided objects follow the position.
+		// There are newer segments, but all are excluded after a damaged download. Report that damage.
+		return nil, nil, t.avoid.why
 	}
 	if why == nil {
 		plan = chain.incrementalPlan(t.source.database, at.TXID, steps)

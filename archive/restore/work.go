@@ -18,8 +18,8 @@ import (
 type objectWork struct {
 	*opened
 	index *ltxfile.Index
-	// For each chunk, which of its pages to write, by position in the chunk. The others have newer versions or
-	// were truncated.
+	// For each chunk, the set of pages to write, identified by their index within the chunk. The other pages
+	// are skipped because a newer object has them or the database has shrunk.
 	owned []bitmap
 	pages uint32         // Number of index entries read so far for the current chunk.
 	sums  []ltxfile.Sums // checksums of each chunk, set by the worker that processes it

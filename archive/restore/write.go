@@ -179,8 +179,9 @@ func adjacent(a Step, before layout.Contents, b Step, after layout.Contents) err
 		after.Pre)
 }
 
-// claimObject reads an object's index and selects for writing the pages that no newer object has. An object
-// without pages has no chunks for the workers, so it is verified here.
+// claimObject reads an object's index and selects for writing the pages that no newer object has. Workers
+// normally verify an object after its last chunk. An object without pages has no chunks, so claimObject
+// verifies it itself.
 func (e *execution) claimObject(ctx context.Context, o *opened, done func()) (*objectWork, error) {
 	work := &objectWork{opened: o, done: done}
 	size := e.newest.header.Commit

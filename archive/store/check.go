@@ -66,8 +66,8 @@ func sweepProbes(ctx context.Context, s Store) error {
 }
 
 // probe creates an object and then checks that the store rejects a second create, accepts a Replace of the
-// current version, and rejects a Replace of a stale version. It also reads the content back, because a
-// write that took effect looks rejected if it was retried after a lost response.
+// current version, and rejects a Replace of a stale version. After each rejection it reads the content back,
+// to confirm that the rejected write had no effect.
 func probe(ctx context.Context, s Store, key string) error {
 	create, replace := "", ""
 	if !s.Directory() {

@@ -20,7 +20,8 @@ type Fault struct {
 	Err   error         // returned without performing the operation
 	Lost  error         // returned after performing the write, to simulate a lost response
 	Delay time.Duration // wait before the operation, cut short if the context is canceled
-	// If positive, the reader from Get fails after Cut-1 bytes, provided that the range has at least Cut bytes.
+	// If Cut is positive, the reader from Get fails after Cut-1 bytes, to simulate a broken connection. A read
+	// of fewer than Cut bytes is unaffected.
 	Cut int64
 }
 

@@ -38,7 +38,7 @@ func PartSent(ctx context.Context) {
 		return
 	}
 	switch pending := m.pending.Add(-1); {
-	case pending < 0: // This is a retried write, and the waiting writes have already been released.
+	case pending < 0: // All expected writes have already arrived, so this is a retry. It need not wait.
 		return
 	case pending == 0:
 		close(m.released)
@@ -67,7 +67,7 @@ const (
 
 // CheckRace verifies that s accepts only one of two concurrent writes that replace the same version. Some
 // servers evaluate the condition before reading the body and never recheck it; for those the error wraps
-// [ErrUnconditional]. CheckRace costs about fifteen requests and does nothing for a directory.
+// [ErrUnconditional]. CheckRace costs about fifteen requests. It does nothing if s.Directory() is true.
 func CheckRace(ctx context.Context, s Store) error {
 	if s.Directory() {
 		return nil

@@ -34,8 +34,8 @@ const (
 	envSAS        = "AZURE_STORAGE_SAS_TOKEN"
 )
 
-// access reads the endpoint and credentials from the environment. It ignores a connection string, key or
-// SAS token that belongs to an account other than o.Account. A node may archive to two accounts, with a key
+// access reads the endpoint and credentials from the environment. It ignores a connection string, key or SAS
+// token that belongs to an account other than o.Account. This lets a node archive to two accounts, with a key
 // for one and Microsoft Entra ID for the other.
 func (o Options) access(env func(string) string) (access, error) {
 	connection := map[string]string{}

@@ -24,7 +24,7 @@ func TestSpelling(t *testing.T) {
 	}
 }
 
-// Token requests of all tests in this package can reach only loopback addresses.
+// init restricts token requests to loopback addresses for all tests in this package.
 func init() {
 	tokenTransport = func() *http.Transport {
 		via := transport()

@@ -113,11 +113,12 @@ func (c credential) GetToken(ctx context.Context, o policy.TokenRequestOptions) 
 	return token, err
 }
 
-// tokenError converts an error of the SDK's credentials.
+// tokenError shortens an error from the SDK's credentials to one line. The result wraps [store.ErrDenied] if
+// a retry cannot help.
 func tokenError(err error) error {
 	failed, ok := errors.AsType[*azidentity.AuthenticationFailedError](err)
 	if !ok {
-		// The SDK uses another, unexported type if the host has no managed identity.
+		// The error has another type if the credential is unavailable, as on a host without a managed identity.
 		return fmt.Errorf("%w: %s", store.ErrDenied, firstLine(err.Error()))
 	}
 	if failed.RawResponse == nil {

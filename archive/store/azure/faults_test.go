@@ -135,8 +135,8 @@ func (d discard) Header() http.Header         { return d.header }
 func (d discard) Write(p []byte) (int, error) { return len(p), nil }
 func (d discard) WriteHeader(int)             {}
 
-// A write whose response is lost is retried and conflicts with its own first attempt. The content is stored
-// intact.
+// If the response to a write is lost, the retry conflicts with the first attempt, so the caller gets
+// ErrExists or ErrChanged. The content must still be stored intact.
 func TestLostAnswer(t *testing.T) {
 	fake := azuretest.New()
 	var lose atomic.Bool

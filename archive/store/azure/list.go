@@ -16,9 +16,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// errUnsorted reports a listing whose pages are not in key order. An account with a hierarchical namespace
-// lists "a/b" before "a-b". Each page is sorted on arrival, so that matters only if a page ends between two
-// such names. Within a database's directory, the archive has no such names.
+// errUnsorted means that the pages of a listing are not in key order. This can happen in an account with a
+// hierarchical namespace, which lists "a/b" before "a-b". List sorts each page, so the error arises only if a
+// page ends between two such names. The archive has no such names within a database's directory.
 var errUnsorted = errors.New("the service does not list blobs in name order; " +
 	"use a storage account without a hierarchical namespace (Data Lake)")
 
@@ -96,13 +96,13 @@ func (l listing) startKey(after string) string {
 	return l.prefix + rest
 }
 
-// probeStartFrom tests whether the service honors the startFrom query parameter, by requesting a listing
-// that starts at key. The key must exist and must not be the first under the prefix. If the response starts
-// with key, later listings use the parameter.
+// probeStartFrom tests whether the service honors the startFrom query parameter, by requesting a listing that
+// starts at key. The key must exist and must not be the first under the prefix. If the response starts with
+// key, later listings use the parameter.
 //
-// A service that treats startFrom as relative to the prefix would start at the prefix followed by the full
-// blob name. Unless that position sorts after key, such a service could also pass the test, so the test is
-// skipped.
+// The test must not pass on a service that wrongly treats startFrom as relative to the prefix. Such a service
+// starts at the prefix followed by the full blob name. If that name sorts at or before key, the response
+// could look correct by accident, so the test is skipped.
 func (s *Store) probeStartFrom(ctx context.Context, l listing, key string) {
 	l.from, l.limit = l.startKey(key), 1
 	if l.from != key || strings.TrimPrefix(key, l.prefix) >= s.name(key) {
@@ -171,8 +171,8 @@ func (s *Store) entries(page *container.BlobHierarchyListSegment) []store.Object
 // startFrom is the context key for the blob name at which a listing starts.
 type startFrom struct{}
 
-// listPolicy fixes up list requests. The SDK has a startFrom option but does not send it, and it sends the
-// delimiter even when empty.
+// listPolicy is an SDK middleware that corrects the query of list requests. It adds the startFrom parameter,
+// which the SDK accepts as an option but does not send. It also removes an empty delimiter parameter.
 type listPolicy struct{}
 
 // Do implements [policy.Policy].

@@ -133,7 +133,8 @@ func TestPrefixOnTwoPages(t *testing.T) {
 	}
 }
 
-// A legal hold forbids deletes, like missing permission. The store is still usable.
+// If a legal hold forbids deletes, Delete returns ErrDenied, as it does for a missing permission. Check must
+// still accept the store.
 func TestLegalHold(t *testing.T) {
 	s, _ := interceptedStore(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method != http.MethodDelete {

@@ -74,8 +74,8 @@ func TestFiles(t *testing.T) {
 	}
 }
 
-// A crash after installing the metadata but before linking the content leaves no visible object. The next
-// Put of that key does not inherit the stale metadata.
+// Put writes an object's metadata file before its content. A crash between the two must leave no visible
+// object, and the next Put of that key must not inherit the stale metadata.
 func TestCrashBeforeContent(t *testing.T) {
 	root := t.TempDir()
 	write(t, filepath.Join(root, "a/b~meta"), `{"n":"1"}`)

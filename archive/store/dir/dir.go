@@ -107,7 +107,7 @@ func (s *Store) Stat(ctx context.Context, key string) (_ store.Object, err error
 	return o, nil
 }
 
-// open opens an object and reads the matching metadata.
+// open opens an object's file and reads its metadata. It retries if the object is replaced in between.
 func (s *Store) open(ctx context.Context, key string) (_ *os.File, _ store.Object, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, store.Object{}, err
@@ -117,8 +117,8 @@ func (s *Store) open(ctx context.Context, key string) (_ *os.File, _ store.Objec
 		return nil, store.Object{}, classify(err)
 	}
 	defer func() { err = errors.Join(err, root.Close()) }()
-	// Delete removes the content before the metadata. So if the key still names the opened file after the
-	// metadata has been read, the metadata belongs to that file.
+	// The object may be deleted or replaced while its metadata is read. Delete removes the content before the
+	// metadata. So the metadata is accepted only if the key still names the opened file afterwards.
 	for range 10 {
 		f, o, err := openOnce(root, key)
 		if err != nil {

@@ -12,8 +12,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// List implements [store.Store]. On a local Linux file system, repeatedly listing the last objects of a
-// large directory takes constant time; see [tails]. Elsewhere it reads all of the directory's names.
+// List implements [store.Store]. On a local Linux file system, a cache makes it cheap to list the last
+// objects of a large directory repeatedly; see [tails]. Elsewhere each call reads all of the directory's
+// names.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return store.Listing(prefix, s.observer, func(yield func(store.Object, error) bool) (err error) {
 		root, err := s.openRoot("")
@@ -29,8 +30,8 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 	})
 }
 
-// readDir returns the entries of a directory that [files.Wanted] accepts. A directory that no longer exists
-// is treated as empty.
+// readDir returns the entries of dir that a listing starting at the name from may need; see [files.Wanted]. A
+// directory that no longer exists is treated as empty.
 func (s *Store) readDir(root *os.Root, dir, from string) (_ []fs.DirEntry, err error) {
 	f, err := root.Open(dir)
 	if err != nil {
@@ -66,8 +67,8 @@ func classifyUnlessAbsent(err error) error {
 	return classify(err)
 }
 
-// scan reads the directory f. It returns the names that [files.Wanted] accepts, and the number of all
-// entries.
+// scan reads the directory f. It returns the names that a listing starting at the name from may need (see
+// [files.Wanted]), and the total number of entries.
 func scan(f *os.File, from string) (names []string, total int, err error) {
 	for {
 		batch, err := f.Readdirnames(1024)

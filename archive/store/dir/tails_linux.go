@@ -21,20 +21,20 @@ const (
 	maxTailNames = 4096 // number of names cached per directory
 )
 
-// tails caches the last names of large directories, so that polling for new objects need not read the
-// whole directory. The zero value is ready to use, and it is safe for concurrent use.
+// tails caches the last names of large directories, so that polling for new objects need not read the whole
+// directory. The zero value is ready to use, and it is safe for concurrent use.
 //
-// The cache is never stale. Each cached directory has an inotify watch, the kernel queues an event before
-// the system call that caused it returns, and every lookup first applies the queued events. If inotify is
-// unavailable or may have missed a change, the directory is read instead.
+// An inotify watch on each cached directory keeps the cache current. The kernel queues an event before the
+// change's system call returns, and every lookup first applies the queued events. If inotify is unavailable
+// or may have missed a change, the directory is read instead.
 type tails struct {
 	mu      sync.Mutex
 	large   map[string]bool // paths of the directories that were found to be large
 	inotify *inotify        // nil until the first watch
-	byWatch map[int]*tail   // by watch descriptor, which identifies the directory's inode
+	byWatch map[int]*tail   // the cached names of each directory, by its inotify watch descriptor
 }
 
-// tail holds all names of a directory that [files.Wanted] accepts for from.
+// tail caches the end of one directory: the names that a listing starting at the name from may need.
 type tail struct {
 	from  string
 	names map[string]bool
@@ -95,7 +95,8 @@ func (t *tails) watched(f *os.File, dir, from string) (names []string, ok bool, 
 		}
 		return slices.DeleteFunc(slices.Collect(maps.Keys(c.names)), unwanted), true, nil
 	}
-	// The watch precedes the scan, so the next lookup applies any change that the scan misses.
+	// Fill the cache by reading the directory. The watch is already active, so a change that this read misses
+	// is queued as an event for the next lookup.
 	if names, _, err = scan(f, from); err == nil && len(names) < maxTailNames {
 		c := &tail{from: from, names: map[string]bool{}}
 		for _, name := range names {
@@ -135,15 +136,16 @@ func reportsAllChanges(f *os.File) bool {
 	return false
 }
 
-// inotify is a non-blocking inotify instance. A store has no Close method, so the instance is also closed
-// when it becomes unreachable.
+// inotify is a non-blocking inotify instance. A store has no Close method, so a runtime cleanup closes the
+// descriptor when the instance is garbage collected.
 type inotify struct {
 	fd      int
 	cleanup runtime.Cleanup
 	buf     [16 << 10]byte
 }
 
-// newInotify returns nil if no instance can be created, for example because the user has too many.
+// newInotify creates an inotify instance. It returns nil if that fails, for example because the user has too
+// many.
 func newInotify() *inotify {
 	fd, err := unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
 	if err != nil {

@@ -68,7 +68,8 @@ func TestTails(t *testing.T) {
 		t.Errorf("after many events: %v, %v", got, err)
 	}
 
-	// Another directory takes the path, as after a mount.
+	// Replace the directory with another one at the same path, as a mount would. The cache must not be used
+	// for it.
 	must(errors.Join(os.Rename(dir, dir+"-old"), os.Mkdir(dir, 0o700)))
 	add("b5")
 	poll("b4", true, "b5")

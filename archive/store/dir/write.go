@@ -124,7 +124,8 @@ func (s *Store) replace(ctx context.Context, key, old string, content []byte, me
 		return "", err
 	}
 	if err := w.install(name, key, old == ""); errors.Is(err, store.ErrExists) {
-		return "", store.ErrChanged // created by a writer that the lock does not exclude
+		// Another writer created the object despite the lock, as can happen on a network file system.
+		return "", store.ErrChanged
 	} else if err != nil {
 		return "", err
 	}
@@ -163,9 +164,9 @@ type writeOp struct {
 	temps []string // temporary files that close removes
 }
 
-// beginWrite opens the store for a modification of key and creates the subdirectories for temporary files
-// and locks. It also creates the store's directory, but only if s.anchor is empty or equal to key:
-// otherwise a missing directory means that the disk is not mounted.
+// beginWrite opens the store for a modification of key, and creates the subdirectories for temporary files
+// and locks. It also creates the store's own directory, except when the mount check (s.anchor) applies to
+// key. A missing directory then means that the disk is not mounted.
 func (s *Store) beginWrite(ctx context.Context, key string) (_ *writeOp, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
@@ -275,8 +276,8 @@ func (w *writeOp) link(name, as string) error {
 	return w.sync(parent(as))
 }
 
-// delete removes one object and any directories left empty. It removes the content before the metadata,
-// which Store.open relies on.
+// delete removes one object and any directories left empty. It removes the content before the metadata, so
+// that a concurrent reader never sees the object without its metadata.
 func (w *writeOp) delete(ctx context.Context, key string) (err error) {
 	unlock, err := w.lock(ctx, key)
 	if err != nil {

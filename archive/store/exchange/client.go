@@ -73,8 +73,8 @@ func (s *stall) reset() { s.timer.Reset(s.timeout) }
 // caller is not mistaken for a stalled request.
 func (s *stall) pause() { s.timer.Stop() }
 
-// explain returns an error wrapping errStalled if err is a failure (neither nil nor io.EOF) and the stall
-// timer has canceled the request. Otherwise it returns err unchanged.
+// explain returns an error wrapping errStalled if the stall timer canceled the request and so caused err.
+// Otherwise, and for nil and io.EOF, it returns err unchanged.
 func (s *stall) explain(err error) error {
 	if err != nil && err != io.EOF && errors.Is(context.Cause(s.ctx), errStalled) {
 		return fmt.Errorf("%w (%v)", errStalled, s.timeout)

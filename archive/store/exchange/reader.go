@@ -19,8 +19,8 @@ type Part struct {
 	Body   io.ReadCloser // nil if the range is empty
 }
 
-// Ask is a function that requests the byte range [from, to) of an object. If the end offset is negative, it
-// reads to the end of the object. It returns the same errors as [store.Store].
+// Ask is a function that requests the byte range [from, to) of an object. If to is negative, the range
+// extends to the end of the object. It returns the same errors as [store.Store].
 type Ask func(ctx context.Context, key string, from, to int64) (Part, error)
 
 // Retries limits how an interrupted read is retried.

@@ -21,8 +21,9 @@ func List(ctx context.Context, read func(dir string) ([]fs.DirEntry, error), pre
 	return ListFrom(ctx, readAll, prefix, after, delimited, yield)
 }
 
-// Wanted reports whether a listing that starts at the name from can need the directory entry called name.
-// It compares name as if it were a subdirectory's, with a trailing "/", and rejects metadata files.
+// Wanted reports whether a directory entry may be needed by a listing that starts at the name from in that
+// directory. It is false for metadata files and for entries that sort before from. Because the entry may be a
+// subdirectory, its name is compared with a "/" appended.
 func Wanted(name, from string) bool {
 	if name < from && (!strings.HasPrefix(from, name) || from[len(name):] > "/") {
 		return false
@@ -81,10 +82,12 @@ type entry struct {
 	fs.DirEntry
 }
 
-// readWithoutGaps lists a directory in which files may be created concurrently. A single read can miss a
-// new file and yet include a later one. Archive objects are created in name order, so that would look like
-// a missing object. readWithoutGaps therefore reads twice, and returns the entries of the second read up to
-// the greatest name of the first.
+// readWithoutGaps lists a directory in which files may be created concurrently. A single read can miss a new
+// file and yet include a later one, which would look like a gap in the archive.
+//
+// readWithoutGaps therefore reads twice, and returns the entries of the second read up to the greatest name
+// of the first. Archive objects are created in name order, so all of those existed before the second read
+// began.
 func (l *lister) readWithoutGaps(dir string) ([]fs.DirEntry, error) {
 	from := l.start(dir)
 	first, err := l.readDir(dir, from)
@@ -96,7 +99,8 @@ func (l *lister) readWithoutGaps(dir string) ([]fs.DirEntry, error) {
 	return slices.DeleteFunc(all, func(d fs.DirEntry) bool { return d.Name() > newest }), err
 }
 
-// start returns the element of l.after that lies directly in dir, or "" if l.after is not inside dir.
+// start returns the name within dir at which the listing starts, or "" if all of dir must be read. For
+// example, if l.after is "a/b/c" and dir is "a", the result is "b".
 func (l *lister) start(dir string) string {
 	rest, inside := l.after, true
 	if dir != "." {

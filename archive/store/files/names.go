@@ -14,7 +14,8 @@ const Private = "~lsnode"
 
 const metaSuffix = "~meta"
 
-// LargeDir is the number of entries from which a store avoids rereading a directory for every listing.
+// LargeDir is the number of entries at which a directory counts as large. Stores try to avoid rereading a
+// large directory for every listing.
 const LargeDir = 1000
 
 // MetaName returns the name of an object's metadata file.

@@ -190,7 +190,9 @@ type Options struct {
 	// [s3.Options], [azure.Options] and [sftp.Options].
 	Attempts int
 	Keys     *sealed.Keys // encryption keys; nil means no encryption
-	// Key of an object whose presence shows that a directory or SFTP store is mounted; "" disables the check.
+	// Anchor is the key of an object that exists whenever a directory or SFTP store is mounted. While that
+	// object is missing, operations on other keys fail with [store.ErrNotMounted]. An empty Anchor disables
+	// the check.
 	Anchor string
 }
 

@@ -14,9 +14,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// credentialReloader is a credentials provider that picks up rotated credentials. The SDK reads the
-// environment and its files only once. When the server rejects the credentials, the reloader reads them
-// again and, if they have changed, has the request retried.
+// credentialReloader is a credentials provider that picks up rotated credentials, which the SDK alone would
+// not because it reads its files only once. When the server rejects a request, the reloader reads the
+// credentials again. If they have changed, the request is retried.
 type credentialReloader struct {
 	load func(context.Context) (aws.Config, error)
 
@@ -38,8 +38,9 @@ func (k *credentialReloader) Retrieve(ctx context.Context) (aws.Credentials, err
 	return c, err
 }
 
-// renewEvery is the minimum interval between credential changes. Reloading a role can yield new credentials
-// each time, all with the same permissions, so a real denial would otherwise be retried repeatedly.
+// renewEvery is the minimum interval between credential changes. With a role, every reload can yield new
+// credentials with the same permissions. Without this limit, a request that is really forbidden would be
+// retried again and again.
 const renewEvery = time.Minute
 
 func (k *credentialReloader) current() (aws.CredentialsProvider, int) {
@@ -49,9 +50,10 @@ func (k *credentialReloader) current() (aws.CredentialsProvider, int) {
 }
 
 // renew reports whether a rejected request should be retried with new credentials. The argument renewal is
-// the value that k.renewal had when the request was sent. If the credentials have changed since then, renew
-// returns true. Otherwise it reloads them and reports whether they differ. It skips the reload and returns
-// false within renewEvery of the last change.
+// the value that k.renewal had when the request was sent.
+//
+// If the credentials have changed since then, renew returns true. If the last change was less than renewEvery
+// ago, it returns false. Otherwise it reloads the credentials and reports whether they differ.
 func (k *credentialReloader) renew(ctx context.Context, renewal int) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -216,7 +216,8 @@ func TestHang(t *testing.T) {
 	}
 }
 
-// An object can be read completely even if every response is cut short.
+// A read resumes and completes even if every response is cut off after 500,000 bytes. If responses are cut
+// before their first byte, the read fails.
 func TestCutReads(t *testing.T) {
 	p, s := proxied(t, nil)
 	want := body(3 << 20)

@@ -31,9 +31,9 @@ type google struct {
 	detected atomic.Bool // set once the server is identified as Google's
 }
 
-// detectEndpoint sets g.detected if the endpoint's host is in googleapis.com. Under any other host name,
-// translateResponse detects Google from the first response. That happens before the first conditional
-// write, because every writer reads from the store first.
+// detectEndpoint marks the server as Google Cloud Storage if the endpoint's host is in googleapis.com. Under
+// any other host name, translateResponse detects Google from the first response. That is early enough,
+// because writers read from the store before their first conditional write.
 func (g *google) detectEndpoint(endpoint string) {
 	if u, err := url.Parse(endpoint); err == nil &&
 		(u.Hostname() == "googleapis.com" || strings.HasSuffix(u.Hostname(), ".googleapis.com")) {
