@@ -106,12 +106,11 @@ type Body interface {
 // Bytes returns a Body that reads from b.
 func Bytes(b []byte) Body { return bytes.NewReader(b) }
 
-// Store holds objects under keys. A key consists of segments of [A-Za-z0-9._-] joined by "/"; see
-// [CheckKey]. A key must not also be the parent directory of other keys, because a file system could not
-// hold both.
+// Store holds objects under keys. A key consists of segments of [A-Za-z0-9._-] joined by "/"; see [CheckKey].
+// A key must not also be the parent directory of other keys, because a file system could not hold both.
 //
-// All methods are safe for concurrent use and return when ctx is canceled. They retry transient failures
-// with backoff, within the limits set by the store's options.
+// All methods are safe for concurrent use and return when ctx is canceled. Stores that use a network retry
+// transient failures with backoff, within the limits set by their options.
 type Store interface {
 	// Put creates an object. When Put returns nil, the object is durable and visible together with its
 	// metadata. After an error the object is either complete or absent.

@@ -103,8 +103,8 @@ func (s *Store) abort(ctx context.Context, name, id *string) error {
 const uploadAge = 24 * time.Hour
 
 // sweepUploads aborts incomplete multipart uploads that are older than uploadAge and whose keys Options.Own
-// accepts. Such uploads cost money but do not affect correctness, so it silently gives up on the first
-// error. It runs once per Store, before the first multipart upload.
+// accepts. It runs once per Store, before the first multipart upload. It silently gives up on the first
+// error, because leftover uploads only cost money and do not affect correctness.
 func (s *Store) sweepUploads(ctx context.Context) {
 	if s.options.Own == nil {
 		return

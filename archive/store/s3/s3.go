@@ -104,7 +104,7 @@ func New(ctx context.Context, o Options) (*Store, error) {
 	o = o.withDefaults()
 	load := func(ctx context.Context) (aws.Config, error) {
 		return config.LoadDefaultConfig(ctx,
-			// If the region is empty, the SDK takes it from the environment.
+			// If o.Region is empty, the SDK takes the region from the environment.
 			config.WithRegion(o.Region),
 			config.WithDefaultRegion(defaultRegion),
 			// Without an explicit client, cfg.HTTPClient would be nil unless AWS_CA_BUNDLE is set.
@@ -136,10 +136,10 @@ func New(ctx context.Context, o Options) (*Store, error) {
 	return &Store{client: client, options: o, google: google}, nil
 }
 
-// retryer retries what the SDK retries by default, plus conflicts between concurrent requests (409) and
-// throttling (429). It matches those by status because the error codes vary between servers. It honors
-// Retry-After up to MaxBackoff. The SDK's retry budget, which all requests share, is disabled because an
-// outage would exhaust it.
+// retryer returns the retry policy. Besides the SDK's defaults, it retries conflicts between concurrent
+// requests (409) and throttling (429). These are matched by status, because the error codes vary between
+// servers. The policy honors Retry-After up to MaxBackoff. It disables the SDK's retry budget, which all
+// requests share and an outage would exhaust.
 func retryer(o Options) aws.Retryer {
 	return retry.NewStandard(func(ro *retry.StandardOptions) {
 		ro.MaxAttempts = o.Attempts

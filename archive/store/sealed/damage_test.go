@@ -238,8 +238,9 @@ func sshKey(t *testing.T, kind, passphrase string) (public, file string) {
 	return public, file
 }
 
-// FuzzGet stores arbitrary bytes. A successful Get must return part of the original plaintext or part of
-// the stored bytes.
+// FuzzGet stores arbitrary bytes as an object and reads a range of it through the encrypting store. Get may
+// fail. If it succeeds, it must return part of the original plaintext or, for an object that is not
+// encrypted, part of the stored bytes.
 func FuzzGet(f *testing.F) {
 	keys, m := newKeys(f), store.NewMemory(nil)
 	put(f, sealed.New(m, keys), "a", []byte("content"), nil)

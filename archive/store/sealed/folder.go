@@ -62,9 +62,9 @@ func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	return s.cacheFolder(manifest, h), nil
 }
 
-// cacheFolder caches h as the age header of a directory's manifest and returns the directory's encryption
-// state. A nil h means that the manifest is not encrypted, but it does not replace a header that is already
-// cached.
+// cacheFolder caches h as the age header of a directory's manifest, and returns the directory's encryption
+// state. A nil h means that the manifest is not encrypted. If the directory is already cached as encrypted, a
+// nil h is ignored.
 func (s *Store) cacheFolder(manifest string, h *header) *folder {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -108,10 +108,12 @@ func (s *Store) fetchHeader(ctx context.Context, key string) (_ *object, attrs s
 	return start, attrs, err
 }
 
-// unlock decrypts an object's header, or returns nil if the object is not encrypted. f describes the
-// object's directory and may be nil. The error wraps [store.ErrDamaged] if the header was altered or does
-// not fit the directory: the object is plaintext in an encrypted directory, or the keys decrypt the
-// manifest but not the object.
+// unlock decrypts an object's header, or returns nil if the object is not encrypted. f describes the object's
+// directory and may be nil.
+//
+// The error wraps [store.ErrSealed] if no key fits, and [store.ErrDamaged] if the header was altered. An
+// object in an encrypted directory also counts as damaged if it is plaintext, or if the keys decrypt the
+// directory's manifest but not the object.
 func (s *Store) unlock(o *object, key string, f *folder) (*header, error) {
 	if o.raw == nil {
 		if f != nil && f.manifest != nil {

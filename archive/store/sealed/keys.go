@@ -35,8 +35,9 @@ const maxIdentityFileSize = 1 << 20
 // safe for concurrent use.
 type Keys struct {
 	recipients []age.Recipient // empty if the keys are for reading only
-	// The first recipient's age labels. ownRecipient repeats them, because age requires all recipients of a
-	// file to have the same labels.
+	// labels holds the labels that age reports for the first recipient, such as "postquantum". Age requires
+	// all recipients of a file to have the same labels, so lsnode's pseudo-recipient (ownRecipient) repeats
+	// them.
 	labels []string
 	names  string   // The recipients' public keys, sorted, deduplicated and joined by newlines.
 	files  []string // paths of the private key files

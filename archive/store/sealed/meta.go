@@ -59,8 +59,8 @@ func encryptMeta(meta store.Meta, name string, fileKey []byte, folder bool) (sto
 	return sealed, store.CheckMeta(sealed)
 }
 
-// openMeta decrypts the output of [sealMeta]. It returns meta unchanged if it has no encrypted value, and
-// nil if fileKey is nil.
+// openMeta decrypts the output of [sealMeta]. If meta has no encrypted value, it is returned unchanged. If it
+// has one but fileKey is nil, the result is nil.
 func openMeta(meta store.Meta, name string, fileKey []byte, folder bool) (store.Meta, error) {
 	value, ok := meta[metaKey(folder)]
 	if !ok {

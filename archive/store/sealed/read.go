@@ -73,7 +73,8 @@ func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.R
 		if r != nil {
 			return r, attrs, nil
 		}
-		// getCached found that the object was replaced, so discard the cached header and read the new one.
+		// There is no reader yet, so loop again. If attrs is set, the object was replaced since its header was
+		// cached, and the header must be read again.
 		if attrs.Key != "" {
 			o = nil
 		}
@@ -95,9 +96,9 @@ func (s *Store) cacheObject(key string, o *object) {
 	s.objects[key] = o
 }
 
-// getUncached reads and caches the header of an object. If the wanted range is near the start of an
-// encrypted object, the same request fetches that range too. Otherwise the returned reader is nil, and the
-// caller must call getCached.
+// getUncached reads and caches the header of an object. If the wanted range is near the start of an encrypted
+// object, the same request fetches that range too. Otherwise the returned reader is nil, and the caller must
+// call getCached.
 func (s *Store) getUncached(ctx context.Context, key string, f *folder,
 	want span) (_ io.ReadCloser, _ store.Object, _ *object, err error) {
 	chunkOffset := int64(maxHeader + nonceSize)

@@ -18,7 +18,8 @@ func (k keepsMeta) Replace(ctx context.Context, key, version string, content []b
 	return k.Store.Replace(ctx, key, version, content, meta)
 }
 
-// Check replaces an object that has metadata with one that has none, and reads it back.
+// An encrypted object stays readable after a Replace without metadata, even if the server keeps the old
+// metadata. store.Check performs such a Replace and reads the object back.
 func TestStoreKeepsOldMetadata(t *testing.T) {
 	recipient, file := newKey(t)
 	s := sealed.New(keepsMeta{store.NewMemory(nil)}, load(t, []string{recipient}, []string{file}))

@@ -24,8 +24,9 @@ const (
 	maxBreaks     = 3
 )
 
-// claim is the directory in which a writer stages its files. The writer locks an object by renaming the
-// directory's parent to the object's lock path, which fails while another writer's directory is there.
+// claim is one writer's staging directory, which also serves as its lock on an object. To take the lock, the
+// writer renames the staging directory's parent to the object's lock path. The rename fails while another
+// writer's directory is there.
 type claim struct {
 	store   *Store
 	session *session
@@ -66,8 +67,8 @@ func (s *Store) newClaim(c *session, key string) (*claim, error) {
 	return k, nil
 }
 
-// path returns the path of a file in this writer's staging directory. Renaming from or to that path fails
-// once another writer has broken the lock.
+// path returns the path of a file in this writer's staging directory. If another writer has removed the
+// directory as a stale lock, renames from or to that path fail.
 func (k *claim) path(name string) string { return path.Join(k.dir, name) }
 
 // claimOf returns the path of the directory that serves as the lock for key.
@@ -75,8 +76,8 @@ func (s *Store) claimOf(key string) string {
 	return s.path(path.Join(claimDir, fmt.Sprintf("%.16x", sha256.Sum256([]byte(key)))))
 }
 
-// acquire blocks until this writer holds the lock on key. It breaks the lock of a writer that has held it
-// for Options.Patience.
+// acquire blocks until this writer holds the lock on key. If another writer holds the lock for longer than
+// Options.Patience, acquire removes that lock as stale.
 func (k *claim) acquire(ctx context.Context, key string) error {
 	at := k.store.claimOf(key)
 	holder, since, refused, broken := "", time.Now(), 0, 0

@@ -56,7 +56,8 @@ func storeWithHeldClaim(t *testing.T, key string) (*Store, *claim, string) {
 	return both[0], k, root
 }
 
-// A writer whose lock was broken can no longer create, replace or delete the object.
+// A writer whose lock was removed as stale by another writer can no longer create, replace or delete the
+// object.
 func TestBrokenClaim(t *testing.T) {
 	s, late, _ := storeWithHeldClaim(t, "a/b")
 	meta := store.Meta{"k": "v"}

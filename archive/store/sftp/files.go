@@ -124,8 +124,8 @@ func (b *bodyReader) Read(p []byte) (int, error) {
 }
 
 // explainDiskFull adds a likely cause to a generic SFTP write error, because SFTP has no status code for a
-// full disk. It asks the server for its free space and blames either a full disk or a possible quota. It
-// returns other errors unchanged, and does the same if the server cannot report free space.
+// full disk. It asks the server for its free space, and blames either a full disk or a possible quota. It
+// returns err unchanged if err is not a generic error or the server lacks the statvfs extension.
 func (c *session) explainDiskFull(dir string, needed int64, err error) error {
 	if _, ok := c.HasExtension("statvfs@openssh.com"); !ok || !isStatusError(err) {
 		return err

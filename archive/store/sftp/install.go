@@ -63,8 +63,8 @@ func (k *claim) installOnce(key string, hasMeta, createOnly bool) error {
 	return in.sync()
 }
 
-// remove deletes a file, if it exists, by first moving it into the staging directory. It therefore fails if
-// another writer has broken this writer's lock.
+// remove deletes a file, if it exists. It first moves the file into the staging directory, so that the
+// deletion fails if another writer has removed that directory as a stale lock.
 func (k *claim) remove(name, as string) error {
 	err := k.session.PosixRename(name, k.path(as))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -79,7 +79,7 @@ func (k *claim) remove(name, as string) error {
 	return nil
 }
 
-// checkHeld returns errBroken if another writer has broken this writer's lock.
+// checkHeld returns errBroken if another writer has removed this writer's lock as stale.
 func (k *claim) checkHeld() error {
 	exists, err := k.session.exists(k.dir)
 	if err == nil && !exists {

@@ -30,8 +30,9 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 	})
 }
 
-// readDir returns the entries of a directory that [files.Wanted] accepts. A missing directory is treated as
-// empty, unless the object named by Options.Anchor is missing too, which means that the disk is not mounted.
+// readDir returns the entries of dir that a listing starting at the name from may need; see [files.Wanted]. A
+// missing directory is treated as empty. If the object named by Options.Anchor is missing too, the disk is
+// not mounted, and readDir returns an error.
 func (s *Store) readDir(ctx context.Context, dir, from string) ([]fs.DirEntry, error) {
 	return withRetry(ctx, s, func(c *session) ([]fs.DirEntry, error) {
 		infos, err := s.tails.read(c, s.path(dir), from)

@@ -81,8 +81,9 @@ func (c *session) closeAsync(f *sftp.File) {
 	go func() { _ = f.Close() }() // The goroutine cannot leak: Close returns at the latest when the connection closes.
 }
 
-// open opens an object and reads the matching metadata. Put writes the metadata first and Delete removes it
-// last. So if the metadata is the same before and after opening the object, it belongs to that object.
+// open opens an object and reads its metadata, which is in a separate file. It reads the metadata before and
+// after opening the object, and retries if the two differ. That check suffices because Put writes the
+// metadata first and Delete removes it last.
 func (s *Store) open(c *session, key string) (*file, error) {
 	for range 10 {
 		f, consistent, err := s.openOnce(c, key)
@@ -128,9 +129,9 @@ func (s *Store) openOnce(c *session, key string) (f *file, consistent bool, err 
 	return f, true, f.addMeta(after)
 }
 
-// confirmNoMeta reports whether the object exists and has no metadata file. openOnce reads the metadata
-// before and after opening an object, and needs this check if both reads find none: an object with metadata
-// may have been created and deleted between them.
+// confirmNoMeta reports whether the object exists and has no metadata file. It is needed when the metadata
+// file was absent both before and after an object was opened. An object with metadata could have been created
+// and deleted in between.
 func (s *Store) confirmNoMeta(c *session, key string) (bool, error) {
 	if exists, err := c.exists(s.path(key)); err != nil || !exists {
 		return false, err
@@ -175,8 +176,8 @@ func (f *file) describe(key string) error {
 	return nil
 }
 
-// addMeta decodes the metadata into f.object. If its timestamp matches the file's modification time, which
-// SFTP truncates to seconds, the more precise timestamp is used.
+// addMeta decodes the metadata into f.object. SFTP truncates modification times to seconds, so if the
+// metadata has a timestamp in the same second, addMeta uses that as the modification time.
 func (f *file) addMeta(text []byte) (err error) {
 	if f.object.Meta, err = files.DecodeMeta(text); err != nil {
 		return fmt.Errorf("read %s: %w", files.MetaName(f.object.Key), err)

@@ -42,8 +42,9 @@ type Options struct {
 	// lock is removed. The default is 10 s.
 	Patience time.Duration
 
-	// Anchor is the key of an object that identifies the directory as the archive. While it is missing, writes
-	// to other keys, deletes and failed lookups return [store.ErrNotMounted]. If Anchor is empty, there is no check.
+	// Anchor is the key of an object that exists whenever the server's disk is mounted. While it is missing,
+	// operations on other keys return [store.ErrNotMounted] instead of reporting missing files or creating the
+	// directory. If Anchor is empty, there is no check.
 	Anchor string
 
 	Observer store.Observer // may be nil

@@ -10,12 +10,13 @@ import (
 )
 
 const (
-	// timeStep exceeds the resolution of a directory's modification time: one second in the protocol, and two on
-	// FAT file systems.
+	// timeStep is long enough for a directory's modification time to advance. That time has a resolution of
+	// one second in SFTP, and two on FAT file systems.
 	timeStep = 2500 * time.Millisecond
 	// maxTailAge limits how long a listing is reused, in case a tool resets the directory's modification time.
 	maxTailAge = time.Minute
-	// maxSkew is how far a file's time, which the writer sets from its own clock, may be ahead of its directory's.
+	// maxSkew is how much newer than its directory a file may appear, because the writer sets the file's time
+	// from its own clock. If a file is newer than that, the directory's listing is not cached.
 	maxSkew = 10 * time.Second
 
 	maxTails       = 256  // number of directories cached per store
@@ -26,9 +27,9 @@ const (
 // request instead of one per hundred files. The zero value is ready to use, and it is safe for concurrent
 // use.
 //
-// A directory counts as unchanged while its modification time is. Two changes in quick succession can have
-// the same time, so a listing is reused only if it started at least timeStep after that time was first
-// seen. This needs no agreement between the clocks of client and server.
+// A directory counts as unchanged as long as its modification time stays the same. Two changes in quick
+// succession can have the same time, so a listing is reused only if it started at least timeStep after that
+// time was first seen. The clocks of client and server need not agree.
 type tails struct {
 	mu    sync.Mutex
 	byDir map[string]tail
@@ -41,7 +42,7 @@ type tail struct {
 	read     time.Time // local time at which the read started; zero if entries must not be reused
 	size     int       // number of entries in the directory
 	from     string
-	entries  []fs.FileInfo // all entries that files.Wanted accepts for from
+	entries  []fs.FileInfo // the entries that a listing starting at the name from may need; see files.Wanted
 }
 
 // dirReader is the part of a session that tails uses.
@@ -50,7 +51,8 @@ type dirReader interface {
 	list(dir string) ([]fs.FileInfo, error)
 }
 
-// read returns the entries of dir that [files.Wanted] accepts for from.
+// read returns the entries of dir that a listing starting at the name from may need; see [files.Wanted]. It
+// uses the cache if the directory has not changed.
 func (t *tails) read(c dirReader, dir, from string) ([]fs.FileInfo, error) {
 	t.mu.Lock()
 	last, large := t.byDir[dir]

@@ -42,8 +42,8 @@ func (d *fakeDir) add(name string) {
 	}
 }
 
-// An unchanged large directory is not read again. A change is seen immediately, even if it leaves the
-// directory's time as it was.
+// An unchanged large directory is served from the cache. Every change is seen immediately, even if it falls
+// in the same second as the previous one or the server never updates the directory's time.
 func TestTails(t *testing.T) {
 	for _, frozen := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

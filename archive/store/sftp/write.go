@@ -155,7 +155,8 @@ func (s *Store) Delete(ctx context.Context, keys ...string) (err error) {
 	return all.Wait()
 }
 
-// delete removes one object. It removes the content before the metadata, which Store.open relies on.
+// delete removes one object. It removes the content before the metadata, so that a concurrent reader never
+// sees the object without its metadata.
 func (s *Store) delete(ctx context.Context, key string) error {
 	exists, err := withRetry(ctx, s, func(c *session) (bool, error) {
 		info, err := c.Lstat(s.path(key))

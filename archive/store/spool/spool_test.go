@@ -125,7 +125,8 @@ func TestLeftovers(t *testing.T) {
 	}
 }
 
-// A description that a power failure corrupted is rewritten, so that the object is cached again.
+// If a power failure corrupts object.json, the file with a cached object's attributes, the next read rewrites
+// it so that the cache works again.
 func TestCorruptDescription(t *testing.T) {
 	memory, dir := store.NewMemory(nil), t.TempDir()
 	s, err := spool.Open(memory, dir)

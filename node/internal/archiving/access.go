@@ -15,8 +15,8 @@ type access struct {
 	err   error
 }
 
-// verdict returns the destination's state in an epoch: ok, failing, or unknown if no access was recorded in
-// that epoch. The receiver may be nil.
+// verdict returns the destination's state according to this access: ok or failing. The state is unknown if a
+// is nil or was recorded in another epoch than the given one.
 func (a *access) verdict(epoch uint64) verdict {
 	switch {
 	case a == nil || a.epoch != epoch:
@@ -27,9 +27,9 @@ func (a *access) verdict(epoch uint64) verdict {
 	return verdict{State: api.ArchiveOK}
 }
 
-// storeForEpoch returns a destination's store for writing in an epoch. It records a successful access for
-// the status, but not a failed one. Only [Archives.maintainOwnerRecord] records failures, because its
-// retries clear them again.
+// storeForEpoch returns a destination's store for writing in an epoch. On success it records, for the status,
+// that the destination is accessible. It does not record a failure, because the caller may never retry and so
+// clear it. [Archives.maintainOwnerRecord], which does retry, records its failures itself.
 func (a *Archives) storeForEpoch(ctx context.Context, dest *destination, epoch uint64) (store.Store, error) {
 	st, err := dest.writableStore(ctx)
 	if err == nil {

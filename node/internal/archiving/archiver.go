@@ -58,9 +58,9 @@ func (a *Archives) newDestinationArchiver(r *role.Session, dest *destination, re
 	})
 }
 
-// checkClocks records the time reported by a destination, unless that time is zero. It returns an error if
-// this host's clock disagrees with that of a store or another node. The archiver must then not delete
-// objects by age.
+// checkClocks returns an error if this host's clock disagrees with that of a store or another node. The
+// archiver must then not delete objects by age. checkClocks first records storeTime as the current time at
+// the store with the given URL, unless storeTime is zero.
 func (a *Archives) checkClocks(url string, storeTime time.Time) error {
 	if !storeTime.IsZero() {
 		a.Shared.Clock.Observe(url, storeTime)

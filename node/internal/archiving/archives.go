@@ -15,8 +15,9 @@ type Archives struct {
 	*role.Roles
 	encryptionKeys *sealed.Keys // nil if the archive is not encrypted
 
-	// EpochFloor is the highest minimum epoch seen at any destination. Restoring a cluster from its archive
-	// raises the minimum, so that destinations reject any nodes that still run from before the restore.
+	// EpochFloor is the highest owner.Owner.Floor seen at any destination. Restoring a cluster from its
+	// archive raises that minimum epoch, so that the destinations reject any nodes that still run from before
+	// the restore.
 	EpochFloor HighWaterMark
 
 	policy       atomic.Pointer[archiver.Policy] // set by a configuration reload; nil means use Config

@@ -31,9 +31,9 @@ func NewBootstrap(r *role.Roles, a *Archives) *Bootstrap {
 	return &Bootstrap{Roles: r, archives: a}
 }
 
-// createCluster creates a one-node cluster, either empty or restored from the archive. It fails unless a
-// database or a watched directory is configured, or the archive has a database. That keeps a node from
-// forming a cluster of its own when the operator meant it to join one.
+// createCluster creates a one-node cluster, either empty or restored from the archive. It fails if there is
+// nothing to replicate: no configured database, no watched directory and no database in the archive. That
+// keeps a node from forming a cluster of its own when the operator meant it to join one.
 func (b *Bootstrap) createCluster(ctx context.Context) error {
 	if err := b.Databases.Registry.Scan(); err != nil {
 		return err
@@ -128,8 +128,8 @@ func (b *Bootstrap) token() (secure.Token, error) {
 }
 
 // refuseFenced returns an error if lsnode has marked the file at path read-only, which shows that it is a
-// replica of some cluster. Otherwise a follower that lost its data directory could bootstrap and become a
-// second primary.
+// replica of some cluster. Without this check, a follower that lost its data directory could bootstrap and
+// become a second primary.
 func refuseFenced(ctx context.Context, path string, shared bool) (err error) {
 	db, err := sqlitedb.Open(ctx, path, sqlitedb.Options{Shared: shared})
 	if err != nil {

@@ -52,7 +52,8 @@ func (r *bootstrapRestore) plan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// A new database may not be archived yet, and exist only in the commits that the archive holds as a voter.
+	// When the archive acts as a voter, it also stores recent commits in a separate log. A new database may so
+	// far exist only there.
 	held, err := voterlog.Databases(ctx, r.sources)
 	if err != nil {
 		return err
@@ -101,9 +102,9 @@ func (r *bootstrapRestore) fileName(ctx context.Context, name string, epoch wals
 	return ""
 }
 
-// hasOnlyManifest reports whether the archive has no content of the database. That is the case if each
-// destination either lacks the database or has just a manifest for the given epoch, with no preceding epoch
-// and no data. It returns false if a destination cannot be read.
+// hasOnlyManifest reports whether the database was started in the archive but nothing was uploaded. Each
+// destination must either lack the database, or have only the manifest of the given epoch, without a parent
+// epoch. It returns false if a destination cannot be read.
 func (r *bootstrapRestore) hasOnlyManifest(ctx context.Context, name string, epoch walstream.Epoch) bool {
 	for _, p := range r.sources {
 		st, err := p.Open(ctx)
@@ -158,7 +159,8 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 			"epoch", newest)
 		return nil
 	}
-	// The archive voter still holds the last transactions of a database that was removed from the archive.
+	// The database was removed from the archive, and only the log that the archive keeps as a voter still has
+	// its last commits. Those alone cannot be restored.
 	if errors.Is(err, restore.ErrNoDatabase) {
 		r.bootstrap.Shared.Logger.Warn("the archive voter holds the last commits of a database that is not in the archive",
 			"database", name)
@@ -167,8 +169,8 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 	if err != nil {
 		return err
 	}
-	// The restore point may include the archive voter's commits, whose epoch has no directory in the archive
-	// yet.
+	// The restore point may include commits from the log that the archive keeps as a voter. Their epoch can be
+	// higher than that of any directory in the archive.
 	r.epoch = max(r.epoch, p.Position.Epoch)
 	file, err := d.PathOccupant(ctx)
 	if err != nil {

@@ -40,8 +40,10 @@ type destination struct {
 
 // writableStore returns the store after verifying that this cluster may write to it and that it enforces
 // conditional writes. The second check is needed even for an existing archive, which may have been copied
-// from a different store. A destination without an owner is claimed for this cluster, unless a local marker
-// file shows that this node has seen the archive there before.
+// from a different store.
+//
+// A destination without an owner is claimed for this cluster. The exception is one where this node has seen
+// the archive before, according to a local marker file. Its disk may just be unmounted.
 func (s *destination) writableStore(ctx context.Context) (store.Store, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -97,8 +99,9 @@ func (s *destination) writableStoreLocked(ctx context.Context, newDisk bool) (_ 
 	return s.store, nil
 }
 
-// markerPath returns the path of the marker file for the first destination. A marker file holds the URL of
-// a destination where this node has written or seen the archive. Earlier versions read only this marker.
+// markerPath returns the path of the marker file for the first destination. A marker file holds the URL of a
+// destination where this node has written or seen the archive. Earlier lsnode versions read only this marker
+// file.
 func (s *destination) markerPath() string {
 	return filepath.Join(s.archives.Config.DataDir, "archive", "known")
 }
@@ -120,9 +123,9 @@ func (s *destination) findMarker(st store.Store) string {
 	return ""
 }
 
-// explainMissingOwner replaces [owner.ErrNone] with an error for the operator, and returns other errors
-// unchanged. If the marker file shows that this node has seen the archive at a destination that now has no owner,
-// the disk is unmounted or its content was lost, and new uploads would not continue the archive.
+// explainMissingOwner replaces [owner.ErrNone] with advice for the operator, and returns other errors
+// unchanged. ErrNone means here that the destination is empty although this node has seen the archive there
+// before. So its disk is unmounted or its content was lost.
 func explainMissingOwner(st store.Store, err error) error {
 	if !errors.Is(err, owner.ErrNone) {
 		return err
@@ -143,8 +146,8 @@ func (s *destination) writeMarker(st store.Store) error {
 	if s.index > 0 {
 		return durable.Replace(s.extraMarkerPath(st.URL()), []byte(st.URL()))
 	}
-	// The first destination has changed. Move the old one's marker to its own file, because that destination
-	// may still be configured.
+	// If the file names another URL, the order of the destinations has changed. Save that URL's marker under
+	// its own name, because that destination may still be configured.
 	if before, err := os.ReadFile(s.markerPath()); err == nil && len(before) > 0 {
 		if err := durable.Replace(s.extraMarkerPath(string(before)), before); err != nil {
 			return err

@@ -16,10 +16,10 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// WithArchiver captures all commits made to the named database before the call, and then calls do with the
-// current term's archiver. The context passed to do is canceled when the term ends. op names the operation
-// in errors. WithArchiver fails if this node is not the primary, has no archive, or cannot capture the
-// database.
+// WithArchiver first brings the log up to date with all commits made to the named database before the call.
+// It then calls do with the current term's archiver. The context passed to do is canceled when the term ends.
+// op names the operation in errors. WithArchiver fails if this node is not the primary, has no archive, or
+// cannot read the database's commits.
 func (a *Archives) WithArchiver(ctx context.Context, op, name string,
 	do func(context.Context, *fanout.Archiver) error) error {
 	r, err := a.Roles.Serving(ctx)
@@ -100,8 +100,8 @@ func (a *Archives) FlushOnShutdown(left time.Duration) error {
 	group.SetLimit(finalFlushConcurrency)
 	for _, d := range a.Databases.All() {
 		group.Go(func() error {
-			// Ignore the error: a database that is closed to writers is already fully logged, and other failures are
-			// reported elsewhere.
+			// Log the database's last commits, and ignore an error. If the database is already closed to
+			// writers, its log is complete. Other failures are reported elsewhere.
 			_, _ = d.Flush(ctx)
 			lacking, err := r.Archiver.FlushAll(ctx, othersCtx, d.Name)
 			for _, why := range lacking {

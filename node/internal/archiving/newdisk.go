@@ -68,8 +68,8 @@ func (a *Archives) emptyDestinations(ctx context.Context) (empty []*destination,
 	return empty, errors.Join(slices.DeleteFunc(errs, isEmpty)...)
 }
 
-// initialize claims an empty destination although this node has written to it before, and archives all
-// databases there. If the process dies after the claim, the next primary finds the databases missing and
+// initialize claims an empty destination, even if this node has seen an archive there before, and archives
+// all databases to it. If the process dies after the claim, the next primary finds the databases missing and
 // uploads them.
 func (s *destination) initialize(ctx context.Context, to *archiver.Archiver) error {
 	return to.Reset(ctx, func(ctx context.Context) error {

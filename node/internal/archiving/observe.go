@@ -11,12 +11,12 @@ import (
 // maxObserveInterval is the longest pause between two attempts to find the archive in a directory.
 const maxObserveInterval = time.Minute
 
-// ObserveDirectories writes the marker file of each directory destination as soon as this node finds the
-// cluster's archive there. Without it, a follower that is promoted while the disk is not mounted would take the
-// empty mount point for a new destination and start an archive in it.
+// ObserveDirectories waits until the cluster's archive appears in each destination that is a directory, and
+// records that in a local marker file. It returns when every marker exists or ctx is canceled.
 //
-// The archive progress in the replicated state cannot serve as that evidence, because the same URL may name a
-// different local directory on each host. ObserveDirectories returns when every marker exists or ctx is canceled.
+// The marker protects a follower that is promoted while the archive's disk is not mounted. Without it, the
+// node would take the empty mount point for a new destination and start an archive there. The replicated
+// state cannot serve this purpose, because the same URL may name a different local directory on each host.
 func (a *Archives) ObserveDirectories(ctx context.Context) {
 	var all sync.WaitGroup
 	for _, dest := range a.destinations {

@@ -45,11 +45,11 @@ type readableDestination struct {
 	unowned bool // the destination has no owner record
 }
 
-// FindOwnership reads the owner record of each destination. It skips an unreadable destination if another
-// one belongs to this cluster; the skipped one is updated when it becomes reachable. If no readable
-// destination belongs to this cluster, an unreadable one is an error, because it may hold this cluster's
-// data. FindOwnership returns a [*owner.ForeignError] if a destination belongs to another cluster and
-// o.Adopt is false.
+// FindOwnership reads the owner record of each destination. It returns a [*owner.ForeignError] if a
+// destination belongs to another cluster and o.Adopt is false.
+//
+// An unreadable destination is skipped if a readable one belongs to this cluster; it is updated later, when
+// it becomes reachable. Otherwise it is an error, because it may hold this cluster's data.
 func FindOwnership(ctx context.Context, o OwnershipOptions) (*Ownership, error) {
 	p := &Ownership{opts: o}
 	var unread []error
@@ -175,8 +175,8 @@ func (p *Ownership) HighestEpoch() (epoch uint64) {
 	return epoch
 }
 
-// Renew records in each destination that this cluster owns that the restored cluster uses epochs above
-// floor. Nodes that still run from before the restore are then locked out.
+// Renew locks out any nodes that still run from before the cluster was restored from the archive. In each
+// destination that the cluster owns, it records that the restored cluster uses epochs above floor.
 func (p *Ownership) Renew(ctx context.Context, floor uint64) error {
 	return p.writeAll(func(at readableDestination) error {
 		if !p.owns(at) {

@@ -14,7 +14,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// A bootstrap skips a silent destination with a warning, but only if another one belongs to the cluster.
+// FindOwnership gives up on a destination that does not respond, and logs a warning, only if another
+// destination belongs to the cluster. Otherwise it keeps waiting.
 func TestOwnershipSilentDestination(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		key := []byte(strings.Repeat("k", 32))

@@ -10,7 +10,9 @@ func (a *Archives) Policy() archiver.Policy {
 	return a.Config.ArchivePolicy
 }
 
-// SetPolicy changes the archive policy for the current term and all later ones.
+// SetPolicy changes the archive policy. If this node is primary, the change applies immediately, unless the
+// number of compaction levels differs. In that case SetPolicy logs a warning, and the policy applies from the
+// next term.
 func (a *Archives) SetPolicy(p archiver.Policy) {
 	a.policy.Store(&p)
 	r := a.Roles.Session()

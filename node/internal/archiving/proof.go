@@ -84,8 +84,8 @@ func (a *Archives) renewProofsOnce(ctx context.Context) error {
 }
 
 // renewProof updates one destination's owner record for the current phase of the token rotation. It returns
-// false and no error if this node has not loaded the tokens for that phase yet or is no longer primary, or
-// if the rotation has ended or changed phase.
+// false and no error if this node has not loaded the tokens for that phase yet. It does the same if the
+// update is obsolete, because the node is no longer primary or the rotation has moved on.
 func (a *Archives) renewProof(ctx context.Context, r *state.Rotation, url string) (done bool, err error) {
 	var old, next []byte
 	for _, t := range a.Cluster.Tokens() {

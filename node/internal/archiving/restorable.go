@@ -14,7 +14,8 @@ import (
 // restorableTimeout limits a call to [Archives.Restorable].
 const restorableTimeout = 30 * time.Second
 
-// Restorable returns the latest restorable time range of each database.
+// Restorable returns, for each database, the most recent span of time to which it can be restored without
+// gaps.
 func (a *Archives) Restorable(ctx context.Context) (all []api.Restorable) {
 	ctx, cancel := context.WithTimeout(ctx, restorableTimeout)
 	defer cancel()
@@ -31,8 +32,8 @@ func (a *Archives) Restorable(ctx context.Context) (all []api.Restorable) {
 	return all
 }
 
-// listRestorable returns the latest restorable time range of each named database at one destination, in the
-// order of names.
+// listRestorable is like Restorable for one destination and the named databases. The results are in the order
+// of names.
 func (a *Archives) listRestorable(ctx context.Context, url string, names []string) (all []api.Restorable) {
 	st, err := a.OpenOwned(ctx, url)
 	for _, name := range names {

@@ -31,9 +31,8 @@ func NewRollbacks(r *role.Roles, a *Archives, sync func(context.Context, string)
 }
 
 const (
-	// rollbackHoldTimeout limits how long writers are blocked while the cluster records that the archive must
-	// retain the pre-rollback state. It is short because applications may wait as little as one second for a
-	// lock.
+	// rollbackHoldTimeout limits how long writers are blocked while the cluster records the pre-rollback state
+	// as a restore point. It is short because applications may wait as little as one second for a lock.
 	rollbackHoldTimeout = 500 * time.Millisecond
 	// rollbackAttempts is the maximum number of attempts at a rollback. An attempt is repeated only if
 	// rollbackHoldTimeout expired.
@@ -99,7 +98,8 @@ func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview 
 	return result, nil
 }
 
-// describe returns the parts of the response that are known before the rollback from the given TXID.
+// describe returns the response to the rollback request, without the fields that are known only afterwards.
+// from is the database's TXID before the rollback.
 func (r *rollback) describe(from walstream.TXID) api.RolledBack {
 	result := api.RolledBack{
 		Database: r.d.Name, From: from.String(), To: r.point.Position.TXID.String(),
@@ -109,7 +109,9 @@ func (r *rollback) describe(from walstream.TXID) api.RolledBack {
 	if x := r.point.Plan.Inexact; x != nil {
 		warnings = append(warnings, x.String())
 	}
-	if r.point.Position.TXID != r.target.TXID { // no destination can do better than the requested transaction
+	// Warn of unresponsive destinations, unless the point is exactly the requested transaction and so cannot be
+	// improved on.
+	if r.point.Position.TXID != r.target.TXID {
 		for _, why := range r.silent {
 			warnings = append(warnings, why+" and is skipped; it may have a closer restore point")
 		}
@@ -167,7 +169,8 @@ func (r *rollback) checkExact(p *restore.Point) error {
 	if !r.exact {
 		return nil
 	}
-	// The destination that responded may lag behind a silent one, and so end before the requested time.
+	// This destination's archive ends before the requested time, and one that did not respond may have later
+	// commits.
 	if len(r.silent) > 0 && !r.target.Time.IsZero() && p.Plan.Newest {
 		return fmt.Errorf("%w: %s ends with transaction %d, and %s; select a transaction with --txid, or omit --exact",
 			restore.ErrBetween, p.Store.URL(), p.Position.TXID, strings.Join(r.silent, "; "))
@@ -240,7 +243,7 @@ func (r *rollback) awaitArchived(ctx context.Context, before walstream.Position)
 	}
 }
 
-// flushArchive blocks until the archive has all captured commits.
+// flushArchive blocks until at least one archive destination has all commits in the log.
 func (r *rollback) flushArchive(ctx context.Context) error {
 	err := r.term.Archiver.Flush(ctx, r.d.Name)
 	if errors.Is(err, archiver.ErrUnknown) {

@@ -49,7 +49,9 @@ func (a *Archives) destinationStatus(now time.Time) []api.ArchivePlace {
 	return places
 }
 
-// reportedStatus describes each destination on a node that runs no archiver.
+// reportedStatus describes each destination on a node that runs no archiver, from what the primary has
+// reported. The argument primary means that this node is itself the primary, so its archiver has failed to
+// start.
 func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.ArchivePlace) {
 	reports, received := a.reports(), a.primaryVerdicts.Load()
 	for i, s := range a.destinations {
@@ -97,8 +99,8 @@ func primaryDatabaseStatus(name string, s archiver.Status, empty bool, interval 
 }
 
 // reportedDatabaseStatus describes the archive of one database from the progress in the replicated state.
-// startedAt is this node's start time. The returned state "ok" means only that the progress shows no
-// problem; the caller keeps a worse state that the primary has reported.
+// startedAt is this node's start time. The state "ok" means only that this progress shows no problem. The
+// caller combines it with the state that the primary has reported, which may be worse.
 func reportedDatabaseStatus(d *database.Database, r archiver.Report, p archiver.Policy, startedAt,
 	now time.Time) (api.ArchiveDatabase, api.ArchiveState) {
 	db := api.ArchiveDatabase{Name: d.Name}
@@ -121,8 +123,8 @@ func reportedDatabaseStatus(d *database.Database, r archiver.Report, p archiver.
 	return db, api.ArchiveOK
 }
 
-// CountEarlyDrops counts the commits that the log dropped because of its size limit. If an archive is
-// configured, it counts only commits that no destination has, and logs a warning.
+// CountEarlyDrops adds to a metric the commits that the log dropped because of its size limit. If an archive
+// is configured, it counts only commits that no destination has, and logs a warning about them.
 func (a *Archives) CountEarlyDrops(d txlog.Dropped) {
 	if !d.Early {
 		return

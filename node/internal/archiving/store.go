@@ -56,8 +56,8 @@ func (a *Archives) RestoreSources() (all []restore.Place) {
 	return all
 }
 
-// FindIn returns the newest restore point of a database at or before target in the given destinations. Once one
-// has returned a point, it waits up to timeout for the others.
+// FindIn returns the best restore point of a database for target among the given destinations. Once one
+// destination has returned a point, it waits up to timeout for the others.
 func (a *Archives) FindIn(ctx context.Context, sources []restore.Place, name string, target restore.Target,
 	timeout time.Duration) (*restore.Point, error) {
 	p, _, err := a.search(ctx, sources, name, target, timeout)
@@ -80,8 +80,8 @@ func (a *Archives) search(ctx context.Context, sources []restore.Place, name str
 	return p, failures, err
 }
 
-// ReadPoint calls read with p. If p's destination turns out to be damaged, it calls read again with a point
-// from another destination.
+// ReadPoint calls read with p. If p's destination turns out to be damaged, unreadable or stalled, it calls
+// read again with a point from another destination, if there is one.
 func (a *Archives) ReadPoint(ctx context.Context, p *restore.Point, read func(*restore.Point) error) error {
 	return p.Use(ctx, func(why error) { a.logUnusableDestination(p.Plan.Database, why) }, read)
 }
@@ -97,9 +97,9 @@ func (a *Archives) recovery() owner.Recovery {
 	return owner.Recovery{Epoch: s.Recovered, At: s.RecoveredAt, Lived: a.Cluster.LivedThrough, Joined: s.HasJoined}
 }
 
-// syncEpochFloor raises a destination's minimum epoch to the highest one seen at any destination. Restoring
-// a cluster from its archive raises the minimum to lock out the old nodes, but a destination that was
-// unreachable at the time has missed that.
+// syncEpochFloor raises a destination's minimum epoch to the highest one seen at any destination. Restoring a
+// cluster from its archive raises that minimum to lock out the old nodes. A destination that was unreachable
+// during the restore still has the old value.
 func (a *Archives) syncEpochFloor(ctx context.Context, st store.Store) error {
 	if len(a.destinations) < 2 {
 		return nil

@@ -21,8 +21,8 @@ import (
 // MethodTestRestore is the RPC that asks a node to run a test restore of a database.
 const MethodTestRestore = "node.tryout"
 
-// testRestore runs a test restore of a database from one destination. It uses a follower if one is able to,
-// and this node otherwise.
+// testRestore runs a test restore of a database from one destination. It delegates the work to a follower,
+// and runs it on this node only if no follower can.
 func (a *Archives) testRestore(ctx context.Context, url, name string) (restore.Result, error) {
 	q := TestRestoreRequest{Database: name, Place: url, Rate: a.Policy().TestRate}
 	r, err := DelegateTestRestore(ctx, a.testRestoreNodes(name), func(ctx context.Context, node string, q TestRestoreRequest,

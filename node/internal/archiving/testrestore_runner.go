@@ -89,7 +89,8 @@ func (r *TestRestoreRunner) Poll(ctx context.Context, q TestRestoreRequest) Test
 	return job.response
 }
 
-// startOrJoin returns the current job. If there is none, it starts one for q.
+// startOrJoin returns the current job, which may be for another request than q. If there is none, it starts
+// one for q. If the job matches q, its idle timer is restarted.
 func (r *TestRestoreRunner) startOrJoin(q TestRestoreRequest) *testRestoreJob {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -85,9 +85,11 @@ func (a *Archiver) Status(name string) (all []archiver.Status) {
 	return all
 }
 
-// PinRestorePoint makes txid, the last logged transaction, a restore point at every destination. If a
-// destination has not yet archived the point from an earlier call, the new point replaces it there. The
-// earlier point is not lost: callers first call [Archiver.Flush], so at least one destination has it.
+// PinRestorePoint makes txid, the last logged transaction, a restore point at every destination.
+//
+// A destination tracks only one pending point, so the new point replaces an earlier one that is not archived
+// there yet. Callers therefore call [Archiver.Flush] first, which ensures that at least one destination has
+// the earlier point.
 func (a *Archiver) PinRestorePoint(ctx context.Context, name string, txid walstream.TXID) error {
 	for _, p := range a.destinations {
 		if err := p.Keep(ctx, name, txid); err != nil {
@@ -168,10 +170,11 @@ func (a *Archiver) firstSuccess(ctx context.Context,
 	return outcome{}, errors.Join(errs...)
 }
 
-// FlushAll blocks until every destination has either received everything that was logged before the call or
-// failed. Once one has succeeded, it waits for the others only until othersCtx is done. If any destination
-// succeeded, it returns the errors of the others as a slice, and a nil error. Otherwise it returns all
-// errors joined.
+// FlushAll archives everything that was logged before the call to every destination, and waits until each has
+// succeeded or failed. Once one has succeeded, it waits for the others only until othersCtx is done.
+//
+// If any destination succeeded, err is nil and failures holds the errors of the others. Otherwise err joins
+// all errors.
 func (a *Archiver) FlushAll(ctx, othersCtx context.Context, name string) (failures []error, err error) {
 	return a.awaitAll(ctx, othersCtx, func(ctx context.Context, p Destination) (walstream.Position, error) {
 		return walstream.Position{}, p.Flush(ctx, name)
@@ -198,7 +201,7 @@ func (a *Archiver) awaitAll(ctx, othersCtx context.Context,
 }
 
 // Test runs a test restore of the database's newest state from each destination. It returns the result with
-// the lowest TXID, and the joined errors of the destinations that failed.
+// the lowest TXID, which is zero if any destination failed, and the joined errors of the failed destinations.
 func (a *Archiver) Test(ctx context.Context, name string) (least archiver.Proof, err error) {
 	var errs []error
 	// Test every destination even after a failure, because a restore would then depend on the others.

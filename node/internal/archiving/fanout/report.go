@@ -40,8 +40,8 @@ func parse(raw json.RawMessage) (t progressRecord, err error) {
 	return t, nil
 }
 
-// reportFor returns the progress recorded for the destination with the given ID, or the zero value. ids
-// lists this node's destinations.
+// reportFor returns the progress recorded for the destination with the given ID, or the zero value. ids lists
+// the IDs of this node's destinations.
 func (t progressRecord) reportFor(ids []string, id string) archiver.Report {
 	other, known := t.Others[id]
 	switch {
@@ -49,15 +49,17 @@ func (t progressRecord) reportFor(ids []string, id string) archiver.Report {
 		return other
 	case t.Place == id, t.Place == "" && id == ids[0]:
 		return t.Report
-	case len(ids) == 1 && len(t.Others) == 0: // the nodes use different URLs for their only destination
+	// Both the record's writer and this node have one destination. Assume that it is the same one under another
+	// URL.
+	case len(ids) == 1 && len(t.Others) == 0:
 		return t.Report
 	}
 	return archiver.Report{}
 }
 
-// Reports reads and writes each destination's archive progress in the replicated state. It caches what it
-// has written, and another primary may overwrite that, so a primary needs a new Reports for each term. It
-// is safe for concurrent use.
+// Reports reads and writes each destination's archive progress in the replicated state. It is safe for
+// concurrent use. A primary needs a new Reports for each term, because Reports caches what it has written and
+// another primary may have overwritten that since.
 type Reports struct {
 	ids []string // destination IDs in configuration order
 	// load reads a database's record from the replicated state, and save replaces it.

@@ -9,8 +9,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// Metrics returns the handler for GET /metrics. The metric names differ from a node's, because alerting
-// rules for nodes may expect a guard or a nearby primary.
+// Metrics returns the handler for GET /metrics. The metric names differ from those of a cluster node.
+// Alerting rules written for nodes would otherwise fire, because they may expect a guard process or a nearby
+// primary.
 func (s *Standby) Metrics() http.Handler {
 	registry := prometheus.NewRegistry()
 	labels := prometheus.Labels{"database": s.database}

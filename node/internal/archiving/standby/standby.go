@@ -21,8 +21,8 @@ import (
 
 // Standby serves the status of one database replica that follows an archive. It is safe for concurrent use.
 type Standby struct {
-	// The embedded Backend stays nil and is never called: the methods that Standby lacks require a token, and a
-	// standby accepts none.
+	// Backend is embedded only to satisfy the interface, and stays nil. The methods that Standby does not
+	// define are never called, because their endpoints require a token and a standby accepts none.
 	api.Backend
 
 	name, version, database string

@@ -46,7 +46,8 @@ func (v *Archive) Start(r *role.Roles, a *archiving.Archives) {
 	close(v.ready)
 }
 
-// rawStore returns the cached store, without the archive's encryption: the voter encrypts its own objects.
+// rawStore returns the store of the first destination, and opens it on first use. The store does not apply
+// the archive's encryption, because the voter encrypts its own objects.
 func (v *Archive) rawStore(ctx context.Context) (store.Store, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -79,7 +80,7 @@ func (v *Archive) Place() string { return v.Config.Archive }
 
 // Open implements [cluster.Archive].
 func (v *Archive) Open(ctx context.Context) (archivevoter.Store, error) {
-	// Make one attempt per request: when the caller retries, it may have newer content to write.
+	// Disable the store's retries. The caller retries by itself, and may have newer content to write by then.
 	st, err := v.openStore(ctx, 1)
 	if err != nil {
 		return nil, err

@@ -14,8 +14,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// errNotOpen reports that the primary has not opened a database yet, or does not know how much of it is
-// archived. Uploading the full database must wait, because the archive may already have all of it.
+// errNotOpen means that the primary has not opened a database yet, or does not yet know how much of it is
+// archived. The full database is not sent to the voter in that state, because the archive may already have
+// it.
 var errNotOpen = errors.New("the database is not writable yet")
 
 // snapshotTxn returns a full database as one transaction that writes every page. It copies the pages to a

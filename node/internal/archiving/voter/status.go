@@ -33,14 +33,15 @@ func (v *Archive) ApplyConfig(ctx context.Context) {
 	}
 }
 
-// Status describes the archive voter as this node sees it. It returns nil if there is no archive, or if the
-// archive neither votes, nor is configured to vote, nor could serve as the third voter of two hosts.
+// Status describes the archive voter as this node sees it. It returns nil if there is nothing to report:
+// either no archive is configured, or voting is neither active, nor requested, nor possible in this cluster.
 func (v *Archive) Status(a api.Archive) *api.ArchiveVote {
 	if v.Config.Archive == "" {
 		return nil
 	}
 	vote, hosts := v.Cluster.ArchiveVote(), v.Cluster.VotingHosts()
-	// With a witness, the archive is not suggested as a voter, because the witness provides the third vote.
+	// Count the nodes that may vote, and check for a witness. A witness already provides the third vote, so
+	// the archive is then not suggested as a voter.
 	able, alive, witness := 0, 0, false
 	for _, m := range v.Cluster.State().Nodes {
 		witness = witness || m.Witness

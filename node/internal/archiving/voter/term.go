@@ -37,7 +37,7 @@ func (v *Archive) tailStart(r *role.Session, name string) walstream.Position {
 	log := v.Shared.TXLog
 	at := v.archivedPosition(r, name)
 	// A new primary logs an epoch record, which changes the epoch but not the TXID. The archive does not store
-	// these records, so start before those at this TXID to make the voter hold them.
+	// epoch records, so the voter must. Move the start back to before any such records at this TXID.
 	for !at.IsZero() && at.Epoch > 0 {
 		before, ok := log.Floor(name, walstream.Position{Epoch: at.Epoch - 1, TXID: at.TXID})
 		if !ok || before.TXID != at.TXID || before.Checksum != at.Checksum {
@@ -114,7 +114,7 @@ func (h *termState) currentBuilder() *voterlog.Builder {
 			}
 			return create(ctx, st, key, body)
 		},
-		// Unlike Put, Publish writes through the archive's encryption.
+		// Publish writes through the archive's encryption, whereas Put above bypasses it.
 		Publish: func(ctx context.Context, key string, reader []byte) error {
 			st, err := h.archives.OpenStore(ctx, h.Config.Archive)
 			if err != nil {
@@ -153,9 +153,8 @@ const sweepInterval = 2 * time.Minute
 // It deletes only objects that the previous sweep listed, because a running restore may still need objects
 // from a slightly older record.
 //
-// The same rule protects a later primary's uploads, without comparing timestamps. They could be in the
-// previous listing only if that primary had been elected before the listing. This node's term would then
-// have ended by now, and sweep runs only during the term.
+// That delay also protects the uploads of a later primary. If such a primary had uploaded anything before the
+// previous sweep, this node's term would have ended by now, and this sweep would not run.
 func (h *termState) sweep(held archivevoter.Held) {
 	h.mu.Lock()
 	builder, listed, due := h.builder, h.listed, time.Since(h.sweptAt) > sweepInterval
@@ -194,9 +193,9 @@ func (h *termState) awaitWritable(ctx context.Context) error {
 	return h.Cluster.AwaitArchive(ctx, urgent)
 }
 
-// requestDurable writes the transactions up to the given positions to the voter's record, and calls
-// onDurable with the positions that the record then holds. It serves the [quorum.RequestFunc] for the
-// archive voter, and is called after [termState.awaitWritable].
+// requestDurable makes the archive voter hold the transactions up to the given positions. It writes them to
+// the voter's record, and calls onDurable with the positions that the record then holds. It is the archive's
+// counterpart of a [quorum.RequestFunc] call to a host. The caller must call [termState.awaitWritable] first.
 func (h *termState) requestDurable(ctx context.Context, positions map[string]walstream.Position,
 	onDurable func(map[string]walstream.Position)) error {
 	notReady := h.prepare(ctx, slices.Sorted(maps.Keys(positions)))
@@ -225,9 +224,10 @@ func (h *termState) requestDurable(ctx context.Context, positions map[string]wal
 }
 
 // prepare concurrently builds, for each named database, the transactions that the archive voter is to hold.
-// It returns an error for each database that is not ready. Once one is ready, it waits only batchDelay for
-// the rest. Slow uploads continue in the background, so that they neither delay other databases nor restart
-// on every call.
+// It returns an error for each database that is not ready.
+//
+// Once one database is ready, prepare waits only batchDelay for the rest, so that a slow upload does not
+// delay the others. That upload continues in the background, and a later call uses its result.
 func (h *termState) prepare(ctx context.Context, names []string) (notReady map[string]error) {
 	type result struct {
 		db  string

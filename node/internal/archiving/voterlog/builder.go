@@ -47,18 +47,19 @@ type Config struct {
 
 // Size limits for the voter's record and its objects.
 const (
-	// Largest part (a chunk of log records) that is stored in the voter's record instead of a separate object.
+	// maxInline is the size in bytes of the largest part (a chunk of log records) that is stored directly in
+	// the voter's record. Larger parts become separate objects.
 	maxInline = 32 << 10
-	// Parts up to this size go into the voter's record regardless of maxTotalInline, since a separate object
-	// would cost more.
+	// A part of up to alwaysInline bytes is stored in the voter's record even if maxTotalInline is reached,
+	// because a separate object would cost more.
 	alwaysInline = 1 << 10
 	// maxTotalInline limits the bytes of log records, across all databases, that are stored directly in the
 	// voter's record. Parts up to alwaysInline may exceed it.
-	maxTotalInline   = 256 << 10
-	maxPart          = 4 << 20 // Uncompressed size at which a part is uploaded and the next one starts.
-	maxRetainedParts = 100     // Parts per database above which already archived parts are dropped.
-	// maxRetainedBytes is the total size of a database's uploaded parts above which already archived parts are
-	// dropped.
+	maxTotalInline = 256 << 10
+	maxPart        = 4 << 20 // Uncompressed size at which a part is uploaded and the next one starts.
+	// If a database has more parts than this, the oldest ones that the archive already has are dropped.
+	maxRetainedParts = 100
+	// maxRetainedBytes is like maxRetainedParts, for the total size of a database's uploaded parts.
 	maxRetainedBytes = 64 << 20
 )
 
@@ -67,14 +68,16 @@ const (
 type Builder struct {
 	cfg Config
 
-	mu    sync.Mutex
-	tails map[string]archivevoter.Tail // guarded by mu; contains only completely uploaded parts
+	mu sync.Mutex
+	// by database, the log records for the voter to hold; only completely uploaded parts. Guarded by mu.
+	tails map[string]archivevoter.Tail
 	// locks holds one lock per database; see lockDatabase. The map is guarded by mu.
 	locks         map[string]chan struct{}
 	snapshotSlots chan struct{} // semaphore that limits concurrent uploads of full databases
 
-	publishMu        sync.Mutex
-	restoreKeyObject string // name of the object that holds the restore key; guarded by publishMu
+	publishMu sync.Mutex
+	// name of the object that holds the key with which restores decrypt the voter's data; guarded by publishMu
+	restoreKeyObject string
 }
 
 // NewBuilder returns a Builder for one term.
@@ -83,7 +86,7 @@ func NewBuilder(cfg Config) *Builder {
 		snapshotSlots: make(chan struct{}, snapshotConcurrency)}
 }
 
-// Voter returns the ID of the voter for which m builds tails.
+// Voter returns the ID of the archive voter that m works for.
 func (m *Builder) Voter() string { return m.cfg.ID }
 
 // Prepare extends a database's tail (the log records for the voter to hold) to the durable end of this
@@ -142,10 +145,10 @@ func (m *Builder) lockDatabase(ctx context.Context, db string) (release func(), 
 	}
 }
 
-// initialTail returns the tail that Prepare starts from. To avoid uploading anything twice, it reuses the
-// voter's current tail if two conditions hold: this host's log continues from the tail's end, and every
-// unarchived object has a copy that a restore can decrypt. Otherwise it returns an empty tail that starts
-// at [Config.From].
+// initialTail returns the tail (the log records for the voter to hold) that Prepare starts from. To avoid
+// uploading anything twice, it reuses held, the voter's current tail, if two conditions are met. This host's
+// log must continue from the end of held, and every unarchived object in held must have a copy that a restore
+// can decrypt. Otherwise it returns an empty tail that starts at [Config.From].
 func (m *Builder) initialTail(db string, held archivevoter.Tail) archivevoter.Tail {
 	end := held.End()
 	lacksRestoreCopy := slices.ContainsFunc(m.unarchived(db, held).Parts,
@@ -156,7 +159,8 @@ func (m *Builder) initialTail(db string, held archivevoter.Tail) archivevoter.Ta
 	return archivevoter.Tail{Archived: m.cfg.From(db)}
 }
 
-// trim drops the oldest archived parts while the tail exceeds maxRetainedParts or maxRetainedBytes.
+// trim limits the size of t, the log records that the voter holds for a database. While t exceeds
+// maxRetainedParts or maxRetainedBytes, trim drops its oldest part, provided that the archive already has it.
 func (m *Builder) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 	archived := m.cfg.Archived(db)
 	done, size := 0, int64(0)
@@ -176,7 +180,8 @@ func (m *Builder) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 	return t
 }
 
-// inlineBytes returns the total size of the inline parts of all tails.
+// inlineBytes returns the total size of the log records that are stored directly in the voter's record,
+// across all databases.
 func (m *Builder) inlineBytes() (n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -236,8 +241,9 @@ func (m *Builder) buildParts(ctx context.Context, db string, after walstream.Pos
 	return append(parts, last), nil
 }
 
-// uploadPart writes log records to two objects. One is encrypted with the voter's key and is read by
-// cluster members. The other is encrypted with the restore key and is read by restores.
+// uploadPart writes log records to two objects. One is encrypted with the voter's key, for cluster members.
+// The other is encrypted with a derived key that is stored in the archive, so that a restore can read it
+// without the cluster.
 func (m *Builder) uploadPart(ctx context.Context, db string, records []byte) (archivevoter.Part, error) {
 	part := archivevoter.Part{Object: archivevoter.Folder(m.cfg.ID) + db + "/" + rand.Text()}
 	part.Copy = part.Object + ".open"
@@ -256,8 +262,8 @@ func (m *Builder) uploadPart(ctx context.Context, db string, records []byte) (ar
 	return part, group.Wait()
 }
 
-// Held returns the tails to store in the voter's record, given the tails that the record has now. It never
-// replaces a tail with one that ends earlier. Held does not wait for I/O.
+// Held returns each database's log records to store in the voter's record, given old, the record's current
+// content. It keeps a database's old entry if the prepared one ends earlier. Held does not wait for I/O.
 func (m *Builder) Held(old archivevoter.Held) archivevoter.Held {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -291,8 +297,8 @@ func (m *Builder) Unneeded(keys []string, held archivevoter.Held) []string {
 	})
 }
 
-// Covers reports whether each given position is included in its database's tail, that is, the tail ends in
-// the same epoch and at the same or a later TXID.
+// Covers reports whether the voter's data in held includes every given position. For each database, the held
+// log records must end in the position's epoch, at the same or a later TXID.
 func Covers(held archivevoter.Held, positions map[string]walstream.Position) bool {
 	for db, pos := range positions {
 		if end := held[db].End(); end.Epoch != pos.Epoch || end.TXID < pos.TXID {

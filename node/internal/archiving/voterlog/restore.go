@@ -85,7 +85,7 @@ func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.St
 	return s, nil
 }
 
-// errDiscontinuous reports that a tail does not continue from the archived state.
+// errDiscontinuous means that the voter's transactions do not continue from the end of the archive.
 var errDiscontinuous = errors.New("the commits do not continue from the end of the archive")
 
 // Databases returns the sorted names of the databases for which an archive voter at any destination holds
@@ -108,8 +108,9 @@ func Databases(ctx context.Context, places []restore.Place) (names []string, err
 	return slices.Compact(names), nil
 }
 
-// newestTail returns the most advanced tail of db and the ID of its voter, or nil if there is none. A store
-// has several voter records if an old one was not deleted.
+// newestTail returns the unarchived transactions of db that an archive voter in st holds, and that voter's
+// ID. It returns nil if there are none. If an old voter's record was not deleted, st has several, and the one
+// that ends last is used.
 func newestTail(ctx context.Context, st store.Store, db string) (best *restoreTail, id string, err error) {
 	err = eachVoter(ctx, st, func(voter string, tails map[string][]byte) error {
 		if tails[db] == nil {
@@ -127,7 +128,8 @@ func newestTail(ctx context.Context, st store.Store, db string) (best *restoreTa
 	return best, id, err
 }
 
-// eachVoter calls do with the ID and the encoded restore tails of each voter record in st.
+// eachVoter calls do for each archive voter's record in st. It passes the voter's ID and, by database, the
+// JSON encoding of the [restoreTail] that the record holds.
 func eachVoter(ctx context.Context, st store.Store, do func(id string, tails map[string][]byte) error) error {
 	for o, err := range st.List(ctx, archivevoter.Prefix, "", true) {
 		if err != nil {

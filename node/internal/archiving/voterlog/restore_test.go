@@ -25,7 +25,7 @@ type lonePrimary struct {
 	world    *archivetest.World
 	log      *txlog.Log
 	plain    *store.Memory
-	archive  store.Store    // The store in the plain field, wrapped with the archive's encryption if there is any.
+	archive  store.Store    // the same store as plain, wrapped with the archive's encryption if there is any
 	archived walstream.TXID // last archived TXID; 0 if the log does not reach back to it
 	voter    *archivevoter.Voter
 	key      []byte
@@ -181,7 +181,8 @@ func TestRestoresWhatIsHeld(t *testing.T) {
 	}
 }
 
-// A tail that does not continue from the archived state is ignored with a warning.
+// If the voter's transactions do not continue from the end of the archive, a restore ignores them and logs a
+// warning.
 func TestDiscontinuousTail(t *testing.T) {
 	l := newLonePrimary(t, nil)
 	l.world.Run("raw 4-6")

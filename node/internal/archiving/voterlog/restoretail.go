@@ -11,9 +11,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// restoreTail is the JSON content of [archivevoter.Tail.Open]: the unarchived part of a tail, readable by
-// anyone who can read the archive. A restore cannot use the voter's key, which also decrypts the Raft state
-// and is lost with the hosts.
+// restoreTail holds a database's unarchived transactions in a form that anyone who can read the archive can
+// decrypt. It is stored as JSON in [archivevoter.Tail.Open]. This second copy is needed because a restore
+// cannot use the voter's own key, which is lost with the hosts and also decrypts the Raft state.
 type restoreTail struct {
 	// Epoch and TXID give the end of the tail. The checksum is omitted, because it would leak information about
 	// the content.
@@ -25,8 +25,8 @@ type restoreTail struct {
 	Sealed []byte `json:"sealed"`
 }
 
-// deriveRestoreKey derives the restore key from the voter's key. The result does not reveal the voter's
-// key.
+// deriveRestoreKey returns the key with which restores decrypt the voter's transactions. It is derived from
+// the voter's key and does not reveal it.
 func deriveRestoreKey(voterKey []byte) []byte {
 	key, err := hkdf.Key(sha256.New, voterKey, nil, "lsnode: who restores the archive", archivevoter.KeySize)
 	if err != nil {
@@ -71,8 +71,8 @@ func (m *Builder) encodeRestoreTail(ctx context.Context, db string, t archivevot
 }
 
 // publishRestoreKey stores the key with which restores decrypt the voter's transactions, and returns the
-// object's name. Each term stores the key once, because the public keys for which the archive is encrypted
-// may differ between terms.
+// object's name. Only the first successful call in a term writes the object. Each term writes its own,
+// because the archive may by then be encrypted for other public keys.
 func (m *Builder) publishRestoreKey(ctx context.Context, restoreKey []byte) (string, error) {
 	m.publishMu.Lock()
 	defer m.publishMu.Unlock()
@@ -86,7 +86,7 @@ func (m *Builder) publishRestoreKey(ctx context.Context, restoreKey []byte) (str
 	return m.restoreKeyObject, nil
 }
 
-// Referenced returns the keys of all objects that the tails in held reference.
+// Referenced returns the keys of all objects that the voter's data in held refers to.
 func Referenced(held archivevoter.Held) map[string]bool {
 	named := map[string]bool{}
 	for _, t := range held {
@@ -102,5 +102,6 @@ func Referenced(held archivevoter.Held) map[string]bool {
 	return named
 }
 
-// associatedData returns the authenticated data that binds an encrypted tail to its voter and database.
+// associatedData returns the additional authenticated data for encrypting a database's transactions. It
+// prevents the ciphertext from being used for another voter or database.
 func associatedData(id, db string) []byte { return []byte(id + " " + db) }

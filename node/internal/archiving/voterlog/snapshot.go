@@ -26,7 +26,8 @@ const (
 	snapshotConcurrency = 2
 )
 
-// firstPosition returns the earliest position from which a reader can continue with the tail's records.
+// firstPosition returns the earliest position from which a reader can continue with the log records in t.
+// That is the archived position or, if t starts with a full copy of the database, the position of that copy.
 func firstPosition(t archivevoter.Tail) walstream.Position {
 	if t.Archived.IsZero() && len(t.Parts) > 0 {
 		return t.Parts[0].To
@@ -34,7 +35,8 @@ func firstPosition(t archivevoter.Tail) walstream.Position {
 	return t.Archived
 }
 
-// snapshotTail uploads the full database and returns a tail that consists of it.
+// snapshotTail uploads the full database as one transaction, and returns it as the start of the log records
+// that the voter is to hold.
 func (m *Builder) snapshotTail(ctx context.Context, db string) (t archivevoter.Tail, err error) {
 	select {
 	case m.snapshotSlots <- struct{}{}:
@@ -83,7 +85,8 @@ func (m *Builder) snapshotTail(ctx context.Context, db string) (t archivevoter.T
 	return t, nil
 }
 
-// partCount returns the number of parts in all tails.
+// partCount returns the number of parts (chunks of log records) that have been prepared, across all
+// databases.
 func (m *Builder) partCount() (n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

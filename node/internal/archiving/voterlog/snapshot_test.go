@@ -63,8 +63,9 @@ func (l *lonePrimary) archivedAt(s *Source, at walstream.TXID) {
 	}
 }
 
-// Source.snapshot returns the database as of the end of the tail, wherever within the tail the archive
-// ends, even at an epoch change. A gap between the archive and the tail is an error.
+// Source.snapshot returns the database as of the voter's last transaction. That holds wherever the archive
+// ends among the voter's transactions, even at an epoch change. A gap between the archive and the voter's
+// transactions is an error.
 func TestCopiesToEnd(t *testing.T) {
 	l := newLonePrimary(t, nil)
 	l.commit(5)
@@ -87,8 +88,9 @@ func TestCopiesToEnd(t *testing.T) {
 	}
 }
 
-// If the log starts after the archived position, the voter receives the full database, because nothing can
-// be archived before the voter has it. Both a new primary and a restore can then read it from the voter.
+// If the log starts after the archived position, the voter receives the full database. Waiting for the
+// archive would not help, because a commit is archived only after the voter has it. Both a new primary and a
+// restore can then read the database from the voter.
 func TestHoldsFullDatabase(t *testing.T) {
 	l := newLonePrimaryFrom(t, nil, 10)
 	l.commit(12)

@@ -115,8 +115,8 @@ func (s *Source) snapshot(ctx context.Context) (_ *pull.Snapshot, err error) {
 	return pull.SnapshotIn(c.File, c.Header, c.Table), nil
 }
 
-// base returns the state to which the tail applies: the archived database, or an empty one if the tail
-// starts with the full database.
+// base returns the state to which the voter's transactions are applied. That is the archived database, or an
+// empty one if the first transaction is a full copy of the database.
 func (s *Source) base(ctx context.Context) (*TempDatabase, error) {
 	if s.Tail.Archived.IsZero() {
 		return newTempDatabase(s.Dir)
@@ -202,7 +202,7 @@ func (s *Source) read(ctx context.Context, part archivevoter.Part) ([]byte, erro
 // maxObject limits the decompressed size of an object.
 const maxObject = snapshotPartSize + walstream.MaxRecordSize
 
-// tailLog presents a tail as a [pull.Log].
+// tailLog presents the transactions that the archive voter holds for one database as a [pull.Log].
 type tailLog struct {
 	ctx context.Context
 	s   *Source

@@ -131,7 +131,7 @@ func (b *fixture) checkRecords(after walstream.Position) {
 	}
 }
 
-// The tail returns the same records as the log, for transactions of any size and from every position.
+// The voter returns the same records as the log, for small and large transactions and from every position.
 func TestHoldsLog(t *testing.T) {
 	b := newFixture(t)
 	at := []walstream.Position{b.archived}
@@ -164,7 +164,8 @@ func TestHoldsLog(t *testing.T) {
 	}
 }
 
-// A tail's end never moves backwards, even in a new term, and old archived parts are dropped.
+// The end of the voter's transactions does not move backwards in a new term, and old parts are dropped once
+// they are archived.
 func TestTailNeverShrinks(t *testing.T) {
 	b := newFixture(t)
 	for range 3 {
