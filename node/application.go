@@ -19,18 +19,20 @@ func (n *Node) RestartApp(ctx context.Context, req api.RestartApp, report func(a
 	return n.deployer.Run(ctx, req, report)
 }
 
-// recordHandover notes that this node has handed over because it is stopping. See [once.Reclaimer].
+// recordHandover records in the data directory that this node gave up the primary role because it is
+// stopping. After the restart, "lsnode once" uses the record to take the role back. See [once.Reclaimer].
 func (n *Node) recordHandover() {
 	if err := once.RecordHandover(n.cfg.DataDir, n.cluster.ID(), n.cluster.State().Primary.Epoch); err != nil {
 		n.log.Warn("cannot record the handover; after the restart, lsnode once will not take the primary role back", "error", err)
 	}
 }
 
-// execOnceHost is the [once.Host] for requests from the application that this node runs.
+// execOnceHost is the [once.Host] for "lsnode once" requests that come from the application that this node
+// supervises (--exec).
 type execOnceHost struct{ onceHost }
 
-// Term is like [onceHost.Term], but ok is also false while the application is about to be restarted for this
-// term, because that restart would interrupt the command.
+// Term is like [onceHost.Term], but ok is also false while the application still awaits its restart after
+// this node's promotion. That restart would interrupt the "lsnode once" command.
 func (h execOnceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 	epoch, over, ok = h.onceHost.Term()
 	return epoch, over, ok && h.app.CanWrite(epoch)

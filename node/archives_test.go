@@ -131,10 +131,12 @@ func TestRotationWaitsForAllDestinations(t *testing.T) {
 	}
 }
 
-// A cluster bootstraps from the archive destination with the newest state, or from a readable one if the
-// other is unavailable. All destinations then get the same minimum epoch, which locks out the previous
-// cluster. The bootstrap fails if the only readable destination is empty, or if a destination belongs to
-// another cluster.
+// With two archive destinations, a cluster bootstraps from the one with the newer data. If one is
+// unavailable, it uses the other. Both then record the same minimum epoch, which keeps the previous cluster
+// from writing to them.
+//
+// The bootstrap fails if the only readable destination is empty, or if a destination belongs to another
+// cluster.
 func TestBootstrapFromDestinations(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

@@ -105,8 +105,8 @@ func (n *Node) Ready() error {
 }
 
 // notCreated reports whether, as far as this node knows, no application has created the database yet. A
-// follower concludes this if it knows a primary and neither its log nor the cluster state contains the
-// database.
+// follower concludes this only while it knows a primary, and only if the database is missing from both its
+// transaction log and the cluster state.
 func (n *Node) notCreated(d *database.Database) bool {
 	if n.roles.Current() == cluster.RolePrimary {
 		return d.Progress.NotCreated()

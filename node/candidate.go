@@ -23,9 +23,9 @@ import (
 // advanceConcurrency is the maximum number of databases that Advance processes concurrently.
 const advanceConcurrency = 4
 
-// Positions implements [cluster.Data]. It first makes the node reject all further data from lower epochs.
-// It then flushes the log to disk and returns each database's last durable position that is part of line,
-// the cluster's history. Databases without such a position are omitted.
+// Positions implements [cluster.Data]. It first makes the node reject all further data from lower epochs, and
+// flushes the log to disk. It then returns each database's last durable position on line, the cluster's
+// timeline. Databases without such a position are omitted.
 func (n *Node) Positions(ctx context.Context, epoch uint64, line state.Line) (map[string]state.Position, error) {
 	n.shared.Gate.Promise(walstream.Epoch(epoch))
 	if err := n.shared.TXLog.Sync(ctx); err != nil {
@@ -53,7 +53,8 @@ func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Line,
 	n.databases.Reclaim()
 	var mu sync.Mutex
 	starts, lost := map[string]state.Position{}, 0
-	group, advancing := errgroup.WithContext(ctx) // Wait cancels the advancing context, so the log sync below uses ctx.
+	// group.Wait cancels the derived context, so the log sync at the end must use ctx.
+	group, advancing := errgroup.WithContext(ctx)
 	group.SetLimit(advanceConcurrency)
 	for name, target := range targets {
 		if target.Position.IsZero() {
@@ -97,24 +98,24 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 	haveTarget := n.shared.TXLog.Last(d.Name) == goal
 	soleVoter := n.cluster.SoleVoter()
 	if soleVoter && haveTarget && line.Newest() >= n.cluster.State().Recovered {
-		// This node is the only voter, so no other node can have been primary. Anything that the application wrote
-		// while lsnode was down is therefore valid: it is appended to the log, and the file stays writable. A
-		// missing file is reported as refused until it exists.
+		// This node is the only voter, so no other node can have been primary. Anything that the application
+		// wrote while lsnode was down is therefore valid: it is appended to the log, and the file stays
+		// writable. A missing file is not an error here.
 		//
-		// The condition excludes the first term after "lsnode recover", because this node may have been a follower
-		// until then.
+		// The condition excludes the first term after "lsnode recover", because this node may have been a
+		// follower until then.
 		return d.OpenIfExists(ctx)
 	}
 	// An application's open write transaction can keep this node from preparing the file, and so from becoming
-	// primary. That is acceptable only if another node can lead instead. noOtherReplica lets SettleCandidate
-	// detect that no other node has a replica.
+	// primary. Giving up is acceptable only if another node can become primary instead. SettleCandidate calls
+	// noOtherReplica to find out whether any other node has the database.
 	var noOtherReplica func(context.Context) bool
 	if haveTarget {
 		noOtherReplica = func(ctx context.Context) bool { return !n.others.AnyHasReplica(ctx, d.Name) }
 	}
 	repair, err := d.SettleCandidate(ctx, line, catalog.FenceWait, noOtherReplica)
 	if errors.Is(err, dbfile.ErrAbsent) && soleVoter {
-		return nil // the database is reported as refused until its file exists
+		return nil // the only voter becomes primary even if the file is missing
 	}
 	if errors.Is(err, dbfile.ErrAbsent) {
 		repair, err = true, nil
@@ -136,7 +137,8 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 	return nil
 }
 
-// errBeyondRepair means that a candidate cannot make its database file match its log.
+// errBeyondRepair means that a node that is about to become primary cannot make its database file match its
+// log.
 var errBeyondRepair = errors.New("the database file does not match its log, and none of the nodes that responded can repair it")
 
 // fetchTarget fetches the transactions that a database lacks. It tries the nodes in target.From in order
@@ -190,8 +192,8 @@ func (n *Node) CaughtUp(id string) bool {
 		return false
 	}
 	if id == n.cluster.Self() {
-		// With at most two voting hosts, this node may be about to become the only voter. That requires its
-		// database files to be flushed to disk, which MayBeSole does.
+		// With at most two voting hosts, this node may be about to become the only voter. An only voter must
+		// have its database files flushed to disk, and MayBeSole flushes them.
 		return len(n.cluster.VotingHosts()) > 2 || n.confirmer.MayBeSole()
 	}
 	return n.heartbeats.CaughtUp(id)

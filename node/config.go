@@ -33,8 +33,8 @@ const (
 	HookStepDown   = config.HookStepDown
 )
 
-// ErrConfig is wrapped by every error that [Config.Validate] returns. It means that the configuration is
-// invalid on any host.
+// ErrConfig is wrapped by every error that [Config.Validate] returns. It means that the settings themselves
+// are invalid, regardless of the host's state.
 var ErrConfig = config.ErrConfig
 
 // DatabaseName returns the default name of the database at path: its file name without the extension.

@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// displacements are ways to remove or replace the primary's file without going through SQLite. Only the
-// replacement file contains row 900. Each function reports whether it put such a file in place.
+// displacements are ways to remove or replace the primary's database file behind lsnode's back. Each function
+// reports whether it put a replacement file in place. Tests recognize the replacement by its row 900.
 var displacements = []struct {
 	name string
 	do   func(t *testing.T, path, other string) bool

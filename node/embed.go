@@ -30,10 +30,12 @@ const workerArgument = "lsnode-sql"
 // ErrStopped means that the node has stopped.
 var ErrStopped = errors.New("the node has stopped")
 
-// Guard runs the guard or the SQL worker, and never returns, if a node started by [Start] launched this
-// process for that purpose. Otherwise it returns immediately. Every program that calls Start must call
-// Guard at the beginning of main, because any code that runs before Guard also runs in these helper
-// processes.
+// Guard is the entry point of the two helper processes that a node started by [Start] launches: the guard and
+// the SQL worker. In a helper process, Guard runs the helper and never returns. In any other process it
+// returns immediately.
+//
+// Every program that calls Start must call Guard at the beginning of main, because any code that runs before
+// Guard also runs in the helper processes.
 func Guard() {
 	if len(os.Args) == 2 && os.Args[1] == workerArgument {
 		if err := engine.Main(); err != nil {

@@ -20,13 +20,14 @@ type httpEndpoints struct {
 	Logger *slog.Logger   // must be set before any method is called
 	Access api.Access
 
-	// Listener opened early to learn the port if the configured port is 0; nil once serving starts.
+	// anyPort is the listener that is opened early, to learn the port, if the configured port is 0. It is nil
+	// for a fixed port and once serving starts.
 	anyPort net.Listener
 	cert    *api.Certificate // nil for plain HTTP
 
 	mu sync.Mutex
-	// How local clients reach the API. It is written to the data directory once its Address is set. Guarded by
-	// mu.
+	// published tells local clients how to reach the API. It is written to the data directory once its Address
+	// is set. Guarded by mu.
 	published  api.Endpoint
 	tokenFiles httpTokenFiles // the token files in effect; guarded by mu
 }
@@ -97,7 +98,7 @@ func (h *httpEndpoints) loadTokens(files httpTokenFiles) error {
 	return nil
 }
 
-// publish calls the given function to modify h.published. If the result differs and has an address, publish
+// publish applies change to h.published. If that changes the endpoint and its address is known, publish also
 // writes it to the data directory, where local clients look up the API.
 func (h *httpEndpoints) publish(change func(*api.Endpoint)) error {
 	h.mu.Lock()

@@ -63,7 +63,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	// in a real application, call Wait on the node that will read
+	// In a real application, call Wait on the node that serves the read.
 	if err := running.Wait(ctx, "app", bookmark); err != nil {
 		log.Fatal(err)
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// A follower passes operator requests on to the primary, but only for an authorized client that asks for it,
-// and never a sync.
+// A follower forwards an operator's request, such as verify, to the primary if the client is authorized and
+// sets Forward. It does not forward a sync request.
 func followerForwards(t *testing.T, w *trio) {
 	w.waitStable()
 	primary := w.primary()

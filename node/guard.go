@@ -45,8 +45,8 @@ func (n *Node) openGuard() {
 	}
 }
 
-// startGuard runs the guard until the returned function is called. Call that function only after the
-// databases are fenced.
+// startGuard runs the guard process until the returned function is called. Call that function only after the
+// databases are fenced (made read-only).
 func (n *Node) startGuard() (end func()) {
 	if n.shared.Guard == nil {
 		return func() {}

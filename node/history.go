@@ -44,9 +44,8 @@ func (n *Node) recordOpened(ctx context.Context, o state.Opened) {
 	}
 }
 
-// reportQuarantined reports each entry of this node's quarantine to the cluster, retrying after failures,
-// until ctx is done. The cluster adds the entry to the record of the failover in which those commits were
-// lost.
+// reportQuarantined reports each entry of this node's quarantine to the cluster until ctx is done. It retries
+// after a failure. The cluster adds each entry to its record of the failover that lost the entry's commits.
 func (n *Node) reportQuarantined(ctx context.Context) error {
 	reported := map[string]bool{}
 	for {

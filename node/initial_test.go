@@ -24,8 +24,9 @@ type founders struct {
 	nodes   []*Running
 }
 
-// startFounders starts one host per element of rows. Each host gets a copy of a database that contains one
-// row with the value 1. An element other than 1 is inserted into that host's copy as a second row.
+// startFounders starts one host per element of rows. Each host gets a copy of a database whose only row has
+// the value 1. If rows[i] is not 1, host i's copy gets a second row with that value, so that its file
+// differs.
 func startFounders(t *testing.T, rows ...int) *founders {
 	if testing.Short() {
 		t.Skip("starts real nodes")
@@ -96,8 +97,8 @@ func (f *founders) await(what string, is func(api.Database) bool) {
 	}
 }
 
-// awaitConflict waits until every host asks the operator to choose a file, and checks that none accepts
-// writes.
+// awaitConflict waits until every host reports that the database files differ and that the operator must
+// choose one. It checks that no host accepts writes.
 func (f *founders) awaitConflict() {
 	f.t.Helper()
 	f.await("the choice", func(d api.Database) bool {

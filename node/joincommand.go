@@ -22,8 +22,8 @@ type joinCommandLine struct {
 	Free      func(address string) bool // reports whether an address is free to listen on
 }
 
-// String returns the command, quoted for a shell. If this node's address is a loopback address, the new
-// node must run on the same host, so it gets its own data directory and ports.
+// String returns the command, quoted for a shell. If this node listens on a loopback address, the new node
+// must run on the same host. The command then gives the new node its own data directory and ports.
 func (j joinCommandLine) String() string {
 	name, dataDir := "n2", j.Config.DataDir
 	if j.Config.Name == name {
@@ -110,7 +110,7 @@ func (j joinCommandLine) nextFreeAddress(address, reserved string) string {
 
 var plainWord = regexp.MustCompile(`^[A-Za-z0-9_@%+=:,./-]+$`)
 
-// shellQuote quotes s if it contains characters that are special to a shell.
+// shellQuote quotes s for a shell, unless s consists only of characters that are known to be safe.
 func shellQuote(s string) string {
 	if plainWord.MatchString(s) {
 		return s

@@ -54,7 +54,8 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 			return fmt.Errorf("register %s: %w", name, err)
 		}
 	}
-	// The operator named this file, so it wins over other hosts' files of the same database.
+	// The operator named this file explicitly, so prefer it if other hosts have different files for the same
+	// database.
 	defer n.initial.Prefer(name)()
 	if err := n.registry.Register(name, path); err != nil {
 		return fmt.Errorf("register %s: %w", name, err)
@@ -79,8 +80,9 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 	return n.awaitCaptured(ctx, r, name, path)
 }
 
-// reregister registers a previously unregistered database. The database continues from its log. If
-// applications could have written to the file in the meantime, the file's current content is accepted.
+// reregister registers a previously unregistered database. Replication continues from the database's existing
+// transaction log. If applications could have written to the file in the meantime, the file's current content
+// is accepted.
 //
 // reregister passes epoch 0 to AddDatabase on purpose: if the database were recorded as starting in this
 // epoch, the next primary would treat every existing replica as diverged.

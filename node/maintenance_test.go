@@ -116,8 +116,8 @@ func registerWhileRunning(t *testing.T, w *trio) {
 	w.awaitOnAll("the next row", "more", func(db api.Database) bool { return db.TXID > before })
 	w.wantEqualRows(paths)
 
-	// Another node that becomes primary can register the database again, but not while the former primary still
-	// has its released, writable file.
+	// After a switchover, the new primary can register the database again. It refuses to while the former
+	// primary still has the released file, which applications can write to.
 	dbtest.Must(t, c.Unregister(ctx, "more", wait))
 	dbtest.Must(t, apply.Release(ctx, file))
 	_, err := c.Switchover(ctx, "", wait)

@@ -23,8 +23,8 @@ func (n *Node) newMetrics() *metrics.Metrics {
 	})
 }
 
-// followerPositions returns each follower's position and lag in each database. It returns nil unless this
-// node is the primary.
+// followerPositions returns each follower's TXID in each database, and its lag in transactions. It returns
+// nil unless this node is the primary.
 func (n *Node) followerPositions() (all []metrics.Follower) {
 	if n.roles.Current() != cluster.RolePrimary {
 		return nil

@@ -34,7 +34,7 @@ type Node struct {
 	metrics    *metrics.Metrics
 	heartbeats *replication.Heartbeats
 	confirmer  *replication.Syncer
-	guardErr   error // why the guard could not be set up
+	guardErr   error // why the guard process could not be set up; nil if there was no error
 	app        *app.Supervisor
 	hooks      *hook.Runner // nil if no hooks are configured
 	proxies    *app.Proxies
@@ -47,10 +47,12 @@ type Node struct {
 	reclaimed     atomic.Bool               // "lsnode once" has requested a switchover to this node
 	promoteFailed chan struct{}             // signaled when the promote hook has failed
 
-	stream     *replication.Link
-	follower   *replication.Follower
-	roles      *role.Roles // the node's current role
-	handedOver atomic.Bool // This node's last term as primary ended in a handover that left every commit on a quorum.
+	stream   *replication.Link
+	follower *replication.Follower
+	roles    *role.Roles // the node's current role
+	// handedOver is true if this node's last term as primary ended in a handover that left every commit on a
+	// quorum.
+	handedOver atomic.Bool
 
 	dirty     *status.DirtySet
 	feeds     *cdc.Feeds

@@ -71,14 +71,15 @@ func (h onceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 	return uint64(r.Epoch), r.Ctx.Done(), true
 }
 
-// Databases returns the names of the databases that exist or are expected. It omits files that cannot be
-// replicated.
+// Databases returns the names of the databases that exist or that an application is expected to create. It
+// omits files that cannot be replicated.
 func (h onceHost) Databases() []string {
 	_ = h.registry.Scan() // pick up new files; the directory watcher reports scan errors
 	return slices.DeleteFunc(h.databases.Names(), func(db string) bool { return h.refusalReason(db) != "" })
 }
 
-// refusalReason returns why a database is not replicated, or "" if it is or will be.
+// refusalReason returns why a database is not replicated. It returns "" if the database is replicated, will
+// be, or is unknown.
 func (h onceHost) refusalReason(db string) string {
 	d := h.databases.Known(db)
 	if d == nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// A run-once command runs only once, even if there are more than state.MaxTaskDatabases databases and one
-// file is not a database. Another host is told that the command is done only after its replicas have the
+// "lsnode once" runs its command only once, even with more than state.MaxTaskDatabases databases and a file
+// that is not a database. When a second host is told that the command is done, its replicas already have the
 // command's changes.
 func TestOnceForManyTenants(t *testing.T) {
 	dir := t.TempDir()

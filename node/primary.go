@@ -123,8 +123,8 @@ func (n *Node) compareFiles(ctx context.Context, d *database.Database) error {
 		Blocking: len(n.cluster.State().Databases) == 0}
 }
 
-// watchDisks returns the disk error if this node cannot write to one of its disks and another node can take
-// over. The error ends this node's term as primary. watchDisks returns nil when ctx is done.
+// watchDisks waits until this node cannot write to one of its disks and another node can take over. It then
+// returns the disk error, which ends this node's term as primary. It returns nil when ctx is done.
 func (n *Node) watchDisks(ctx context.Context, abandon func(context.Context) bool) error {
 	for {
 		if err := n.disks.Err(); err != nil && abandon != nil && abandon(ctx) {
@@ -169,9 +169,11 @@ func (n *Node) runPrimaryWorkers(ctx context.Context, group *errgroup.Group, cur
 	}
 }
 
-// registerRecreated registers an unregistered database again if its file was deleted and an application has
-// since created a new one in the watched directory. If another node may still have the old replica, it only
-// logs a warning. vacant holds the names whose file was seen to be missing during this term.
+// registerRecreated handles an unregistered database whose file was deleted and then created anew by an
+// application in the watched directory. It registers that database again. If another node may still have the
+// old replica, it only logs a warning.
+//
+// vacant holds the databases whose file was seen to be missing since this node became primary.
 func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
 	for _, name := range n.cluster.State().Unregistered {
 		if n.registry.Vacant(name) {
@@ -183,7 +185,8 @@ func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
 		}
 		delete(vacant, name)
 		path, _ := n.registry.Lookup(name)
-		// This is the formerly replicated file, moved back into place, and not a new database.
+		// Skip a file that was released from replication and then moved back into place. It is not a new
+		// database.
 		if _, released := apply.Ordinary(ctx, path, n.cfg.Embedded); released {
 			continue
 		}
@@ -265,7 +268,8 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 	if err := h.Fence(ctx, true); err != nil {
 		return err
 	}
-	// This node and the target now have every commit. Two nodes are a quorum only among at most three voters.
+	// This node and the target now have every commit. These two nodes form a quorum if there are at most three
+	// voters.
 	n.handedOver.Store(len(n.cluster.Voters()) <= 3)
 	return nil
 }

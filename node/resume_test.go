@@ -12,9 +12,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A database is unregistered in the primary's first term and registered again in its second. In the third
-// term, a position from the first term is still part of the cluster's history, so a replica at that
-// position has not diverged.
+// Registering a database again does not make its existing replicas diverge. The test unregisters a database
+// in the primary's first term and registers it in the second. In the third term, a position from the first
+// term must still be on the cluster's timeline.
 func TestRegisteredAgainContinuesLine(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -35,8 +35,8 @@ func (s slowStore) Put(ctx context.Context, key string, body store.Body, meta st
 	return s.Store.Put(ctx, key, body, meta)
 }
 
-// A rollback does not block writers while it waits for the store. The state before the rollback can still
-// be restored from the archive.
+// A rollback does not block writers while it waits for the archive's store. The archive also has a restore
+// point for the state before the rollback.
 func TestRollbackWithASlowStore(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -45,13 +45,14 @@ import (
 // Run runs a node until ctx is done. It resumes from the data directory, bootstraps a new cluster, or joins
 // the cluster of its peers.
 //
-// On shutdown a primary first tries to hand its role to another node so that no commit is lost. The
-// databases are left read-only, unless this node is the only voter. Run returns an error if a database
-// could not be made read-only, or if the last commits may not have reached a quorum or the archive.
+// On shutdown a primary first tries to hand its role to another node so that no commit is lost. The databases
+// are left read-only, unless this node is the only voter. Run returns an error if a database could not be
+// made read-only, or if the last commits may not have reached a quorum or the archive.
 //
-// Run returns nil after a clean shutdown, and after this node has left or been removed from the cluster. If
-// the application ([Config.Exec]) exits with a non-zero status, when it is stopped or, without
-// Config.ExecSupervise, on its own, the error wraps a [*child.Ended].
+// Run returns nil after a clean shutdown, and after this node has left or been removed from the cluster.
+//
+// The error wraps a [*child.Ended] if the application ([Config.Exec]) exits with a non-zero status when the
+// node stops it. Without Config.ExecSupervise, the same holds if the application exits on its own.
 //
 // One process may run several nodes, but they must not share a data directory or a database file.
 func Run(ctx context.Context, cfg Config) error {
@@ -146,7 +147,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		Priority: cfg.Priority, NoPromote: cfg.NoPromote, Version: cfg.Version, Logger: cfg.Logger,
 		LeaseTiming: func(epoch uint64, deadline time.Duration, timing lease.Timing) {
 			n.shared.Guard.LeaseTiming(epoch, deadline, timing)
-		}, // The guard is not set up yet, but it is before cluster.Run calls this function.
+		}, // n.shared.Guard is still nil here. openGuard runs before cluster.Run calls this function.
 		Observe: n.onRoleChange, Rekeyed: n.tokensChanged,
 		CloseIdle: func() { n.proxies.CloseIdle(); n.sql.CloseIdle() }, Restartable: []string{role.ProtocolNATS},
 	})
@@ -165,7 +166,8 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if n.registry, err = catalog.Open(cfg); err != nil {
 		return nil, err
 	}
-	if err := n.registry.Scan(); err != nil { // scan first, so that a renamed file is not expected at its old path
+	// Scan first, so that a database file that was renamed is not expected at its old path.
+	if err := n.registry.Scan(); err != nil {
 		return nil, err
 	}
 	n.metrics = n.newMetrics()
@@ -265,8 +267,8 @@ func (n *Node) enterCluster(ctx context.Context) (err error) {
 	if err := n.databases.CountQuarantined(); err != nil {
 		return err
 	}
-	// Before it restarted, this node may have promised a candidate to reject data from lower epochs. Keep that
-	// promise.
+	// Before it restarted, this node may have promised a candidate for primary to reject data from lower
+	// epochs. Keep that promise.
 	n.shared.Gate.Promise(walstream.Epoch(n.cluster.Promised()))
 	return n.registerHandlers()
 }
@@ -369,7 +371,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 		if n.cfg.Exec != "" {
 			n.proxies.StopWrites(runCtx)
 		}
-		_ = stopApp() // stopApp is called again at the end of serve, which returns its error
+		_ = stopApp() // The error is not lost: serve calls stopApp again at its end and returns the result.
 		handoverErr <- n.handOverBeforeStop()
 		stopProxies()
 		proxiesDone.Wait()

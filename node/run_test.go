@@ -149,7 +149,7 @@ func TestMetricsAreCounted(t *testing.T) {
 		app.Insert(row)
 	}
 	n2.waitFor("rows", func() bool { return n2.metric(`lsnode_database_txid{database="app"}`) == 21 })
-	for _, n := range []*testNode{n1, n2} { // the follower rejects the request, which does not count as a failed sync
+	for _, n := range []*testNode{n1, n2} { // The follower n2 rejects the request, so only n1 counts a sync.
 		response, err := http.Post(n.url+"/v1/databases/app/sync?timeout=5s", "", nil)
 		dbtest.Must(t, err)
 		dbtest.Must(t, response.Body.Close())
@@ -254,8 +254,8 @@ func TestRunRefusesAtOnce(t *testing.T) {
 	}
 }
 
-// A socket is created next to a database only with --extension. Starting without the flag removes the old
-// socket.
+// The socket for the SQLite extension is created next to a database only with --extension. Starting without
+// the flag removes the old socket.
 func TestSocketsRequireExtension(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -12,9 +12,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// A node that starts with the archive and token of a running cluster does not bootstrap it again: it fails
-// with the address to join or, with OrJoin, joins. After a real bootstrap from the archive, the previous
-// cluster can no longer write to it.
+// A node that starts with the archive and token of a running cluster does not bootstrap a second cluster. It
+// fails with an error that names the address to join; with OrJoin it joins instead. Once the cluster has
+// stopped, a bootstrap succeeds, and the previous cluster can no longer write to the archive.
 func TestRunningClusterIsNotBootstrappedAgain(t *testing.T) {
 	t.Parallel()
 	k := newTestArchive(t)
@@ -51,8 +51,8 @@ func TestRunningClusterIsNotBootstrappedAgain(t *testing.T) {
 	}
 }
 
-// With only a token, a node has no way to check whether the cluster is already running, so it logs this
-// when it bootstraps. A node that generates its own token logs nothing of the kind.
+// A node that is given a token, but no peers and no archive, cannot check whether that token's cluster is
+// already running. It logs this when it bootstraps. A node that generates its own token does not.
 func TestUncheckedBootstrapIsLogged(t *testing.T) {
 	t.Parallel()
 	for _, token := range []string{"", secure.NewToken().Reveal()} {

@@ -22,8 +22,8 @@ func (n *Node) logStartup() {
 	}
 }
 
-// logWhenReady waits until the node is the primary, or a follower or witness that is ready, and logs the
-// URL of its status page. If the node is the only member and is not embedded, it also logs the command with
+// logWhenReady waits until the node is the primary, or a follower or witness that is ready. It then logs the
+// URL of the status page. If the node is the only member and is not embedded, it also logs the command with
 // which another host can join.
 func (n *Node) logWhenReady(ctx context.Context) error {
 	for wait := backoff.MinDelay; !n.settled(); {

@@ -23,7 +23,8 @@ const (
 	unreachableTimeout = 1500 * time.Millisecond
 	// tailTimeout limits the wait for the last commits to reach a quorum.
 	tailTimeout = time.Second
-	// shutdownBudget limits the whole shutdown. Service managers are configured to wait 30 s.
+	// shutdownBudget is the time that the whole shutdown should fit into. Service managers are configured to
+	// wait 30 s.
 	shutdownBudget = 24 * time.Second
 )
 
@@ -56,10 +57,12 @@ func (n *Node) fenceTimeout() time.Duration {
 	return min(max(shutdownBudget-4*time.Second-time.Since(*began), time.Second), catalog.FenceWait)
 }
 
-// handOverBeforeStop tries to make another node primary before this one stops. If that fails or failover is
-// paused, it replicates and archives the remaining commits and closes the databases to writers. If this
-// node is the only voter, it just archives the commits. It returns an error if some commits may not have
-// reached a quorum or the archive.
+// handOverBeforeStop tries to make another node primary before this one stops. It does nothing unless this
+// node is the primary.
+//
+// If the handover fails or failover is paused, it replicates and archives the remaining commits and closes
+// the databases to writers. If this node is the only voter, it just archives the commits. It returns an error
+// if some commits may not have reached a quorum or the archive.
 func (n *Node) handOverBeforeStop() error {
 	if n.cluster.Role() != cluster.RolePrimary {
 		return nil
@@ -77,7 +80,7 @@ func (n *Node) handOverBeforeStop() error {
 	n.log.Warn("stopping without a handover; the other nodes can elect a primary when the lease expires", "error", cause)
 	tailErr, err := n.fenceWithoutHandover()
 	if err != nil {
-		// endTerm tries again to close the databases to writers
+		// Only warn, because endTerm tries again to close the databases to writers.
 		n.log.Warn("cannot fence the databases before stopping", "error", err)
 		if tailErr == nil && n.cluster.Role() == cluster.RolePrimary {
 			tailErr = fmt.Errorf("cannot confirm that other nodes have the last commits: %w", err)
@@ -90,8 +93,8 @@ func (n *Node) handOverBeforeStop() error {
 }
 
 // handOverToAny tries to make any other node primary. It retries, because the node chosen first may be
-// stopping as well. It gives up after stepDownBudget, after unreachableTimeout if no other voter responds,
-// or when this node is no longer primary.
+// stopping as well. It gives up after stepDownBudget, or after the shorter unreachableTimeout if no other
+// voter responds. It also stops when this node is no longer primary.
 func (n *Node) handOverToAny() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stepDownBudget)
 	defer cancel()
@@ -133,7 +136,7 @@ func (n *Node) fenceWithoutHandover() (tailErr, err error) {
 		tailErr = n.archives.FlushOnShutdown(n.handoverTimeLeft())
 	}
 	r.HandingOver.Store(true)
-	// a new timeout, since the steps above may have used up ctx
+	// Use a new timeout, because the steps above may have used up ctx.
 	closing, stop := context.WithTimeout(context.Background(), handoverTimeout)
 	defer stop()
 	return tailErr, h.Fence(closing, tailErr == nil)

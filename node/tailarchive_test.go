@@ -29,8 +29,8 @@ func (k *testArchive) client(n *testNode) *api.Client {
 // slowPolicy has intervals so long that no scheduled archiving happens during a test.
 var slowPolicy = ArchivePolicy{Segment: 20 * time.Minute, Compaction: []time.Duration{time.Hour}}
 
-// A host's disk may be deleted with its container. A primary that stops without a successor therefore
-// archives its last commits first, regardless of the archive interval.
+// A primary that stops without a successor archives its last commits first, regardless of the archive
+// interval. This matters because the host's disk may be deleted with its container.
 func TestStopArchivesTail(t *testing.T) {
 	t.Parallel()
 	t.Run("of a lone node", func(t *testing.T) {

@@ -33,8 +33,8 @@ type trio struct {
 type trioNode struct {
 	*testNode
 	cfg       Config
-	path      string // database file
-	proxyAddr string // proxy address
+	path      string // path of this node's database file
+	proxyAddr string // address on which this node's proxy listens
 }
 
 // newTrio starts the three nodes. They use WAN timing so that a short stall on a busy machine does not
@@ -161,7 +161,7 @@ func (w *trio) waitStable() {
 	}
 }
 
-// primary waits for a primary other than except[0], if given, and returns it.
+// primary waits until a node is primary and returns that node. If an argument is given, it skips that node.
 func (w *trio) primary(except ...*trioNode) (found *trioNode) {
 	w.t.Helper()
 	w.nodes[0].waitFor("a primary", func() bool {
@@ -207,7 +207,8 @@ func TestTrio(t *testing.T) {
 	w.subtest("file of the primary displaced", fileDisplaced)
 }
 
-// browser sends requests to the nodes' proxies in turn, and checks that the row count never decreases.
+// browser is a test client that sends requests to the nodes' proxies in turn. It checks that the row count in
+// the responses never decreases.
 type browser struct {
 	w      *trio
 	http   *http.Client

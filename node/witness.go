@@ -63,14 +63,16 @@ func (n *Node) eventRole(r cluster.Role) string {
 	return string(r)
 }
 
-// checkEnoughReplicas returns an error if a commit cannot reach a quorum in a cluster with a witness. A
-// witness votes but stores no data, so the primary can keep its lease while too few of the other voters
-// respond. The have argument lists the voters that already have the commit.
+// checkEnoughReplicas returns an error if a commit cannot reach a quorum in a cluster with a witness. The
+// have argument lists the voters that already have the commit.
+//
+// The check is needed because a witness votes but stores no data. Its vote can keep the primary's lease valid
+// while too few voters are reachable to store the commit.
 func (n *Node) checkEnoughReplicas(silent func(id string) bool, have, voters []string) error {
 	s := n.cluster.State()
 	keepers := s.Keepers(voters)
 	if len(keepers) == len(voters) {
-		return nil // There is no witness, so a primary that loses its quorum soon loses its lease anyway.
+		return nil // There is no witness, so no check is needed: a primary without a quorum soon loses its lease.
 	}
 	var unreachable []string
 	for _, id := range keepers {

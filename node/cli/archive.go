@@ -89,9 +89,9 @@ func writeListing(w io.Writer, p palette, l *restore.Listing) error {
 // exactTime formats a commit time at full precision, so that passing it to --timestamp selects that commit.
 func exactTime(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 
-// describeParent returns the FOLLOWS column of "archive list": the parent epoch of e and the TXID at which
-// e branched off. It returns "(not read)" if e is not on the timeline that a restore uses by default, and
-// "-" if e has no parent.
+// describeParent returns the FOLLOWS column of "archive list": the epoch that preceded e, and the TXID after
+// which e took over. It returns "(not read)" if a restore does not use e by default, and "-" if no epoch
+// preceded e.
 func describeParent(e restore.ListedEpoch) string {
 	switch {
 	case !e.OnChain:

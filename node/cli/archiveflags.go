@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// archiveURL is the URL of an archive destination. In an environment variable, commas separate the URLs,
-// but a comma that is not followed by "scheme://" is part of the URL.
+// archiveURL is the URL of an archive destination. In an environment variable, commas separate several URLs.
+// Only a comma that is followed by "scheme://" is a separator, so a URL may contain commas.
 type archiveURL string
 
 var nextURL = regexp.MustCompile(`,[a-z][a-z0-9+.-]*://`)
@@ -59,13 +59,14 @@ type archiveFlags struct {
 	silent []string // URLs of the destinations that timed out; a command waits for each only once
 }
 
-// find locates databases in an archive. The string parameter is a URL, the name of a database in --archive,
-// or "" for all databases in --archive. If --archive lists several destinations, each database is read from
-// the one that has the newest restore point for target.
+// find locates databases in an archive. The named argument is a URL, the name of a database in --archive, or
+// "" for all databases in --archive. If --archive lists several destinations, each database is read from the
+// one that has the newest restore point for target.
 //
-// Commands that only examine the archive set inspect, and then also get databases that cannot be restored.
-// Without inspect, the returned stores also include commits that are not archived yet but were stored by
-// the archive voter (the archive acting as third voter of a two-host cluster).
+// Commands that only examine the archive set inspect. They then also get databases that cannot be restored.
+//
+// Without inspect, the returned stores also include the archive voter's commits. In a two-host cluster, the
+// archive acts as third voter and may store commits that are not regularly archived yet.
 func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect bool) ([]*archiveLocation, error) {
 	f.defaultToInstalled(a, named)
 	urls := nonEmptyURLs(f.Archive)
@@ -169,7 +170,7 @@ func (a *app) newestLocation(search restore.Search, places []restore.Place, name
 		return nil, err
 	}
 	for _, why := range rest {
-		if !errors.Is(why, restore.ErrNoResponse) { // search.OnTimeout has reported these
+		if !errors.Is(why, restore.ErrNoResponse) { // search.OnTimeout has already reported the destinations that timed out.
 			a.messagef("reading %s from %s because another destination failed: %v\n", name, point.Store.URL(), why)
 		}
 	}

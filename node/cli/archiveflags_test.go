@@ -20,7 +20,7 @@ func TestArchiveWithoutURL(t *testing.T) {
 		t.Fatal(err)
 	}
 	archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\nraw 2-3")
-	// a regular file in place of a directory, so this destination is unreadable
+	// This destination is unreadable, because it is a regular file and not a directory.
 	gone := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(gone, nil, 0o600); err != nil {
 		t.Fatal(err)

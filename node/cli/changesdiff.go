@@ -54,8 +54,8 @@ func (c *changesCmd) diffArchive(a *app) (err error) {
 			"choose two times both before or both after that change",
 			was.PageSize, is.PageSize)
 	}
-	// Compare in another goroutine, because a signal cannot interrupt a write to a full pipe. Closing the
-	// files stops that goroutine.
+	// Compare in another goroutine, so that an interrupt ends the command even while printing is blocked on a
+	// full pipe. After an interrupt, the deferred calls close the files, which makes the comparison fail.
 	done := make(chan error, 1)
 	go func() {
 		count, err := c.printDiff(a, pagesOf(before.file, was), pagesOf(after.file, is), uint64(is.Position.TXID))
@@ -79,8 +79,8 @@ type temporaryDatabase struct {
 	dir  string // directory that close must remove; empty if it is gone already
 }
 
-// restoreTemporary restores the database at target to a temporary file. It unlinks the file as soon as it
-// is open, so that nothing remains if a signal such as SIGPIPE kills the process.
+// restoreTemporary restores the database at target to a temporary file. Where the OS allows, it unlinks the
+// file as soon as it is open, so that nothing remains if a signal such as SIGPIPE kills the process.
 func (c *changesCmd) restoreTemporary(a *app, target restore.Target) (d temporaryDatabase, err error) {
 	dir, err := os.MkdirTemp("", "lsnode-changes-")
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// TestCommandsBetweenRestorePoints archives three commits in one segment, and runs "changes --to" and
-// "rollback" for a time between them.
+// TestCommandsBetweenRestorePoints runs "changes --to" and "rollback" for a time at which the archive has no
+// restore point. The time falls between commits that are archived in one segment.
 func TestCommandsBetweenRestorePoints(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a node")

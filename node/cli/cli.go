@@ -65,11 +65,11 @@ type cli struct {
 
 // app holds the process state that commands use: context, standard streams and settings.
 type app struct {
-	// Canceled by the first SIGINT or SIGTERM, and for most commands by SIGHUP.
+	// ctx is canceled by the first SIGINT or SIGTERM. For most commands, SIGHUP also cancels it.
 	ctx      context.Context
 	in       io.Reader // standard input; nil if there is none
 	out, err io.Writer // out receives results, err receives messages and the log
-	// Supplies flag values from the environment and the configuration file.
+	// settings supplies flag values from the environment and the configuration file.
 	settings  *settings
 	installed installation                            // where to find this host's node if no flag names one
 	runNode   func(context.Context, nodeConfig) error // runs a node until the context is canceled
@@ -146,8 +146,8 @@ func (a *app) parser(c *cli) (*kong.Kong, error) {
 	return parser, nil
 }
 
-// parse reads the command line, the environment and the configuration file. Even on error, it returns as
-// much of the command's name as was recognized.
+// parse reads the command line, the environment and the configuration file. If the command line is invalid,
+// it still returns as much of the command's name as was recognized.
 func (a *app) parse(args []string) (command string, _ *parsed, err error) {
 	if err := checkUTF8(args, a.settings.environ); err != nil {
 		return "", nil, usageError{err}
@@ -184,8 +184,8 @@ func commandOf(ctx *kong.Context) string {
 	return strings.Join(names, " ")
 }
 
-// formatHelp returns the help text of a flag or argument. For a configurable flag it appends the name of
-// the environment variable, and the default if the flag has a placeholder.
+// formatHelp returns the help text of a flag or argument. If the flag can also be set in the environment, it
+// appends the variable's name. If such a flag has a placeholder and a default, it appends the default too.
 func formatHelp(v *kong.Value) string {
 	if v.Flag == nil || !configurable(v.Flag) {
 		return v.Help

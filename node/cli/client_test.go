@@ -165,7 +165,8 @@ func tableStatus() api.Status {
 	}
 }
 
-// Status warns if the nodes run different versions, and asks to upgrade this node if another one is newer.
+// "lsnode status" warns if the nodes run different versions. It asks the operator to upgrade this node if
+// another node is newer.
 func TestStatusVersions(t *testing.T) {
 	st := tableStatus()
 	differ, loud := "The nodes run different versions: v1.2.3, v1.10.0", "UPGRADE THIS NODE: n3 runs a newer version"
@@ -363,7 +364,7 @@ func TestChanges(t *testing.T) {
 	}
 }
 
-// Rollback shows a preview and, once the user confirms, rolls back to exactly the previewed commit.
+// "lsnode rollback" shows a preview and, once the user confirms, rolls back to exactly the previewed commit.
 func TestRollback(t *testing.T) {
 	n := startNode(t, "lsn1-a", api.Status{})
 	const preview, really = "rollback app 0000000000000000 2026-05-06T07:10:00Z true", "rollback app 0000000000000010 0001-01-01T00:00:00Z false"
@@ -406,8 +407,8 @@ func TestHealth(t *testing.T) {
 	}
 }
 
-// "token new" generates a valid cluster token. With -o it does not print the token, and reports that the
-// file already has one when run again.
+// "token new" generates a valid cluster token. With -o it writes the token to a file instead of printing it.
+// A second run reports that the file already contains a token.
 func TestTokenNew(t *testing.T) {
 	shown := call(t, nil, nil, "token", "new")
 	if _, err := secure.ParseToken(shown.out); err != nil || shown.code != 0 {
@@ -465,7 +466,7 @@ func TestNodeIsNotRunning(t *testing.T) {
 	}
 }
 
-// Verify fails if it finds damage, even damage that has been repaired.
+// "lsnode verify" fails if it finds damage, even damage that has been repaired.
 func TestVerify(t *testing.T) {
 	n := startNode(t, "lsn1-a", api.Status{Node: "n1", Databases: []api.Database{{Name: "app"}}})
 	got := call(t, nil, nil, "verify", "--data-dir", n.dataDir)

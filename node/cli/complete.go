@@ -133,10 +133,12 @@ func (c *completion) candidates(word string) (all []candidate) {
 	return all
 }
 
-// completeValue returns the completions of a partially typed value of the flag or argument v. For an enum,
-// it returns the matching values with prefix prepended. Otherwise the result depends on kind, the name that
-// the help shows for the value: anyDirectory for "DIR", anyFile for "FILE" or a name ending in "PATH", and
-// nil for any other.
+// completeValue returns the completions of a partially typed value of the flag or argument v. For an enum, it
+// returns the matching values with prefix prepended.
+//
+// Otherwise the result depends on kind, the placeholder that the help shows for the value. "DIR" completes
+// directory names. "FILE" and any kind that ends in "PATH" complete file names. Other kinds have no
+// completions.
 func completeValue(v *kong.Value, kind, prefix, partial string) (all []candidate) {
 	if v.Enum != "" {
 		before := ""

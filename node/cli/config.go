@@ -38,7 +38,8 @@ func (c *configCheckCmd) Run(a *app, k *kong.Kong) error {
 	if checked.settings == nil {
 		return err
 	}
-	// A running node only warns about these, because earlier versions accepted them.
+	// Unused keys and paths that start with "~" fail the check. A running node only warns about them, because
+	// earlier versions accepted them.
 	mistakes := append(checked.settings.unusedKeys(k.Model, checked.command, "run", "join"), checked.settings.homePaths()...)
 	if len(mistakes) > 0 {
 		return errors.Join(errors.New(strings.Join(mistakes, "\n")), err)
@@ -63,10 +64,10 @@ func (c *configCheckCmd) Run(a *app, k *kong.Kong) error {
 		"warnings": warnings}, text)
 }
 
-// checkedFile describes a configuration file that passed validation.
+// checkedFile is the result of validating a configuration file.
 type checkedFile struct {
 	config   node.Config
-	settings *settings // the parsed file; set even if validation fails, unless parsing did
+	settings *settings // the parsed file, even if it is invalid; nil if it could not be parsed
 	command  string    // the command that the file is for: "run" or "join"
 	keys     []string  // the keys that the file sets, sorted
 	missing  []string  // required settings that must come from flags or the environment

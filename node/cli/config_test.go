@@ -51,7 +51,7 @@ func TestExpandedConfig(t *testing.T) {
 }
 
 func TestConfigCheck(t *testing.T) {
-	// if want starts with " is valid", the file is valid; otherwise want is part of the error
+	// If want starts with " is valid", the check must succeed. Otherwise want is part of the expected error.
 	for _, tt := range []struct{ name, file, want string }{
 		{"right", "name: n1\ndata-dir: /d\narchive: s3://${BUCKET}/x\n", " is valid. It sets: archive, data-dir, name.\n"},
 		{"right, to join", "peers: [n2:7400]\nlisten: :7400\n", " is valid. It sets: listen, peers.\n\"lsnode join\" also needs --data-dir, --token-file.\n"},

@@ -37,7 +37,8 @@ func (h host) run(t *testing.T, b block) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	// The manual omits --data-dir, because commands find the node of an installed host without it.
+	// The manual's commands omit --data-dir, because an installed host does not need it. Supply it through the
+	// environment.
 	cmd.Env = append(os.Environ(), "TEST_PROGRAM="+self, "LSNODE_DATA_DIR="+h.mapPaths("/var/lib/lsnode"))
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -107,8 +108,8 @@ func TestPagesRun(t *testing.T) {
 
 var endpoint = regexp.MustCompile(`^(?:(?:GET|POST) )?((?:/livez|/readyz|/primary|/replica|/metrics|/v1/)\S*)$`)
 
-// checkPaths verifies that every HTTP endpoint named in the manual exists. It sends only GET requests,
-// which endpoints that change state reject.
+// checkPaths verifies that no HTTP endpoint named in the manual responds with 404. It sends only GET
+// requests, so it changes no state.
 func checkPaths(t *testing.T, address string) {
 	t.Helper()
 	status := func(path string) int {

@@ -166,7 +166,7 @@ func parserOf(t *testing.T) *kong.Kong {
 func checkCall(t *testing.T, call string, complete bool) error {
 	args := rewriteHelp(shellWords(call)[1:])
 	if slices.Equal(args, []string{"--help"}) || slices.Equal(args, []string{"COMMAND", "--help"}) {
-		return nil // the general help, or help for a placeholder
+		return nil // Accept "lsnode --help", and "lsnode COMMAND --help" with the literal placeholder.
 	}
 	if slices.Contains(args, "…") || slices.Contains(args, "--help") {
 		complete = false
@@ -288,8 +288,8 @@ func TestPagesCommandsCanFail(t *testing.T) {
 	}
 }
 
-// Every relative link in the manual points to an existing file and heading. A Go file name in a code span
-// must exist in the directory of the preceding link.
+// Every relative link in the manual points to an existing file and heading. If a Go file name in a code span
+// follows a link, the file must exist in the directory that the link points to.
 func TestPagesLinks(t *testing.T) {
 	links := 0
 	for _, p := range pages(t) {
