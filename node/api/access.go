@@ -24,7 +24,8 @@ const (
 	// were not issued for access to database contents.
 	needCluster authLevel = iota
 	needAdmin             // the cluster token or an admin token
-	// the cluster token, an admin token or a read token; no token is needed if the node has no read tokens
+	// needRead accepts the cluster token, an admin token or a read token. If the node has no read tokens, no
+	// token is needed.
 	needRead
 	needNothing // for load balancers and supervisors, which have no token
 )
@@ -87,8 +88,8 @@ func (d digest) in(all []digest) bool {
 	return same == 1
 }
 
-// authorized reports whether a request's token is currently sufficient for the needed level. The sum
-// argument is the token's SHA-256 digest, and the given argument is false if the request has no token.
+// authorized reports whether a request's token is currently sufficient for the needed level. sum is the
+// token's SHA-256 digest. If the request has no token, given is false.
 func (s *Server) authorized(needed authLevel, sum digest, given bool) bool {
 	g := s.cfg.Access.current()
 	cluster := sum.in(digests(s.cfg.Tokens())) && given

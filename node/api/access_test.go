@@ -34,7 +34,8 @@ func guardedServer(t *testing.T, b *fakeBackend, tokens Tokens) *Server {
 	return New(Config{Backend: b, Changes: countingBackfiller{backend: b}, Page: ok, Metrics: ok, Tokens: clusterTokens(testToken), Access: access, Events: log, Logger: slog.New(slog.DiscardHandler)})
 }
 
-// countingBackfiller counts each backfill as a change of the backend. It serves no change stream.
+// countingBackfiller adds each backfill to the fake backend's count of state-changing calls. It serves no
+// change stream.
 type countingBackfiller struct{ backend *fakeBackend }
 
 func (countingBackfiller) Changes(context.Context, string, string, []string, func(Change) error) error {
@@ -70,8 +71,9 @@ var publicPaths = []string{"/livez", "/readyz", "/primary", "/replica", "/{$}", 
 // readPaths are the endpoints that accept a read token, and need no token if no read tokens are set.
 var readPaths = []string{"/metrics", "/v1/status", "/v1/events", "/v1/history", "/v1/overview", "/v1/databases/{name}/wait", "/v1/databases/{name}/sync"}
 
-// Every route is called without a token and with each kind of token. A route that is not listed in
-// publicPaths or readPaths must change nothing unless it gets an admin token or the cluster token.
+// Each protected route is called without a token, with wrong tokens and with each kind of valid token. A
+// route that is not listed in publicPaths or readPaths must change nothing unless it gets an admin token or
+// the cluster token.
 func TestEveryEndpointIsGuarded(t *testing.T) {
 	b := &fakeBackend{}
 	closed := guardedServer(t, b, Tokens{Admin: []string{adminToken, oldAdmin}, Read: []string{readToken}})

@@ -130,7 +130,8 @@ func DialAddress(address string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("invalid address %q: expected HOST:PORT", address)
 	}
-	// A listener on [::] also accepts IPv4, which works even on hosts without an IPv6 loopback address.
+	// Use 127.0.0.1 for [::] too. A listener on [::] also accepts IPv4, and the host may have no IPv6 loopback
+	// address.
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		host = "127.0.0.1"
 	}

@@ -37,7 +37,7 @@ type Application struct {
 
 // RestartApp is a request to restart the application.
 type RestartApp struct {
-	Node    string        // name or ID of the only node to restart it on; empty means all nodes
+	Node    string        // name or ID of the one node whose application to restart; empty means all nodes
 	Timeout time.Duration // time limit for each host
 }
 
@@ -52,17 +52,18 @@ const (
 
 // RestartStep reports the progress of a [RestartApp] request.
 type RestartStep struct {
-	Step    string  `json:"step"`
-	Node    string  `json:"node,omitempty"`
-	Text    string  `json:"text,omitempty"`
-	Output  string  `json:"output,omitempty"`  // the last output of an application that has failed
-	Seconds float64 `json:"seconds,omitempty"` // time from the start of draining until the application was healthy
+	Step   string `json:"step"`
+	Node   string `json:"node,omitempty"`
+	Text   string `json:"text,omitempty"`
+	Output string `json:"output,omitempty"` // the last output of an application that has failed
+	// time from when the proxy began draining requests until the application was healthy
+	Seconds float64 `json:"seconds,omitempty"`
 }
 
 // AppRestarter is a [Backend] that can restart the application across the cluster.
 type AppRestarter interface {
-	// RestartApp passes each step but the final one to report, and returns the final step. If ctx is done, it
-	// finishes the host in progress and leaves the remaining hosts unchanged.
+	// RestartApp restarts the application. It passes each intermediate step to report, and returns the final
+	// step. If ctx is done, it finishes the host in progress and leaves the remaining hosts unchanged.
 	RestartApp(ctx context.Context, req RestartApp, report func(RestartStep)) RestartStep
 }
 

@@ -46,9 +46,9 @@ type Backend interface {
 	Status(ctx context.Context) Status
 
 	// Ready returns nil if every database is served (primary or streaming), a primary is known, and the node's
-	// disks are writable. Otherwise it returns an error that says what is missing. If only databases that an
-	// application has yet to create are missing, the error is an [*Error] with Unmade set. Ready neither blocks
-	// nor does I/O.
+	// disks are writable. Otherwise it returns an error that says what is missing. If the only problem is that
+	// an application has not created some databases yet, the error is an [*Error] that lists them in Unmade.
+	// Ready neither blocks nor does I/O.
 	Ready() error
 
 	// Wait blocks until the commit at pos is visible to readers of the local database. Errors:

@@ -30,7 +30,7 @@ func (s *Server) backfill(ctx context.Context, r *http.Request) error {
 }
 
 // Backfill requests that all rows of the given tables be sent to the named sink again. The node must be the
-// primary. Backfill does not wait for the rows to be delivered.
+// primary, unless [Client.Forward] is set. Backfill does not wait for the rows to be delivered.
 func (c *Client) Backfill(ctx context.Context, db, sink string, tables []string, timeout time.Duration) error {
 	return c.do(ctx, http.MethodPost, databasePath(db, "backfill"),
 		url.Values{"sink": {sink}, "table": tables, "timeout": {timeout.String()}})

@@ -24,12 +24,12 @@ type Change struct {
 
 // Changes is a source of row changes.
 type Changes interface {
-	// Changes calls send for each row change that follows the event ID in the since argument, until ctx is done
-	// or send fails. It covers the given tables of db, or all tables if none are given. It calls send as soon
-	// as the request is accepted, and then at least every ten seconds.
+	// Changes calls send for each row change after the event whose ID is since, until ctx is done or send
+	// fails. It covers the given tables of db, or all tables if none are given. It calls send as soon as the
+	// request is accepted, and then at least every ten seconds.
 	//
-	// Errors before the first call to send: [ErrUnknownDatabase], [ErrRefused], [ErrNotServed], [ErrInvalid]. A
-	// later error, other than a cancellation, reaches the client as an "error" event.
+	// Errors before the first call to send: [ErrUnknownDatabase], [ErrRefused], [ErrNotServed], [ErrInvalid].
+	// A later error, other than a cancellation, reaches the client as an "error" event.
 	Changes(ctx context.Context, db, since string, tables []string, send func(Change) error) error
 }
 
@@ -55,7 +55,7 @@ type ChangesReceiver struct {
 	// if the sink is about to receive all existing rows.
 	ID   string `json:"id"`
 	TXID string `json:"txid"` // TXID of the last acknowledged change, 16 hex digits
-	// Error is the primary's reason why delivery is failing, and Since is when the failure began.
+	// Error is the reason, as reported by the primary, why delivery is failing. It is empty if delivery works.
 	Error string `json:"error,omitempty"`
 	Since string `json:"since,omitempty"` // when delivery started failing, RFC 3339
 	// Warning describes a likely mistake in the sink's options that does not stop delivery.
@@ -81,7 +81,8 @@ func (s *Server) changes(w http.ResponseWriter, r *http.Request) {
 	var out *eventStream // nil until the first change arrives, so that errors can still set the status code
 	var sendErr error
 	err := s.cfg.Changes.Changes(r.Context(), query.Get("changes"), since, tablesParam(r), func(c Change) error {
-		// Check the token for every change, because a source that is sending a backlog may never check ctx.
+		// Check for a revoked token on every change. Revocation cancels the request's context, but a source
+		// that is sending a backlog may never check that context.
 		if revoked(r.Context()) {
 			sendErr = ErrRevoked
 			return sendErr

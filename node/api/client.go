@@ -100,8 +100,8 @@ func (c *Client) SyncArchived(ctx context.Context, db string, timeout time.Durat
 	return synced, err
 }
 
-// Verify compares a database across all nodes. The node must be the primary. If deep is set, each node
-// reads every page from disk and repairs damaged pages.
+// Verify compares a database across all nodes. The node must be the primary, unless [Client.Forward] is set.
+// If deep is set, each node reads every page from disk and repairs damaged pages.
 func (c *Client) Verify(ctx context.Context, db string, deep bool, timeout time.Duration) (Verified, error) {
 	query := timeoutQuery(timeout)
 	if deep {
@@ -269,8 +269,8 @@ func (c *Client) decodeResponse(code int, body []byte, result any) error {
 	return nil
 }
 
-// responseError converts a response other than 200 to an error. If the body is not in lsnode's error
-// format, another server may have responded, so the body is not quoted.
+// responseError converts a response with a status other than 200 to an error. A body that is not in lsnode's
+// error format is left out of the error, because it may come from some other server.
 func responseError(address string, code int, body []byte) error {
 	var e errorBody
 	if code == http.StatusBadRequest && bytes.Contains(body,

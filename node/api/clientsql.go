@@ -15,7 +15,7 @@ type SQLCall struct {
 	Cursor   bool          // Body is a cursor request
 	Commit   string        // what a commit waits for: "majority" (the default), "archive" or "no"
 	Time     time.Duration // time limit of a transaction; 0 selects the node's default
-	Bookmark string        // if set, reads include at least this position
+	Bookmark string        // if set, reads see at least the commit that this bookmark identifies
 }
 
 // OpenSQL is like [Client.SQL] but returns the response as a stream without a size limit, which the caller

@@ -48,8 +48,8 @@ func (c *Client) sendRequest(ctx context.Context, q request) (*http.Response, er
 }
 
 // acrossRotations lets a long-lived connection survive a token rotation, during which the node closes
-// connections that use the old token. It calls attempt, and calls it again whenever attempt reports a lost
-// connection and the client's token has changed in the meantime.
+// connections that use the old token. It calls attempt once. It calls attempt again each time the connection
+// was lost and the client's token has changed in the meantime.
 func (c *Client) acrossRotations(attempt func() (lost bool, err error)) error {
 	for {
 		token := c.newestToken()

@@ -115,8 +115,8 @@ func (o *eventWriter) follow(ctx context.Context, log *events.Log, since uint64)
 		for _, e := range all {
 			since = max(since, e.ID)
 			if gap && e.ID != 0 {
-				// After a gap, continue from this event's ID even if it is lower: the client may have asked for an ID
-				// that this log never assigned.
+				// After a gap, continue from this event's ID even if it is lower than since. The client may have
+				// asked for a high ID that this log never assigned.
 				since, gap = e.ID, false
 			}
 			if o.write(e) != nil {

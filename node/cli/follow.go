@@ -63,8 +63,9 @@ func (c *restoreCmd) promote(a *app, f *livecopy.Follower) error {
 }
 
 // followSources returns the name of the database to follow and the archive destinations to read it from.
-// With --promote, reads also include commits that are not archived yet but were stored by the archive in
-// its role as a voter.
+//
+// In a two-host cluster, the archive acts as third voter and may store commits that are not regularly
+// archived yet. With --promote, reads include those commits.
 func (c *restoreCmd) followSources(a *app, options open.Options) (name string, all []livecopy.Place, err error) {
 	urls := nonEmptyURLs(c.Archive)
 	held := voted{Dir: filepath.Dir(c.Out), Warn: func(why error) { a.messagef("%v\n", why) }}

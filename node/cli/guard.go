@@ -13,15 +13,16 @@ import (
 )
 
 // guardCmd runs the guard: a process that each node starts, and that blocks writes to the databases if the
-// node dies or hangs. Its --data-dir flag shows in a process listing which node it belongs to.
+// node dies or hangs. The --data-dir flag lets an operator see in a process listing which node a guard
+// belongs to.
 type guardCmd struct {
 	DataDir string `help:"The node's data directory." placeholder:"DIR"`
 }
 
 // Run implements "lsnode guard".
 func (c *guardCmd) Run(a *app) error {
-	// The guard must outlive its node in order to block writes to the databases, and then exits on its own. It
-	// therefore ignores the signals that are sent to all processes of a service or terminal.
+	// The guard must outlive its node in order to block writes to the databases. It therefore ignores the
+	// signals that are sent to all processes of a service or terminal. It exits on its own afterwards.
 	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
 	a.unblockStderr()
 	log := a.logger().With(slog.Int("guard_pid", os.Getpid()))

@@ -13,9 +13,11 @@ type healthCmd struct {
 	jsonFlag
 }
 
-// Run implements "lsnode health". It times out after a few seconds, because callers such as container
-// engines retry. A node that is waiting for an application to create its database counts as healthy,
-// because the application may not be started until the node is healthy.
+// Run implements "lsnode health". It times out after a few seconds, because callers such as container engines
+// retry.
+//
+// A node that is waiting for an application to create its database counts as healthy. Otherwise an
+// orchestrator that starts the application only once the node is healthy would wait forever.
 func (c *healthCmd) Run(a *app) error {
 	client, err := c.readClient()
 	if err != nil {

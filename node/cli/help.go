@@ -33,8 +33,8 @@ var synonyms = map[string]string{
 	"deploy": "restart-app", "restart": "restart-app", "migrate": "once", "reinit": "reseed", "install": "setup",
 }
 
-// printHelp is the [kong.HelpPrinter]. It prints the overview of all commands itself, and leaves the help of
-// a single command to kong.
+// printHelp is the [kong.HelpPrinter]. It prints the overview of all commands itself. The help of "run" and
+// "join" comes from printNodeHelp, and that of other commands from kong.
 func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
 	if command := ctx.Selected(); command != nil {
 		if runsNode(command) {
@@ -58,8 +58,8 @@ func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
 	return err
 }
 
-// nodeFlagOrder is the order of the flags of "run" and "join": first the essential flags, which have no group,
-// and then the groups by title.
+// nodeFlagOrder is the order in which the help lists the flags of "run" and "join". The first entries name
+// the essential flags, which belong to no group. The entries that end in a colon are titles of flag groups.
 var nodeFlagOrder = []string{
 	"name", "data-dir", "db", "peers", "token-file", "archive", "listen", "http",
 	"Databases:", "Cluster membership and failover:", "Backup:", "Running the application:", "Application proxy:", "Hooks:",
@@ -90,8 +90,8 @@ func sortNodeFlags(model *kong.Application) {
 }
 
 // printNodeHelp prints the help of "run" or "join" with the command's own flags first, followed by the global
-// flags and the examples. kong has no option for this order, so the function rearranges the model, which is not
-// used again after the help is printed.
+// flags and the examples. kong has no option for this order, so the function rearranges kong's model of the
+// command line. That is safe because the model is not used after the help is printed.
 func printNodeHelp(options kong.HelpOptions, ctx *kong.Context) error {
 	command, global := ctx.Selected(), &kong.Group{Key: "global", Title: "Global flags:"}
 	for _, f := range ctx.Model.Flags {

@@ -88,7 +88,7 @@ func formatQuarantined(f api.Failover) string {
 	return strconv.FormatUint(f.QuarantinedCommits, 10)
 }
 
-// causes maps each failover cause to its description.
+// causes maps the cause recorded for a change of primary to the text that "lsnode history" prints.
 var causes = map[string]string{
 	"start":      "the first primary",
 	"restart":    "the same node became primary again",

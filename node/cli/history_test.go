@@ -9,7 +9,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// sampleHistory returns a history with a cluster start and a failover that has all details set.
+// sampleHistory returns a history with two entries: the cluster's start, and a failover with a timeline,
+// candidates and quarantined commits.
 func sampleHistory() api.History {
 	at := func(ms int) time.Time {
 		return time.Date(2026, 5, 6, 7, 8, 9, 0, time.Local).Add(time.Duration(ms) * time.Millisecond)
@@ -94,8 +95,8 @@ func TestDrill(t *testing.T) {
 			t.Errorf("%s: %d\n%s\n%s\ndone %v; want %d, %q", tt.name, o.code, o.out, o.err, n.recorded(), tt.code, tt.err)
 		}
 	}
-	// "drill --kill" fails if the only reachable node is the primary, which could not report the failover after
-	// being killed.
+	// "drill --kill" fails if the primary is the only reachable node. Once it is killed, no node would be left
+	// to report the failover.
 	n.status.Node = "n1"
 	o := call(t, nil, nil, "drill", "--kill", "--yes", "--data-dir", n.dataDir)
 	if o.code != 1 || !strings.Contains(o.err, "run this on a follower") {

@@ -12,21 +12,22 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// installation holds the paths at which the package sets up a host's node. Commands use them to find that
-// node when no flag names one. The zero value finds nothing.
+// installation holds the paths of the node that is installed on this host, for example from the lsnode OS
+// package. Commands use them to find that node when no flag names one. With the zero value, they find no
+// node.
 type installation struct {
 	config      string // the configuration file
 	environment string // the file with the service's environment variables
 	dataDir     string // the data directory, unless the configuration file names another
 }
 
-// packagePaths are the paths of the lsnode package and of the container image.
+// packagePaths are the paths that the lsnode OS package and the container image use.
 var packagePaths = installation{config: "/etc/lsnode/lsnode.yml", environment: "/etc/lsnode/environment",
 	dataDir: "/var/lib/lsnode"}
 
-// installedSetting returns the values of one key in the installed configuration file. It returns nil if the
-// file lacks the key or cannot be read. Other keys are not examined, because they may refer to variables that
-// only the service has.
+// installedSetting returns the values of one key in the installed node's configuration file. It returns nil
+// if the file lacks the key or cannot be read. It does not parse the other keys, because they may refer to
+// environment variables that only the systemd service has.
 func (a *app) installedSetting(key string) []string {
 	if a.installed.config == "" {
 		return nil
@@ -57,8 +58,8 @@ func (a *app) installedDataDir() string {
 	return dir
 }
 
-// defaultToInstalled selects the installed node's archive, with its keys and credentials, if neither --archive
-// nor the command's argument, named, is a URL.
+// defaultToInstalled selects the installed node's archive, together with its decryption keys and store
+// credentials. It does nothing if --archive is set, or if named, the command's argument, is a URL.
 func (f *archiveFlags) defaultToInstalled(a *app, named string) {
 	if len(f.Archive) > 0 || named != "" && !walstream.ValidName(named) {
 		return
@@ -77,15 +78,18 @@ func (f *archiveFlags) defaultToInstalled(a *app, named string) {
 	replaceVariables("AZURE_", service)
 }
 
-// replaceVariables replaces this process's variables that start with prefix by those among entries, if there
-// are any. The stores' libraries read credentials from the environment, and a mixture of the user's and the
-// service's would be invalid. AWS_CA_BUNDLE is no credential and stays.
+// replaceVariables replaces this process's environment variables that start with prefix by the matching
+// NAME=VALUE entries. If no entry matches, it changes nothing.
+//
+// The object stores' libraries read credentials from the environment. A mixture of the user's and the
+// service's credentials would be invalid, so the old variables are removed first. AWS_CA_BUNDLE is not a
+// credential and is not removed.
 func replaceVariables(prefix string, entries []string) {
 	entries = slices.DeleteFunc(slices.Clone(entries), func(entry string) bool { return !strings.HasPrefix(entry, prefix) })
 	if len(entries) == 0 {
 		return
 	}
-	// A failure below shows as missing or wrong credentials.
+	// Errors from Unsetenv and Setenv are ignored: the store then reports missing or wrong credentials.
 	for _, entry := range os.Environ() {
 		if name, _, _ := strings.Cut(entry, "="); strings.HasPrefix(name, prefix) && name != "AWS_CA_BUNDLE" {
 			_ = os.Unsetenv(name)
@@ -97,8 +101,8 @@ func replaceVariables(prefix string, entries []string) {
 	}
 }
 
-// installedEnvironment returns the service's variables as NAME=VALUE entries, or nil if this user may not read
-// them.
+// installedEnvironment returns the environment variables of the installed systemd service as NAME=VALUE
+// entries. It returns nil if their file is missing or unreadable.
 func (a *app) installedEnvironment() []string {
 	text, err := readConfigFile(a.installed.environment)
 	if err != nil {

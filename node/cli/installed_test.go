@@ -41,7 +41,9 @@ func TestCommandsFindInstalledNode(t *testing.T) {
 	}
 }
 
-// Flags, variables and the configuration file accept the same units, and the file accepts what people type.
+// Flags, environment variables and the configuration file accept units such as "5min", "2GB" and "2 weeks".
+// The file may also have CR line endings and comma-separated lists. A key that the command ignores causes a
+// warning.
 func TestSettingsAsPeopleTypeThem(t *testing.T) {
 	host, err := os.Hostname()
 	if err != nil {
@@ -77,7 +79,8 @@ func TestConfigCheckWarns(t *testing.T) {
 	}
 }
 
-// Without a URL, archive commands read the installed node's archive, whose URL may use the service's variables.
+// Without a URL, "archive list" and "restore" read the installed node's archive. Its URL may refer to the
+// systemd service's environment variables.
 func TestCommandsFindInstalledArchive(t *testing.T) {
 	url, _ := buildArchive(t)
 	dir := t.TempDir()

@@ -34,12 +34,14 @@ type localFlags struct {
 	HTTPClientCert string `name:"http-client-cert" help:"PEM client certificate, if the node requires one. Not needed with --data-dir." placeholder:"FILE"`
 	HTTPClientKey  string `name:"http-client-key" help:"PEM private key for --http-client-cert." placeholder:"FILE"`
 
-	// lockedDir is the installed node's data directory if this user may not read it.
+	// lockedDir is set to the installed node's data directory if this user lacks permission to read it. It is
+	// used only for an error message.
 	lockedDir string
 }
 
-// AfterApply is a kong hook that selects the installed node if no flag names a node or a cluster token. If
-// that node's address cannot be read, the default address applies, at which anyone may read the status.
+// AfterApply is a kong hook that selects the node installed on this host, unless a flag names a node or a
+// cluster token. If the installed node's address cannot be read, commands fall back to the default address,
+// where reading the status usually needs no token.
 func (f *localFlags) AfterApply(a *app) error {
 	if f.DataDir != "" || f.HTTP != "" || f.Token != "" || f.TokenFile != "" {
 		return nil
@@ -56,8 +58,9 @@ func (f *localFlags) AfterApply(a *app) error {
 	return nil
 }
 
-// readClient returns a client for requests that need no admin token. It uses the token of --http-token-file
-// or, without --data-dir, that of --token or --token-file.
+// readClient returns a client for requests that need no admin token. It sends the token from
+// --http-token-file if that flag is set. Otherwise it sends the one from --token or --token-file, but only if
+// --data-dir is not set.
 func (f *localFlags) readClient() (*api.Client, error) {
 	c, err := f.client()
 	if err != nil {

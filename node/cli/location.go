@@ -54,8 +54,8 @@ func resolveLocation(ctx context.Context, raw string, options open.Options) (*ar
 			return nil, err
 		}
 		held := false
-		// A new database may not be archived yet, but have commits in the log that the archive keeps in its role as
-		// a voter.
+		// A new database may have no archived epoch yet, but still have commits here. In a two-host cluster,
+		// the archive acts as third voter and stores commits in a separate log.
 		if len(epochs) == 0 {
 			if held, err = (voted{}).Holds(ctx, p.store, name); err != nil {
 				return nil, err

@@ -25,7 +25,8 @@ const (
 // the number of suppressed repetitions. Debug records are never suppressed.
 type throttleHandler struct {
 	slog.Handler
-	// This handler's attributes and groups as text. It starts the key by which repeated records are recognized.
+	// keyPrefix is this handler's attributes and groups as text. Repeated records are recognized by a key that
+	// starts with it.
 	keyPrefix string
 	state     *throttleState
 }
@@ -38,7 +39,8 @@ type throttleState struct {
 
 // repeatState tracks the repetitions of one record.
 type repeatState struct {
-	count int           // Occurrences since the latest suppression period began, or all occurrences if none has begun.
+	// Occurrences since the latest suppression period began. Before the first period, it counts all occurrences.
+	count int
 	until time.Time     // End of the suppression period; zero if the record was never suppressed.
 	next  time.Duration // length of the next suppression period
 	last  time.Time

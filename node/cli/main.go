@@ -31,7 +31,7 @@ type DemoOptions struct {
 	Binary   string    // path of the lsnode binary that runs the nodes
 	Out      io.Writer // receives the demo's output
 	Terminal bool      // True if Out is a terminal.
-	Two      bool      // run two nodes and an archive voter instead of three nodes
+	Two      bool      // run two nodes, with the archive as third voter, instead of three nodes
 	Keep     bool      // keep the nodes' files afterwards
 	Dir      string    // new directory for the nodes' files; empty for a temporary one
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/units"
 )
 
-// unitMappers makes kong parse every duration, and every flag tagged type:"size", with package units.
+// unitMappers returns the kong options that parse flag values with package units, which accepts values such
+// as "2d" and "64MB". They apply to every duration and to every flag tagged type:"size".
 func unitMappers() []kong.Option {
 	return []kong.Option{
 		kong.TypeMapper(reflect.TypeFor[time.Duration](), integerMapper("duration", units.ParseDuration)),
@@ -18,7 +19,8 @@ func unitMappers() []kong.Option {
 	}
 }
 
-// integerMapper returns a mapper that stores the result of parse. The kind names the value in errors.
+// integerMapper returns a kong mapper that converts a flag's text with parse and stores the result in the
+// flag's field. kind names the type of value in error messages, such as "duration".
 func integerMapper[T ~int64](kind string, parse func(string) (T, error)) kong.MapperFunc {
 	return func(ctx *kong.DecodeContext, target reflect.Value) error {
 		token, err := ctx.Scan.PopValue(kind)

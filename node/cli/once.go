@@ -73,8 +73,8 @@ func (c *onceCmd) Run(a *app) error {
 }
 
 // buildRequest returns the request to send to the node. The request's ID names the application release for
-// which the command runs once. Without --id, it is a checksum of the command, the files that it names,
-// --files and the migration directories.
+// which the command runs once. Without --id, the ID is a checksum of the command, the files that the command
+// names, the --files and the migration directories.
 func (c *onceCmd) buildRequest(a *app) (api.Once, error) {
 	req := api.Once{ID: c.ID, Digest: once.Digest(c.Command), Retry: c.Retry}
 	req.UnderExec = a.settings.env(once.EnvApplication) != ""
@@ -140,8 +140,8 @@ func (o *onceRun) attempt(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Detach the request from ctx once the user's command runs. A signal such as SIGTERM cancels ctx, but is
-	// also forwarded to the command, and the connection to the node must stay open until the command exits.
+	// A signal such as SIGTERM cancels ctx and is also forwarded to the user's command. The connection to the
+	// node must stay open until that command exits. So ctx cancels the request only until the command starts.
 	requestCtx, hangUp := context.WithCancel(context.WithoutCancel(ctx))
 	defer hangUp()
 	stop := context.AfterFunc(ctx, hangUp)
@@ -202,8 +202,8 @@ func (o *onceRun) reportStart(step api.OnceStep) {
 	}
 }
 
-// rollbackHint returns text to append to a message: the "lsnode rollback" commands that would undo the
-// changes of the user's command. It returns "" if step contains no point to roll back to.
+// rollbackHint returns the "lsnode rollback" commands that would undo the changes of the user's command, as
+// text to append to a message. It returns "" if step contains no point to roll back to.
 func (o *onceRun) rollbackHint(step api.OnceStep) string {
 	node := ""
 	if o.cmd.DataDir != "" {

@@ -53,8 +53,8 @@ func parseTXID(s string) (walstream.TXID, error) {
 	return txid, nil
 }
 
-// parseTime parses the value of a time flag. Unless the value is in RFC 3339, which leaves no doubt, it prints
-// how the value was understood.
+// parseTime parses the value of a time flag. It also prints the time that the value was taken to mean, unless
+// the value is an unambiguous RFC 3339 time.
 func (a *app) parseTime(flag, value string, now time.Time) (time.Time, error) {
 	// If TZ names an unknown zone, Go silently uses UTC, which would misinterpret a local time.
 	local, zone := time.Local, strings.TrimPrefix(os.Getenv("TZ"), ":")

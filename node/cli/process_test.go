@@ -206,8 +206,8 @@ func TestOneNode(t *testing.T) {
 	}
 }
 
-// A node becomes ready although nothing reads its log pipe, and stays ready after a SIGHUP although it has
-// no configuration file. It still exits cleanly on SIGTERM.
+// A node becomes ready even if the reading end of its log pipe is closed. A SIGHUP does not stop it, even
+// though it has no configuration file to reload. It exits cleanly on SIGTERM.
 func TestNodeSurvivesClosedLog(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

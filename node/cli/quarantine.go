@@ -199,7 +199,8 @@ type quarantineDiff struct {
 	ID       string `json:"id"`
 	Database string `json:"database"`
 	With     string `json:"with"` // the file that the entry was compared with
-	// True if the database's content before the quarantined commits is known. If not, the SQL only adds rows.
+	// Branch is true if the database's content before the quarantined commits is known. If it is false, the
+	// SQL only adds rows.
 	Branch bool        `json:"branch"`
 	Schema int         `json:"schema"` // number of schema definitions that differ
 	Tables []tableDiff `json:"tables"` // the tables that differ

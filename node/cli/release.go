@@ -21,7 +21,8 @@ func (c *releaseCmd) Run(a *app) error {
 	for _, path := range c.Path {
 		err := apply.Release(a.ctx, path)
 		if err == nil {
-			// Applications that load lsnode.so must no longer try to contact a node about this file.
+			// Remove the node's socket for this file, so that applications that load lsnode.so stop trying to
+			// contact the node.
 			err = extension.Remove(path)
 		}
 		if err != nil {

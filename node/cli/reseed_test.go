@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// Reseed shows the follower's progress even if the command connects to another node.
+// "lsnode reseed" shows the follower's progress even if the command connects to another node.
 func TestReseedShowsProgress(t *testing.T) {
 	follower := startNode(t, "lsn1-a", api.Status{Cluster: "c1", Node: "n2", Databases: []api.Database{
 		{Name: "app", State: api.StateStreaming},

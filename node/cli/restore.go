@@ -91,9 +91,11 @@ func (c *restoreCmd) Run(a *app) error {
 		pluralize(done.Objects, "object"), formatSize(done.Bytes), done.Seconds))
 }
 
-// restoreTo restores the database given by a URL or a name to path. If reading from one archive destination
-// fails, it falls back to another. It returns the database's name and the restore point that was used. If exact
-// is set, it writes nothing if the point may lack commits made before the target's time.
+// restoreTo restores the database that named identifies, by URL or by name, to path. If reading from one
+// archive destination fails, it falls back to another. It returns the database's name and the restore point
+// that was used.
+//
+// If exact is set, it rejects a restore point that may lack commits made before the target time.
 func (f *archiveFlags) restoreTo(a *app, path, named string, target restore.Target, exact bool,
 	o restore.FileOptions) (name string, point *restore.Point, r restore.Result, err error) {
 	f.spool = filepath.Dir(path)

@@ -209,7 +209,7 @@ func TestRestoreShowsProgressOnTerminal(t *testing.T) {
 	if err := errors.Join(cmd.Run(), end.Close()); err != nil {
 		t.Fatal(err)
 	}
-	// Ignore the error: reading a pseudoterminal ends with one after its other side is closed.
+	// Ignore the error: a read from a pseudoterminal always fails once its other side is closed.
 	shown, _ := io.ReadAll(screen)
 	if !strings.Contains(string(shown), "\r[##############################] 100%") || !strings.Contains(string(shown), "4 of 4 objects") {
 		t.Errorf("the terminal shows %q", shown)

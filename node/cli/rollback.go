@@ -59,7 +59,9 @@ func (c *rollbackCmd) Run(a *app) error {
 		return err
 	}
 	warnIfInexact(a, back)
-	back.Warning = cmp.Or(back.Warning, would.Warning) // after a confirmation, the request names a TXID
+	// Keep the preview's warning. After a confirmation, the final request names a TXID instead of a time, so its
+	// response has no warning.
+	back.Warning = cmp.Or(back.Warning, would.Warning)
 	return c.show(a, back, func() error {
 		a.messagef("Rolled %s back to commit %s (%s); the new commit %s changed %d pages. To undo this, "+
 			"roll back to commit %s.\n",

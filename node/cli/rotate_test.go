@@ -33,7 +33,8 @@ func TestTokenRotate(t *testing.T) {
 	}
 }
 
-// Status shows which nodes a token rotation is waiting for, and whether it is waiting for the archive.
+// "lsnode status" shows which nodes a token rotation is waiting for, and whether it is waiting for the
+// archive.
 func TestStatusShowsRotation(t *testing.T) {
 	st := tableStatus()
 	st.Token = api.Token{KeyID: "a", Error: "refused", Rotation: &api.Rotation{

@@ -30,7 +30,8 @@ const (
 	servicePrevious = serviceConfig + ".previous"
 )
 
-// packageUser is the user that the package creates.
+// packageUser is the system user that the lsnode OS package creates. The service runs as this user by
+// default.
 const packageUser = "lsnode"
 
 // service is the state of this host's lsnode systemd service, which "lsnode setup" reads and updates.
@@ -43,7 +44,7 @@ type service struct {
 	user        string   // the user that the service runs as; empty if not configured
 	writable    []string // the directories of --writable
 	fresh       bool     // True if "lsnode setup" has never run on this host.
-	inherited   bool     // True if the settings were just copied from a member.
+	inherited   bool     // True if this run of "lsnode setup" copied its settings from another member (--inherit).
 	member      bool     // True if the node already belongs to a cluster.
 	token       string   // token of the cluster that the node is in or will join; empty if none
 	givenToken  string   // Cluster token passed to this run of "lsnode setup"; empty if none.
@@ -94,7 +95,7 @@ type servicePlan struct {
 	account    systemd.User
 	dirs       []string       // directories to create
 	configFile systemd.File   // the new configuration file
-	otherFiles []systemd.File // the token, the environment and the drop-ins
+	otherFiles []systemd.File // the token file, the environment file and the systemd drop-in files
 	changed    []string       // keys of the changed settings, and descriptions of other changes
 }
 
@@ -159,7 +160,8 @@ func (s *service) checkPlan(p servicePlan) error {
 	for _, dir := range p.dirs {
 		errs = append(errs, p.account.CheckDir(dir))
 	}
-	// Test the archive only if access to it may have changed, so that its outage does not block a deploy.
+	// Test access to the archive only on the first setup, or if a setting that affects it has changed.
+	// Otherwise an outage of the archive would block a deploy.
 	affectsArchive := func(key string) bool { return key == "archive" || key == "environment" || key == "user" }
 	if err := errors.Join(errs...); err != nil || !s.fresh && !slices.ContainsFunc(p.changed, affectsArchive) {
 		return err
@@ -167,8 +169,9 @@ func (s *service) checkPlan(p servicePlan) error {
 	return s.checkArchives(p.config, p.account)
 }
 
-// apply carries out a plan and returns a summary. It restarts only the application if that is sufficient.
-// If nodeOnly is set, it does not complete an interrupted deploy.
+// apply carries out a plan and returns a summary. If only the application's settings have changed, it
+// restarts just the application and leaves the node running. It also completes an earlier deploy that was
+// interrupted, unless nodeOnly is set.
 func (s *service) apply(p servicePlan, nodeOnly bool) (summary string, err error) {
 	for _, dir := range p.dirs {
 		if err := p.account.EnsureDir(dir); err != nil {
@@ -211,7 +214,8 @@ func (s *service) withDefaults(given []systemd.Setting) []systemd.Setting {
 	given = append(given, systemd.Setting{Key: "token-file", Values: []string{serviceToken}})
 	setDefault("data-dir", serviceData)
 	if isGiven("exec") && s.value("exec") == "" {
-		// SQLite connections that were opened on a follower stay read-only after a promotion.
+		// Restart the application after a promotion, because SQLite connections that were opened on a follower
+		// stay read-only.
 		setDefault("exec-restart", node.RestartPromote)
 	}
 	if isGiven("exec") || s.value("exec") != "" {
@@ -224,12 +228,14 @@ func (s *service) withDefaults(given []systemd.Setting) []systemd.Setting {
 	return given
 }
 
-// exampleDatabase is the database in the configuration file that the package installs.
+// exampleDatabase is the "db" value in the default configuration file of the lsnode OS package.
 const exampleDatabase = "app=/srv/app/app.db"
 
-// changedSettings returns those of the given settings that differ from the configuration file. A member
-// ignores "peers" and "bootstrap-expect", because they only matter for joining. If the host is a member or
-// has copied a member's settings, "db" extends the existing list instead of replacing it.
+// changedSettings returns those of the given settings that differ from the configuration file.
+//
+// If this host is already a cluster member, it drops "peers" and "bootstrap-expect", which only matter for
+// joining. If the host is a member or has copied a member's settings, "db" extends the existing list instead
+// of replacing it.
 func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Setting, err error) {
 	for _, one := range given {
 		have := s.values[one.Key].values
@@ -248,9 +254,9 @@ func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Settin
 	return all, nil
 }
 
-// replicatedDatabases returns the "db" values of the configuration file. If setup has never run, the file
-// may still list databases from the default file that the package installed. In that case, only databases
-// that have state in the data directory are returned.
+// replicatedDatabases returns the "db" values of the configuration file. If setup has never run and no
+// settings were inherited, the file may still list the OS package's example database. In that case, only
+// databases that have state in the data directory are returned.
 func (s *service) replicatedDatabases() []string {
 	return slices.DeleteFunc(slices.Clone(s.values["db"].values), func(text string) bool {
 		db, err := node.ParseDatabase(text)
@@ -290,7 +296,8 @@ func mergeDatabases(have, want []string) ([]string, error) {
 	return all, nil
 }
 
-// writtenDirs returns the database and archive directories of cfg.
+// writtenDirs returns the directories that a node with cfg writes to, apart from its data directory: those of
+// its databases and of its file:// archives.
 func writtenDirs(cfg node.Config) (dirs []string) {
 	for _, db := range cfg.Databases {
 		dirs = append(dirs, filepath.Dir(db.Path))

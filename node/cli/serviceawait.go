@@ -26,8 +26,9 @@ const (
 	maxRestarts         = 3                // Number of exits after which the node or the application counts as failed.
 )
 
-// await waits up to serviceTimeout until checkService succeeds, and prints its summary. It fails early if
-// the service has stopped or keeps exiting. If nodeOnly is set, it does not wait for the application.
+// await waits up to serviceTimeout until checkService succeeds, and prints its summary. It fails early if the
+// service has stopped, or if the node or the application keeps exiting. If nodeOnly is set, it does not wait
+// for the application.
 func (s *service) await(nodeOnly bool) error {
 	checked, err := s.app.checkFile(serviceConfig, s.environment.Variables())
 	if err != nil {
@@ -47,7 +48,7 @@ func (s *service) await(nodeOnly bool) error {
 			_, err = fmt.Fprintln(s.app.out, summary)
 			return err
 		}
-		if cause == nil || ctx.Err() == nil { // the deadline itself explains nothing
+		if cause == nil || ctx.Err() == nil { // Keep the previous cause if this check only failed because the deadline passed.
 			cause = err
 		}
 		switch {
@@ -77,9 +78,12 @@ func withJournal(err error) error {
 	return fmt.Errorf("%w\nLast lines of \"journalctl -u lsnode\":\n%s", err, bytes.TrimSpace(log))
 }
 
-// checkService checks once that the node is ready and, on a primary with an archive, that its databases are
-// archived. If the node should be running the application (--exec), each proxy's target must also accept
-// connections. checkService returns a summary, or an error for the first check that fails.
+// checkService checks once that the service works. It returns a summary, or an error for the first check that
+// fails:
+//   - The node is ready.
+//   - On a primary with an archive, the databases are archived.
+//   - The --exec application is not starting or failing.
+//   - If that application should be running, each proxy's target accepts connections.
 func checkService(ctx context.Context, cfg node.Config) (summary string, err error) {
 	client, err := api.LocalClient(cfg.DataDir)
 	if err != nil {

@@ -119,7 +119,8 @@ func checkApplication(cfg node.Config, account systemd.User) error {
 	return checkVisible("--exec-dir", cfg.ExecDir)
 }
 
-// checkVisible returns an error if dir would be a different directory for the service than for the caller.
+// checkVisible returns an error if the service would not see the same directory at dir as the caller does.
+// That is the case for a relative path, and under /tmp and /var/tmp, of which the service has private copies.
 func checkVisible(flag, dir string) error {
 	if !filepath.IsAbs(dir) || strings.ContainsAny(dir, "\r\n") {
 		return fmt.Errorf("%s %q is not an absolute path", flag, dir)
@@ -132,8 +133,8 @@ func checkVisible(flag, dir string) error {
 	return nil
 }
 
-// checkPeers returns an error for each peer other than self that this host cannot reach. A refused
-// connection counts as reachable, because the peer's node may not be installed yet.
+// checkPeers returns an error for each peer that this host cannot reach. It skips self and the "dns:" and
+// "srv:" entries. A refused connection counts as reachable, because the peer's node may not be installed yet.
 func checkPeers(ctx context.Context, self string, peers []string) error {
 	errs := make([]error, len(peers))
 	var probes sync.WaitGroup

@@ -18,7 +18,8 @@ import (
 // deployTimeout is how long a restarted application may take to become healthy, including its migrations.
 const deployTimeout = 15 * time.Minute
 
-// runningNode returns the name of the local node if it can restart its application, and otherwise "".
+// runningNode returns the name of the local node if that node can restart its application: it responds, knows
+// a primary and runs an application. Otherwise it returns "".
 func (s *service) runningNode(dataDir string) string {
 	ctx, cancel := context.WithTimeout(s.app.ctx, 10*time.Second)
 	defer cancel()
@@ -32,12 +33,12 @@ func (s *service) runningNode(dataDir string) string {
 	return ""
 }
 
-// deploy installs a configuration file that differs only in [config.ApplicationSettings], and restarts the application
-// of the local node, whose name is given. If the application does not become healthy, deploy restores the
-// previous file and restarts the application again.
+// deploy installs the configuration file next and restarts the application of the local node, which is called
+// name. The new file must differ from the old one only in [config.ApplicationSettings]. If the application
+// does not become healthy, deploy restores the previous file and restarts the application again.
 //
-// servicePrevious exists until one of the restarts has finished, so that the next run of setup completes an
-// interrupted deploy although the configuration file is already up to date.
+// The file servicePrevious exists until one of the two restarts has succeeded. It tells the next run of setup
+// to complete an interrupted deploy, even if the configuration file is already up to date.
 func (s *service) deploy(next systemd.File, dataDir, name string) error {
 	restart := func() error {
 		local := &localFlags{DataDir: dataDir}
@@ -74,10 +75,11 @@ func (s *service) deploy(next systemd.File, dataDir, name string) error {
 		retryAdvice.ReplaceAllString(failure.Error(), "")), finishDeploy())
 }
 
-// retryAdvice matches the part of a restart error that no longer holds once the previous application is back.
+// retryAdvice matches the "lsnode keeps retrying" part of a restart error. deploy removes that part, because
+// it is no longer true once the previous application is restored.
 var retryAdvice = regexp.MustCompile(`; lsnode keeps retrying.*`)
 
-// finishDeploy records that the application is running with the installed configuration file.
+// finishDeploy marks a deploy as complete by removing the saved copy of the previous configuration file.
 func finishDeploy() error {
 	if err := os.Remove(servicePrevious); !errors.Is(err, fs.ErrNotExist) {
 		return err

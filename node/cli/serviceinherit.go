@@ -22,7 +22,8 @@ type sharedSettings struct {
 	Writable    []string `json:"writable"`
 }
 
-// unsharedKeys lists the settings that describe one host, or that request a one-time action.
+// unsharedKeys lists the settings that a new host does not copy from a member. They describe one host, or
+// request a one-time action.
 var unsharedKeys = []string{
 	"name", "advertise", "data-dir", "peers", "bootstrap-expect", "token", "token-file", "witness", "nonvoter",
 	"no-promote", "priority", "take", "replace", "archive-votes",
@@ -51,7 +52,8 @@ func (s *service) shared() (shared sharedSettings, err error) {
 	return shared, err
 }
 
-// export prints the shared settings. A witness prints nothing, because it lacks the settings of a replica.
+// export prints, as JSON, the settings that a new host can copy from this one. A witness prints nothing,
+// because it lacks the settings that a host with databases needs.
 func (s *service) export() error {
 	if s.value("witness") == "true" {
 		return nil
@@ -70,15 +72,16 @@ func (s *service) inheritFrom(path string) error {
 		return err
 	}
 	var shared sharedSettings
-	if json.Unmarshal(data, &shared) != nil { // the decoder's error could quote a secret
+	if json.Unmarshal(data, &shared) != nil { // Do not wrap the decoder's error, which could quote a secret.
 		return fmt.Errorf("%s is not the output of \"lsnode setup --export\"", path)
 	}
 	return s.inherit(shared)
 }
 
-// inherit makes a member's settings the basis of this host's. It changes nothing on disk.
+// inherit merges the settings that another member exported into s. It changes nothing on disk.
 func (s *service) inherit(shared sharedSettings) (err error) {
-	// Drop the example database of the packaged file, in case the member has only --db-dir.
+	// Drop the example database of the OS package's default file. It would otherwise remain if the member uses
+	// only --db-dir.
 	if s.text, err = systemd.Edit(s.text, []systemd.Setting{{Key: "db", Remove: true}}); err != nil {
 		return err
 	}

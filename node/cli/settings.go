@@ -212,7 +212,8 @@ func (s *settings) Resolve(_ *kong.Context, _ *kong.Path, flag *kong.Flag) (any,
 		return nil, nil
 	case !text: // For a list of non-strings, kong splits the value at commas, as on the command line.
 		return strings.Join(v.values, ","), nil
-	case list && !v.list && flag.Tag.Sep == ',' && flag.PlaceHolder != "PATTERN": // a path pattern may contain commas
+	// Split a single value at commas, unless it is a pattern, which may contain commas.
+	case list && !v.list && flag.Tag.Sep == ',' && flag.PlaceHolder != "PATTERN":
 		return toAnySlice(splitList(v.values[0])), nil
 	case list:
 		return toAnySlice(v.values), nil

@@ -27,7 +27,8 @@ type setupCmd struct {
 	Check    bool     `help:"Check the settings, the peers and the archive credentials, and change nothing." group:"Service:"`
 	Await    bool     `help:"Wait until the node, the archive and the application are ready, and change nothing." group:"Service:"`
 
-	// The remaining flags are the interface between hosts.sh and setup.
+	// The remaining flags are hidden. They are for the script deploy/hosts.sh and for setup's own child
+	// processes.
 	NodeOnly     bool   `hidden:"" help:"Neither change nor wait for an application that the node already runs."`
 	Export       bool   `hidden:"" help:"Print the settings that a new host copies, including secrets."`
 	Inherit      string `hidden:"" help:"On a host that was never set up, start from this output of --export." placeholder:"FILE"`
@@ -64,7 +65,8 @@ func (c *setupCmd) Run(a *app, k *kong.Context) error {
 	if err == nil {
 		return nil
 	}
-	// Errors quote logs, servers and the application, any of which may repeat a secret.
+	// Redact secrets from the error. It may quote logs, servers or the application, any of which can repeat a
+	// secret.
 	secrets := slices.Concat(installed, s.environment.Variables(), []string{"TOKEN=" + s.token, "TOKEN=" + s.givenToken})
 	if text := systemd.Redact(err.Error(), secrets); text != err.Error() {
 		return errors.New(text)
@@ -93,7 +95,8 @@ func (c *setupCmd) configure(s *service, k *kong.Context) error {
 		s.writable = slices.DeleteFunc(c.Writable, func(dir string) bool { return dir == "" })
 	}
 	account, err := systemd.FindUser(s.user)
-	if err != nil && c.Check && s.user == packageUser { // hosts.sh checks before it installs the package
+	// The user may not exist yet, because hosts.sh runs --check before it installs the OS package.
+	if err != nil && c.Check && s.user == packageUser {
 		account, err = systemd.FutureUser(s.user), nil
 	}
 	if err != nil {
@@ -176,7 +179,7 @@ func settingOf(flag *kong.Flag) systemd.Setting {
 // s.environment. LSNODE_TOKEN in that file is not added; if it is nonempty, it overrides the token flags.
 func (c *setupCmd) loadSecrets(s *service) (err error) {
 	if c.TokenFile != "" && c.Token == s.app.settings.env(envName("token")) {
-		c.Token = "" // The flag takes precedence over the token that hosts.sh passes in the environment.
+		c.Token = "" // --token-file takes precedence over the token that hosts.sh passes in LSNODE_TOKEN.
 	}
 	if s.givenToken, err = resolveToken(c.Token, c.TokenFile); err != nil || c.Env == "" {
 		return err

@@ -101,7 +101,8 @@ func TestSetupDropsNoFlag(t *testing.T) {
 	}
 }
 
-// hosts.sh knows which flags take no value. Otherwise it would mistake a host for a value, or the reverse.
+// deploy/hosts.sh lists exactly the node flags that take no value. It needs that list to tell whether the
+// word after a flag is the flag's value or a host name.
 func TestSetupSwitchesInScript(t *testing.T) {
 	var switches []string
 	for _, flag := range commandNamed(t, parserOf(t).Model, "setup").Flags {
@@ -116,7 +117,8 @@ func TestSetupSwitchesInScript(t *testing.T) {
 	}
 }
 
-// Rejected archive credentials are reported as such.
+// If the object store rejects the credentials, the error of probeArchive says so and quotes the store's error
+// code.
 func TestSetupProbesArchive(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "<Error><Code>SignatureDoesNotMatch</Code></Error>", http.StatusForbidden)

@@ -218,8 +218,8 @@ func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted b
 }
 
 // writeVote writes whether the archive acts as the third voter of a two-host cluster. It adds a warning if
-// the cluster cannot currently survive the loss of a host, unless the archive's vote is merely possible and
-// not enabled.
+// the cluster cannot currently survive the loss of a host. The warning is omitted if the operator has not
+// enabled the archive's vote.
 func writeVote(b *strings.Builder, p palette, v *api.ArchiveVote) {
 	if v == nil {
 		return

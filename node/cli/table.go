@@ -39,7 +39,7 @@ func (p palette) paint(color, text string) string {
 func (p palette) state(word string) string { return p.paint(colorOf(word), word) }
 
 // colorOf returns the color of a role, state or result: green for healthy, yellow for transitional or
-// uncertain, and red if an operator must act. It returns "" for any other word.
+// uncertain, and red for a problem. It returns "" for any other word.
 func colorOf(word string) string {
 	// strip the percentage, as in "seeding 49%"
 	if state, _, ok := strings.Cut(word, " "); ok && strings.HasSuffix(word, "%") {

@@ -37,8 +37,8 @@ func printable(s string) string {
 	}, s)
 }
 
-// localOnly lists the commands that never send file names to a node, and can therefore accept names that
-// are not UTF-8.
+// localOnly lists the commands that never send file names to a node. They can therefore accept file names
+// that are not valid UTF-8.
 var localOnly = []string{"restore", "release", "archive", "quarantine", "config", "token", "completion", "complete",
 	"demo", "demo-app", "guard", "sql-worker"}
 

@@ -11,8 +11,8 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// clientKeys are the settings with which commands connect to a node. A node ignores them, but they belong in
-// a file that both the node and the commands read.
+// clientKeys are the settings that only client commands use, to connect to a node or to decrypt an archive. A
+// node ignores them without a warning, because the node and the commands may share one configuration file.
 var clientKeys = []string{"http-token-file", "http-ca", "http-client-cert", "http-client-key", "identity"}
 
 // nodeEquivalents maps flags of other commands to advice for a node's configuration file that has them.
@@ -53,7 +53,7 @@ func (s *settings) dependentKeys() (messages []string) {
 	for _, key := range slices.Sorted(maps.Keys(s.file)) {
 		feature, _, _ := strings.Cut(key, "-")
 		_, enabled := s.file[feature]
-		// The packaged file sets exec-supervise in advance.
+		// Skip exec-supervise: the OS package's default file sets it even without exec.
 		if !enabled && key != "exec-supervise" && slices.Contains([]string{"archive", "changes", "exec", "nats", "proxy"}, feature) {
 			messages = append(messages, fmt.Sprintf("%s:%d: %q has no effect unless %q is set", s.path, s.file[key].line, key, feature))
 		}
@@ -62,7 +62,7 @@ func (s *settings) dependentKeys() (messages []string) {
 }
 
 // homePaths returns a message for each path in the configuration file that starts with "~". Only a shell
-// expands that, so the node would use a directory with the literal name.
+// expands "~", so the node would use a directory that is literally named "~".
 func (s *settings) homePaths() (messages []string) {
 	for _, key := range slices.Sorted(maps.Keys(s.file)) {
 		for _, value := range s.file[key].values {

@@ -94,7 +94,7 @@ func (c *statusCmd) newView(a *app) view {
 type appendView struct {
 	w, err         io.Writer
 	json           bool
-	last           []byte // JSON of the last status printed, with its time-dependent fields zeroed.
+	last           []byte // JSON of the last status printed, with replication lag and backlog age zeroed.
 	outageReported bool   // True if the node is unreachable and that has already been printed.
 }
 

@@ -101,8 +101,8 @@ func (c *Certificate) config() *tls.Config {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"},
 		Certificates: []tls.Certificate{*c.pair}}
 	if pool, local := c.pool, c.local; pool != nil {
-		// ClientCAs is only advertised to clients. VerifyConnection does the verification, so that it can also
-		// accept the local certificate.
+		// ClientCAs only tells clients which CAs are accepted. VerifyConnection does the verification, so that
+		// it can also accept the certificate of local clients, which no CA has signed.
 		cfg.ClientCAs, cfg.ClientAuth = pool, tls.RequireAnyClientCert
 		cfg.VerifyConnection = func(s tls.ConnectionState) error { return verifyClient(s.PeerCertificates, pool, local) }
 	}
