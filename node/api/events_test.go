@@ -109,7 +109,8 @@ func TestEventsAsked(t *testing.T) {
 		{"/v1/events?since=1", "", "id: 2", 200},
 		{"/v1/events?since=1", "2", "id: 3", 200}, // the Last-Event-ID header takes precedence over ?since=
 		{"/v1/events?since=0&types=archive,guard", "", "id: 4", 200},
-		{"/v1/events?since=4&tables=notes", "", "id: 7", 200}, // AnyTable matches every filter
+		// Event 7 is a commit with AnyTable, which matches every table filter.
+		{"/v1/events?since=4&tables=notes", "", "id: 7", 200},
 		{"/v1/events?since=4&tables=notes,ORDERS", "", "id: 5", 200},
 		{"/v1/events?since=3&tables=notes", "", "id: 4", 200}, // the table filter applies only to commits
 		{"/v1/events?since=x", "", `{"error":"since=x: expected an event ID, or 0 for all retained events"}`, 400},

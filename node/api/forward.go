@@ -28,8 +28,11 @@ var forwardable = []string{
 // ErrIsPrimary is returned by [Config.DialPrimary] if this node is the primary.
 var ErrIsPrimary = errors.New("this node is the primary")
 
-// forwardToPrimary returns a handler that sends a request with headerForward to the primary, and passes any
-// other request to h. The caller has already checked the request's token, which is not sent on.
+// forwardToPrimary returns a handler that forwards a request to the primary if it has the header
+// headerForward. The handler serves the request locally with h if that header is absent, if forwarding is not
+// configured, or if this node is the primary.
+//
+// The caller must check the request's token first. The token is not sent to the primary.
 func (s *Server) forwardToPrimary(h http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if s.cfg.DialPrimary == nil || r.Header.Get(headerForward) == "" {
@@ -47,7 +50,8 @@ func (s *Server) forwardToPrimary(h http.HandlerFunc) http.HandlerFunc {
 		}
 		defer conn.Close()
 		proxy := httputil.ReverseProxy{
-			// One connection per request, so that the transport never repeats an operation.
+			// Use the connection for this request only. On a reused connection, the transport might retry a
+			// request and so repeat the operation.
 			Transport: &http.Transport{DisableKeepAlives: true,
 				DialContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil }},
 			Rewrite: func(r *httputil.ProxyRequest) {

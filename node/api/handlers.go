@@ -72,8 +72,8 @@ func (s *Server) replica(w http.ResponseWriter, r *http.Request) {
 }
 
 // replicaProblem returns why the node is unfit for reads, or "" if it is fit. A fit node is a follower that
-// has at least one database and streams all of them with a lag of at most maxLag. A negative maxLag means
-// no limit.
+// has at least one database and streams all of them. Each database's lag must also be known and at most
+// maxLag, unless maxLag is negative.
 func replicaProblem(st Status, maxLag time.Duration) string {
 	if st.Role != RoleFollower {
 		return fmt.Sprintf("%s is %s, not a follower", st.Node, st.Role)
@@ -216,7 +216,8 @@ func (s *Server) runChange(w http.ResponseWriter, r *http.Request, do func(conte
 	writeJSON(w, http.StatusOK, resp)
 }
 
-// durationParam parses a query parameter such as "1.5s" as a duration between 0 and maxTimeout.
+// durationParam parses a query parameter such as "1.5s" as a duration between 0 and maxTimeout. It returns
+// defaultValue if the parameter is absent.
 func durationParam(r *http.Request, name string, defaultValue time.Duration) (time.Duration, error) {
 	text := r.URL.Query().Get(name)
 	if text == "" {

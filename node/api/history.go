@@ -10,8 +10,8 @@ import (
 // History lists the cluster's recorded changes of primary, oldest first.
 type History struct {
 	Failovers []Failover `json:"failovers"`
-	// Timing lists the most recent changes of the cluster's timing level, which sets the lease duration and
-	// election timeouts, oldest first. It is omitted if there were none.
+	// Timing lists the most recent changes of the cluster's timing level, oldest first. The level sets the
+	// lease duration and election timeouts. The field is omitted if there were no changes.
 	Timing []TimingChange `json:"timing,omitempty"`
 }
 

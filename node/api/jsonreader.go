@@ -53,8 +53,8 @@ func (in jsonReader) members(each func(index int) error) error {
 // skip discards the next value.
 func (in jsonReader) skip() error { return in.Decode(new(json.RawMessage)) }
 
-// copy writes the next value to out. It streams the outer depth levels of objects and arrays, and buffers
-// each value below them.
+// copy writes the next value to out. It streams the outermost depth levels of nested objects and arrays token
+// by token. Each value that is nested deeper is read into memory whole.
 func (in jsonReader) copy(out *bufio.Writer, depth int) error {
 	if depth == 0 {
 		var value json.RawMessage
@@ -76,7 +76,7 @@ func (in jsonReader) copy(out *bufio.Writer, depth int) error {
 	err = in.members(func(i int) error {
 		putComma(out, i)
 		if open == '{' {
-			if err := in.copy(out, 1); err != nil { // the key
+			if err := in.copy(out, 1); err != nil { // copy the member's key
 				return err
 			}
 			_ = out.WriteByte(':')
@@ -92,8 +92,9 @@ func (in jsonReader) copy(out *bufio.Writer, depth int) error {
 	return out.WriteByte(']')
 }
 
-// results walks the response to a pipeline. It calls field for each key of a successful request's response,
-// and failed for each failed request. Both get the request's index in the pipeline.
+// results walks the response to a pipeline (a batch of SQL requests in libSQL's Hrana protocol). It calls
+// field for each key of a successful request's response, and failed for each failed request. Both get the
+// request's index in the pipeline.
 func (in jsonReader) results(field func(request int, key string) error,
 	failed func(request int, e *hrana.Error) error) error {
 	result := func(request int) error {
@@ -128,7 +129,7 @@ func putJSON(out *bufio.Writer, v any) error {
 	return err
 }
 
-// putComma writes the separator that precedes the member with the given index.
+// putComma writes a comma before every member of an array or object except the first, which has index 0.
 func putComma(out *bufio.Writer, index int) {
 	if index > 0 {
 		_ = out.WriteByte(',')

@@ -16,11 +16,11 @@ import (
 
 // Once describes a command, such as a migration, that must run only once in the cluster.
 type Once struct {
-	ID        string   // the same on all hosts that share one execution, for example a release name
+	ID        string   // identifies the run, for example a release name; hosts that pass the same ID share one run
 	Command   string   // the command, for display
 	Digest    string   // digest of the full command, to detect an ID that is reused for a different command
 	Databases []string // databases that the command changes; empty means all
-	Retry     bool     // run even if an earlier attempt left changes behind
+	Retry     bool     // run the command again even if an earlier attempt failed or was interrupted after changing data
 	UnderExec bool     // the caller is part of the application that the node runs with --exec
 }
 
@@ -39,7 +39,8 @@ type OnceStep struct {
 	Step    string `json:"step"`
 	Text    string `json:"text,omitempty"`    // human-readable description
 	Attempt uint64 `json:"attempt,omitempty"` // attempt number, set for OnceRun
-	// maps a database name to its TXID before the command ran, as a rollback target
+	// Points maps each database's name to its TXID before the command ran. Rolling back to that TXID undoes
+	// the command.
 	Points    map[string]string `json:"points,omitempty"`
 	Bookmarks map[string]string `json:"bookmarks,omitempty"` // maps a database name to its position after the command ran
 	// Since is the command's start time. It is the rollback target if there are too many databases to list in
@@ -58,9 +59,9 @@ type OnceEnd struct {
 // OnceRunner is a [Backend] that coordinates run-once commands. Both methods may be called at any time, on
 // any node.
 type OnceRunner interface {
-	// Once passes every step to the callback, including the final one. It blocks while the command runs on this
-	// host. If ctx is done, Once assumes that the client running the command is gone. Errors: ErrRefused,
-	// ctx.Err().
+	// Once coordinates one client's request to run a command. It passes every step, including the final one,
+	// to tell. It blocks while the client runs the command on this host. If ctx is done, Once assumes that
+	// this client is gone. Errors: ErrRefused, ctx.Err().
 	Once(ctx context.Context, ask Once, tell func(OnceStep) error) error
 
 	// EndOnce records the result of a command that Once told this host to run, and returns the bookmarks of its
@@ -96,9 +97,9 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	steps, ended := make(chan OnceStep), make(chan error, 1)
 	go func() { // the loop below waits for this goroutine
 		ended <- runner.Once(ctx, req, func(step OnceStep) error {
-			// Once the client is told to run the command, revoking its token must not end this stream, because that
-			// would abort a migration halfway. This grants no access: the open stream only signals that the command is
-			// still running, and reporting the result requires a valid token again.
+			// After the client is told to run the command, revoking its token must not end this stream, because
+			// that would abort a migration halfway. The exemption grants no access. The open stream only signals
+			// that the command is still running, and reporting the result requires a valid token again.
 			if step.Step == OnceRun && !exempt(ctx) {
 				return ErrRevoked
 			}

@@ -16,9 +16,9 @@ type authorization struct {
 	revoke func()      // ends the request or transaction; must not block
 }
 
-// watch arranges for valid to be called now and whenever the tokens change. The first time that valid
-// returns false, revoke is called; this can happen before watch returns. Calling release stops the checks.
-// If release returns true, revoke has not been called and never will be.
+// watch calls valid now and whenever the tokens change. The first time that valid returns false, it calls
+// revoke; this can happen before watch returns. Calling release stops the checks. If release returns true,
+// revoke has not been called and never will be.
 func (a *Access) watch(valid func() bool, revoke func()) (release func() bool) {
 	auth := &authorization{valid: valid, revoke: revoke}
 	a.active.Store(auth, struct{}{})

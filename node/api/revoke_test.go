@@ -100,10 +100,11 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
-// Do is a fake SQL backend. A cursor request gets endless rows. Other requests depend on their baton
-// (Hrana's transaction handle): "slow" blocks, and "rotate" rotates the token. With any other baton, a
-// non-empty pipeline is recorded in n.closed, and an empty one leaves a transaction open under the same
-// baton plus "+".
+// Do is a fake SQL backend. A cursor request gets endless rows. Other requests depend on their baton (the
+// transaction handle of the Hrana protocol): "slow" blocks, and "rotate" rotates the token.
+//
+// With any other baton, a non-empty pipeline is recorded in n.closed. An empty pipeline leaves a transaction
+// open, whose new baton is the old one followed by "+".
 func (n *rotatingNode) Do(ctx context.Context, q SQLRequest) (SQLAnswer, error) {
 	p, err := q.Form.Read(q.Pipeline)
 	switch {

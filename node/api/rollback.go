@@ -53,7 +53,8 @@ func parsePoint(query url.Values) (p Point, err error) {
 		}
 		return p, err
 	}
-	// The node's own time zone is no guide to the caller's, so a time needs an offset.
+	// Pass no time zone, so that a time without an offset is rejected. The caller's zone may differ from the
+	// node's.
 	if p.Time, err = units.ParseTime(at, time.Now(), nil); err != nil {
 		return p, fmt.Errorf("timestamp: %w", err)
 	}
@@ -72,8 +73,8 @@ type RolledBack struct {
 	TXID     string `json:"txid"`     // TXID of the rollback transaction; empty in a preview
 	Bookmark string `json:"bookmark"` // a position that includes the rollback; empty in a preview
 	Pages    int    `json:"pages"`    // number of pages that the rollback changed
-	// Warning is set if the content may lack commits made before the requested time. It names the restore
-	// points on both sides of that time, or a destination that did not respond.
+	// Warning is set if the restored content may lack commits made before the requested time. It names the
+	// restore points before and after that time, or an archive destination that did not respond.
 	Warning string `json:"warning,omitempty"`
 	// Exact confirms that the node enforced [Point.Exact]. Earlier versions ignore that option.
 	Exact bool `json:"exact,omitempty"`
@@ -92,7 +93,8 @@ func (s *Server) rollback(w http.ResponseWriter, r *http.Request) {
 }
 
 // Rollback restores a database's content to an earlier point by committing a new transaction. The node must
-// be the primary. If preview is set, Rollback changes nothing and reports what it would do.
+// be the primary, unless [Client.Forward] is set. If preview is set, Rollback changes nothing and reports
+// what it would do.
 func (c *Client) Rollback(ctx context.Context, db string, to Point, preview bool,
 	timeout time.Duration) (RolledBack, error) {
 	query := to.values()

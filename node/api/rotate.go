@@ -37,19 +37,20 @@ type Token struct {
 
 // Rotation describes a token rotation in progress.
 type Rotation struct {
-	// "accept" (nodes accept both tokens), "use" (they switch to the new one) or "retire" (they drop the old
-	// one)
+	// Phase is "accept" (nodes start accepting both tokens), "use" (they switch to the new token) or "retire"
+	// (they drop the old token).
 	Phase string `json:"phase"`
 	From  string `json:"from"`  // key ID of the old token
 	To    string `json:"to"`    // key ID of the new token
 	Since string `json:"since"` // when the rotation started, RFC 3339
 	By    string `json:"by"`    // name of the node that received the request
-	// Waiting names the members that have not completed the current phase. Archive is true while the rotation
-	// waits for the archive's owner record, which identifies the cluster that owns the archive, to be updated
-	// for the new token.
+	// Waiting names the members that have not completed the current phase.
+	//
+	// Archive is true while the rotation waits for the archive's owner record to be updated for the new token.
+	// That record identifies the cluster that owns the archive.
 	Waiting []string `json:"waiting"`
 	Archive bool     `json:"archive,omitempty"`
-	// why the archive's owner record cannot be updated; set on the primary only
+	// ArchiveError is why the archive's owner record cannot be updated. Only the primary sets it.
 	ArchiveError string `json:"archive_error,omitempty"`
 }
 

@@ -77,7 +77,8 @@ type Server struct {
 	readTimeout time.Duration // time limit for reading a request
 	waiting     atomic.Int64  // number of long-running requests, at most MaxWaits
 
-	// Copies of the constants with the same names, so that tests can override them.
+	// statementGrace and transactionGrace are how long SQL may continue after its token is revoked. They
+	// default to the constants of the same names; tests override them.
 	statementGrace, transactionGrace time.Duration
 	// transactions tracks the open SQL transactions, to roll them back if their token is revoked. The key is
 	// the transaction's baton (its handle in the Hrana protocol), and the value is a func() that stops the
@@ -140,7 +141,9 @@ type route struct {
 	auth      authLevel
 	handler   http.HandlerFunc
 	bodyLimit int64 // request body limit in bytes; default maxBody
-	changes   bool  // if true, a request with ?changes= gets the stream of row changes, whose token check replaces auth
+	// changes makes a request with ?changes= get the stream of row changes instead of handler. That stream has
+	// its own token check, so auth does not apply to it.
+	changes bool
 
 	crossOrigin bool // web pages from Config.CORSOrigins may call the endpoint
 }

@@ -26,7 +26,7 @@ type fakeBackend struct {
 	ready   error
 	wait    func(ctx context.Context, db string, pos walstream.Position) error
 	change  func(ctx context.Context, what string) error
-	changes atomic.Int64 // number of operations that reached the do method
+	changes atomic.Int64 // number of calls to do, which the state-changing methods and Sync go through
 	open    atomic.Int64 // returned as Synced.OpenMS
 }
 

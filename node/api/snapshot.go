@@ -12,14 +12,16 @@ type Snapshotted struct {
 	TXID     string `json:"txid"`     // last transaction in the snapshot, 16 hex digits
 	Checksum string `json:"checksum"` // database checksum at TXID, 16 hex digits
 	Archive  string `json:"archive"`  // URL of the archive
-	// Initialized lists the URLs of the empty destinations in which a new_disk request started a new archive.
+	// Initialized lists the URLs of the empty destinations in which [Client.SnapshotToNewDisk] started a new
+	// archive.
 	Initialized []string `json:"initialized,omitempty"`
 }
 
 // NewDiskSnapshotter is a [Backend] that can start a new archive after the archive's disk was replaced.
 type NewDiskSnapshotter interface {
 	// SnapshotToNewDisk is like [Backend.Snapshot], but first archives all databases to every destination that
-	// is empty. The node otherwise does not write to such a destination, whose disk may just be unmounted.
+	// is empty. Normally the node refuses to write to a destination that has become empty, because its disk
+	// may just be unmounted.
 	SnapshotToNewDisk(ctx context.Context, db string) (Snapshotted, error)
 }
 
@@ -37,7 +39,7 @@ func (s *Server) snapshot(w http.ResponseWriter, r *http.Request) {
 }
 
 // Snapshot writes a full snapshot of a database to the archive, including everything committed before the
-// call. The node must be the primary.
+// call. The node must be the primary, unless [Client.Forward] is set.
 func (c *Client) Snapshot(ctx context.Context, db string, timeout time.Duration) (Snapshotted, error) {
 	return postAs[Snapshotted](ctx, c, databasePath(db, "snapshot"), timeoutQuery(timeout))
 }

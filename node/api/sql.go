@@ -35,8 +35,8 @@ type SQLRequest struct {
 	Seen     walstream.Position // newest position that the client has seen; zero if not given
 	Time     time.Duration      // time limit for a transaction; 0 selects the default
 	Visible  time.Duration      // how long to wait for the local replica to catch up; default 1 s
-	// Stream permits a large response in any format to be returned in [SQLAnswer.Rows], so that it is not held in
-	// memory.
+	// Stream allows any large response, not just a cursor's, to be returned as a stream in [SQLAnswer.Rows],
+	// so that it is not held in memory.
 	Stream bool
 }
 
@@ -117,7 +117,8 @@ func streamRows(w http.ResponseWriter, rows io.ReadCloser) {
 			return
 		}
 		if err != nil || writeErr != nil || out.Flush() != nil {
-			panic(http.ErrAbortHandler) // so that the client cannot mistake a truncated response for a complete one
+			// Abort the connection, so that the client cannot mistake a truncated response for a complete one.
+			panic(http.ErrAbortHandler)
 		}
 	}
 }
@@ -154,7 +155,8 @@ func (s *Server) readSQL(w http.ResponseWriter, r *http.Request,
 	return q, valid, checkText(q.Pipeline)
 }
 
-// readSQLBody reads a request's body. It allocates a small body of known length in one step.
+// readSQLBody reads a request's body. If the body is small and its length is known, it allocates the buffer
+// once instead of growing it.
 func readSQLBody(r *http.Request) ([]byte, error) {
 	if r.ContentLength <= 0 || r.ContentLength > maxBody {
 		return io.ReadAll(r.Body)

@@ -13,18 +13,22 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// This file and sqlstatements.go serve libSQL's stateless protocols. The receiving node converts a request
-// to an ordinary pipeline and converts the response back, so these protocols also work while the primary
-// runs an earlier version. A response is converted one row at a time and is never held in memory.
+// This file and sqlstatements.go serve libSQL's older, stateless HTTP protocols. The receiving node converts
+// each request to a pipeline, the format of the current protocol, and converts the response back. The primary
+// only sees pipelines, so this also works while it runs an earlier version of lsnode. A response is converted
+// one row at a time, so a large one is not held in memory.
 
-// converter converts a request body to a pipeline, and returns the function that converts the response.
+// converter converts the body of a request in one of libSQL's stateless protocols to a pipeline. It also
+// returns the function that converts the pipeline's response back.
 type converter func(body []byte) (*hrana.Pipeline, responder, error)
 
-// responder reads a pipeline's response from in and writes the client's response to out. If it has written
-// nothing, it may return a [*SQLError] to set the HTTP status. Errors of out are reported by its Flush.
+// responder reads a pipeline's response from in and writes it to out in the client's protocol. If it has
+// written nothing yet, it may return a [*SQLError] to set the HTTP status. It may ignore write errors,
+// because out.Flush reports them later.
 type responder func(out *bufio.Writer, in jsonReader) error
 
-// serveConverted returns the handler of a stateless protocol.
+// serveConverted returns the handler for one of libSQL's stateless protocols. The handler converts the
+// request to a pipeline with convert, runs it, and converts the response back.
 func (s *Server) serveConverted(convert converter) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		q, valid, err := s.readSQL(w, r, hrana.FormPipeline)
@@ -58,7 +62,8 @@ func (s *Server) serveConverted(convert converter) http.HandlerFunc {
 		if _, rejected := errors.AsType[*SQLError](err); rejected {
 			writeSQLError(w, err)
 		} else if err != nil || out.Flush() != nil {
-			panic(http.ErrAbortHandler) // so that the client cannot mistake a truncated response for a complete one
+			// Abort the connection, so that the client cannot mistake a truncated response for a complete one.
+			panic(http.ErrAbortHandler)
 		}
 	}
 }
@@ -98,7 +103,7 @@ func convertExecute(body []byte) (*hrana.Pipeline, responder, error) {
 	if q.Stmt == nil {
 		return nil, nil, errors.New(`the request has no object "stmt"`)
 	}
-	const rowDepth = 2 // the result, and its rows
+	const rowDepth = 2 // The rows are nested two levels deep: in the result object, and in its rows array.
 	return closing(hrana.Request{Type: "execute", Stmt: q.Stmt}), respondV1(rowDepth), nil
 }
 
@@ -111,7 +116,7 @@ func convertBatch(body []byte) (*hrana.Pipeline, responder, error) {
 	if q.Batch == nil {
 		return nil, nil, errors.New(`the request has no object "batch"`)
 	}
-	const rowDepth = 4 // the result, its step_results, one step's result, and its rows
+	const rowDepth = 4 // The rows are nested four levels deep: result, step_results, one step's result, and its rows array.
 	return closing(hrana.Request{Type: "batch", Batch: q.Batch}), respondV1(rowDepth), nil
 }
 
@@ -121,8 +126,9 @@ func closing(requests ...hrana.Request) *hrana.Pipeline {
 	return &hrana.Pipeline{Requests: append(requests, hrana.Request{Type: "close"})}
 }
 
-// respondV1 returns the responder of Hrana 1, which sends the first request's result as {"result": …} or
-// its error with an HTTP error status. rowDepth is the nesting depth of the rows within the result.
+// respondV1 returns the responder for version 1 of the Hrana protocol. It sends the first request's result as
+// {"result": …}, or that request's error with an HTTP error status. rowDepth is the nesting depth of the rows
+// within the result.
 func respondV1(rowDepth int) responder {
 	return func(out *bufio.Writer, in jsonReader) error {
 		found := false

@@ -61,7 +61,9 @@ func (d *completeDump) Read(p []byte) (int, error) {
 	d.tail = d.tail[max(0, len(d.tail)-len(dumpEnd)):]
 	if err == io.EOF && !bytes.Equal(d.tail, []byte(dumpEnd)) {
 		if n > 0 {
-			return n, nil // deliver the comment that explains the failure before the response is aborted
+			// Return the last bytes first: they hold an SQL comment that explains the failure. The next Read returns the
+			// error.
+			return n, nil
 		}
 		err = errors.New("the dump is incomplete")
 	}

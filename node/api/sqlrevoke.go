@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// Grace periods for SQL that is in progress when its token is revoked. They keep a token rotation from
-// failing the commit of a client that already has the new token. They equal the default time limits of a
-// write transaction.
+// Grace periods for SQL that is in progress when its token is revoked. Without them, a token rotation could
+// fail the commit of a client that already has the new token. They equal the default time limits of a write
+// transaction.
 const (
 	// statementGrace is how long an SQL request may keep running after its token was revoked.
 	statementGrace = 10 * time.Second
@@ -20,7 +20,7 @@ const (
 	transactionGrace = 2 * time.Second
 )
 
-// rollbackTimeout bounds the request that rolls back the transaction of a revoked token.
+// rollbackTimeout limits the internal request that rolls back a transaction whose token was revoked.
 const rollbackTimeout = 30 * time.Second
 
 // doSQL runs an SQL request. If the request's token is revoked meanwhile, doSQL interrupts the request

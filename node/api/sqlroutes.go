@@ -51,17 +51,20 @@ func (s *Server) sqlRoutes() (all []route) {
 // token, to learn the SQL dialect.
 func serveSQLVersion(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "SQLite\n") }
 
-// serveMissingSlash handles paths such as /db/v2/pipeline. The JavaScript and Python clients resolve
-// v2/pipeline as a relative link, which drops NAME from a base URL that ends in /db/NAME. Choosing the
-// database by the token instead could run the SQL on another database than the URL names.
+// serveMissingSlash responds with an error to paths such as /db/v2/pipeline, which lack the database name.
+// The JavaScript and Python clients send them if the base URL ends in /db/NAME without a slash: they resolve
+// v2/pipeline as a relative link, which drops NAME.
+//
+// The handler does not guess the database from the token, because that might not be the one in the client's
+// URL.
 func serveMissingSlash(w http.ResponseWriter, r *http.Request) {
 	writeSQLError(w, &SQLError{http.StatusNotFound, "NO_DATABASE", r.URL.Path + ": the client has dropped the " +
 		"database name from the URL; end the URL with a slash, as in https://HOST:7480/db/app/"})
 }
 
-// mergeSlashes replaces a double slash in a path below /db/ with a single one. The Rust client appends
-// /v3/pipeline to a base URL even if it ends with a slash, and does not follow the redirect that
-// [http.ServeMux] would send.
+// mergeSlashes replaces the first double slash in a path below /db/ with a single one. The Rust client
+// appends /v3/pipeline to its base URL even if that URL ends with a slash. [http.ServeMux] would respond with
+// a redirect, which that client does not follow.
 func mergeSlashes(r *http.Request) *http.Request {
 	if !strings.HasPrefix(r.URL.Path, "/db/") || !strings.Contains(r.URL.EscapedPath(), "//") {
 		return r

@@ -167,7 +167,8 @@ func TestBaseURLs(t *testing.T) {
 	}
 }
 
-// Only routes that reveal nothing respond to a request without a token, and none reaches the database.
+// Without a valid token, no SQL route reaches the database. Each one returns an error, an empty body, or the
+// text "SQLite".
 func TestSQLRoutesNeedToken(t *testing.T) {
 	n := startCanned(t, "*")
 	for _, e := range New(Config{SQL: n}).sqlRoutes() {
@@ -187,7 +188,8 @@ func TestDumpIsCompleteOrAborted(t *testing.T) {
 		dumpStart + rows + "COMMIT;\n":                200,
 		dumpStart + rows:                              0,
 		dumpStart + "ROLLBACK; -- because: COMMIT;\n": 0,
-		pipelineResponse():                            503, // from an earlier version
+		// An earlier version of lsnode sends a pipeline response instead of a dump.
+		pipelineResponse(): 503,
 	} {
 		n.response = response
 		got := n.send(t, "GET", "/db/app/dump", "")

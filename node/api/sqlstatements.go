@@ -18,7 +18,7 @@ func convertStatements(body []byte) (*hrana.Pipeline, responder, error) {
 	batch := &hrana.Batch{Steps: []hrana.Step{}}
 	for i, request := range decoded.Requests {
 		if request.Stmt == nil {
-			continue // the final close request
+			continue // skip the final "close" request, which has no statement
 		}
 		step := hrana.Step{Stmt: *request.Stmt}
 		if i > 0 {
@@ -112,7 +112,8 @@ func (c *statementsResponse) batchField(key string) error {
 }
 
 // stepResult converts the result of one statement. It writes nothing for a statement that failed or was
-// skipped. Such statements follow all successful ones, so convert appends their elements.
+// skipped. Those statements come after all successful ones, so the convert method can append their elements
+// at the end.
 func (c *statementsResponse) stepResult() error {
 	fields := 0
 	start := func(name string) {

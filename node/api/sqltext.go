@@ -12,9 +12,9 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// checkText rejects a JSON request that contains invalid UTF-8, or a \u escape for half of a UTF-16
-// surrogate pair. encoding/json silently replaces both with U+FFFD, which would store another value than
-// the client sent.
+// checkText rejects a JSON request that contains invalid UTF-8, or a \u escape for half of a UTF-16 surrogate
+// pair. encoding/json silently replaces both with U+FFFD, so the database would store a different value from
+// the one that the client sent.
 func checkText(body []byte) error {
 	problem, at := "is not UTF-8", invalidUTF8(body)
 	if at < 0 {

@@ -25,8 +25,8 @@ type sqlToken struct {
 type sqlRule struct {
 	pattern string // in path.Match syntax, such as shop--*
 	write   bool
-	// changes grants the change stream instead of SQL. SQL access does not imply it, because the stream also
-	// reveals deleted rows and earlier values.
+	// If changes is true, the rule grants the stream of row changes and no SQL access. SQL access does not
+	// include that stream, because the stream also reveals deleted rows and earlier values.
 	changes bool
 }
 

@@ -52,7 +52,7 @@ type Status struct {
 	Databases []Database `json:"databases"`
 	Archive   Archive    `json:"archive"`
 	Guard     Guard      `json:"guard"`
-	Disks     []Disk     `json:"disks"` // file systems that the node writes to, without duplicates
+	Disks     []Disk     `json:"disks"` // file systems that the node writes to, each listed once
 	// Timing is the cluster's timing level, which sets the lease duration and election timeouts, and the reason
 	// for it. Older versions omit it.
 	Timing *Timing `json:"timing,omitempty"`
@@ -287,7 +287,7 @@ func (s Status) normalised() Status {
 	s.Disks, s.Nodes, s.Databases = orEmpty(s.Disks), orEmpty(s.Nodes), orEmpty(s.Databases)
 	s.Archive.Databases = orEmpty(s.Archive.Databases)
 	for i, p := range s.Archive.Places {
-		if p.Databases == nil { // Assign only if necessary, because Places may share its elements with the backend.
+		if p.Databases == nil { // Write only if necessary, because the backend may share the Places slice.
 			s.Archive.Places[i].Databases = []ArchiveDatabase{}
 		}
 	}

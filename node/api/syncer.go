@@ -21,7 +21,7 @@ type Syncer struct {
 	path    string
 	timeout time.Duration
 	shared  batch.Group[Synced]
-	conn    *syncConn // nil if not connected; needs no lock, because only one request runs at a time
+	conn    *syncConn // nil if not connected; needs no lock, because the shared group runs one request at a time
 }
 
 // syncConn is a connection that was upgraded to [syncProtocol].
@@ -45,8 +45,10 @@ func (s *Syncer) Close() error {
 }
 
 // Sync blocks until everything committed to the database before the call is durable on a quorum. It returns
-// the errors of [Client.Sync], or ctx.Err(). It also returns an [*Error] with code 504 if the node lost and
-// regained the primary role during the call, because earlier commits may then have been lost.
+// the errors of [Client.Sync], or ctx.Err().
+//
+// Sync also returns an [*Error] with code 504 if the node regained the primary role during the call. Commits
+// made before the node lost that role may have been lost.
 func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
 	start := time.Now()
 	for range maxSyncAttempts {

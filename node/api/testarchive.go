@@ -32,7 +32,7 @@ func (s *Server) testArchive(w http.ResponseWriter, r *http.Request) {
 }
 
 // TestArchive runs a test restore of a database's newest archived state and discards the output. The node
-// must be the primary.
+// must be the primary, unless [Client.Forward] is set.
 func (c *Client) TestArchive(ctx context.Context, db string, timeout time.Duration) (ArchiveTested, error) {
 	return postAs[ArchiveTested](ctx, c, databasePath(db, "test-archive"), timeoutQuery(timeout))
 }

@@ -6,7 +6,7 @@ import "time"
 // and election timeouts.
 type Timing struct {
 	Level   string  `json:"level"`    // "lan", "medium" or "wan"
-	LeaseMS float64 `json:"lease_ms"` // the length of the lease at that level
+	LeaseMS float64 `json:"lease_ms"` // lease duration at that level, in milliseconds
 	// Fixed is true if a --timing setting determines the level, and false if the level adapts.
 	Fixed bool `json:"fixed"`
 	// Since is when the cluster changed to this level. It is omitted if no such change is recorded.

@@ -55,9 +55,9 @@ func CountVoters(nodes []Node, vote *ArchiveVote) (v Voters) {
 	return v
 }
 
-// SetMissedRecovery records that "lsnode recover" rebuilt the cluster without this node. It overwrites the
-// usual advice to remove dead voters, because one of those voters is the recovered host, which this node
-// must join.
+// SetMissedRecovery records that "lsnode recover" rebuilt the cluster without this node. It also replaces the
+// usual advice to remove dead voters. That advice would be wrong here: one of the voters that look dead is
+// the recovered host, which this node must join.
 func (s *Status) SetMissedRecovery() {
 	s.MissedRecovery, s.Awaits, s.Voters.MayFail = true, "", 0
 	s.Voters.Note = "the cluster was recovered without this node, and the recovered host is unreachable: start that " +

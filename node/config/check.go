@@ -22,8 +22,8 @@ type Prepared struct {
 	Token  secure.Token // zero if no token is configured
 	// ExecEnv holds the variables of Config.ExecEnvFile.
 	ExecEnv []string
-	// Doubled has a warning for each file that is replicated under two database names. That is normally an
-	// error, but is tolerated if the data directory already has state for both names.
+	// Doubled has a warning for each file that is replicated under two database names. Prepare normally
+	// rejects such a file. It only warns if the data directory already has state for both names.
 	Doubled []string
 }
 
@@ -44,7 +44,7 @@ func (c Config) Prepare() (p Prepared, err error) {
 	errs = append(errs, err, sqlErr)
 	p.ExecEnv, err = c.PrepareExec()
 	errs = append(errs, err)
-	receivers, _ := sink.ParseReceivers(c.ChangesTo) // Validate reports parse errors
+	receivers, _ := sink.ParseReceivers(c.ChangesTo) // Ignore parse errors here, because Validate reports them.
 	for i := range receivers {
 		errs = append(errs, receivers[i].Check())
 	}
@@ -71,7 +71,7 @@ func (c Config) Check() error {
 	if err != nil {
 		return err
 	}
-	if c.DataDir != "" { // Validate reports an empty DataDir
+	if c.DataDir != "" { // Skip an empty DataDir here, because Validate reports it.
 		if err := checkDirCreatable(c.DataDir); err != nil {
 			return fmt.Errorf("data directory %w", err)
 		}

@@ -99,8 +99,9 @@ type Config struct {
 	ExecRestart string
 	ExecDir     string // the application's working directory; default: that of this process
 	ExecEnvFile string // file of NAME=VALUE lines that are added to the application's environment; default none
-	// ExecHealth is a path at the target of the first proxy, or a URL. A started application is healthy once it
-	// responds there with a status below 400. By default any response from that target is enough.
+	// ExecHealth is the application's health check: a URL, or a path that is requested from the first proxy's
+	// target. A started application is healthy once the check returns a status below 400. By default any
+	// response from that target is enough.
 	ExecHealth string
 	// ExecSupervise restarts the application with back-off when it exits, instead of stopping the node. A primary
 	// whose application keeps failing hands its role over. Default false.
@@ -115,18 +116,19 @@ type Config struct {
 	ChangesTo []string
 	Extension bool  // create a socket next to each database for applications that load lsnode.so; default false
 	Hooks     Hooks // commands to run when roles change; default none
-	// Guard is the command line of the guard process, which must call guard.Watch. By default the node has no
-	// guard.
+	// Guard is the command line of the guard process, which must call guard.Watch. If it is nil, node.Run
+	// starts no guard, and node.Start re-executes the current program as the guard.
 	Guard []string
-	// Worker is the command line of the process that runs client SQL, which must call engine.Main. By default
-	// this node runs no client SQL itself and relies on other nodes.
+	// Worker is the command line of the process that runs client SQL, which must call engine.Main. If it is
+	// nil, node.Start re-executes the current program as the worker. With node.Run, the node then runs no
+	// client SQL itself and relies on other nodes.
 	Worker []string
 	// Reload, if set, delivers complete new configurations to the running node. The node applies new databases,
 	// ArchivePolicy, ChangesTo and the HTTP token files, and reloads its certificate. A changed setting that
 	// needs a restart is logged but not applied.
 	Reload <-chan Config
-	// Reread, if set, returns the configuration as it is now. "lsnode restart-app" calls it, possibly
-	// concurrently, and applies the [ApplicationSettings].
+	// Reread, if set, reads and returns the current configuration. The node calls it for "lsnode restart-app",
+	// and applies the [ApplicationSettings] from the result. It may be called concurrently.
 	Reread func() (Config, error)
 	// AuditInterval is the duration of one audit round, which reads every page of every database from disk and
 	// verifies its checksum. A negative value disables audits. Default 24h.
@@ -226,8 +228,8 @@ func (c Config) WithDefaults() (Config, error) {
 	return c, nil
 }
 
-// ErrConfig is wrapped by every error that [Config.Validate] returns. It means that the configuration is
-// invalid on any host.
+// ErrConfig is wrapped by every error that [Config.Validate] returns. It means that the settings themselves
+// are invalid, regardless of the host's state.
 var ErrConfig = errors.New("configuration")
 
 var nodeName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
@@ -372,9 +374,9 @@ func (c Config) validateDatabases() (errs []error) {
 // CopyPath returns the default path of the replica of a database, used if none is configured.
 func (c Config) CopyPath(name string) string { return c.CopyPlace(name, "") }
 
-// CopyPlace returns the default path of the named database's replica. The file argument is the file name
-// under which the database was registered, and supplies the path's extension. The extension is ".db" if
-// that argument is empty or is not a name that [FileName] could return for the database.
+// CopyPlace returns the default path of the named database's replica. The path gets the extension of file,
+// the file name under which the database was registered. It gets ".db" instead if file is empty, or is not a
+// name that [FileName] could return for this database.
 func (c Config) CopyPlace(name, file string) string {
 	extension, fits := strings.CutPrefix(file, name)
 	if !fits || FileName(name, file) != file {

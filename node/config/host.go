@@ -168,9 +168,10 @@ func realPath(path string, left int) string {
 	return realPath(to, left-1)
 }
 
-// checkDistinct rejects two databases that are the same file, either through links or because the watched
-// directory also contains the file under another name. [Config.Validate] handles identical paths. If the
-// data directory already has state for both databases, checkDistinct returns a warning instead of an error.
+// checkDistinct rejects a file that would be replicated under two database names. That happens if two paths
+// are links to one file, or if a scan of DBDir would find the file under another name. [Config.Validate]
+// handles identical paths. If the data directory already has state for both names, checkDistinct returns a
+// warning instead of an error.
 func (c Config) checkDistinct() (doubled []string, err error) {
 	var errs []error
 	refuse := func(one, other, why string) {
@@ -199,10 +200,12 @@ func (c Config) checkDistinct() (doubled []string, err error) {
 }
 
 // CheckFolders returns an error for each new database whose parent directory does not exist, since its path
-// is probably wrong. It skips nodes that have peers and databases that already have state, because the
+// is probably wrong. [Config.Check] does not call it, so that a configuration can be checked before the
+// directories exist.
+//
+// It checks nothing if the node has peers, and skips databases that already have state, because the
 // directories of replicas are created automatically. It also skips directories that it lacks permission to
-// inspect. [Config.Check] does not call it, so that a configuration can be checked before the directories
-// exist.
+// inspect.
 func (c Config) CheckFolders() error {
 	var errs []error
 	for _, db := range c.Databases {

@@ -28,7 +28,8 @@ func NeedRestart(have, next Config) (names []string) {
 	return slices.Compact(names) // adjacent fields may share a flag
 }
 
-// flagNames maps a field to its flags where flagOf cannot derive them from the field's name.
+// flagNames holds the flag names of the Config fields for which flagOf cannot derive them from the field's
+// name.
 var flagNames = map[string]string{
 	"Hooks":             "on-promote, on-demote, on-primary-change, hook-timeout or hook-failure",
 	"Proxies":           "proxy",

@@ -7,8 +7,9 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 )
 
-// SettleWitness sets Witness if the data directory belongs to a witness. For a witness it also clears the
-// archive, NATS, guard and audit settings, so that all hosts can share one configuration file.
+// SettleWitness returns a copy of the configuration with Witness set if the data directory belongs to a
+// witness. For a witness, it also clears the archive, NATS and guard settings and disables audits. A witness
+// can therefore use the same archive and NATS settings as the other hosts.
 func (c Config) SettleWitness() (Config, error) {
 	is, err := cluster.IsWitness(c.DataDir)
 	if err != nil {
