@@ -11,7 +11,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
-// RPC methods. Versions without "lsnode restart-app" respond with [rpc.CodeUnknownMethod].
+// RPC methods for "lsnode restart-app". Versions of lsnode without that command respond with
+// [rpc.CodeUnknownMethod].
 const (
 	methodLock    = "app.lock"
 	methodCheck   = "app.check"
@@ -19,12 +20,12 @@ const (
 	methodStatus  = "app.status"
 )
 
-// Deployer connects rollouts (package rollout) to the cluster: it sends their requests to other nodes, and
-// serves the requests of rollouts that run elsewhere.
+// Deployer connects rolling application restarts (package rollout) to the cluster. It sends the requests of a
+// restart that this node coordinates, and serves the requests of other coordinators.
 type Deployer struct {
 	app     *Supervisor
 	proxies *Proxies
-	lock    rollout.Lock // used while this node is primary
+	lock    rollout.Lock // allows one rolling restart at a time in the cluster; used while this node is primary
 }
 
 var _ rollout.Cluster = (*Deployer)(nil)
@@ -32,8 +33,8 @@ var _ rollout.Cluster = (*Deployer)(nil)
 // NewDeployer returns the Deployer of the node that a and p belong to.
 func NewDeployer(a *Supervisor, p *Proxies) *Deployer { return &Deployer{app: a, proxies: p} }
 
-// reply is the response to methodLock and methodCheck. A refusal is part of the response, so that its text
-// reaches the user without the details of the call.
+// reply is the response to methodLock and methodCheck. A refusal is sent as a field rather than as an RPC
+// error, so that the user sees its text without RPC details.
 type reply struct {
 	HasApplication bool   `json:"hasApplication,omitempty"`
 	Refusal        string `json:"refusal,omitempty"`
@@ -109,7 +110,7 @@ func (d *Deployer) Check(ctx context.Context, node string) (bool, error) {
 	return d.ask(ctx, node, methodCheck, struct{}{})
 }
 
-// ask calls a method whose response is a reply.
+// ask calls methodLock or methodCheck on a node, and converts a refusal in the reply to an error.
 func (d *Deployer) ask(ctx context.Context, node, method string, req any) (hasApplication bool, err error) {
 	var r reply
 	switch err := d.app.Cluster.Call(ctx, node, method, req, &r); {
@@ -123,8 +124,8 @@ func (d *Deployer) ask(ctx context.Context, node, method string, req any) (hasAp
 	return r.HasApplication, nil
 }
 
-// Restart implements [rollout.Cluster]. It gives up if the node dies, since the connection to a dead host may
-// stay open, or if this node stops.
+// Restart implements [rollout.Cluster]. It gives up if this node stops or the target node is reported dead,
+// because a connection to a dead host may stay open indefinitely.
 func (d *Deployer) Restart(ctx context.Context, node string, req rollout.Restart) (result rollout.Result, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -15,7 +15,8 @@ import (
 const (
 	// probeTimeout limits one health check request.
 	probeTimeout = 10 * time.Second
-	// The interval between health checks grows with the age of the run, within these limits.
+	// The interval between health checks grows with the time since the application started, within these
+	// limits.
 	minProbeInterval = 20 * time.Millisecond
 	maxProbeInterval = time.Second
 	// settleTime is how long a restarted application must stay up after it has become healthy. It catches an
@@ -62,7 +63,7 @@ func (h healthCheck) probe(ctx context.Context) error {
 	return nil
 }
 
-// health is the result of the health checks of one run.
+// health is the result of the health checks of one run of the application, that is, of one process.
 type health struct {
 	run   uint64    // the [child.State.Run] that was checked
 	since time.Time // when the run became healthy; zero if it has not
@@ -92,7 +93,8 @@ func (a *Supervisor) watchHealth(ctx context.Context) {
 	}
 }
 
-// checkRun blocks until the run that s describes is healthy, or has ended. It confirms a run that is on trial.
+// checkRun polls the application process that s describes until it is healthy or has exited. If the process
+// is on trial (started by "lsnode restart-app") and stays up for settleTime more, checkRun confirms it.
 func (a *Supervisor) checkRun(ctx context.Context, s child.State) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -110,7 +112,8 @@ func (a *Supervisor) checkRun(ctx context.Context, s child.State) {
 		}
 	}()
 	check := healthCheckOf(*a.settings.Load())
-	// With plain --exec, the application gets no requests that the operator has not asked for.
+	// Probe only during a restart, with --exec-supervise, or with a configured health URL. With plain --exec,
+	// the application must not get requests that the operator did not ask for.
 	for s.Trial || a.Config.ExecSupervise || check.url != "" && !check.anyResponse {
 		err := a.probe(ctx, check)
 		if ctx.Err() != nil {
@@ -128,8 +131,8 @@ func (a *Supervisor) checkRun(ctx context.Context, s child.State) {
 	}
 }
 
-// probe checks the application once. If its address is unknown, the application counts as healthy when it has
-// stayed up for settleTime without being in "lsnode once".
+// probe checks the application's health once. Without a URL to check, it waits for settleTime instead. It
+// then returns errInOnce if the application was in a "lsnode once" call during that time, and nil otherwise.
 func (a *Supervisor) probe(ctx context.Context, check healthCheck) error {
 	if check.url != "" {
 		return check.probe(ctx)

@@ -59,8 +59,8 @@ type Runner struct {
 	last  Kind          // Promote or Demote, whichever was queued last; guarded by mu
 }
 
-// New returns a runner, or nil if no command is configured. If the marker file shows that the previous
-// process ended before its demote hook had finished, New queues the given demote event.
+// New returns a runner, or nil if no command is configured. If the marker file exists, the previous process
+// exited after a promotion without completing its demote hook. New then queues the given demote event.
 func New(config Config, demote Event) (*Runner, error) {
 	some := false
 	for _, command := range config.Commands {

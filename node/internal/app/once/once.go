@@ -64,7 +64,7 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 	first, _ := h.State().Task(req.ID)
 	seen, last := first.Attempt, ""
 	if h.State().TaskRuns(first) {
-		seen-- // Do not count the running attempt as already ended, so that its failure also fails this request.
+		seen-- // The running attempt has not ended, so exclude it from seen. If it fails, this request then fails too.
 	}
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -146,8 +146,8 @@ func awaitReplicas(ctx context.Context, h Host, req api.Once, report func(api.On
 	return report(api.OnceStep{Step: api.OnceDone, Text: why, Bookmarks: t.After})
 }
 
-// failedStep returns the message that tells the client that the command failed, and to which point the
-// databases can be rolled back.
+// failedStep returns the message that tells the client that the command failed. It includes the point to
+// which the databases can be rolled back.
 func failedStep(h Host, req api.Once, why string) api.OnceStep {
 	t, _ := h.State().Task(req.ID)
 	return withRollbackPoint(api.OnceStep{Step: api.OnceFailed, Text: why}, t)
@@ -255,9 +255,10 @@ func (r *attempt) recordInterrupted(ctx context.Context, task state.Task) error 
 }
 
 // archiveBefore waits until the databases' current content is archived, so that a rollback can undo the
-// command. note is a warning for the user if archiving failed or there is no archive. The boolean reports
-// whether to offer a rollback: it is false if there is no archive or no database exists yet, but true if
-// archiving merely failed.
+// command. note is a warning for the user if archiving failed or there is no archive.
+//
+// archived reports whether to offer a rollback. It is false if there is no archive or no database exists yet.
+// It is true even if archiving failed or timed out.
 func (r *attempt) archiveBefore(ctx context.Context, before map[string]string) (note string, archived bool) {
 	ctx, cancel := context.WithTimeout(ctx, archiveTimeout)
 	defer cancel()

@@ -21,7 +21,7 @@ type fakeCluster struct {
 	mu      sync.Mutex
 	state   *state.State
 	changed chan struct{}
-	over    chan struct{} // Closed when the primary changes.
+	over    chan struct{} // Closed and replaced when the primary changes.
 	content map[string]walstream.TXID
 	old     bool // If true, BeginTask fails as if a cluster member were too old to support "lsnode once".
 

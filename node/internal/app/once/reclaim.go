@@ -17,8 +17,8 @@ import (
 const EnvApplication = "LSNODE_UNDER_EXEC"
 
 const (
-	// reclaimDelay is how long a request waits for the primary's host to run the command before it reclaims
-	// the primary role.
+	// reclaimDelay is how long a request waits for the primary's host to run the command. After that, a node
+	// that was primary until its restart may take the role back (see mayReclaim).
 	reclaimDelay = 5 * time.Second
 	// reclaimTimeout limits the switchover.
 	reclaimTimeout = 30 * time.Second
@@ -35,12 +35,13 @@ type Reclaimer interface {
 	Reclaim(ctx context.Context) error
 }
 
-// mayReclaim reports whether a request may move the primary role to this node in order to run its command.
+// mayReclaim reports whether a "lsnode once" request may move the primary role to this node in order to run
+// its command.
 //
 // Restarting lsnode on the primary's host with a new release hands the role to a host with the old release,
-// where the new migration would never run. Release IDs are unordered, though, so a host with a stale release
-// looks the same as one with a new release. The rule therefore covers only a node that was primary until it
-// stopped, in a cluster where nothing has been deployed since.
+// where the new migration would never run. But release IDs are unordered, so a stale release looks the same
+// as a new one. To be safe, only a node that was primary until it stopped may reclaim the role, and only if
+// no task has started since.
 func mayReclaim(s *state.State, req api.Once, successor uint64, eligible bool) bool {
 	_, tried := s.Task(req.ID)
 	begunSince := slices.ContainsFunc(s.Tasks, func(t state.Task) bool { return t.Epoch >= successor })
@@ -48,13 +49,13 @@ func mayReclaim(s *state.State, req api.Once, successor uint64, eligible bool) b
 		!begunSince
 }
 
-// reclaimWatch applies mayReclaim to one waiting request.
+// reclaimWatch tracks how long mayReclaim has been true for one waiting request.
 type reclaimWatch struct {
-	since time.Time // when the conditions began to hold; zero if they do not
+	since time.Time // when mayReclaim became true; zero while it is false
 }
 
-// step requests the switchover if the conditions have held for reclaimDelay. It returns an error only if
-// report fails: after a failed switchover, the request keeps waiting.
+// step requests a switchover to this node once mayReclaim has been true for reclaimDelay. It returns an error
+// only if report fails. After a failed switchover, the request keeps waiting.
 func (w *reclaimWatch) step(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error) error {
 	r, ok := h.(Reclaimer)
 	if _, primary := h.Names(); !ok || primary == "" || !mayReclaim(h.State(), req, r.Successor(), r.Eligible()) {
@@ -82,7 +83,8 @@ func (w *reclaimWatch) step(ctx context.Context, h Host, req api.Once, report fu
 	return nil
 }
 
-// handoverRecord is the content of the file in which a node notes that it handed over when it stopped.
+// handoverRecord is the content of handover.json, which a primary writes if it hands its role to another node
+// at shutdown.
 type handoverRecord struct {
 	Version   int    `json:"version"`
 	Cluster   string `json:"cluster"`
@@ -91,8 +93,8 @@ type handoverRecord struct {
 
 func handoverPath(dataDir string) string { return filepath.Join(dataDir, "handover.json") }
 
-// RecordHandover notes in the data directory that the node is stopping and has handed over to the primary of
-// the given epoch.
+// RecordHandover records in the data directory that this node has handed the primary role over at shutdown.
+// successor is the new primary's epoch.
 func RecordHandover(dataDir, cluster string, successor uint64) error {
 	return durable.WriteJSON(handoverPath(dataDir), handoverRecord{Version: 1, Cluster: cluster, Successor: successor}, 0o600)
 }
@@ -107,5 +109,6 @@ func ReadHandover(dataDir, cluster string) (successor uint64) {
 	return r.Successor
 }
 
-// ForgetHandover deletes the record, so that the node reclaims the role at most once, even across restarts.
+// ForgetHandover deletes the file written by RecordHandover, so that the node reclaims the primary role at
+// most once, even across restarts.
 func ForgetHandover(dataDir string) error { return durable.Remove(handoverPath(dataDir)) }

@@ -11,7 +11,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// restarted is node "a", which has handed over to "b" by stopping.
+// restarted is a fake Reclaimer: node "a", which handed the primary role to "b" at shutdown and has started
+// again.
 type restarted struct {
 	node
 	t          *testing.T

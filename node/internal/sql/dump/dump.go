@@ -130,12 +130,14 @@ func (d *dumper) tables(tables []object) error {
 	return nil
 }
 
-// autoincrement matches the keyword in SQL from which quoted text and comments have been removed.
+// autoincrement matches the AUTOINCREMENT keyword. Remove quoted text and comments from the SQL before
+// matching.
 var autoincrement = regexp.MustCompile(`(?i)\bAUTOINCREMENT\b`)
 
 // internalTables writes the AUTOINCREMENT counters and the query planner's statistics.
 func (d *dumper) internalTables(tables []object) error {
-	// sqlite_sequence outlives the last table with AUTOINCREMENT, but exists after loading only if one is left.
+	// SQLite keeps the sqlite_sequence table after the last AUTOINCREMENT table is dropped. Loading the dump
+	// creates sqlite_sequence only if an AUTOINCREMENT table remains, so write its rows only in that case.
 	if slices.ContainsFunc(tables, func(t object) bool {
 		return !t.virtual && autoincrement.MatchString(quotedOrComment.ReplaceAllString(t.sql, " "))
 	}) {
@@ -181,10 +183,10 @@ func (d *dumper) rows(table string) error {
 // maxColumns is SQLite's default limit on the columns of a table, a result or an INSERT.
 const maxColumns = 2000
 
-// storedColumns returns the quoted names of the columns to dump: the rowid if no column is an alias for it,
-// and all columns that are not generated.
+// storedColumns returns the quoted names of the table's columns, omitting generated ones. It puts the rowid
+// first if the table has a rowid that no column aliases, unless no name or room is left for it.
 func (d *dumper) storedColumns(table string) ([]string, error) {
-	const nameField, keyField, hiddenField = 1, 5, 6 // of PRAGMA table_xinfo
+	const nameField, keyField, hiddenField = 1, 5, 6 // column indexes in the result of PRAGMA table_xinfo
 	info, err := d.all("PRAGMA main.table_xinfo(" + quoteName(table) + ")")
 	if err != nil {
 		return nil, err
@@ -222,7 +224,7 @@ func (d *dumper) hasSeparateRowid(table string) (bool, error) {
 		return false, err
 	}
 	// A primary key has an index unless it is an alias for the rowid.
-	const originField = 3 // of PRAGMA index_list
+	const originField = 3 // column index in the result of PRAGMA index_list
 	indexes, err := d.all("PRAGMA main.index_list(" + quoteName(table) + ")")
 	return slices.ContainsFunc(indexes, func(index []any) bool { return text(index[originField]) == "pk" }), err
 }

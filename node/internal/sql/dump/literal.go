@@ -48,9 +48,10 @@ func appendValue(to []byte, v any) []byte {
 	return append(to, "NULL"...)
 }
 
-// appendReal appends a real. SQLite's parser does not always round correctly, so the shortest
-// representation can load as a neighboring value. Two more digits than the usual 17 prevent that, except
-// for very small and very large magnitudes. Those are scaled by a power of two, which is exact.
+// appendReal appends an SQL expression for the floating-point value f. SQLite's parser does not always round
+// correctly, so the shortest representation can load as a neighboring value. Writing 19 digits instead of the
+// usual 17 prevents that, except for very small and very large magnitudes. Those are scaled by a power of
+// two, which is exact.
 func appendReal(to []byte, f float64) []byte {
 	const digits, scale = 19, 1 << 62
 	switch size := math.Abs(f); {

@@ -80,7 +80,8 @@ func badCondition(step int) error {
 		Message: fmt.Sprintf("the condition of step %d is unknown, is nested too deeply, or refers to a later step", step)}
 }
 
-// sequence runs the statements of a script until one fails. It returns their results if q.WantRows is set.
+// sequence runs the statements of a script until one fails. If q.WantRows is set, it returns a result for
+// each statement that ran, and reports a failed statement in those results.
 func (r *request) sequence(q *hrana.Request) (any, error) {
 	sql, err := r.text(q.SQL, q.SQLID)
 	if err != nil {

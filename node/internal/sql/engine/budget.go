@@ -56,8 +56,8 @@ func (r *reservation) await(ctx context.Context, n int, timeout time.Duration) b
 	}
 }
 
-// reserve takes at least n bytes from the budget and returns nil, or returns a channel that is closed when it
-// is worth trying again.
+// reserve tries to take at least n bytes from the budget, and returns nil on success. Otherwise it returns a
+// channel that is closed when another response releases its bytes.
 func (r *reservation) reserve(n int) <-chan struct{} {
 	n = max(n, freeResponse)
 	b := r.budget

@@ -20,12 +20,13 @@ import (
 type conn struct {
 	c        *C.struct_connection
 	path     string
-	files    fileIDs // the files that were at path when the connection was opened
+	files    fileIDs // identifies the database, -wal and -shm files that were at path when the connection was opened
 	readonly bool    // opened without write access
 
 	cache    map[string]*stmt // keyed by SQL text
 	settings settings         // the settings that are in effect
-	// schemaChecked is set once the cached schema has been compared with the file for the current client.
+	// schemaChecked is set once checkSchema has refreshed SQLite's cached schema. It is cleared when another
+	// client gets the connection.
 	schemaChecked bool
 	// discard is set if the connection must not be reused. The pool may set it while a request is running.
 	discard   atomic.Bool
@@ -62,8 +63,8 @@ func (c *conn) close() {
 	c.c, c.cache = nil, nil
 }
 
-// fail returns the error for a call that returned rc. After an error that concerns the file or the
-// connection rather than the statement, the connection is not reused.
+// fail returns the error for an SQLite call that returned the result code rc. If the error concerns the file
+// or the connection rather than the statement, fail marks the connection so that it is not reused.
 func (c *conn) fail(rc C.int) error {
 	e := &sqliteError{code: int(rc), message: "out of memory"}
 	if c.c.db != nil && rc != codeNoMem {
@@ -101,8 +102,8 @@ func (c *conn) hasTemp() bool    { return c.c.has_temp != 0 }
 // writing reports whether the connection holds SQLite's write lock.
 func (c *conn) writing() bool { return c.c.writing != 0 }
 
-// fenced reports whether a writable connection has found the file closed to writes. Such a connection stays
-// read-only after the fence is removed.
+// fenced reports whether the connection was opened for writing but found the file fenced (marked read-only by
+// the node). The connection then stays read-only, even after the fence is removed.
 func (c *conn) fenced() bool { return !c.readonly && C.connection_read_only(c.c) != 0 }
 
 // takeCommits returns the number of commits since the last call. The node confirms only these, so none may be
@@ -139,10 +140,12 @@ func (c *conn) total() int64 { return int64(c.c.total + c.c.total_offset) }
 // changes returns the number of rows changed by the connection's last INSERT, UPDATE or DELETE.
 func (c *conn) changes() int64 { return int64(c.c.changes) }
 
-// ownChanges records that the client has run a statement that sets SQLite's changes() counter, even if to zero.
+// ownChanges makes changes() report this connection's own count from now on, instead of the count restored
+// from the client's session. Call it after an INSERT, UPDATE or DELETE, even if no row changed.
 func (c *conn) ownChanges() { c.c.inherit_changes = 0 }
 
-// restore replaces the state that the previous client left with the given session.
+// restore loads a client's session (counters and pragma settings) into the connection, replacing the previous
+// client's.
 func (c *conn) restore(s session) error {
 	c.schemaChecked = false
 	C.connection_begin_client(c.c, C.int64_t(s.rowID), C.int64_t(s.changes), C.int64_t(s.total))
@@ -150,7 +153,9 @@ func (c *conn) restore(s session) error {
 		return nil
 	}
 	_, deferred := s.settings[deferForeignKeys]
-	if deferred { // SQLite turns this setting off when a transaction ends, including that of the check.
+	// Check the schema before setting defer_foreign_keys. The check runs a transaction, whose end resets the
+	// pragma.
+	if deferred {
 		c.checkSchema()
 	}
 	for _, known := range knownSettings {
@@ -186,8 +191,8 @@ func (c *conn) save() (counters, settings) {
 	return c.counters(), c.settings
 }
 
-// noteSetting records the setting that the statement prepared last has changed, if any. SQLite applies these
-// pragmas when it compiles them.
+// noteSetting updates c.settings if the most recently prepared statement was a pragma that changes a setting.
+// SQLite applies these pragmas when it compiles them, not when it runs them.
 func (c *conn) noteSetting() {
 	if c.c.setting < 0 {
 		return
@@ -209,13 +214,13 @@ func (c *conn) setBusyTimeout(value string) {
 	c.c.busy_ms = C.int(parseBusyTimeout(value).Milliseconds())
 }
 
-// limit interrupts statements that are still running after d, until unlimit is called. waited is deducted
-// from the busy timeout.
+// limit interrupts statements that are still running after d, until unlimit is called. waited is the time
+// already spent in the write queue, and is deducted from the busy timeout.
 func (c *conn) limit(d, waited time.Duration) {
 	C.connection_limit(c.c, C.int64_t(d.Milliseconds()+1), C.int(waited.Milliseconds()))
 }
 
-// unlimit removes the limit and reports whether it was exceeded.
+// unlimit removes the time limit set by limit, and reports whether it was exceeded.
 func (c *conn) unlimit() (expired bool) {
 	c.c.deadline, c.c.waited_ms = 0, 0
 	return c.c.expired != 0
@@ -260,7 +265,8 @@ func compiledWith(option string) bool {
 // defaultBusyTimeout is how long a statement waits for a lock unless the client sets busy_timeout.
 const defaultBusyTimeout = C.DEFAULT_BUSY_MS * time.Millisecond
 
-// knownSettings is the table of settings in authorize.c.
+// knownSettings lists the per-connection pragmas that a client may set, with their initial values. It is read
+// from the table in authorize.c.
 var knownSettings = func() (all []setting) {
 	for s := C.setting_at(0); s.name != nil; s = C.setting_at(C.int(len(all))) {
 		all = append(all, setting{name: C.GoString(s.name), initial: C.GoString(s.initial)})

@@ -10,7 +10,8 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// Cursor receives the response to a cursor request if its rows can be sent as they are produced.
+// Cursor is the destination of a streamed response: a dump, or a cursor request whose rows are sent as they
+// are produced.
 type Cursor interface {
 	// Stream is called at most once, and returns the destination of the whole response. A Write may block until
 	// the client reads.
@@ -76,9 +77,9 @@ func (c *cursor) flush() error {
 // errStalled aborts a statement whose time ran out while the client was not reading its rows.
 var errStalled = &sqliteError{code: codeInterrupt, message: "interrupted while waiting for the client to read"}
 
-// flushRows sends the lines that a streaming cursor has collected, if there are enough. If the client blocks
-// that until the deadline, flushRows ends the transaction of s, which would otherwise block writers or keep the
-// WAL from being reset.
+// flushRows sends a streaming cursor's buffered lines once they reach flushSize. If the client has not read
+// them by the deadline, flushRows resets s, rolls back any open transaction and returns errStalled. Otherwise
+// a stalled client could block writers or keep the WAL from being reset.
 func (r *request) flushRows(s *stmt, deadline time.Time) error {
 	if !r.cursor.streaming() || r.cursor.buffer.Len() < flushSize {
 		return nil
@@ -102,8 +103,9 @@ func (r *request) flushRows(s *stmt, deadline time.Time) error {
 	return err
 }
 
-// canStream reports whether p is a batch of queries that only read. Such a batch commits nothing and
-// leaves the stream as it is, so its baton can be sent before its rows.
+// canStream reports whether the rows of p can be sent as they are produced, which requires a single batch of
+// read-only queries. The response starts with the baton (the token that carries the stream's state), so the
+// batch must not change that state.
 func (r *request) canStream(p *hrana.Pipeline) bool {
 	if len(p.Requests) != 1 || p.Requests[0].Batch == nil || r.lost != nil {
 		return false
@@ -128,8 +130,8 @@ func (r *request) canStream(p *hrana.Pipeline) bool {
 	return true
 }
 
-// streamCursor writes the response to a cursor request as its rows are produced, with no size limit, and puts
-// the stream back. It returns errBusy if maxCursors cursors are already streaming.
+// streamCursor writes the response to a cursor request as its rows are produced, with no size limit. It then
+// returns the client's stream to the server. It returns errBusy if maxCursors cursors are already streaming.
 func (r *request) streamCursor(p *hrana.Pipeline, rows Cursor) error {
 	s := r.server
 	if !r.trySlot(s.cursors) {
@@ -158,8 +160,9 @@ func (r *request) streamCursor(p *hrana.Pipeline, rows Cursor) error {
 	return nil
 }
 
-// markStreaming makes requests for a retained stream wait until done is called. A client that has read the
-// baton may send its next request before the cursor has ended.
+// markStreaming makes new requests for the stream with the given ID wait until done is called. A cursor
+// response starts with the baton, so the client can send its next request while the cursor still uses the
+// stream.
 func (s *Server) markStreaming(id string) (done func()) {
 	if id == "" {
 		return func() {}

@@ -36,7 +36,8 @@ func (r *request) guardDrop(s *stmt, run func() error) error {
 	return err
 }
 
-// dropAlone calls run and returns an error if it has changed the rows of another table.
+// dropAlone calls run, which executes the DROP TABLE statement s. It returns an error if the statement may
+// have changed the rows of another table.
 func dropAlone(s *stmt, run func() error) error {
 	c := s.c
 	before := c.total()
@@ -47,7 +48,8 @@ func dropAlone(s *stmt, run func() error) error {
 	if changed == c.changes() { // No foreign key action has changed a row.
 		return nil
 	}
-	// The actions may have changed only the table's own rows, if it refers to itself. Restore it to find out.
+	// Foreign key actions changed rows. If the table refers to itself, these may all be its own rows. Undo the
+	// drop and count its rows to find out.
 	if err := c.exec("ROLLBACK TO lsnode_drop"); err != nil {
 		return err
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/sql/worker"
 )
 
-// streamDump writes the database to rows as SQL text. A dump has the time limit of a read transaction.
-// An error means that nothing was written; a later failure is reported in the text, or by its missing end.
+// streamDump writes the database to rows as SQL text, within the time limit of a read transaction. It returns
+// an error only if nothing was written. After a later failure, the text lacks the final COMMIT.
 func (s *Server) streamDump(ctx context.Context, t worker.Task, rows Cursor) error {
 	r := &request{stream: &stream{path: t.Path}, server: s, ctx: ctx, task: t}
 	if !r.trySlot(s.dumps) {
@@ -21,7 +21,8 @@ func (s *Server) streamDump(ctx context.Context, t worker.Task, rows Cursor) err
 	}
 	defer r.releaseSlot()
 	out := new(deadlineWriter)
-	defer out.pending.Wait() // after the snapshot is released
+	// Deferred first, so that disconnect releases the read snapshot before this waits for a blocked write.
+	defer out.pending.Wait()
 	if err := r.connect(false); err != nil {
 		return err
 	}
@@ -30,7 +31,8 @@ func (s *Server) streamDump(ctx context.Context, t worker.Task, rows Cursor) err
 	out.to, out.deadline = rows.Stream(), start.Add(limit)
 	r.conn.limit(limit, 0)
 	defer r.conn.unlimit()
-	// Write reports a read error in the text. After a write error, nobody is left to report to.
+	// Ignore the error: dump.Write reports a read error in the text, and a write error means that the client
+	// is unreachable.
 	_ = dump.Write(out, func(sql string, row func([]any) error) error {
 		err := r.conn.query(sql, row)
 		if err != nil && time.Since(start) >= limit {

@@ -41,7 +41,7 @@ func isCode(err error, code int) bool {
 	return errors.As(err, &e) && e.code&0xff == code
 }
 
-// Errors for a whole pipeline, which then had no effect.
+// Errors that reject a whole pipeline. The pipeline has had no effect.
 var (
 	errNeedsPrimary = errors.New("the request must run on the primary")
 	errBusy         = errors.New("too many SQL requests are running or waiting on this node, and this one was not run; retry it")
@@ -83,7 +83,8 @@ func buildHint(message string, compiled func(option string) bool) string {
 	return ""
 }
 
-// clientError converts err to the protocol error that is sent to the client, and counts its size.
+// clientError converts err to the protocol error that is sent to the client. A long message counts against
+// the response's size limit, and is replaced if it does not fit.
 func (r *request) clientError(err error) *hrana.Error {
 	var (
 		e      *hrana.Error

@@ -54,8 +54,8 @@ func (r *request) execute(q *hrana.Stmt) (*hrana.StmtResult, error) {
 	}
 	result, err := r.run(s, q, out)
 	if isCode(err, codeError) && cached && r.conn != nil && !r.task.Primary && r.canMove() {
-		// SQLite recompiles a cached statement after a schema change. If that is what failed, the primary may have a
-		// newer schema.
+		// SQLite recompiles a cached statement after a schema change, and that may be what failed. If the SQL
+		// no longer compiles here, forward it to the primary, which may have a newer schema.
 		again, err := r.conn.prepareSingle(sql)
 		if err != nil {
 			return nil, errNeedsPrimary
@@ -65,8 +65,8 @@ func (r *request) execute(q *hrana.Stmt) (*hrana.StmtResult, error) {
 	return result, err
 }
 
-// endsLostTransaction handles a statement that acknowledges the loss of the stream's transaction. It reports
-// whether nothing is left to do for the statement.
+// endsLostTransaction clears the stream's lost-transaction error if c acknowledges the loss, as ROLLBACK
+// does. It returns true if the statement is then complete and must not be passed to SQLite.
 func (r *request) endsLostTransaction(c control) bool {
 	switch {
 	case r.lost == nil:
@@ -80,8 +80,9 @@ func (r *request) endsLostTransaction(c control) bool {
 	return false
 }
 
-// beforeStatement gives the stream a connection for the first statement in sql. If the keywords show that the
-// statement writes, it is forwarded or queued first, so that a waiting writer need not hold a connection.
+// beforeStatement gives the stream a connection for the first statement in sql. If the statement's keywords
+// show that it writes, beforeWrite runs first, so that a writer need not hold a connection while it waits in
+// the queue.
 func (r *request) beforeStatement(sql string) error {
 	r.waited = 0
 	r.yieldTurn()
@@ -99,7 +100,8 @@ func (r *request) beforeStatement(sql string) error {
 	return r.connect(!r.readOnlyTxn && !r.cursor.streaming())
 }
 
-// beforeWrite returns nil when a statement that writes may run.
+// beforeWrite blocks until it is the stream's turn to write. It returns an error if the write must be
+// rejected, or forwarded to the primary (errNeedsPrimary).
 func (r *request) beforeWrite() error {
 	switch {
 	case r.lost != nil:
@@ -166,7 +168,8 @@ func (r *request) run(s *stmt, q *hrana.Stmt, out output) (*hrana.StmtResult, er
 	return result, nil
 }
 
-// ready does everything that must succeed before s may take effect.
+// ready does the work that must succeed before s runs. It waits for the turn to write if s writes, binds the
+// arguments, and reserves room in the response for the column names.
 func (r *request) ready(s *stmt, q *hrana.Stmt, write bool, out output) error {
 	if write {
 		if err := r.beforeWrite(); err != nil {

@@ -14,8 +14,7 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// baseMemory is the memory that the Go runtime may use in addition to the configured limit before it collects
-// garbage more often.
+// baseMemory is added to Limits.Memory to give the Go runtime's soft memory limit.
 const baseMemory = 48 << 20
 
 // handler implements [worker.Handler]. It decodes pipelines, passes them to a Server and encodes the

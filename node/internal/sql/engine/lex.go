@@ -2,8 +2,8 @@ package engine
 
 import "strings"
 
-// kind classifies a statement by its first keywords. Scheduling uses it before a statement is compiled.
-// Access control never does.
+// kind classifies a statement by its first keyword, so that the statement can be scheduled before it is
+// compiled. Access control does not rely on it.
 type kind int
 
 const (

@@ -15,10 +15,10 @@ const (
 	maxTexts    = 100 // SQL texts that one client stream may save with store_sql
 	maxText     = 64 << 10
 	maxRunning  = 16   // reading requests that run concurrently
-	maxWaiting  = 256  // reading requests that wait to run, and writing requests per database
+	maxWaiting  = 256  // readers that may wait for a slot; also the writers that may queue for one database
 	maxWriters  = 1024 // writing requests in all databases
-	maxLarge    = 16   // requests that have had to wait for memory and do not count as running
-	maxOpen     = 100  // connections that streams hold between requests without the write lock
+	maxLarge    = 16   // readers that may give up their maxRunning slot because they have to wait for memory
+	maxOpen     = 100  // connections that idle streams may hold, not counting those with the write lock
 	maxCursors  = 16   // cursor requests that are streaming rows concurrently
 	maxDumps    = 8    // dumps that are streaming concurrently
 	maxStreams  = 1000
@@ -35,18 +35,19 @@ const (
 
 // Parameters of the memory budget for responses.
 const (
-	// budgetShare divides Limits.Memory to give the budget. A response is counted by its encoded size, but is also
-	// in memory as values, and as garbage for a while afterwards.
+	// The budget for responses is Limits.Memory / budgetShare. It is only a fraction because the budget counts
+	// a response's encoded size, while the response also occupies memory as Go values and later as garbage.
 	budgetShare = 4
 	// freeResponse is the size up to which a response needs no reservation, so that small requests never wait.
 	freeResponse = 16 << 10
 	// resultSize is the size of a result without columns and rows, or of a short error.
 	resultSize = 256
-	// memoryWait is how long a request waits for other responses to be sent.
+	// memoryWait is the longest that a request waits for other responses to release memory.
 	memoryWait = 10 * time.Second
 )
 
-// budgetFor returns the size of the budget for responses. Stored SQL gets the same amount.
+// budgetFor returns how many bytes all responses together may use. SQL saved with store_sql has a separate
+// limit of the same size.
 func budgetFor(t worker.Task) int {
 	if t.Limits.Memory <= 0 {
 		return math.MaxInt / budgetShare

@@ -45,7 +45,8 @@ func TestWaitingWriters(t *testing.T) {
 	}
 }
 
-// A drain lets the open transaction finish, and leaves queued writers to the next primary.
+// While the server drains before a switchover, the open transaction may finish. A queued writer gets
+// errNeedsPrimary, so that it runs on the next primary.
 func TestDrainWithQueuedWriter(t *testing.T) {
 	c := newClient(t)
 	c.task.Time = time.Minute
@@ -65,7 +66,8 @@ func TestDrainWithQueuedWriter(t *testing.T) {
 	<-result
 }
 
-// When too many transactions are open, the longest idle reader loses its own, and writers are not affected.
+// When too many transactions are open, the reader that has been idle longest loses its transaction. A writer
+// can still commit.
 func TestIdleReaders(t *testing.T) {
 	c := newClient(t)
 	var readers []*client
@@ -134,7 +136,7 @@ func TestMemoryBudget(t *testing.T) {
 	}
 }
 
-// Empty results, column names and errors count as well.
+// The limits on a response also cover empty results, column names and error messages, not just rows.
 func TestResponseWithoutRows(t *testing.T) {
 	c := newClient(t)
 	c.task.Limits.Memory = 32 << 20

@@ -44,9 +44,10 @@ func Main() error {
 	return nil
 }
 
-// limitProcessors avoids waking a second thread for each short query, which costs more than the query. On a host
-// with two cores, the node needs the other core to serve those queries anyway. Long statements still run in
-// parallel, because a thread that is inside SQLite gives up its processor.
+// limitProcessors lowers GOMAXPROCS, because waking a second thread for a short query costs more than the
+// query. With at most two cores it is fixed at 1, since the node process needs the other core. With more, it
+// adapts to the load. Long statements still run in parallel, because a thread inside a cgo call releases its
+// Go processor.
 func limitProcessors() {
 	if runtime.GOMAXPROCS(0) <= 2 {
 		runtime.GOMAXPROCS(1)

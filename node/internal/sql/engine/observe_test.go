@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// A request never relies on an observation of the files that predates its arrival.
+// pool.observe shares one stat result among requests that arrived together. A request that arrives later gets
+// a fresh result, and so notices a replaced file.
 func TestObservationIsNotOlderThanRequest(t *testing.T) {
 	var p pool
 	path := filepath.Join(t.TempDir(), "app.db")

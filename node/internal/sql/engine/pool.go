@@ -28,8 +28,8 @@ func statFiles(path string) fileIDs {
 }
 
 // pool keeps SQLite connections open between requests, because opening one parses the whole schema. An idle
-// connection has no transaction, so it blocks neither writers nor checkpoints. It is closed after maxIdleTime,
-// and is never reused once other files are at its path.
+// connection has no transaction, so it blocks neither writers nor checkpoints. It is closed after
+// maxIdleTime, and is not reused if the database's files have been replaced.
 //
 // A pool is safe for concurrent use.
 type pool struct {
@@ -50,29 +50,31 @@ func (p *pool) setMemory(bytes int64) {
 	}
 }
 
-// observation records which files were at a path after the requests up to an arrival number were received.
+// observation is a cached result of statFiles(path). It is valid for requests whose Task.Arrival is at most
+// arrival, because they were received before the files were checked.
 type observation struct {
 	path    string
 	files   fileIDs
 	arrival uint64
 }
 
-// observe returns the files that were at path at some time after a request arrived. Requests that arrived
-// together share one observation, because its three system calls cost almost as much as a point read. An
-// arrival of zero always gets a new observation.
+// observe returns the identities of the database files at path, as checked after the request arrived. arrival
+// is the request's Task.Arrival; zero forces a new check. Requests that arrived together share one check,
+// because its three stat calls cost almost as much as a single-row query.
 func (p *pool) observe(path string, arrival uint64) fileIDs {
 	if o := p.observed.Load(); o != nil && arrival != 0 && o.arrival >= arrival && o.path == path {
 		return o.files
 	}
 	o := &observation{path: path, files: statFiles(path), arrival: arrival}
-	if o.files.shm != (fileID{}) { // Otherwise the first connection is about to create the missing files.
+	// Without a -shm file the result is not cached, because the first connection is about to create that file.
+	if o.files.shm != (fileID{}) {
 		p.observed.Store(o)
 	}
 	return o.files
 }
 
-// get returns a connection to the files that are at path, read-only unless write is set. arrival is the request's
-// Task.Arrival, or zero to check the files now.
+// get returns an idle or new connection to the database at path, read-only unless write is set. arrival is
+// the request's Task.Arrival, or zero to force a new check for replaced files.
 func (p *pool) get(path string, write bool, arrival uint64) (*conn, error) {
 	files := p.observe(path, arrival)
 	p.mu.Lock()
@@ -103,8 +105,9 @@ func (p *pool) get(path string, write bool, arrival uint64) (*conn, error) {
 	return c, nil
 }
 
-// sharesOldIndex reports whether a connection still uses the same database file with an earlier -shm file.
-// SQLite shares that file's mapping within a process, so a new connection would not see the current WAL.
+// sharesOldIndex reports whether an open connection uses the same database file as files, but a different
+// -shm file (WAL index). SQLite shares the -shm mapping within a process, so a new connection would get the
+// stale index too.
 func (p *pool) sharesOldIndex(files fileIDs) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -17,7 +17,8 @@ import (
 // another returns a client with a new stream on the same server and database.
 func (c *client) another() *client { return &client{t: c.t, server: c.server, task: c.task} }
 
-// application runs SQL through a connection of its own.
+// application runs statements through a separate connection, as a local application would, and returns that
+// connection.
 func (c *client) application(statements string) *sql.DB {
 	c.t.Helper()
 	db, err := sql.Open("sqlite3", c.task.Path)

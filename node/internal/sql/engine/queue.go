@@ -16,7 +16,8 @@ type writeQueue struct {
 	users int           // requests in the queue, plus the stream that has the turn; guarded by Server.mu
 }
 
-// startsAsWriter reports whether the first statement of p that accesses tables is certain to write.
+// startsAsWriter reports whether p contains a write before its first query, judging by keywords. It returns
+// false on a follower, or if the client lacks write permission.
 func (r *request) startsAsWriter(p *hrana.Pipeline) bool {
 	if !r.task.Primary || !r.task.Write {
 		return false
@@ -32,11 +33,12 @@ func (r *request) startsAsWriter(p *hrana.Pipeline) bool {
 	return false
 }
 
-// schedule blocks until the request may start. It returns errBusy if too many requests are waiting.
+// schedule blocks until the request may start. It returns errBusy if too many requests are waiting, or if the
+// request is canceled while it waits.
 func (r *request) schedule(p *hrana.Pipeline) error {
 	s := r.server
 	switch {
-	case r.inTransaction(): // Other requests may be waiting for this transaction to end.
+	case r.inTransaction(): // Never delay an open transaction: the running requests may be waiting for it to end.
 		return nil
 	case r.startsAsWriter(p):
 		if !r.joinQueue() {
@@ -61,8 +63,8 @@ func (r *request) schedule(p *hrana.Pipeline) error {
 	}
 }
 
-// trySlot exchanges the request's slot, if any, for a slot of the given semaphore, and reports whether one was
-// free.
+// trySlot takes a slot of semaphore without blocking, and reports whether it succeeded. On success it
+// releases the slot that the request held before, if any.
 func (r *request) trySlot(semaphore chan struct{}) bool {
 	select {
 	case semaphore <- struct{}{}:
@@ -81,8 +83,8 @@ func (r *request) releaseSlot() {
 	}
 }
 
-// joinQueue makes the request one of its database's writers instead of a reader, and reports whether there
-// was room. There is always room for a request that continues a transaction.
+// joinQueue adds the request to its database's write queue and releases its reader slot. It returns false if
+// too many writers are queued, unless the request continues a transaction.
 func (r *request) joinQueue() bool {
 	if r.queue != nil {
 		return true
@@ -111,8 +113,8 @@ func (s *Server) leaveQueueLocked(q *writeQueue) {
 	}
 }
 
-// awaitTurn blocks until the stream has its database's turn to write, for at most the busy timeout. If the
-// server starts draining first, a pipeline that has done nothing yet is left to the next primary.
+// awaitTurn blocks until it is the stream's turn to write, for at most the busy timeout. If the server starts
+// draining meanwhile and the pipeline can be repeated on the next primary, it returns errNeedsPrimary.
 func (r *request) awaitTurn() error {
 	if r.turn != nil {
 		return nil

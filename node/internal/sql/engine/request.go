@@ -19,8 +19,8 @@ type request struct {
 	task   worker.Task
 	cursor *cursor // nil unless this is a cursor request
 
-	slot       chan struct{} // the semaphore of which the request holds a slot, or nil
-	queue      *writeQueue   // the queue that the request counts against, or nil
+	slot       chan struct{} // the Server semaphore in which the request holds a slot, or nil
+	queue      *writeQueue   // the write queue that the request has joined, or nil
 	waited     time.Duration // how long the current statement has waited in the queue
 	stopWatch  func()        // stops ctx from interrupting the connection; nil if there is no connection
 	memory     *reservation
@@ -98,19 +98,22 @@ func (r *request) dispatch(q *hrana.Request) (*hrana.Response, error) {
 		Message: fmt.Sprintf("request of type %.40q: the type is unknown, or a required field is missing", q.Type)}
 }
 
-// isAutocommit reports whether the client is told that no transaction is open. That is so after SQLite has
-// rolled one back. A transaction that was lost in any other way appears open until the client ends it.
+// isAutocommit reports whether the client should be told that no transaction is open. A transaction that
+// SQLite itself rolled back counts as ended. One that was lost in another way, such as a timeout, counts as
+// open until the client ends it.
 func (r *request) isAutocommit() bool { return (r.lost == nil || r.rolledBack) && !r.inTransaction() }
 
 // canMove reports whether the pipeline can be abandoned and repeated on the primary.
 func (r *request) canMove() bool { return !r.cannotMove && !r.oldTxn && r.commits == 0 }
 
-// mustForwardWrites reports whether a write abandons the pipeline. The writes of a client without write
-// permission are not forwarded; they get SQLite's read-only error here.
+// mustForwardWrites reports whether a write must abandon the pipeline on this follower, so that the node
+// reruns it on the primary. It is false for a client without write permission, who gets SQLite's read-only
+// error instead.
 func (r *request) mustForwardWrites() bool { return !r.task.Primary && r.task.Write && r.canMove() }
 
-// prepareError returns the error for a statement that could not be prepared. On a follower that is
-// errNeedsPrimary if possible, because the primary may have a newer schema.
+// prepareError returns the error to report for a statement that could not be prepared. On a follower, if the
+// pipeline can be repeated, it returns errNeedsPrimary, because the primary may have a newer schema.
+// Otherwise it returns err.
 func (r *request) prepareError(err error) error {
 	if r.task.Primary || !r.canMove() {
 		return err
@@ -119,8 +122,8 @@ func (r *request) prepareError(err error) error {
 }
 
 // connect gives the stream a connection if it has none. The connection is writable only if the write argument
-// is true, this node is primary, and the client has write permission. An existing connection of the wrong
-// sort is exchanged unless it holds a transaction or temporary objects.
+// is true, this node is primary, and the client has write permission. An existing connection with the wrong
+// access mode is replaced, unless it holds a transaction or temporary objects.
 func (r *request) connect(write bool) error {
 	write = write && r.task.Primary && r.task.Write
 	if r.conn != nil && r.conn.readonly == write && !r.needsConn() {
@@ -130,7 +133,7 @@ func (r *request) connect(write bool) error {
 		return nil
 	}
 	arrival := r.task.Arrival
-	if write { // A writer may have waited in the queue since it arrived.
+	if write { // A writer may have waited long in the queue, so check again whether the files were replaced.
 		arrival = 0
 	}
 	c, err := r.server.pool.get(r.path, write, arrival)
@@ -179,7 +182,8 @@ func (r *request) charge(n int) error {
 	return nil
 }
 
-// addResult reserves memory for a result that the pipeline's length did not announce.
+// addResult reserves memory for the result of one statement of a script. The initial reservation does not
+// cover these results, because the number of statements is not known in advance.
 func (r *request) addResult() error {
 	if r.results++; r.results > r.memory.limit/resultSize {
 		return &hrana.Error{Code: hrana.ResponseTooLarge,

@@ -97,7 +97,7 @@ func (s *Server) Run(ctx context.Context, t worker.Task, p *hrana.Pipeline) (_ *
 // serve runs a pipeline and stores the response in out.
 func (r *request) serve(p *hrana.Pipeline, rows Cursor, out *Outcome) (err error) {
 	s := r.server
-	s.addActive(1) // before the checkout, so that drain always sees an open transaction in one place
+	s.addActive(1) // Count the request before it takes its stream. Otherwise drain could miss the stream's open transaction.
 	defer r.finish()
 	if r.stream, err = s.checkOut(r.ctx, p.Baton, r.task); err != nil {
 		return err
@@ -124,14 +124,15 @@ func (r *request) serve(p *hrana.Pipeline, rows Cursor, out *Outcome) (err error
 		return err
 	}
 	r.unwatch()
-	r.closed = r.closed || r.ctx.Err() != nil // The client will not get the next baton.
+	// Close the stream of a canceled request, because its client will not get the baton needed to continue.
+	r.closed = r.closed || r.ctx.Err() != nil
 	answer.Baton = s.checkIn(r.stream, r.task)
 	out.Answer, out.Entries = answer, r.cursor.entries()
 	return nil
 }
 
-// admit blocks until the request may run, and reserves memory for its results. While the server is draining,
-// a request runs as the primary only if it continues a transaction.
+// admit blocks until the request may run, and reserves memory for its results. While a primary is draining,
+// admit returns errNeedsPrimary unless the request continues a transaction.
 func (r *request) admit(p *hrana.Pipeline) error {
 	if err := r.schedule(p); err != nil {
 		return err
@@ -145,8 +146,9 @@ func (r *request) admit(p *hrana.Pipeline) error {
 	return nil
 }
 
-// undo restores the stream after its pipeline was abandoned, because the node may send the pipeline here again.
-// A transaction that was open before has ended by now, and the baton says enough about it.
+// undo resets the stream to its state before an abandoned pipeline, because the node may send the pipeline
+// here again. A stream that held a connection is dropped instead: its transaction has ended by now, and the
+// client's baton carries the session.
 func (r *request) undo(before stream) {
 	r.disconnect()
 	if before.conn == nil {

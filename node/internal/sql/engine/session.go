@@ -11,8 +11,9 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// session is the state of a client's connection that travels in its baton. Any pooled connection on any node
-// can therefore continue a stream that has no open transaction.
+// session is the state of a client's connection. It is encoded in the baton, the token that the client sends
+// back with its next request. Any connection on any node can therefore continue a stream that has no open
+// transaction.
 type session struct {
 	counters
 	settings    settings
@@ -100,8 +101,8 @@ func (s session) baton(node string, transaction bool) hrana.Baton {
 	return b
 }
 
-// sessionOf returns the session that a baton carries. A client can alter its baton, so sessionOf drops every
-// setting that a pragma could not have produced.
+// sessionOf decodes the session from a baton. A client can alter its baton, so sessionOf drops settings with
+// an unknown name or an invalid value.
 func sessionOf(b hrana.Baton) (s session) {
 	for pair := range strings.SplitSeq(b.State, ",") {
 		key, value, _ := strings.Cut(pair, "=")
@@ -112,7 +113,7 @@ func sessionOf(b hrana.Baton) (s session) {
 			s.changes = parseCount(value)
 		case keyTotal:
 			s.total = parseCount(value)
-		case foreignKeys: // Off is recorded in b.NoKeys, which released versions understand.
+		case foreignKeys: // This key only means "on". "Off" is read from b.NoKeys below, the field that older releases use.
 			s.settings = s.settings.with(foreignKeys, "1")
 		default:
 			i := slices.IndexFunc(knownSettings, func(known setting) bool { return known.name == key })

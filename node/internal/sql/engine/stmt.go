@@ -30,14 +30,15 @@ type stmt struct {
 	paramCount int
 
 	cols    []hrana.Col // shared with responses, so it is replaced rather than modified
-	version C.int       // the number of recompilations that cols reflects
+	version C.int       // how often SQLite had recompiled the statement when cols was read
 	key     string      // the statement's key in the connection's cache; empty if it is not cached
 
-	// For DROP TABLE: the table, and another table whose rows dropping it may change.
+	// For DROP TABLE, dropped names the table. alsoWrites names another table whose rows the drop may change,
+	// if there is one.
 	dropped, alsoWrites string
 }
 
-// script is SQL text in the form that SQLite reads without copying it: followed by a zero byte.
+// script is SQL text followed by a zero byte. The terminator lets SQLite read the text without copying it.
 type script string
 
 // newScript returns sql as a script. It rejects SQL that contains a zero byte.
@@ -76,9 +77,10 @@ func (c *conn) prepare(text script) (_ *stmt, rest script, err error) {
 	return s, text[min(int(used), len(text)-1):], nil
 }
 
-// checkSchema reloads the schema if another connection has changed it since this one was last used. SQLite
-// does that itself when it runs a statement, but compiling against an old schema can fail or describe the
-// wrong columns. The check is skipped in a transaction, where it would start the snapshot early.
+// checkSchema makes SQLite reload its cached schema if another connection has changed it. It runs once each
+// time a client gets the connection. SQLite notices changes when it runs a statement, but compiling against
+// an old schema can fail or describe the wrong columns. The check is skipped in a transaction, where it would
+// start the snapshot early.
 func (c *conn) checkSchema() {
 	if !c.schemaChecked && c.autocommit() {
 		// If the schema cannot be read, the client's statement reports the same error.
@@ -108,7 +110,8 @@ func (c *conn) prepareSingle(sql string) (*stmt, error) {
 // prepareCached is like prepareSingle, but reuses statements. The caller calls [stmt.release].
 func (c *conn) prepareCached(sql string) (*stmt, error) {
 	if s := c.cache[sql]; s != nil {
-		if s.kind == kindTransaction { // This may be the last chance before a transaction.
+		// Check the schema now: this may be a BEGIN, and checkSchema does nothing in a transaction.
+		if s.kind == kindTransaction {
 			c.checkSchema()
 		}
 		return s, nil
@@ -238,8 +241,8 @@ func (s *stmt) bindValue(at int, v hrana.Value) error {
 	return nil
 }
 
-// step advances to the next row and reports whether there is one. If want is set, it also reads the row,
-// all in one cgo call.
+// step advances to the next row and reports whether there is one. If want is set, the same cgo call also
+// fetches the row's values, which [stmt.row] then returns.
 func (s *stmt) step(want bool) (bool, error) {
 	switch rc := C.statement_step(s.c.c, s.s, cBool(want)); rc {
 	case codeRow, codeDone:
@@ -256,8 +259,8 @@ func (s *stmt) step(want bool) (bool, error) {
 	}
 }
 
-// abort stops a statement that has returned a row, so that SQLite rolls back its writes. Resetting it would
-// commit them instead.
+// abort interrupts a write that is still returning rows (as with RETURNING), so that SQLite rolls its changes
+// back. Resetting the statement would keep them. abort does nothing for a read-only statement.
 func (s *stmt) abort() {
 	if !s.readonly {
 		C.sqlite3_interrupt(s.c.c.db)

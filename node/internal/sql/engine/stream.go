@@ -9,16 +9,17 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// stream is the state of one client. Only the request that checked it out of the [Server] may use it.
+// stream is the state of one client across its requests, like a connection. Only the request that checked it
+// out of the [Server] may use it.
 type stream struct {
-	session        // While the stream has a connection, the counters and settings are current only there.
+	session        // Its counters and settings may be stale while conn is set; save copies them from conn.
 	path    string // path of the database file
 	write   bool   // the client has write permission
 	texts   map[int32]string
 	closed  bool
 
 	conn  *conn       // non-nil during a request, and between requests if needsConn is true
-	turn  *writeQueue // the queue whose turn the stream has, or nil
+	turn  *writeQueue // the write queue in which it is this stream's turn to write, or nil
 	begun time.Time   // when the transaction started or acquired the write lock
 
 	// lost says why the transaction was aborted, or is nil. The client's ROLLBACK clears it. Until then the
@@ -93,13 +94,13 @@ func (s *Server) checkOut(ctx context.Context, text string, t worker.Task) (*str
 				"unless an earlier COMMIT got no response; send ROLLBACK, and retry the whole transaction")
 		}
 	case st.conn != nil && !st.inTransaction() && (st.conn.discard.Load() || st.conn.files != statFiles(st.path)):
-		s.disconnect(st) // Its temporary objects are lost with the file.
+		s.disconnect(st) // The file was replaced or forgotten, so drop the connection and its temporary objects.
 	}
 	return st, nil
 }
 
-// take removes a retained stream from the server and returns it. If a cursor is using the stream, take instead
-// returns a channel that is closed when the cursor ends.
+// take removes a retained stream from the server and returns it, or nil if none matches id and t. If a cursor
+// is using the stream, take also returns a channel that is closed when the cursor ends.
 func (s *Server) take(id string, t worker.Task) (_ *stream, inUse <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,8 +126,8 @@ func (s *Server) checkIn(st *stream, t worker.Task) *string {
 		return nil
 	}
 	retain := st.conn != nil || st.lost != nil || len(st.texts) > 0
-	// A baton without a node can be continued anywhere. A stream that has changed rows stays on this node, where
-	// it is certain to see them.
+	// A baton that names a node routes the next request to that node. Name this node if it retains the stream,
+	// or if the client has changed rows, so that the client reads its own writes.
 	node := ""
 	if retain || st.rowID != 0 || st.total != 0 {
 		node = t.Node
@@ -196,9 +197,10 @@ func (s *Server) storeLocked(st *stream, live time.Duration) {
 	st.expiry = time.AfterFunc(live, func() { s.expire(id, since, live) })
 }
 
-// excessConnLocked returns the stream that must give up its connection because added has exceeded maxOpen, or
-// nil. It chooses the stream that has been idle longest, preferring those that cannot write. Streams with the
-// write lock are exempt: there is at most one per database, and their timeout is short.
+// excessConnLocked returns the stream that must give up its connection if retaining added has taken their
+// number above maxOpen, and nil otherwise. It chooses the stream that has been idle longest, preferring
+// read-only connections. Streams with the write lock are exempt: there is at most one per database, and their
+// timeout is short.
 func (s *Server) excessConnLocked(added *stream) *stream {
 	counts := func(st *stream) bool { return st.conn != nil && !st.conn.writing() }
 	if !counts(added) || len(s.streams) <= maxOpen {
@@ -229,8 +231,9 @@ func (s *Server) oldestLocked(match func(*stream) bool) (oldest *stream) {
 	return oldest
 }
 
-// abandon marks a retained stream's transaction, if any, as lost. It moves the connection and the turn to the
-// result, which the caller passes to [Server.disconnect] after unlocking the server.
+// abandon marks a retained stream's transaction, if any, as lost. It moves the stream's connection and its
+// turn in the write queue to the returned value. The caller passes that value to [Server.disconnect] after
+// unlocking the server.
 func (st *stream) abandon(code, why string) stream {
 	if st.inTransaction() {
 		st.markLost(code, why)

@@ -18,7 +18,8 @@ func DecodePipeline(body []byte) (*hrana.Pipeline, error) {
 	return hrana.FormPipeline.Read(body)
 }
 
-// decodeSimple decodes a pipeline of single statements. It returns false for any other input.
+// decodeSimple is the fast path for pipelines whose requests hold at most one statement each. It returns
+// false for input that it does not support, or that is invalid.
 func decodeSimple(body []byte) (*hrana.Pipeline, bool) {
 	d, p := decoder{rest: body}, new(hrana.Pipeline)
 	for o := d.object(); o.next(); {
@@ -258,8 +259,8 @@ func (m *members) next() bool {
 	return !m.d.failed
 }
 
-// once fails if the field with the given number has occurred before, because encoding/json merges the values
-// of a repeated field.
+// once fails the decoder if a field occurs twice in the object. field is a number from 0 to 7 that the caller
+// assigns. Repeated fields are left to encoding/json, which merges their values.
 func (m *members) once(field uint8) {
 	if m.seen&(1<<field) != 0 {
 		m.d.fail()

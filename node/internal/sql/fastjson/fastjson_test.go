@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// simple holds requests that must not need encoding/json.
+// simple holds requests that the fast path, decodeSimple, must accept.
 var simple = []string{
 	`{"requests":[{"type":"execute","stmt":{"sql":"SELECT 1"}},{"type":"close"}]}`,
 	`{"baton":null,"requests":[{"type":"execute","stmt":{"sql":"SELECT ?\n \u003c \"é\\\/","args":[],"named_args":[],"want_rows":true}}]}`,
@@ -104,7 +104,7 @@ func TestEncodeMatchesHrana(t *testing.T) {
 	if got, ok := encodeSimple(a); err != nil || !ok || !bytes.Equal(got, want) {
 		t.Errorf("got  %s, %v\nwant %s, %v", got, ok, want, err)
 	}
-	// A new field would be missing from the fast encoder's output.
+	// Fail if one of these types gains a field, because the hand-written encoder would silently omit it.
 	for typ, fields := range map[reflect.Type]int{
 		reflect.TypeFor[hrana.Answer](): 3, reflect.TypeFor[hrana.Result](): 3, reflect.TypeFor[hrana.Response](): 3,
 		reflect.TypeFor[hrana.StmtResult](): 8, reflect.TypeFor[hrana.Col](): 2, reflect.TypeFor[hrana.Value](): 3,

@@ -9,7 +9,7 @@ import (
 // Summary holds the properties of a pipeline that a node needs to route it.
 type Summary struct {
 	Baton string
-	Seen  uint64 // highest replication index, or 0 if there is none
+	Seen  uint64 // highest replication_index (a position that the client has already seen) in the pipeline, or 0
 	// Writes reports that a statement looks like a write. It is only a hint: SQLite decides when the statement
 	// is prepared.
 	Writes bool
@@ -73,7 +73,8 @@ func stringEnd(b []byte, start int) int {
 	return len(b)
 }
 
-// unquote returns the content of a JSON string, or nothing if it is malformed. It returns a number unchanged.
+// unquote returns the content of the JSON string b, and returns a number unchanged. For a malformed string
+// the result is arbitrary.
 func unquote(b []byte) []byte {
 	if len(b) < 2 || b[0] != '"' {
 		return b

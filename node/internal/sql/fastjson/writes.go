@@ -5,8 +5,8 @@ import (
 	"unicode/utf8"
 )
 
-// looksLikeWrite reports whether the first statement in sql changes the database or acquires the write lock,
-// judging by its keywords.
+// looksLikeWrite guesses from keywords whether the first statement in sql changes the database or acquires
+// the write lock.
 func looksLikeWrite(sql []byte) bool {
 	word, sql := nextWord(sql)
 	switch {
@@ -14,7 +14,8 @@ func looksLikeWrite(sql []byte) bool {
 		word, _ = nextWord(sql)
 		return isOneOf(word, "IMMEDIATE", "EXCLUSIVE")
 	case isOneOf(word, "WITH"):
-		// INTO stands for INSERT and REPLACE, because replace is also a function.
+		// Detect INSERT and REPLACE by their INTO, because the word REPLACE could also be the replace()
+		// function.
 		for len(word) > 0 && !isOneOf(word, "INTO", "UPDATE", "DELETE") {
 			word, sql = nextWord(sql)
 		}

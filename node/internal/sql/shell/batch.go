@@ -15,18 +15,20 @@ func (b batch) has(kinds ...kind) bool {
 	return slices.ContainsFunc(b, func(st statement) bool { return slices.Contains(kinds, st.kind) })
 }
 
-// onlyQueries reports whether the node can stream the results of b.
+// onlyQueries reports whether every statement in b is a query. The node can stream the results of such a
+// batch.
 func (b batch) onlyQueries() bool {
 	return !slices.ContainsFunc(b, func(st statement) bool { return st.kind != kindQuery })
 }
 
 var deferredBegin = regexp.MustCompile(`(?i)^BEGIN(\s+DEFERRED)?(\s+TRANSACTION)?\s*;$`)
 
-// split divides statements into batches. open says whether a transaction is open before the first.
+// split divides statements into batches. open says whether a transaction is open before the first statement.
 //
-// Queries get batches of their own, because the node streams only those, and runs them on its own replica.
-// The exception is a transaction that writes: it stays in one batch, so that it does not hold the write lock
-// while results are printed. A whole transaction that only reads is marked, so that it stays on the replica.
+// Queries get batches of their own, because the node can then stream their results from its own replica. The
+// exception is a transaction that writes: it stays in one batch, so that it does not hold the write lock
+// while results are printed. If a whole transaction only reads, its BEGIN is marked readOnly, so that it runs
+// on the replica.
 func split(statements []statement, open bool) (batches []batch) {
 	start := 0
 	for at := 0; at < len(statements); open = false {
@@ -55,7 +57,8 @@ func split(statements []statement, open bool) (batches []batch) {
 	return batches
 }
 
-// step identifies a step of a Hrana batch: a statement, by its index, or the probe that follows it.
+// step identifies a step of a Hrana batch. It is either a statement, given by its index, or the probe after
+// that statement, which tests whether a transaction is still open.
 type step struct {
 	statement int
 	probe     bool

@@ -123,7 +123,7 @@ func (r *run) columnComment(ctx context.Context, table string) string {
 		columns = append(columns, quoteName(textAt(row, 1)))
 	}
 	list := quoteName(table) + "(" + strings.Join(columns, ",") + ")"
-	if strings.Contains(list, "*/") { // The rest of the name would become SQL.
+	if strings.Contains(list, "*/") { // A "*/" in a name would end the comment early, and the rest would become SQL.
 		return ""
 	}
 	return "\n/* " + list + " */"

@@ -41,10 +41,11 @@ var (
 type editor struct {
 	terminal *term.Terminal
 	keys     *bufio.Reader
-	// interrupt, if set, is called for Ctrl-C instead of delivering the key.
+	// interrupt, if set, is called when the user presses Ctrl-C. The key is then not passed to the line
+	// editor.
 	interrupt atomic.Pointer[func()]
 
-	translated  bytes.Buffer // input for terminal
+	translated  bytes.Buffer // translated keys that the terminal field has not read yet
 	afterCR     bool         // the previous key was a carriage return
 	interrupted bool         // Ctrl-C ended the current line
 }
@@ -65,7 +66,7 @@ func newEditor(ctx context.Context, in io.Reader, out io.Writer) *editor {
 
 // watch copies in to w. It reads while a statement runs, because in raw mode Ctrl-C is a byte, not a signal.
 func (e *editor) watch(in io.Reader, w *io.PipeWriter) {
-	chunks := make(chan []byte, 256) // typed ahead
+	chunks := make(chan []byte, 256) // buffers input that is typed while a statement runs
 	var readErr error
 	go func() {
 		for chunk := range chunks {
@@ -163,7 +164,8 @@ func (e *editor) translateSequence() error {
 		sequence[1] = '[' // Some terminals send ESC O A for the key ESC [ A.
 	}
 	switch last := sequence[len(sequence)-1]; {
-	case string(sequence) == pasteStart || string(sequence) == pasteEnd: // another program left this mode on
+	// Ignore bracketed-paste markers; another program left that mode on.
+	case string(sequence) == pasteStart || string(sequence) == pasteEnd:
 	case len(sequence) > 2 && (last == '~' || last >= 'A' && last <= 'Z'): // a cursor or function key
 		e.translated.Write(sequence)
 	default: // for example, a color code in pasted text

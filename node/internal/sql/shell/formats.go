@@ -79,7 +79,8 @@ func printableRune(r rune) rune {
 	return '?'
 }
 
-// truncate shortens text to limit characters and an ellipsis.
+// truncate cuts text after limit characters and appends an ellipsis. Text within the limit is returned
+// unchanged.
 func truncate(text string, limit int) string {
 	for at := range text {
 		if limit--; limit < 0 {
@@ -89,10 +90,11 @@ func truncate(text string, limit int) string {
 	return text
 }
 
-// tableEncoder aligns columns. A later page can widen a column, but never narrows it.
+// tableEncoder writes rows as aligned columns, one page (batch of rows) at a time. A later page can widen a
+// column, but never narrows it.
 type tableEncoder struct {
 	out    *bufio.Writer
-	header []any // not yet written
+	header []any // column names; nil once they are written
 	widths []int
 }
 
@@ -247,7 +249,7 @@ func (j *jsonEncoder) close() {
 	}
 }
 
-// indented encodes column names or a row, for which encoding cannot fail.
+// indented returns v as indented JSON. v holds column names or a row, so encoding cannot fail.
 func indented(v any, prefix string) []byte {
 	text, _ := json.MarshalIndent(v, prefix, "  ")
 	return text

@@ -50,7 +50,7 @@ func (s *Session) interact(ctx context.Context, in io.Reader, size func() (width
 
 	var (
 		input   strings.Builder
-		invalid error // why input must not be run
+		invalid error // set if a line of input had invalid characters; the input is then not run
 	)
 	for {
 		prompt := s.cfg.Database + "> "
@@ -71,7 +71,8 @@ func (s *Session) interact(ctx context.Context, in io.Reader, size func() (width
 			invalid = nil
 			continue
 		case errors.Is(err, errInvalidLine):
-			// Keep reading to the end of the statement. The rest of a trigger must not run on its own.
+			// Keep reading to the end of the statement, and discard it whole. Otherwise the remaining lines of a
+			// CREATE TRIGGER body would run as statements.
 			invalid = err
 		case err != nil:
 			return fmt.Errorf("read from the terminal: %w", err)

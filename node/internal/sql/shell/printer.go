@@ -37,8 +37,9 @@ type encoder interface {
 	close()
 }
 
-// printer collects rows into pages and passes them to an encoder. A page lets the table format align its
-// columns, and a statement that fails within its first page prints nothing.
+// printer collects rows into pages (batches of limited size) and passes them to an encoder. Buffering a page
+// lets the table format align its columns. It also means that a statement which fails within its first page
+// prints nothing.
 type printer struct {
 	out     *bufio.Writer
 	encoder encoder

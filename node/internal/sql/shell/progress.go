@@ -36,8 +36,9 @@ func (p *progress) record(st statement, changed int64, wasOpen, isOpen bool) {
 	p.settled, p.pendingWrote, p.pendingChanged = st, false, 0
 }
 
-// account describes the state of the database after a script has stopped and its session is closed. open
-// says whether a transaction was open. failed is nil if the script ran to its end.
+// account returns sentences that tell the user which statements of a script were committed. Call it after the
+// script has stopped. open says whether a transaction was open, and failed is nil if the script ran to its
+// end.
 //
 // It makes no claim about a failed statement outside a transaction, because under ON CONFLICT FAIL SQLite
 // keeps the rows that such a statement has already changed.

@@ -22,8 +22,8 @@ const (
 	closeTimeout    = 5 * time.Second
 )
 
-// post sends a request and passes the response body to read. It fails if the node is silent for too long.
-// Time that read spends elsewhere, such as on writing to a pager, does not count.
+// post sends a request and passes the response body to the read callback. It fails if the node is silent for
+// too long. Time that the callback spends on other work, such as writing to a pager, does not count.
 func (s *Session) post(ctx context.Context, form hrana.Form, request any, read func(*json.Decoder) error) error {
 	var body bytes.Buffer
 	enc := json.NewEncoder(&body)
@@ -123,7 +123,8 @@ func (s *Session) query(ctx context.Context, sql string) (*hrana.StmtResult, err
 	return result.Results[0], nil
 }
 
-// buffered runs a batch as a pipeline, and passes the results to handle as a cursor's entries.
+// buffered runs a batch as a pipeline, whose response arrives whole. It converts the results to cursor
+// entries, so that handle sees the same input as with [Session.streamed].
 func (s *Session) buffered(ctx context.Context, batch *hrana.Batch, handle func(hrana.Entry) error) error {
 	result, err := s.pipeline(ctx, hrana.Request{Type: "batch", Batch: batch})
 	emit := func(e hrana.Entry) {

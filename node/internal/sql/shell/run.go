@@ -17,14 +17,16 @@ const (
 	maxBatchStatements = 1000
 )
 
-// errAbandoned rejects statements while [Session.abandoned] is set.
+// errAbandoned rejects SQL statements other than ROLLBACK after a request has failed in a transaction. See
+// [Session.abandoned].
 var errAbandoned = errors.New("the transaction was interrupted by a failed request; enter ROLLBACK, then start it again")
 
 // statementError is the failure that stopped a run.
 type statementError struct {
 	at  statement
 	err error
-	// lastUnknown is set if the statements from at through lastUnknown may or may not have been committed.
+	// lastUnknown is set if a request's outcome is unknown. The statements from the at field through
+	// lastUnknown may or may not have been committed.
 	lastUnknown *statement
 }
 
@@ -78,7 +80,7 @@ func (r *run) all(ctx context.Context) (err error) {
 		case r.abandoned && st.kind != kindRollback:
 			return &statementError{at: st, err: errAbandoned}
 		case r.abandoned:
-			// SQLite's error for a transaction that is already gone is as good as success.
+			// Treat SQLITE_ERROR as success: it means that the transaction is already gone.
 			_, err := r.query(ctx, "ROLLBACK")
 			if e, ok := errors.AsType[*hrana.Error](err); err != nil && (!ok || e.Code != "SQLITE_ERROR") {
 				return &statementError{at: st, err: err}
@@ -129,7 +131,7 @@ func (r *run) send(ctx context.Context, b batch, outcomes []outcome) error {
 		switch {
 		case e.Type == "step_error" && e.Error != nil && e.Error.Code == hrana.OutcomeUnknown:
 			return e.Error
-		case current.probe: // Even a probe that fails has met its condition.
+		case current.probe: // A probe step runs only outside a transaction, so even a failed probe shows that none is open.
 			o.autocommit = true
 		case e.Type == "step_begin":
 			r.printer.begin(e.Cols)
@@ -192,13 +194,13 @@ func (r *run) requestFailed(b batch, err error, outcomes []outcome) error {
 	return failed
 }
 
-// explain adds the location, the statement and an account of the committed work to a script's error.
+// explain adds the line number, the failed statement and a summary of what was committed to a script's error.
 func (r *run) explain(e *statementError) error {
 	return fmt.Errorf("line %d: %w\n  statement %d: %s\n%s%s",
 		e.at.line, e.err, e.at.number, excerpt(e.at.text), r.progress.account(r.open, e), e.advice())
 }
 
-// advice returns a line break and the user's next step, or "" if the cause says enough.
+// advice returns a hint to append to the error, starting with a line break, or "" if there is none.
 func (e *statementError) advice() string {
 	cause, ok := errors.AsType[*hrana.Error](e.err)
 	switch {

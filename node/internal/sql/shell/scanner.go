@@ -20,11 +20,11 @@ type kind int
 const (
 	kindWrite    kind = iota // any statement that may change the database
 	kindQuery                // SELECT or VALUES
-	kindOther                // EXPLAIN, or the PRAGMA foreign_keys that starts every dump: neither a write nor streamed
+	kindOther                // EXPLAIN or PRAGMA foreign_keys, which do not write but cannot be streamed like a query
 	kindBegin                // BEGIN or SAVEPOINT
 	kindCommit               // COMMIT or END
 	kindRollback             // ROLLBACK, but not to a savepoint
-	kindRelease              // RELEASE, which commits if the savepoint is the outermost
+	kindRelease              // RELEASE, which commits if the savepoint is the outermost, or ROLLBACK TO
 	kindDot                  // a shell command such as .schema
 )
 
@@ -43,8 +43,8 @@ type statement struct {
 	readOnly bool
 }
 
-// state is the scanner's position in the grammar that sqlite3_complete uses: a semicolon ends a statement,
-// except in CREATE TRIGGER, which only "; END ;" ends.
+// state is the scanner's position in the grammar that sqlite3_complete uses. A semicolon ends a statement,
+// except in CREATE TRIGGER, which ends only at "; END ;".
 type state int
 
 const (
@@ -160,7 +160,8 @@ func (s *scanner) scan() (statement, error) {
 	}
 }
 
-// classify returns the kind of a statement after another token. text is the statement so far.
+// classify updates k, the kind of the statement being scanned, for its next token. text is the statement so
+// far, and first says that this is its first token.
 func classify(k kind, text []byte, first bool, token string) kind {
 	startsWith := func(word string) bool {
 		return len(text) > len(word) && bytes.EqualFold(text[:len(word)], []byte(word))
@@ -284,7 +285,8 @@ func isWordByte(c byte) bool {
 func (s *scanner) comment(start int) {
 	if s.text[start] == '-' {
 		s.readThrough('\n')
-		// SQLite would take the rest of such a file for part of the comment, and silently skip it.
+		// The comment runs to the end of the file and contains CRs. SQLite would silently skip any statements
+		// after them.
 		if errors.Is(s.err, io.EOF) && bytes.ContainsRune(bytes.TrimSpace(s.text[start:]), '\r') {
 			s.err = errors.New("the script has CR line endings, which do not end a comment; convert them to LF")
 		}
@@ -298,7 +300,8 @@ func (s *scanner) comment(start int) {
 	}
 }
 
-// isComplete reports whether text ends outside any statement and block comment.
+// isComplete reports whether text ends outside any statement and block comment. It also returns true if
+// scanning stops with an error, so that running the text reports that error.
 func isComplete(text string) bool {
 	s := newScanner(strings.NewReader(text))
 	for s.err == nil {

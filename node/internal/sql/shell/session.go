@@ -33,8 +33,10 @@ type Session struct {
 	cfg Config
 	out *bufio.Writer
 
-	baton    string // identifies the Hrana stream in the next request
-	bookmark string // newest position seen, so that reads on a follower include the session's writes
+	baton string // identifies the Hrana stream in the next request
+	// database position from the latest response; sent with requests so that a follower's reads include the
+	// session's writes
+	bookmark string
 	token    string // content of the token file at the last request
 	open     bool   // a transaction is open
 	// abandoned is set if a request failed while a transaction may have been open. The node may have
@@ -105,7 +107,8 @@ func (s *Session) close(ctx context.Context) {
 	_, _ = s.pipeline(ctx, hrana.Request{Type: "close"})
 }
 
-// reportChanged prints a count of changed rows. JSON output already contains the counts.
+// reportChanged prints the number of changed rows, unless it is zero or the format is JSON, which already
+// contains the counts.
 func (s *Session) reportChanged(rows int64) {
 	switch {
 	case s.cfg.Format == JSON || rows == 0:

@@ -140,7 +140,8 @@ func inserts(first, last int) string {
 	return script.String()
 }
 
-// An error names the line and the statement, and its account matches the rows that are in the database.
+// A script's error names the line and the statement. Its summary of what was committed matches the rows in
+// the database.
 func TestErrorsAccountForCommits(t *testing.T) {
 	for name, tt := range map[string]struct {
 		script, rows string
@@ -172,7 +173,8 @@ func TestErrorsAccountForCommits(t *testing.T) {
 	}
 }
 
-// If a request fails, the account claims only what the failure proves.
+// After a failed request, the error says that statements were or were not committed only if that is certain.
+// Otherwise it reports the outcome as unknown.
 func TestFailedRequests(t *testing.T) {
 	dump := "BEGIN;\n" + inserts(1, 2500) + "COMMIT;"
 	for name, tt := range map[string]struct {
@@ -236,7 +238,8 @@ func TestScriptIsStreamed(t *testing.T) {
 	n.check("SELECT count(*) FROM t", "600")
 }
 
-// Rows are printed before the response ends, and a response that is cut short is an error in valid JSON.
+// Rows are printed before the response ends. If the response is cut short, the script fails, and the output
+// is still valid JSON with the result marked incomplete.
 func TestRowsAreStreamed(t *testing.T) {
 	n := startNode(t, "")
 	ctx, printed := context.WithTimeout(t.Context(), time.Minute)

@@ -44,8 +44,8 @@ func (c *client) readFrames() {
 	c.calls = nil
 }
 
-// deliver passes f to its call, if that is still in flight. It returns false if the worker has exceeded the
-// call's window.
+// deliver passes f to its call, if that is still in flight. It returns false if the call's channel is full,
+// which means that the worker has ignored flow control (see window).
 func (c *client) deliver(f frame) bool {
 	c.mu.Lock()
 	frames := c.calls[f.id]
@@ -139,7 +139,8 @@ func (k *call) next() (frame, error) {
 	}
 }
 
-// unregister ends the call in the node, and reports whether it was still in flight.
+// unregister removes the call from the client's table, and reports whether it was still there. It does not
+// notify the worker.
 func (k *call) unregister() bool {
 	c := k.client
 	c.mu.Lock()
@@ -157,7 +158,8 @@ func (k *call) Read(p []byte) (int, error) {
 		if k.last {
 			return 0, io.EOF
 		}
-		k.client.send(frame{id: k.id, kind: kindCredit}, k.ctx.Done()) // If this fails, so does next.
+		// If sending fails, k.next fails too and reports the error.
+		k.client.send(frame{id: k.id, kind: kindCredit}, k.ctx.Done())
 		f, err := k.next()
 		if err != nil {
 			return 0, fmt.Errorf("read SQL response: %w", err)

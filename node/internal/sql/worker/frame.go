@@ -31,7 +31,8 @@ const (
 
 const (
 	frameHeader = 9
-	// maxPayload is a sanity limit. Converting a request of 16 MB to a pipeline can multiply its size.
+	// maxPayload is a sanity limit on the frames that the worker receives. It is far above the 16 MB request
+	// limit, because converting a request to a pipeline can multiply its size.
 	maxPayload = 1 << 30
 	// MaxChunk is the largest part of a response body in one frame. A longer body is streamed.
 	MaxChunk = 32 << 10
@@ -52,7 +53,7 @@ type frame struct {
 	id           uint32
 	kind         byte
 	prefix, data []byte
-	arrival      uint64 // for a received frame, the number of the read that completed it
+	arrival      uint64 // for a received frame, the sequence number of the socket read that delivered its last byte
 }
 
 // link carries frames over the socket between a node and its worker. Any goroutine may send, and one
@@ -154,7 +155,7 @@ func (l *link) receive(limit uint32) (frame, error) {
 type Head struct {
 	Status  int  // HTTP status. Unless it is 200, the pipeline had no effect and the body is an error message.
 	Commits bool // the pipeline committed at least one transaction
-	Length  int  // length of the body, or -1 if it is a cursor's rows, which are sent as they are produced
+	Length  int  // length of the body, or -1 for a cursor's rows or a dump, which are sent as they are produced
 }
 
 // headSize is the length of an encoded Head: status (2 bytes), commits (1), more (1) and length (4).

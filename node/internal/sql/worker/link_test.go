@@ -85,7 +85,8 @@ func TestResponsesArriveIntact(t *testing.T) {
 	}
 }
 
-// An unread response stays in the worker, does not block other calls, and is abandoned by Close.
+// If the node does not read a response, the handler's writes block after a few chunks, but other calls
+// proceed. Closing the response stops the handler.
 func TestUnreadResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var written, ended atomic.Int64
@@ -119,7 +120,8 @@ func TestUnreadResponse(t *testing.T) {
 	})
 }
 
-// A response that the worker does not complete never looks complete.
+// If the connection closes in the middle of a response, reading fails with errDisconnected rather than
+// io.EOF. A later request gets ErrUnavailable.
 func TestTruncatedResponse(t *testing.T) {
 	c := connect(t, func(_ context.Context, _ Task, _ []byte, w Responder) {
 		w.Send(http.StatusOK, false, make([]byte, 1<<20))

@@ -25,7 +25,8 @@ type Handler interface {
 type Responder interface {
 	// Send sends a complete response. The caller must not modify body afterwards.
 	Send(status int, commits bool, body []byte)
-	// Write sends rows. It fails if the node has abandoned the call.
+	// Write buffers rows and sends them in chunks. Once the node has abandoned the call, this or a later Write
+	// fails.
 	Write(rows []byte) (int, error)
 	// End completes a response that was sent with Write.
 	End()
@@ -184,7 +185,8 @@ func (w *reply) End() {
 	_ = w.sendChunk(cursorHead, w.pending, false) // fails only if the node has abandoned the call
 }
 
-// sendChunk sends part of the body as soon as the window permits. The first frame also carries head.
+// sendChunk sends part of the body. If the node has not consumed earlier chunks (see window), it waits first.
+// The first frame also carries head.
 func (w *reply) sendChunk(head Head, chunk []byte, more bool) error {
 	f := frame{id: w.request.id, kind: kindLast, data: chunk}
 	switch {

@@ -23,7 +23,8 @@ func startProcess(cmd *exec.Cmd) error {
 	if runtime.NumCPU() > 2 {
 		return cmd.Start()
 	}
-	// Changing another thread's slack needs a privilege, so the process inherits the value from this thread.
+	// A child process inherits the timer slack of the thread that starts it, so change this thread's slack
+	// temporarily. Changing the child's afterwards would need a privilege.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	old, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)

@@ -19,9 +19,9 @@ type Task struct {
 	Form    hrana.Form    // response format
 	Time    time.Duration // overrides the idle and total timeouts in Limits if not zero
 	Limits  Limits
-	// Arrival is set by [Serve] to the number of the socket read that delivered the task. Whatever the worker
-	// observes on behalf of a task is therefore recent enough for all tasks with the same or a lower Arrival.
-	// Zero means unknown.
+	// Arrival is set by [Serve] to the sequence number of the socket read that delivered the task; zero means
+	// unknown. The engine uses it to share file checks: a check made for this task happens after all tasks
+	// with the same or a lower Arrival were received.
 	Arrival uint64
 }
 

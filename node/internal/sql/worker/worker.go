@@ -35,7 +35,8 @@ const (
 	Socket = 3
 	// drainPollInterval is how often Drain checks whether all responses have been read.
 	drainPollInterval = time.Millisecond
-	// idleTimeout is how often the process is killed if it has had no request since the previous check.
+	// idleTimeout is the interval between idle checks. A check kills the process if it has had no request
+	// since the previous one.
 	idleTimeout = 5 * time.Minute
 )
 
@@ -63,11 +64,11 @@ type child struct {
 	// These fields are guarded by the Worker's mu.
 	used     bool // a pipeline was sent since idleTimer was last set
 	draining bool // only pipelines that continue a transaction are accepted
-	drained  bool // no pipelines are accepted
+	drained  bool // set once Drain has stopped waiting for transactions; all pipelines are then rejected
 }
 
-// ErrUnavailable means that the pipeline was not run, because no process could be started, the process is
-// being drained, or the callback passed to [Worker.Run] returned false.
+// ErrUnavailable means that the pipeline was not run. Either no process could be started or reached, the
+// process is being drained, or the callback passed to [Worker.Run] returned false.
 var ErrUnavailable = errors.New("this node cannot run SQL")
 
 // ErrKilled means that [Worker.Kill] or [Worker.Drain] killed the process before it responded. Unlike a
@@ -86,9 +87,8 @@ type Response struct {
 // Run sends a pipeline to the worker process, starting one if necessary. After any error other than
 // [ErrUnavailable], the pipeline may or may not have taken effect.
 //
-// Run first calls the allowed callback, while holding the lock that Kill takes. If the callback returns
-// false, Run returns ErrUnavailable. So once the callback returns false and Kill has returned, the pipeline
-// is not running and cannot start.
+// Run first calls allowed, while holding the lock that Kill takes, and returns ErrUnavailable if the result
+// is false. To stop all pipelines reliably, the caller makes allowed return false and then calls Kill.
 func (w *Worker) Run(ctx context.Context, t Task, pipeline []byte, allowed func() bool) (Response, error) {
 	l, k, err := w.admit(ctx, t, allowed)
 	if err != nil {

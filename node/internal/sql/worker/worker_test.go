@@ -144,7 +144,8 @@ func TestEnd(t *testing.T) {
 	}
 }
 
-// No request is in doubt after Drain: each one either completes or is rejected without running.
+// A request that races with Drain either completes or is rejected without running. None has an unknown
+// outcome.
 func TestDrainLeavesNoRequestInDoubt(t *testing.T) {
 	b := newFixture(t)
 	var (
