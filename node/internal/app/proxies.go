@@ -25,7 +25,7 @@ const Protocol = "lsnode-http/1"
 type Proxies struct {
 	*role.Roles
 	Sync func(ctx context.Context, database string) (api.Synced, error)
-	// Reports whether the local application can write while this node is primary in the given epoch.
+	// CanWrite reports whether the local application can write while this node is primary in the given epoch.
 	CanWrite func(epoch uint64) bool
 
 	all      []*proxy.Proxy
@@ -101,7 +101,8 @@ func (p *Proxies) StopWrites(ctx context.Context) {
 }
 
 // restartDrainTimeout limits how long a restart of the application waits for the requests in flight. New
-// requests may be held meanwhile, so it is well below the default of [proxy.Rules.Hold].
+// requests may have to wait meanwhile, so this is well below the default limit on their wait
+// ([proxy.Rules.Hold]).
 const restartDrainTimeout = 5 * time.Second
 
 // Drain stops passing requests to the local application until resume is called, and waits up to
@@ -154,7 +155,7 @@ func (r *router) View() proxy.View {
 		v.Primary = r.Roles.Primary()
 		return v
 	}
-	v.Primary = r.Cluster.Self() // Roles.Primary would check the lease again.
+	v.Primary = r.Cluster.Self() // This node is the primary. Calling Roles.Primary would needlessly check the lease again.
 	term := r.Roles.Session()
 	if term != nil && !term.Leaving.Load() && term.Valid() && r.Roles.Opened() && !r.stopping.Load() &&
 		r.CanWrite(uint64(term.Epoch)) {

@@ -23,12 +23,14 @@ var (
 	errInOnce     = errors.New("lsnode once has not finished")
 )
 
-// programOf returns the program that cfg describes, given the variables of its environment file.
+// programOf returns the application command that cfg describes. env holds the variables from the
+// application's environment file.
 func programOf(cfg config.Config, env []string) child.Program {
 	return child.Program{Command: cfg.Exec, Dir: cfg.ExecDir, Env: append(slices.Clip(env), once.EnvApplication+"=1")}
 }
 
-// reread returns the configuration as it is now, and the program that it describes.
+// reread loads the configuration again, and returns it with the application command that it describes. It
+// fails if the configuration has changed in a way that requires restarting lsnode itself.
 func (a *Supervisor) reread() (cfg config.Config, _ child.Program, err error) {
 	if cfg = *a.Config; cfg.Reread != nil {
 		if cfg, err = cfg.Reread(); err != nil {
@@ -53,8 +55,8 @@ func (a *Supervisor) CopySettings(cfg *config.Config) {
 	}
 }
 
-// CheckRestart reports whether this node has an application. It returns an error if Restart would fail
-// without stopping the application.
+// CheckRestart reports whether this node has an application. It returns an error if a restart is in progress
+// or the current configuration cannot be used for one.
 func (a *Supervisor) CheckRestart() (hasApplication bool, err error) {
 	if a.restarting.Load() {
 		return true, errRestarting
@@ -63,12 +65,12 @@ func (a *Supervisor) CheckRestart() (hasApplication bool, err error) {
 	return a.child != nil, err
 }
 
-// Restart restarts the local application with the settings that the configuration has now, and waits until
-// it is healthy. It calls drain before stopping the application, and the function that drain returns when the
-// application is healthy or has failed.
+// Restart rereads the configuration, restarts the local application with it, and waits until the application
+// is healthy. It calls drain before stopping the application. It calls the resume function that drain returns
+// once the application is healthy or the restart has failed.
 //
-// Restart stops waiting when interrupted returns an error. After a failure the application keeps being
-// retried in the background.
+// Restart stops waiting if interrupted returns an error. If the new process fails, it is retried in the
+// background.
 func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) (resume func()),
 	interrupted func() error) rollout.Result {
 	if a.child == nil {
@@ -83,7 +85,8 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 	pause := func() error {
 		switch {
 		case backoff.Sleep(ctx, restartPollInterval):
-			// Do not give up while the old process is exiting, because the proxies would resume sending to it.
+			// Do not check for an interruption while the old process is exiting. Returning now would let the
+			// proxies send requests to that process again.
 			if s, _ := a.child.State(); s.Wanted && s.Applied != s.Restarts {
 				return nil
 			}
@@ -137,8 +140,8 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 // epoch returns the epoch in which this node is primary, or 0.
 func (a *Supervisor) epoch() uint64 { return lifeForTerm(a.Roles.Session()).Epoch }
 
-// BeginOnce records that the application has called "lsnode once". The caller must call migrating if the
-// command is to run on this host, and end when the request is over.
+// BeginOnce records that the application has called "lsnode once". The caller must call the returned
+// migrating function if the command is to run on this host, and the end function when the request is over.
 func (a *Supervisor) BeginOnce() (migrating, end func()) {
 	a.onceBegun.Add(1)
 	counted := int64(0)

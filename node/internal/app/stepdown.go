@@ -13,27 +13,31 @@ import (
 )
 
 const (
-	// maxFailures is the number of consecutive failures of the application after which a primary hands over.
+	// maxFailures is the number of consecutive application failures after which a primary hands its role to
+	// another node.
 	maxFailures = 5
-	// stepDownCooldown is the minimum time between two such handovers by one node. Without it, an application
-	// that fails on every primary would pass the role around forever.
+	// stepDownCooldown is how long a node that has given up the primary role because its application kept
+	// failing waits before it does so again. Without it, an application that fails on every primary would pass
+	// the role around constantly.
 	stepDownCooldown = 10 * time.Minute
-	// stepDownTimeout limits one attempt to hand over, and statusTimeout the query of one candidate.
+	// stepDownTimeout limits one attempt to hand the primary role over. statusTimeout limits the query for one
+	// candidate's application status.
 	stepDownTimeout = 30 * time.Second
 	statusTimeout   = 2 * time.Second
 )
 
-// keepsFailing reports whether a node should give up the primary role because of its application. epoch is
-// the node's epoch as primary, or 0. deployEpoch is the value that epoch had at the last requested restart.
+// keepsFailing reports whether a node should give up the primary role because its application keeps failing.
+// epoch is the node's epoch as primary, or 0. deployEpoch is the value that epoch had at the last "lsnode
+// restart-app".
 //
-// A release that has failed from its first start on the primary is no reason to hand over. The other hosts
+// It returns false for a release that was deployed in this epoch and has never worked. The other hosts
 // probably have the same files, and a promotion could restart their working application into that release.
 func keepsFailing(s child.State, epoch, deployEpoch uint64) bool {
 	return epoch != 0 && s.BackingOff && s.Failures >= maxFailures && (!s.Trial || deployEpoch != epoch)
 }
 
-// stepDownOnFailure tries to hand the primary role over each time that an application which keeps failing
-// fails again. It runs until ctx is done.
+// stepDownOnFailure watches the application until ctx is done. After each failure for which keepsFailing is
+// true, it tries to hand the primary role to another node.
 func (a *Supervisor) stepDownOnFailure(ctx context.Context) {
 	var handled time.Time // time of the last failure that was considered
 	var handovers cooldown
@@ -87,7 +91,7 @@ func (a *Supervisor) stepDown(ctx context.Context) error {
 		if m.ID == a.Cluster.Self() || m.NoPromote || !slices.Contains(a.Cluster.Voters(), m.ID) || !a.worksOn(ctx, m.ID) {
 			continue
 		}
-		if a.epoch() != s.Primary.Epoch { // a switchover would now depose another node
+		if a.epoch() != s.Primary.Epoch { // The primary has already changed, so a switchover now would depose another node.
 			return nil
 		}
 		if err = a.Cluster.Switchover(ctx, m.ID); err == nil {

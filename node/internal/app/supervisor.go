@@ -31,7 +31,7 @@ type Supervisor struct {
 	deployEpoch atomic.Uint64                 // this node's epoch as primary at the last Restart; 0 if it was not primary
 
 	onceBegun, onceEnded atomic.Int64 // count the application's calls of "lsnode once"
-	migrations           atomic.Int64 // number of those calls that are running their command
+	migrations           atomic.Int64 // number of "lsnode once" calls whose command is running on this host
 }
 
 const (
@@ -119,12 +119,11 @@ func (a *Supervisor) Run(onExit func()) (end func() error) {
 }
 
 // startWhenReady performs the first start of an application that runs on every node (ExecAlways). With
-// RestartPromote, it first waits up to roleTimeout for this node to become a follower or a writable
-// primary.
+// RestartPromote, it first waits up to roleTimeout for this node to become a follower or a writable primary.
 //
 // A primary starts the application as soon as mayCreate allows, because the application may have to create
-// the databases. Other nodes wait until their replicas exist, because the application would otherwise
-// create its own files. With Config.DBDir, they also wait until the cluster has at least one database.
+// the databases. Other nodes wait until their replicas exist, because the application would otherwise create
+// its own files. With Config.DBDir, they also wait until the cluster has at least one database.
 func (a *Supervisor) startWhenReady(ctx context.Context) {
 	if a.Config.ExecRestart == config.RestartPromote && !a.awaitRole(ctx) {
 		return

@@ -18,7 +18,7 @@ type Metrics struct {
 	// Commits dropped early from the node's transaction log because it reached its size limit.
 	EarlyDrops prometheus.Counter
 	LogSync    prometheus.Observer // Duration of each fsync of the node's transaction log, in seconds.
-	// Times the guard process closed the databases to writers because the node could not.
+	// Times the guard (the node's watchdog process) made the databases read-only because the node could not.
 	GuardFences prometheus.Counter
 
 	ProxyRequests *prometheus.CounterVec // Requests to this node's proxies; the label "result" is the proxy.Outcome.

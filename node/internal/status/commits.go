@@ -48,7 +48,7 @@ func (m *DirtySet) drain() []*database.Database {
 }
 
 // Run emits a commit event with the new position of each changed database, at most once per commitInterval,
-// until ctx is done. It determines which tables were modified only while a client is following commit
+// until ctx is done. It determines which tables were modified only if a client is subscribed to commit
 // events, or was within the last minute. Otherwise the event has events.AnyTable.
 func (m *DirtySet) Run(ctx context.Context, log *events.Log) error {
 	reported := map[*database.Database]walstream.Position{}

@@ -70,8 +70,8 @@ func TestViewSince(t *testing.T) {
 	}
 }
 
-// If the guard closed the databases too late after its node died, the next run of the node reports that,
-// and later runs do not.
+// The guard process may make the databases read-only too late after its node has died. The node reports that
+// at its next start, but not again at later starts.
 func TestLateGuardIsReportedOnce(t *testing.T) {
 	at := func(s int) time.Time { return time.Date(2026, 1, 2, 3, 4, s, 0, time.UTC) }
 	v := view{guard: api.Guard{Late: 1, LateAt: at(5).Format(time.RFC3339Nano)}}

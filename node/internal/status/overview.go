@@ -25,8 +25,9 @@ const (
 	overviewTimeout = time.Second
 	// overviewTTL is how long the gathered responses are cached.
 	overviewTTL = 400 * time.Millisecond
-	// restorableTTL is the minimum time between two listings of the archive. restorableRetry applies instead if
-	// some database had nothing to restore.
+	// restorableTTL is the minimum time between two listings of the archive, which find the time range that
+	// each database can be restored to. restorableRetry applies instead if some database had nothing to
+	// restore.
 	restorableTTL   = time.Minute
 	restorableRetry = 5 * time.Second
 	// lagStep is the interval between lag samples, and maxLagSamples is the number of samples retained.
@@ -101,8 +102,8 @@ type Overviews struct {
 	wanted     chan struct{}    // signaled by each call of Overview
 }
 
-// Overview returns this node's status, the state that each node reports, and the cached restorable ranges
-// of the archive.
+// Overview returns this node's status, the state that each node reports, and the cached time ranges that the
+// archive can restore.
 func (o *Overviews) Overview(ctx context.Context, status func(context.Context) api.Status) api.Overview {
 	nudge.Send(o.wanted)
 	o.gathering.Lock()
@@ -148,8 +149,9 @@ func (o *Overviews) gather(ctx context.Context) []api.NodeOverview {
 	return all
 }
 
-// RefreshRestorable updates the cached restorable ranges by listing the archive, but only while overviews
-// are being requested. It runs until ctx is done, or returns immediately if there is no archive.
+// RefreshRestorable lists the archive to update the cached time ranges that it can restore. It does so only
+// while overviews are being requested. It runs until ctx is done, or returns immediately if there is no
+// archive.
 func (o *Overviews) RefreshRestorable(ctx context.Context) error {
 	for o.Config.Archive != "" {
 		select {

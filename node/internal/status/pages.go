@@ -10,7 +10,7 @@ import (
 )
 
 // pageReader implements [rows.Pages] for a database as local readers see it. During a full scan it
-// periodically closes its snapshot, so that SQLite can reset the WAL, and pauses for as long as it has
+// periodically closes its snapshot, so that SQLite can reset the WAL. It then pauses for as long as it has
 // read, to limit disk load. The pages of a full scan may therefore come from different snapshots.
 type pageReader struct {
 	ctx      context.Context

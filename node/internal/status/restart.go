@@ -16,14 +16,13 @@ func lastReported(stored []events.Event) uint64 {
 	return 0
 }
 
-// next returns the events for the changes from the previous view to v. The previous view is nil right after
-// the node starts. reported is the epoch of the last primary for which the node stored an event before it
-// started.
+// next returns the events for the changes from the previous view, was, to v. was is nil right after the node
+// starts. reported is the epoch of the last primary event that the node stored before it started.
 //
 // After a start, Raft rebuilds the replicated state by replaying its log. Those changes are old, so they
 // produce no events; only local observations do. The first view after the replay also yields an event for
-// each primary after the reported epoch, which the node missed while it was down. If that epoch is not in
-// the history, it yields one event for the current primary.
+// each primary that the node missed while it was down, that is, each one after the reported epoch. If that
+// epoch is not in the history, it yields one event for the current primary.
 func (v view) next(was *view, reported uint64) (all []events.Event) {
 	if was != nil && !was.replaying {
 		return v.since(was)
@@ -41,8 +40,9 @@ func (v view) next(was *view, reported uint64) (all []events.Event) {
 	return append(all, v.primaryChanges(view{terms: v.terms[:i+1], members: v.members})...)
 }
 
-// withLocalState returns a copy of v with the archive state, guard state and member liveness of the
-// previous view. These values are observed locally, not replayed by Raft.
+// withLocalState returns a copy of v with the archive state, guard state and member liveness taken from was.
+// Comparing v with the result finds only changes in these values, which the node observes itself rather than
+// replaying them from the Raft log.
 func (v view) withLocalState(was view) *view {
 	v.archive, v.guard = was.archive, was.guard
 	members := make(map[string]memberView, len(v.members))

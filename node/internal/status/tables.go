@@ -39,13 +39,13 @@ func newTableTracker() *tableTracker {
 	return &tableTracker{byDatabase: map[*database.Database]*tableMap{}, buildSlot: make(chan struct{}, 1)}
 }
 
-// rebuildFactor limits how often the page-to-table map is rebuilt after a failed build or a page that is
-// missing from the map. The next build starts no sooner than rebuildFactor times the last build's duration
-// after that build started.
+// rebuildFactor limits how often the page-to-table map is rebuilt after a failed build, or after a page was
+// missing from the map. At least rebuildFactor times the last build's duration must pass between the starts
+// of two builds.
 const rebuildFactor = 10
 
-// startBuild starts building a database's page-to-table map in the background. If no existing map is given,
-// it reads only the interior b-tree pages. Otherwise it completes the existing map by reading all pages.
+// startBuild starts building a database's page-to-table map in the background. If known is nil, it creates a
+// new map from the interior b-tree pages only. Otherwise it completes the map known by reading all pages.
 func (t *tableTracker) startBuild(ctx context.Context, d *database.Database, known *rows.Names) {
 	l := &tableMap{done: make(chan struct{}), began: time.Now()}
 	t.byDatabase[d] = l

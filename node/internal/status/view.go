@@ -116,8 +116,8 @@ func (v view) tokenChanges(was view) []events.Event {
 	return []events.Event{e}
 }
 
-// lateGuard returns the event that reports that the guard closed the databases to writers too late, when
-// another node may already have been primary.
+// lateGuard returns a warning event: the guard (the node's watchdog process) made the databases read-only so
+// late that another node may already have been primary.
 func (v view) lateGuard() events.Event {
 	// on error the time is zero, and the event gets the current time
 	at, _ := time.Parse(time.RFC3339Nano, v.guard.LateAt)
@@ -127,9 +127,9 @@ func (v view) lateGuard() events.Event {
 		v.guard.Late, v.guard.LateMS)}
 }
 
-// lateGuardUnreported reports whether the guard closed the databases too late during a previous run of the
-// node, and no stored event reports that yet. It returns false if all stored events are newer than the
-// incident, because an event for it may have existed and expired.
+// lateGuardUnreported reports whether a lateGuard event is still owed for an incident during a previous run
+// of the node. It returns false if the stored events include one. It also returns false if all stored events
+// are newer than the incident, because its event may have expired.
 func (v view) lateGuardUnreported(stored []events.Event) bool {
 	late := v.lateGuard()
 	if v.guard.Late == 0 || late.Time.IsZero() {

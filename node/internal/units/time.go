@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// errNoTime is the error for a text that matches no known spelling of a time.
+// errNoTime is the error for text that matches no supported time format.
 var errNoTime = errors.New(`use "2006-01-02 15:04:05" with an optional offset such as +01:00 or Z, or a time ago such as 90min or 2d`)
 
 // ErrNoZone means that a time has no offset and [ParseTime] was given no time zone to interpret it in.
@@ -160,13 +160,15 @@ func parseClock(text string) (time.Duration, error) {
 }
 
 var (
-	// offset matches a numeric offset. Go and PostgreSQL print a zone abbreviation after it, which adds nothing.
+	// offset matches a numeric UTC offset. It allows and ignores a trailing zone abbreviation, as in Go's
+	// "+0100 CET".
 	offset       = regexp.MustCompile(`^(?:UTC|GMT)?([+-])([01]?\d|2[0-3])(?::?([0-5]\d))?(?: [A-Za-z]+)?$`)
 	abbreviation = regexp.MustCompile(`^[A-Za-z]{2,5}$`)
 )
 
-// parseZone returns the zone that text names, or local if text is empty. An abbreviation such as CST stands
-// for several zones, so for one it returns local and the abbreviation, which must then match local's.
+// parseZone returns the zone that text names, or local if text is empty. An abbreviation such as CST is
+// ambiguous, so parseZone returns local together with the abbreviation. The caller must check that the two
+// match.
 func parseZone(text string, local *time.Location) (_ *time.Location, abbreviated string, _ error) {
 	upper := strings.ToUpper(text)
 	if m := offset.FindStringSubmatch(upper); m != nil {
@@ -189,9 +191,9 @@ func parseZone(text string, local *time.Location) (_ *time.Location, abbreviated
 	return local, upper, nil
 }
 
-// resolve returns the instant at which the clocks of zone show wall, which is given in UTC. If abbreviated
-// is not empty, the zone must have that abbreviation at the instant. Around a change of daylight saving time
-// there may be two such instants or none, and both are errors.
+// resolve returns the instant at which the clocks of zone show the date and time of wall, whose own zone is
+// just a UTC placeholder. If abbreviated is not empty, the zone must have that abbreviation at the instant.
+// Around a change of daylight saving time there may be two such instants or none, and both cases are errors.
 func resolve(wall time.Time, zone *time.Location, abbreviated string) (time.Time, error) {
 	var found []time.Time
 	for _, near := range []time.Time{wall.Add(-day), wall.Add(day)} {

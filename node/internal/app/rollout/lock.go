@@ -10,7 +10,7 @@ import (
 // lockTTL is how long a lock lasts without a renewal.
 const lockTTL = 10 * time.Second
 
-// ErrPrimaryChanged means that the epoch of a rollout has ended.
+// ErrPrimaryChanged means that the primary changed during a rolling restart.
 var ErrPrimaryChanged = errors.New("the primary has changed during the restart; run lsnode restart-app again")
 
 // LockRequest acquires, renews or releases a [Lock].
@@ -28,8 +28,8 @@ type Lock struct {
 	expires time.Time   // guarded by mu
 }
 
-// Apply handles a request on a node that is primary in the given epoch, which is 0 on any other node. It
-// fails if the request is for another epoch, or if another rollout holds the lock.
+// Apply acquires, renews or releases the lock. epoch is this node's epoch as primary, or 0 if it is not
+// primary. Apply fails if the request is for another epoch, or if another rollout holds the lock.
 func (l *Lock) Apply(req LockRequest, epoch uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

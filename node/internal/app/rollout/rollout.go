@@ -26,7 +26,8 @@ import (
 const (
 	// callTimeout limits each request to another node that does not wait for an application.
 	callTimeout = 10 * time.Second
-	// stopAllowance is added to a host's time limit on the caller's side, so that the host's own error arrives.
+	// stopAllowance is how much longer the coordinator waits than a host's own restart timeout. The host thus
+	// times out first, and its more specific error reaches the user.
 	stopAllowance = 15 * time.Second
 	// renewInterval is how often a rollout renews its lock.
 	renewInterval = time.Second
@@ -120,8 +121,8 @@ func Run(ctx context.Context, c Cluster, self string, req api.RestartApp, report
 	return api.RestartStep{Step: api.RestartDone}
 }
 
-// selectHosts returns the host with the name or ID only or, if that is empty, all hosts in the order of the
-// rollout.
+// selectHosts returns the hosts to restart. If only is not empty, that is the one host with this name or ID.
+// Otherwise it is all hosts, the primary first and the others by name.
 func selectHosts(all []Host, primary, only string) ([]Host, error) {
 	if only != "" {
 		at := slices.IndexFunc(all, func(h Host) bool { return h.Name == only || h.ID == only })
@@ -141,8 +142,8 @@ func selectHosts(all []Host, primary, only string) ([]Host, error) {
 	}), nil
 }
 
-// check returns the hosts that have an application, and those that are down. It fails if a live host could
-// not take part.
+// check returns the hosts that have an application, and those that are down. It skips witnesses. It fails if
+// a live host cannot be queried or cannot restart its application now.
 func (r *rollout) check(ctx context.Context, hosts []Host) (targets, down []Host, err error) {
 	for _, h := range hosts {
 		if h.Witness {
@@ -167,7 +168,8 @@ func (r *rollout) check(ctx context.Context, hosts []Host) (targets, down []Host
 	return targets, down, nil
 }
 
-// mayContinue returns an error if the rollout must not begin with another host.
+// mayContinue returns an error if the rollout must stop before the next host: ctx is done, the primary has
+// changed, or the lock cannot be renewed.
 func (r *rollout) mayContinue(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return errors.New("interrupted")
@@ -178,8 +180,8 @@ func (r *rollout) mayContinue(ctx context.Context) error {
 	return r.sendLock(ctx, r.lock)
 }
 
-// restart restarts the application on one host and reports a success. It ignores the cancellation of ctx, so
-// that the lock is held for as long as the host is restarting.
+// restart restarts the application on one host and reports the progress, leaving failures to the caller. It
+// ignores the cancellation of ctx, so that the rollout keeps its lock while the host is restarting.
 func (r *rollout) restart(ctx context.Context, h Host, timeout time.Duration) Result {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout+stopAllowance)
 	defer cancel()

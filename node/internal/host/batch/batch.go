@@ -26,13 +26,15 @@ type Group[T any] struct {
 }
 
 type run[T any] struct {
-	callers int           // guarded by the Group's mu
-	target  int           // Number of callers to wait for before the run starts, or 0. Guarded by the Group's mu.
+	callers int // guarded by the Group's mu
+	// Number of callers that the run hopes to have before it starts, or 0 if it does not wait for more. Guarded
+	// by the Group's mu.
+	target  int
 	full    chan struct{} // closed when callers reaches target
 	started time.Time     // set when the run starts
 	done    chan struct{}
 	ended   time.Time // this and the following fields are valid once done is closed
-	demand  int       // Number of callers at the end of this run, including those waiting for the next run.
+	demand  int       // This run's callers plus those that were waiting for the next run when it ended.
 	result  T
 	err     error
 }
@@ -100,10 +102,10 @@ func (s *Group[T]) finish(current *run[T]) {
 	close(current.done)
 }
 
-// gather waits until the run has as many callers as were present when the previous run ended. It waits at
-// most maxGather, and no longer than the previous run took, because a caller that misses this run would
-// wait about that long. If fewer than half of the missing callers arrive, later runs skip gathering with
-// exponential backoff.
+// gather delays the current run until it has as many callers as were present when the previous run ended. It
+// waits at most maxGather. It also waits no longer than the previous run took, because a caller that misses
+// this run would wait about that long for the next. If fewer than half of the missing callers arrive, later
+// runs skip the delay with exponential backoff.
 func (s *Group[T]) gather(current, previous *run[T]) {
 	wait := min(previous.ended.Sub(previous.started), maxGather) - time.Since(previous.ended)
 	half, worthwhile := s.planGather(current, previous)

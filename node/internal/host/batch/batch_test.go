@@ -149,7 +149,7 @@ func testGatherIsBounded(t *testing.T) {
 	})
 	<-begun
 	start := time.Now()
-	// two callers are present when the first run ends
+	// This call and the first make two callers, so the second run waits for one more, which never comes.
 	_, _ = s.Do(context.Background(), func() (int, error) { return 0, nil })
 	if took := time.Since(start); took > time.Second+maxGather {
 		t.Errorf("took %v: it waited for the other one as long as that had taken", took)

@@ -39,7 +39,7 @@ type reading struct {
 	steady time.Duration
 }
 
-// at extrapolates the reading to the given monotonic time.
+// at returns the time that the reading's clock would show when CLOCK_BOOTTIME has the value steady.
 func (r reading) at(steady time.Duration) time.Time { return r.time.Add(steady - r.steady) }
 
 // New returns a Clock that starts at the host's current time.
@@ -80,8 +80,9 @@ func (c *Clock) nowLocked() (now, wall time.Time) {
 	return c.last.time, wall
 }
 
-// agreed returns the time that the most clocks agree with. In a tie it prefers the extrapolated previous
-// time, then the wall clock.
+// agreed returns the candidate time that is within maxSkew of the most clocks. previous is the last chosen
+// time, extrapolated to now. If previous and wall agree, only wall is a candidate. Ties go to the first
+// candidate, in the order previous, wall, others.
 func agreed(previous, wall time.Time, others []time.Time) time.Time {
 	all := append([]time.Time{previous, wall}, others...)
 	if near(previous, wall) { // The previous time and the wall clock agree, so count them as one vote.
@@ -126,7 +127,7 @@ func (c *Clock) CheckHost() error {
 	return nil
 }
 
-// Observe records the current time of another clock, that of a node or a store.
+// Observe records the current time of another clock, such as another node's or the archive store's.
 func (c *Clock) Observe(name string, remote time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

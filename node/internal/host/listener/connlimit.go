@@ -12,8 +12,8 @@ import (
 )
 
 // LimitConns limits srv to maxConns connections. It sets srv.ConnState and must be called before the server
-// starts serving. When the limit is exceeded, the connection that has been idle the longest is closed,
-// which is the new one if all others are busy. Hijacked connections no longer count, because their handler
+// starts serving. When the limit is exceeded, the connection that has been idle the longest is closed. If all
+// others are busy, that is the new connection. Hijacked connections no longer count, because their handler
 // has taken them over.
 func LimitConns(srv *http.Server, maxConns int) {
 	c := &limiter{maxConns: maxConns, conns: map[net.Conn]uint64{}}
@@ -52,8 +52,8 @@ func (c *limiter) onStateChange(conn net.Conn, state http.ConnState) {
 	}
 }
 
-// evictLocked closes the connection that has been idle the longest. There always is one, because the limit
-// is only exceeded when a new connection arrives.
+// evictLocked closes the connection that has been idle the longest. An idle one always exists: only a new
+// connection can exceed the limit, and a new connection counts as idle.
 func (c *limiter) evictLocked() {
 	var longest net.Conn
 	for conn, since := range c.conns {

@@ -142,7 +142,8 @@ func TestBound(t *testing.T) {
 				if err := visit("/"); err != nil {
 					t.Fatalf("visitor %d: %v", i, err)
 				}
-				// the response can arrive before the server marks the connection idle
+				// Wait until only /long is active: a response can arrive before the server marks its connection
+				// idle.
 				seen.wait(t, func(open, busy int) bool { return busy == 1 })
 			}
 			seen.wait(t, func(open, busy int) bool { return open <= 3 })

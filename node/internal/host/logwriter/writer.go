@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// maxQueued is the maximum number of bytes waiting to be written.
+	// maxQueued limits the bytes waiting to be written. An empty queue accepts one write of any size.
 	maxQueued = 4 << 20
 	// flushTimeout is how long Close waits for the queue to drain.
 	flushTimeout = time.Second

@@ -93,8 +93,8 @@ func TestFailingReader(t *testing.T) {
 	})
 }
 
-// ReadFrom waits for a slow destination without losing data. A hung destination delays ReadFrom and Close
-// only briefly.
+// ReadFrom waits for a slow destination without losing data. A hung destination delays ReadFrom by
+// stallTimeout, and does not block Close.
 func TestReadFrom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, reported := &reader{gate: make(chan struct{})}, 0

@@ -24,8 +24,8 @@ import (
 
 const (
 	sampleInterval = 100 * time.Millisecond
-	// Replaces sampleInterval while GOMAXPROCS is 1. It is longer because each sample wakes an otherwise idle
-	// process.
+	// idleSampleInterval replaces sampleInterval while GOMAXPROCS is 1. It is longer because each sample wakes
+	// an otherwise idle process.
 	idleSampleInterval = 400 * time.Millisecond
 	raiseThreshold     = 0.5 // CPU usage, in cores, at which to restore all processors
 	lowerThreshold     = 0.4 // CPU usage, in cores, below which one processor is enough
@@ -45,8 +45,8 @@ var process struct {
 	lowered bool // GOMAXPROCS is 1
 }
 
-// Boost immediately restores the default GOMAXPROCS and keeps it for at least about a second. Call it
-// before a burst of work. It has no effect unless [Adapt] is running.
+// Boost immediately restores the default GOMAXPROCS and keeps it for about a second or longer. Call it before
+// a burst of work. It has no effect unless [Adapt] is running.
 func Boost() {
 	process.Lock()
 	defer process.Unlock()

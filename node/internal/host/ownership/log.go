@@ -5,9 +5,9 @@ import (
 	"log/slog"
 )
 
-// Logger returns a logger that adds an "advice" attribute with a chown command to warnings and errors that
-// root-owned files have caused. This is needed because most parts of a node only log "permission denied"
-// and retry.
+// Logger returns a logger that adds an "advice" attribute with a chown command to warnings and errors caused
+// by root-owned files. Most parts of a node log "permission denied" and retry instead of returning the error,
+// so [Advisor.Explain] would never see it.
 func (a Advisor) Logger(log *slog.Logger) *slog.Logger { return slog.New(handler{log.Handler(), a}) }
 
 type handler struct {

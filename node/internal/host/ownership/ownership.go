@@ -53,7 +53,8 @@ func (a Advisor) ExplainDatabase(text, path, stateDir string) string {
 	return text
 }
 
-// advice returns the suggestion for an error, or "".
+// advice returns a suggested chown command if err is a permission error caused by root-owned files, and ""
+// otherwise.
 func (a Advisor) advice(err error) string {
 	if r, ok := errors.AsType[*sqlitedb.Refusal](err); ok && r.Reason == sqlitedb.NoAccess {
 		return a.suggest(nil, r.Path)

@@ -15,20 +15,23 @@ import (
 
 var (
 	exportPrefix = regexp.MustCompile(`^export[ \t]+`)
-	// Shell scripts that are meant to be sourced often contain these lines.
+	// ignoredLine matches comments, and the "set -a" lines that are common in files meant to be sourced by a
+	// shell.
 	ignoredLine = regexp.MustCompile(`^(#|;|set [-+]a$|set [-+]o allexport$)`)
 	comment     = regexp.MustCompile(`[ \t]#`)
 	reference   = regexp.MustCompile(`^\$(?:\{([^}\n]*)\}|([A-Za-z_][A-Za-z0-9_]*))`)
 )
 
-// shellVariables are variables that a file can only mean to inherit from a shell.
+// shellVariables are names that a shell always sets. If no earlier line sets one, a reference such as $PATH
+// is an error rather than literal text, because the author clearly expected it to expand.
 var shellVariables = []string{"PATH", "HOME", "PWD", "USER"}
 
 // ParseDotenv parses a .env file and returns its variables as NAME=VALUE, without quoting.
 //
-// It accepts "export", single and double quotes (also across lines), comments, any line ending, a byte
-// order mark and UTF-16. Outside single quotes, $NAME and ${NAME} expand to variables from earlier lines.
-// Any other $NAME stays as it is, because generated secrets often contain dollar signs.
+// It accepts "export", single and double quotes (also across lines), comments, any line ending, a byte order
+// mark and UTF-16. Outside single quotes, $NAME and ${NAME} expand to variables from earlier lines. An unset
+// $NAME stays as it is, because generated secrets often contain dollar signs. An unset ${NAME}, $PATH, $HOME,
+// $PWD or $USER is an error.
 //
 // An error names the line but never quotes it, because any part of a malformed line may be a secret. The
 // common dotenv libraries quote the line, which is why none is used here.

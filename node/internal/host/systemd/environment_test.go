@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// A .env file yields the same variables however it was written and saved, and they survive a round trip
+// ParseDotenv handles various quoting styles, encodings and line endings. The variables survive a round trip
 // through systemd's format.
 func TestDotenv(t *testing.T) {
 	for text, want := range map[string][]string{
@@ -35,7 +35,7 @@ func TestDotenv(t *testing.T) {
 	}
 }
 
-// A malformed file is rejected with the line number and without the line's content.
+// A malformed file is rejected with an error that does not reveal the line's content.
 func TestDotenvErrors(t *testing.T) {
 	for line, want := range map[string]string{
 		"hunter2":           "line 2: expected NAME=VALUE",
@@ -57,7 +57,8 @@ func TestDotenvErrors(t *testing.T) {
 	}
 }
 
-// An installed file keeps its comments and systemd's meaning, and loses its "export" lines.
+// Rewriting an environment file preserves its comments and the values that systemd reads from it. "export"
+// lines become plain assignments, unless the variable already has one.
 func TestEnvironment(t *testing.T) {
 	env := ReadEnvironment("# keys\nA=1 # not a comment\nexport B='x y'\r\nexport A=2\n\nC='c'\nCOMMAND=run")
 	env.Set("COMMAND=join", "C=c", "D=$x")

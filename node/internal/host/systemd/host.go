@@ -82,7 +82,8 @@ func (u User) Home() string {
 	return "/"
 }
 
-// FutureUser returns a stand-in for a user that will be created later. Like a new user, it owns no files.
+// FutureUser returns a stand-in for a user that will be created later, for permission checks. It uses the IDs
+// of the "nobody" user, which normally owns no files.
 func FutureUser(name string) User {
 	const nobody = 65534
 	return User{Name: name, Group: name, uid: nobody, gid: nobody}
@@ -145,7 +146,8 @@ type File struct {
 	NoRestart bool
 }
 
-// Differs reports whether the file on disk is missing or differs in content or owner.
+// Differs reports whether the file on disk is unreadable or differs in content or owner. It ignores leading
+// and trailing white space.
 func (f File) Differs() bool {
 	text, err := os.ReadFile(f.Path)
 	if err != nil || strings.TrimSpace(string(text)) != strings.TrimSpace(f.Text) {

@@ -11,7 +11,7 @@ import (
 type Needs struct {
 	Writes []string // absolute paths of directories that lsnode or the application writes to
 	// Extra lists further writable directories that the operator named. They are not in the configuration
-	// file, so the drop-in records them for [ExtraOf].
+	// file, so [Sandbox] records them in the systemd drop-in, from which [ExtraOf] reads them back.
 	Extra   []string
 	Program bool // the node runs an application as a child process
 }
