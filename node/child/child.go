@@ -122,7 +122,8 @@ func (c *Child) isUp() (up bool, change <-chan struct{}) {
 	return c.up, c.change.Next()
 }
 
-// request identifies what the callers of Want and Restart have asked for. A run ends when it changes.
+// request holds the latest values set by Want and Restart. When it changes, the running application is
+// stopped.
 type request struct {
 	life     Life
 	restarts uint64
@@ -197,7 +198,7 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 		output = new(tail)
 	}
 	c.set(func() { c.state.output = output })
-	defer func() { // Restart may have been called since req was read, so read the flag last.
+	defer func() { // Read Trial when the run ends, because Restart may have set it after req was read.
 		state, _ := c.State()
 		end.trial = state.Trial
 	}()
@@ -208,7 +209,8 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 	stable := time.NewTimer(stableAfter)
 	defer stable.Stop()
 	defer func() {
-		if end.cause == exited || ctx.Err() != nil { // the last output explains the exit, so wait for it
+		// Wait until the application's final output is copied, because it may explain the exit.
+		if end.cause == exited || ctx.Err() != nil {
 			p.out.close()
 		}
 	}()

@@ -17,10 +17,12 @@ import (
 // application's process group may hold the pipe open.
 const flushTimeout = time.Second
 
-// outputs holds the stdout and stderr of one run of the application. If the node's output is a file or
-// terminal, the application writes to it directly. If it is a pipe or socket, the application's output is
-// copied to it through a non-blocking writer. Otherwise a reader that hangs or exits would block or kill
-// the application, and the node would stop with it. The output is also copied if its end is retained in a tail.
+// outputs holds the stdout and stderr of one run of the application.
+//
+// If the node's output is a file or terminal and tail is nil, the application writes to it directly.
+// Otherwise the application writes to a pipe, which is copied to the node's output through a non-blocking
+// writer. Without that, a log reader that hangs or exits would block or kill the application, and the node
+// would stop with it.
 type outputs struct {
 	stdout, stderr *os.File // passed to the application
 	copies         []outputCopy

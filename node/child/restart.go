@@ -10,7 +10,7 @@ const (
 	// minRetryDelay is the delay after a first failure. It doubles with each further one, up to maxRetryDelay.
 	minRetryDelay = 250 * time.Millisecond
 	maxRetryDelay = 30 * time.Second
-	// stableAfter is how long a run must last for the failures before it to be forgotten.
+	// stableAfter is how long the application must stay up before its failure count is reset.
 	stableAfter = 30 * time.Second
 	// hangupWindow is how long after a forwarded SIGHUP any exit is attributed to that signal.
 	hangupWindow = 2 * time.Second
@@ -31,8 +31,9 @@ type State struct {
 	Since  time.Time // time of the last start or exit
 
 	Restarts uint64 // number of calls to [Child.Restart]
-	Applied  uint64 // value of Restarts for which the current or last run was started
-	// Trial is true from a call to [Child.Restart] until [Child.Confirm] accepts one of the runs that follow.
+	Applied  uint64 // value of Restarts when the current or last run started; less than Restarts while a restart is pending
+	// Trial is true from a [Child.Restart] that restarts the application until [Child.Confirm] accepts one of
+	// the following runs. Meanwhile a failure is retried instead of ending Run.
 	Trial bool
 
 	// Failures counts the consecutive runs that exited on their own or could not be started. The count starts
@@ -44,8 +45,8 @@ type State struct {
 	output, failedOutput *tail
 }
 
-// Output returns the end of the output of the last failed run or, if there is none, of the current run.
-// Output is retained only with Config.Supervise or after a Restart.
+// Output returns the application's most recent output: that of the last failed run if Failures is above zero,
+// and otherwise that of the current run. Output is retained only with Config.Supervise or after a Restart.
 func (s State) Output() string {
 	if s.Failures > 0 {
 		return s.failedOutput.String()
@@ -62,8 +63,8 @@ func (c *Child) State() (State, <-chan struct{}) {
 	return s, c.change.Next()
 }
 
-// Restart makes program the one that all later runs use. If the application should be running, Restart also
-// stops the current run, starts a new one without any back-off, and returns true. It does not block.
+// Restart sets the program for all later runs. If the application should be running, Restart also has the
+// current run replaced by a new one, without back-off, and returns true. It does not block.
 //
 // The new run is on trial: until Confirm is called, a failure is retried as with Config.Supervise, so that a
 // bad release does not stop the node.
@@ -114,7 +115,7 @@ func (e exit) reason() string {
 func (c *Child) recordFailure(req request, end exit) (delay time.Duration) {
 	c.set(func() {
 		s := &c.state
-		if s.Restarts != req.restarts { // the failure belongs to the program that Restart has replaced
+		if s.Restarts != req.restarts { // Do not count a failure of a program that Restart has since replaced.
 			return
 		}
 		s.Failures++
@@ -125,7 +126,8 @@ func (c *Child) recordFailure(req request, end exit) (delay time.Duration) {
 	return delay
 }
 
-// retryDelay returns the back-off after the given number of consecutive failures, which is at least 1.
+// retryDelay returns the back-off after the given number of consecutive failures. failures must be at least
+// 1.
 func retryDelay(failures int) time.Duration {
 	return min(minRetryDelay<<min(failures-1, 16), maxRetryDelay)
 }

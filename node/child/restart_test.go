@@ -76,13 +76,14 @@ func TestSuperviseRestartsAfterAnyExit(t *testing.T) {
 	}
 }
 
-// Without Supervise, a failure on trial is retried, and an exit after Confirm ends Run as before.
+// Even without Supervise, a failure between Restart and Confirm is retried. After Confirm, an exit of the
+// application ends Run.
 func TestRestartIsOnTrialUntilConfirmed(t *testing.T) {
 	b := runChild(t, Config{Command: "exec sleep 1000"})
 	first := b.awaitState("the first run", func(s State) bool { return s.PID != 0 })
 	dir := t.TempDir()
 	b.c.Restart(Program{Command: "true", Dir: filepath.Join(dir, "missing")})
-	b.c.Confirm(first.Run) // a run from before the restart proves nothing
+	b.c.Confirm(first.Run) // must be ignored, because this run predates the Restart
 	b.awaitState("a failed start", func(s State) bool { return s.Trial && strings.Contains(s.Failure, "working directory") })
 	b.c.Restart(Program{Command: `echo "$WORD $PWD"; while ! test -e stop; do sleep 0.02; done; exit 3`, Dir: dir,
 		Env: []string{"WORD=new"}})

@@ -27,16 +27,17 @@ const (
 	// commits since the previous Commit event, if there was one since the node started. The Tables field lists
 	// the tables that those commits may have touched.
 	Commit Type = "commit"
-	// Fence means that a local database was fenced or unfenced. Change says which.
+	// Fence means that a local database was fenced (made read-only) or unfenced. Change says which.
 	Fence Type = "fence"
-	// Guard means that the guard process fenced this node's databases, died, was restarted, or fenced them
-	// late. Late fencing is usually discovered only when the node restarts; Time is then when the fencing
-	// happened.
+	// Guard means that the guard, the node's watchdog process, fenced the databases (made them read-only),
+	// fenced them late, died, or was restarted. Late fencing is usually discovered only when the node
+	// restarts. The event's Time is then the time of the fencing.
 	Guard Type = "guard"
 	// Archive means that the archive's state changed, a snapshot was written, or a test restore succeeded or
 	// found damage.
 	Archive Type = "archive"
-	// Quarantine means that commits the cluster lacks were quarantined. Commits is their number.
+	// Quarantine means that local commits which the rest of the cluster lacks were set aside in quarantine.
+	// Commits is their number.
 	Quarantine Type = "quarantine"
 	// Repair means that a page-by-page repair of a replica started or finished, or that a replica was found
 	// damaged.
@@ -62,8 +63,8 @@ const (
 	ChangeNonvoter = "nonvoter"
 	ChangeAdded    = "added"
 	ChangeRemoved  = "removed"
-	ChangeOpened   = "opened" // a database was unfenced
-	ChangeClosed   = "closed" // a database was fenced
+	ChangeOpened   = "opened" // a database was unfenced (made writable)
+	ChangeClosed   = "closed" // a database was fenced (made read-only)
 	ChangeFenced   = "fenced" // the guard fenced the databases
 	// the guard fenced the databases too late: another node may already have been accepting writes
 	ChangeLate     = "late"

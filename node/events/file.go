@@ -39,7 +39,7 @@ type file struct {
 }
 
 // load returns the events in a file and the highest ID that may have been assigned. It skips invalid lines,
-// such as a torn last line.
+// such as a partly written last line. A missing file has no events.
 func load(path string) (events []Event, reserved uint64, err error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -90,11 +90,11 @@ func (l *Log) notableEvents() []Event {
 	return l.notable.events
 }
 
-// Since returns the events after id, oldest first, and a channel that is closed when another event is
-// added. An id of zero selects all retained events.
+// Since returns the events after id, oldest first, and a channel that is closed when another event is added.
+// An id of zero selects all retained events.
 //
-// gap is true if non-commit events after a non-zero id have been evicted. It is also true if id is greater
-// than [Log.Newest], and Since then returns all retained events.
+// gap is true if id is not zero and non-commit events after it have been evicted. If id is greater than
+// [Log.Newest], gap is also true, and Since returns all retained events.
 func (l *Log) Since(id uint64) (events []Event, gap bool, more <-chan struct{}) {
 	if l == nil {
 		return nil, false, nil

@@ -92,7 +92,7 @@ func (w *writer) run() {
 	}
 }
 
-// write stores events. It first reserves at least idBlock/2 event IDs beyond the newest assigned one. The
+// write stores events. It first reserves event IDs on disk up to at least idBlock/2 beyond newest. The
 // reservation must stay ahead, because Log.Add assigns IDs without waiting for the disk.
 func (w *writer) write(events []Event, newest uint64) error {
 	if err := w.storage.reserve(newest + idBlock/2); err != nil {

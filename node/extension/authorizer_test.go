@@ -66,8 +66,8 @@ func TestPragmasForbidden(t *testing.T) {
 }
 
 // If a commit is not confirmed, the error message gives the reason. If an authorizer denies SQL functions,
-// the message still does not say "not authorized". The message matters because go-sqlite3 reports only a
-// generic SQLITE_ERROR code for such a commit.
+// the message must not be a misleading "not authorized". The message matters because go-sqlite3 reports only
+// a generic SQLITE_ERROR code for such a commit.
 func TestUnconfirmedText(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)

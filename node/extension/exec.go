@@ -81,11 +81,11 @@ func (s *Server) exec(ctx context.Context, conn net.Conn, in *bufio.Reader, requ
 	return resultOf(answer.Body)
 }
 
-// batchOf returns a batch that applies the caller's settings and then runs the statement as its last step.
-// It rejects values that the protocol would alter.
+// batchOf returns a batch that applies the caller's pragma settings and then runs the statement as its last
+// step. It rejects text that is not valid UTF-8, which the JSON protocol would alter.
 //
-// The statement depends only on the first setting, foreign_keys. A primary of an earlier version rejects
-// the others, and writes must keep working during a rolling upgrade.
+// The statement runs only if the first pragma, foreign_keys, succeeds. The others may fail: a primary of an
+// earlier version rejects them, and writes must keep working during a rolling upgrade.
 func batchOf(text string, args []any) (*hrana.Batch, error) {
 	pragmas, sql := cutSettings(text)
 	if !utf8.ValidString(sql) {

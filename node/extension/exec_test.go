@@ -133,7 +133,7 @@ func TestExecWithinWrite(t *testing.T) {
 	}
 }
 
-// Without a node, too, lsnode_exec rejects a second statement instead of ignoring it.
+// lsnode_exec rejects a second statement instead of ignoring it, even if no node replicates the database.
 func TestExecRunsOneStatementWithoutNode(t *testing.T) {
 	db := simpleConn{connect(t, filepath.Join(t.TempDir(), "app.db"))}
 	if _, err := db.Exec("PRAGMA journal_mode = WAL; CREATE TABLE t(v); SELECT lsnode_exec('INSERT INTO t VALUES(1); -- one')"); err != nil {

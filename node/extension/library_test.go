@@ -85,7 +85,8 @@ func startServer(t *testing.T, node Node, path string) {
 	})
 }
 
-// installLibrary writes lsnode.so to a temporary file and returns its path.
+// installLibrary writes lsnode.so to a temporary file and returns its path. It skips the test if there is no
+// C compiler.
 func installLibrary(t *testing.T) (path string) {
 	t.Helper()
 	built, err := library()
@@ -282,9 +283,9 @@ func TestSyncOfAttached(t *testing.T) {
 	}
 }
 
-// A new database on the primary is switched to WAL mode before its first commit, because SQLite calls the
-// WAL hook only in that mode. It is left alone on a follower, without a node, or if commits do not wait.
-// The page size, auto_vacuum and encoding settings are preserved.
+// The extension switches a new database on the primary to WAL mode before its first commit, because SQLite
+// calls the WAL hook only in that mode. The page size, auto_vacuum and encoding settings are preserved. The
+// journal mode is left alone on a follower, without a node, or after lsnode_commit_waits('no').
 func TestNewDatabase(t *testing.T) {
 	for _, tt := range []struct {
 		name  string

@@ -85,9 +85,9 @@ func Listen(node Node, database, path string, limiter *ConnLimiter) (*Server, er
 	return s, nil
 }
 
-// listen binds a temporary socket and renames it into place. The replacement must be atomic: if the socket
-// is missing, the extension takes the database for unreplicated and does not wait for commits. The socket
-// is bound through /proc/self/fd, because socket addresses are limited in length.
+// listen binds a temporary socket and renames it into place. The replacement must be atomic: if the socket is
+// missing, the extension assumes that the database is not replicated and does not wait for commits. The
+// socket is bound through /proc/self/fd, because socket addresses are limited in length.
 func (s *Server) listen() error {
 	at := SocketPath(s.path)
 	if is, err := os.Lstat(at); err == nil && is.Mode().Type() != fs.ModeSocket {
@@ -115,8 +115,9 @@ func (s *Server) listen() error {
 	return nil
 }
 
-// SyncPermissions copies the database file's owner and read permissions to the socket, so that the file's
-// readers can connect. It reports whether the database file exists; if not, it leaves the socket unchanged.
+// SyncPermissions makes the socket accessible to the users who can read the database file. It copies the
+// file's read permissions and, if permitted, its owner. It reports whether the database file exists; if not,
+// it leaves the socket unchanged.
 func (s *Server) SyncPermissions() (exists bool, err error) {
 	return s.syncPermissions(SocketPath(s.path))
 }

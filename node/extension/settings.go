@@ -12,7 +12,7 @@ import (
 // A comment keeps the request valid for nodes of earlier versions, which ignore it.
 const settingsPrefix = "/*lsnode:"
 
-// knownSettings lists the statements that the comment may contain. It must match exec.c.
+// knownSettings lists the pragmas that lsnode.so may send after settingsPrefix. It must match exec.c.
 var knownSettings = []string{
 	"PRAGMA foreign_keys=ON",
 	"PRAGMA foreign_keys=OFF",
@@ -22,8 +22,9 @@ var knownSettings = []string{
 	"PRAGMA case_sensitive_like=ON",
 }
 
-// cutSettings splits the text of an exec request into the caller's settings and the statement. An earlier
-// lsnode.so sends no settings, and the unknown settings of a later one are dropped.
+// cutSettings splits the text of an exec request into the caller's pragma settings and the statement. The
+// settings are optional, because older versions of lsnode.so send none. Unknown settings, which a newer
+// version may send, are dropped.
 func cutSettings(text string) (pragmas []string, sql string) {
 	rest, hasPrefix := strings.CutPrefix(text, settingsPrefix)
 	comment, sql, closed := strings.Cut(rest, "*/")

@@ -83,7 +83,8 @@ func TestExecRejectsInvalidUTF8(t *testing.T) {
 	}
 }
 
-// Requests from earlier and later versions of lsnode.so remain valid.
+// cutSettings accepts requests without settings, as from an older lsnode.so, and drops unknown settings, as
+// from a newer one.
 func TestCutSettings(t *testing.T) {
 	for text, want := range map[string][]string{
 		"SELECT 1 /* c */": {"SELECT 1 /* c */"},

@@ -47,7 +47,8 @@ type attempt struct {
 	sent     atomic.Bool
 	// onHeader is called when the response header arrives.
 	onHeader func()
-	// settled is set by whichever comes first: the response header, or the cancellation by watchPrimary.
+	// settled is set when the response header arrives or watchPrimary cancels the attempt, so that only the
+	// first of the two takes effect.
 	settled atomic.Bool
 	// counted is true while the attempt is counted in Proxy.requests.
 	counted bool
@@ -110,13 +111,13 @@ func (t *delivery) attempt(sendBy time.Time, r *http.Request, through *httputil.
 	return a.err
 }
 
-// watchPrimary cancels a forwarded attempt that is unlikely to get a response, because a connection to a
-// dead host can hang for a long time. It cancels a read as soon as another node is primary, and a write
-// only if the target node is also dead. Watching stops when the response header arrives or the returned
+// watchPrimary cancels a forwarded attempt that is unlikely to get a response, because a connection to a dead
+// host can hang for a long time. It cancels a read once another node is primary. It cancels a write only if,
+// in addition, the target node is dead. Watching stops when the response header arrives or the returned
 // function is called.
 func (t *delivery) watchPrimary(a *attempt, node string, cancel context.CancelCauseFunc) (end func()) {
 	responded := make(chan struct{})
-	// Most responses arrive before the delay has passed, and then no goroutine is started.
+	// Start watching only after watchDelay. Most responses arrive sooner, and then need no goroutine.
 	watcher := time.AfterFunc(watchDelay, func() {
 		for {
 			view := t.p.cfg.Cluster.View()

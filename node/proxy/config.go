@@ -20,7 +20,7 @@ type Route struct {
 	Target string // HOST:PORT of the application on this node
 }
 
-// ParseRoute reads "LISTEN=TARGET", each HOST:PORT; the target may be given as
+// ParseRoute parses "LISTEN=TARGET", where both are HOST:PORT. The target may also be given as
 // http://HOST:PORT.
 func ParseRoute(s string) (Route, error) {
 	listen, target, ok := strings.Cut(s, "=")
@@ -111,7 +111,8 @@ func matches(pattern, path string) bool {
 type Config struct {
 	Cluster Cluster // required
 	Route   Route   // required
-	// Number distinguishes the proxies of one node. An application must have the same number on every node.
+	// Number is the proxy's index among the proxies of its node. Forwarded requests carry it, so the proxy for
+	// one application must have the same number on every node.
 	Number  int
 	Rules   Rules // zero fields take their defaults
 	MaxHeld int   // limit on the number of requests that wait for a retry; default 1024

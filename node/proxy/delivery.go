@@ -119,9 +119,9 @@ func (t *delivery) try(sendBy time.Time, r *http.Request, view View) (Outcome, e
 }
 
 // waitForReplica reports whether the local replicas have reached the positions that the client has seen. It
-// returns false immediately if those positions are unknown or can never be reached. It waits up to
-// Rules.Wait if another node is primary. Otherwise it waits up to maxRetryInterval, and leaves further
-// retries to the caller.
+// returns false immediately if those positions are unknown or can never be reached. If another node is
+// primary, it waits up to Rules.Wait. Otherwise it waits up to maxRetryInterval, and leaves further retries
+// to the caller.
 func (t *delivery) waitForReplica(ctx context.Context, sendBy time.Time, remotePrimary bool) bool {
 	if t.marks.Unknown || t.marksLost {
 		return false

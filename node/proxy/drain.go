@@ -19,20 +19,24 @@ var errDrained = errors.New("the application is being restarted")
 func (p *Proxy) Drain(ctx context.Context) (resume func()) {
 	resume = p.requests.close()
 	p.requests.wait(ctx)
-	// A write sent on a connection to the old process would fail, and could not be retried.
+	// Close idle connections, because they lead to the process that is about to stop. A write sent on one
+	// would fail and could not be retried.
 	p.appTransport.CloseIdleConnections()
 	return resume
 }
 
-// endless reports whether a response stays open until one side closes it.
+// endless reports whether a response is a protocol upgrade (such as a WebSocket) or an event stream. These
+// stay open until one side closes them.
 func endless(resp *http.Response) bool {
 	return resp.StatusCode == http.StatusSwitchingProtocols ||
 		strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream")
 }
 
-// holdLargeBody blocks a forwarded request while the application is drained, if its body may be too large
-// for the forwarding proxy to send again. It returns after Rules.Hold, or when this node is no longer
-// primary. Smaller requests are better refused: the forwarding proxy can still send them elsewhere if this
+// holdLargeBody delays a request forwarded by another node while the application is drained for a restart. It
+// does so only if the body may be too large for the forwarding proxy to resend. It returns when the drain
+// ends, after Rules.Hold, or when this node is no longer primary.
+//
+// Smaller requests are refused instead, so that the forwarding proxy can still send them elsewhere if this
 // node dies.
 func (p *Proxy) holdLargeBody(r *http.Request) {
 	if !p.requests.isClosed() || r.ContentLength >= 0 && r.ContentLength <= maxReplay {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// awaitHeld blocks until the node's proxy holds count requests.
+// awaitHeld blocks until count requests are waiting for a retry in the node's proxy.
 func (n *fakeNode) awaitHeld(t *testing.T, count int64) {
 	t.Helper()
 	for end := time.Now().Add(20 * time.Second); n.proxy.held.Load() != count; time.Sleep(time.Millisecond) {

@@ -81,9 +81,9 @@ func (p *idleConns) closeOlder(age time.Duration) {
 	})
 }
 
-// isQuiet reports whether an idle connection is open and has received nothing. No goroutine reads from idle
-// connections, so this check is what keeps a write from being sent to a server that has already exited. It
-// reports false if it cannot reach the socket below conn.
+// isQuiet reports whether an idle connection is still open and has no unread data. No goroutine reads from
+// idle connections, so without this check a write request could be sent to a server that has already exited.
+// isQuiet returns false if conn does not expose its underlying socket.
 func isQuiet(conn net.Conn) bool {
 	for {
 		wrapper, ok := conn.(interface{ NetConn() net.Conn })

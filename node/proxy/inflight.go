@@ -13,12 +13,12 @@ type inFlight struct {
 	count int           // guarded by mu
 	idle  chan struct{} // closed when count drops to zero; nil if there is no waiter; guarded by mu
 
-	// closed counts the callers that have closed admission. It is incremented with mu held, so that no request
-	// enters after close has returned.
+	// closed counts the calls of close that have not been undone; tryEnter fails while it is above zero. It is
+	// incremented with mu held, so that no tryEnter succeeds after close has returned.
 	closed atomic.Int32
 }
 
-// tryEnter counts a request, unless admission is closed.
+// tryEnter counts a request and returns true, unless close is in effect.
 func (f *inFlight) tryEnter() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -52,9 +52,9 @@ func (m Marks) String() string {
 	return string(text)
 }
 
-// ParseMarks parses database positions as encoded by [Marks.String]. It also accepts a bookmark without a
-// database name, as returned by a sync. The parameter named sole gives the database for such a bookmark; if
-// it is empty, the bookmark is an error.
+// ParseMarks parses database positions as encoded by [Marks.String]. It also accepts a bare bookmark without
+// a database name, as the sync API returns it. Such a bookmark applies to the database named by sole, and is
+// an error if sole is empty.
 func ParseMarks(text, sole string) (Marks, error) {
 	switch {
 	case text == "":
@@ -108,8 +108,8 @@ func (m Marks) aheadOf(o Marks) bool {
 }
 
 // requestMarks merges the database positions in a request's header and cookies. An invalid header is an
-// error. An invalid cookie is ignored, because the client has no control over it. soleDatabase
-// provides the argument for [ParseMarks].
+// error. An invalid cookie is ignored, because the client has no control over it. soleDatabase returns the
+// database to assume for a bookmark without a name.
 func requestMarks(r *http.Request, soleDatabase func() string) (Marks, error) {
 	if r.Header[HeaderBookmark] == nil && r.Header["Cookie"] == nil {
 		return Marks{}, nil

@@ -185,7 +185,8 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// soleDatabase returns the name of the node's database if it has exactly one, and otherwise "".
+// soleDatabase returns the name of the proxied database if exactly one has a position on this node, and
+// otherwise "".
 func (p *Proxy) soleDatabase() string {
 	seen := p.cfg.Cluster.Seen().At
 	for name := range seen {

@@ -284,7 +284,7 @@ func TestSync(t *testing.T) {
 	}
 }
 
-// Settle waits for writes in flight, and no write starts after the node has stopped being primary.
+// Settle waits for a write in flight. Once the node is no longer primary, a new write is rejected.
 func TestSettle(t *testing.T) {
 	began, end := make(chan struct{}), make(chan struct{})
 	w := newFakeCluster(t, Rules{Hold: -1}, func(n *fakeNode) http.HandlerFunc {

@@ -105,7 +105,8 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 	return marks, nil
 }
 
-// syncBaseline returns the positions with which sync later compares, or nothing if Rules.Sync is off.
+// syncBaseline returns the local database positions before a request is delivered, so that [delivery.sync]
+// can tell which databases have advanced since. It returns empty Marks if Rules.Sync is off.
 func (p *Proxy) syncBaseline() Marks {
 	if !p.cfg.Rules.Sync {
 		return Marks{}

@@ -15,15 +15,15 @@ import (
 )
 
 const (
-	// maxDirectBody is the largest request body that is written before the response is read. It fits into any
-	// socket's buffers, so the write cannot block on a server that responds without reading.
+	// maxDirectBody is the largest request body that is written in full before the response is read. It fits
+	// into the socket's buffers, so the write does not block even if the server responds without reading it.
 	maxDirectBody = 16 << 10
 	// maxResponseHeader limits the header of a response, together with any informational responses before it.
 	maxResponseHeader = 4 * maxHeader
 )
 
-// upstream is the [http.RoundTripper] for requests to the application or to other nodes. It records in the
-// request's attempt when a request may have been received. It is safe for concurrent use.
+// upstream is the [http.RoundTripper] for requests to the application or to other nodes. It sets attempt.sent
+// once the server may have received a request. It is safe for concurrent use.
 //
 // An [http.Transport] hands each request to two other goroutines, which costs more than the rest of the
 // proxy. upstream therefore performs ordinary requests on the calling goroutine, and uses a Transport only
@@ -92,6 +92,7 @@ func (u *upstream) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		a.sent.Store(true)
 		resp, err := u.exchange(c, r)
+		// Retry on a new connection only if a safe request on a reused connection got no response bytes at all.
 		// The server may have closed the idle connection just as the request was sent.
 		if err == nil || !reused || !safe(r.Method) || c.limited.N != maxResponseHeader || ctx.Err() != nil {
 			return resp, err
@@ -123,7 +124,8 @@ func (u *upstream) exchange(c *upstreamConn, r *http.Request) (*http.Response, e
 	return resp, nil
 }
 
-// contextOr returns the error of ctx if ctx has ended, since that has closed the connection, and otherwise err.
+// contextOr returns ctx's error if ctx is done, and otherwise err. Canceling ctx closes the connection, so
+// err would only be a symptom.
 func contextOr(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -136,7 +138,7 @@ type upstreamConn struct {
 	conn      net.Conn
 	host      string
 	limited   io.LimitedReader // reads conn; its limit applies to the response header
-	in        *bufio.Reader    // reads limited
+	in        *bufio.Reader    // buffered reader on top of the limited field
 	out       *bufio.Writer
 	idleSince time.Time
 }
@@ -189,7 +191,7 @@ type upstreamBody struct {
 	src      io.Reader
 	conn     *upstreamConn // nil once released
 	idle     *idleConns
-	stop     func() bool // keeps the end of ctx from closing conn; reports false if it is too late
+	stop     func() bool // stops the cancellation of ctx from closing conn; returns false if that has already begun
 	reusable bool        // the server allows another request on conn
 	err      error       // the error that ended the body, including io.EOF
 }

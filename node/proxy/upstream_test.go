@@ -73,8 +73,8 @@ func fetch(t *testing.T, u *upstream, method string) string {
 	return string(body)
 }
 
-// The first response decides whether the second request reuses the connection. The second request must never
-// see anything of the first response, and a write is never sent twice.
+// A connection is reused only after a complete, well-formed keep-alive response. The second request never
+// sees any part of the first response, and a write is not sent twice.
 func TestUpstreamConnectionReuse(t *testing.T) {
 	const first, second = "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n1", "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n2"
 	for _, tt := range []struct {

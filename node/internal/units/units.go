@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// maxInput is the length in bytes of the longest text that the parsers examine.
+// maxInput limits the length, in bytes, of the text that the parsers match against their regular expressions.
 const maxInput = 100
 
 const day = 24 * time.Hour
@@ -32,7 +32,8 @@ var durationUnits = map[string]time.Duration{
 // quantity matches a decimal number and its unit at the start of a text.
 var quantity = regexp.MustCompile(`^(\d+\.?\d*|\.\d+)\s*(\pL*)\s*`)
 
-// calendarUnit matches the units whose length varies. "M" means months in some programs and minutes in others.
+// calendarUnit matches months and years, which are rejected because their length varies. It includes "M",
+// which means months in some programs and minutes in others.
 var calendarUnit = regexp.MustCompile(`^(M|(?i:mo|mon|months?|y|yrs?|years?))$`)
 
 // errNoDuration is the error for a text that does not look like a duration at all.

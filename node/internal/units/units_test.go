@@ -96,8 +96,8 @@ func TestParseTime(t *testing.T) {
 	}
 }
 
-// Every instant that is printed with its zone parses to the same instant, and no prefix or
-// suffix of such a text causes a panic.
+// Random times, formatted in layouts that include the zone, parse back to the same instant. Parsing a random
+// prefix or suffix of the text does not panic.
 func TestParseTimeRoundTrip(t *testing.T) {
 	const seed = 1
 	t.Logf("seed %d", seed)
