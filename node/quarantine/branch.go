@@ -251,7 +251,8 @@ func (p *patch) copyCurrentPage(no uint32) error {
 	return err
 }
 
-// finish sets the output's size, makes it an ordinary unfenced database, and returns its checksum.
+// finish sets the output file's size and header, so that it is an ordinary, writable SQLite database. It
+// returns the database checksum.
 func (p *patch) finish() (sum walstream.Checksum, err error) {
 	page1 := make([]byte, p.pageSize)
 	if _, err := p.out.ReadAt(page1, 0); err != nil {
@@ -283,8 +284,8 @@ func (p *patch) finish() (sum walstream.Checksum, err error) {
 	return sum, nil
 }
 
-// asFenced sets the file format versions in page 1 to those of a fenced database in WAL mode, undoing
-// [asPlainFile]. This makes the page's checksum comparable with the original's: the database checksum
-// ignores the fence byte but not the WAL byte. A checksum stored at the end of page 1 also becomes valid
-// again.
+// asFenced undoes [asPlainFile]: it sets the file format versions in page 1 to those of a replica, which is
+// in WAL mode and fenced (marked read-only). The page's checksum then matches the original's, because the
+// database checksum covers the WAL byte (and ignores the fence byte). A checksum stored at the end of page 1
+// also becomes valid again.
 func asFenced(page1 []byte) { page1[18], page1[19] = sqlitefile.MarkFenced, sqlitefile.MarkWAL }

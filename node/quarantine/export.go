@@ -76,9 +76,9 @@ func (q Dir) Export(entry Entry, path string, force bool) (err error) {
 	return durable.SyncDir(filepath.Dir(path))
 }
 
-// copyToTemp copies a source file to a temporary file in the directory of path, and fsyncs the file but not
-// the directory. No SQLite connection in this process may have the source open, because closing the source
-// would release that connection's locks.
+// copyToTemp copies the file named by from to a temporary file in the directory of path, and fsyncs the copy
+// but not the directory. No SQLite connection in this process may have the source open, because closing the
+// source would release that connection's POSIX locks.
 func copyToTemp(from, path string) (tmp string, err error) {
 	in, err := os.Open(from)
 	if err != nil {

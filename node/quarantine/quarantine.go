@@ -194,6 +194,7 @@ func writePages(path string, pages pageSource, pageSize uint32) (err error) {
 	return f.Sync()
 }
 
-// asPlainFile sets the file format versions in page 1 to rollback journal mode. That removes the fence, and
-// lets the copy be opened without a WAL, even in a read-only directory.
+// asPlainFile sets the file format versions in page 1 to rollback journal mode. That removes the fence, the
+// marker that makes a replica read-only. It also lets the copy be opened without a WAL, even in a read-only
+// directory.
 func asPlainFile(page1 []byte) { page1[18], page1[19] = 1, 1 }

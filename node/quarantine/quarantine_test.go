@@ -28,7 +28,8 @@ func (p memoryPages) ReadPage(no uint32, buf []byte) error {
 	return nil
 }
 
-// database4K returns a real database with 4 KiB pages and a fenced page 1.
+// database4K returns the 4 KiB pages of a real database. Its header is fenced (marked read-only), as on a
+// replica.
 func database4K(t *testing.T) memoryPages {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "app.db")

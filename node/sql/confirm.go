@@ -16,12 +16,12 @@ func outcomeUnknown(why error) *hrana.Error {
 		Message: fmt.Sprintf("the outcome of this request is unknown: %v; check whether it took effect before you retry it", why)}
 }
 
-// awaitDurable returns nil once the request's commit is as durable as q requires. If the node that
-// committed cannot confirm that, awaitDurable asks the current primary whether the commit survived, and
-// returns TRANSACTION_LOST if it did not.
+// awaitDurable returns nil once the request's commit is as durable as q requires. If the node that committed
+// cannot confirm that, awaitDurable asks the current primary whether the commit survived. It returns
+// TRANSACTION_LOST if the commit did not, and OUTCOME_UNKNOWN if the primary cannot be asked.
 //
-// It returns OUTCOME_UNKNOWN if that query fails. It also does so, without a query, if the confirmation
-// failed and either the commit's position is unknown or q sets Archived or NoWait.
+// If the commit's position is unknown, or q sets Archived or NoWait, it does not ask, and a failed
+// confirmation is OUTCOME_UNKNOWN.
 func (s *Service) awaitDurable(ctx context.Context, q api.SQLRequest, out *outcome) *hrana.Error {
 	waiting, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
@@ -40,7 +40,8 @@ func (s *Service) awaitDurable(ctx context.Context, q api.SQLRequest, out *outco
 	})
 	switch {
 	case askErr != nil:
-		// Omit askErr: its text says that nothing was done, which is true only of the query about the commit.
+		// Leave askErr out of the message. Its text says "nothing was changed", which describes the survival
+		// query and would mislead the client about its commit.
 		return outcomeUnknown(fmt.Errorf("it was committed on the primary, but no quorum confirmed the commit: %w", err))
 	case !kept:
 		return &hrana.Error{Code: hrana.TransactionLost,

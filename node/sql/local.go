@@ -35,8 +35,11 @@ func (s *Service) termActive(t *role.Session) bool {
 }
 
 // runLocal runs a request in this node's SQL worker. The parameter open says that the request continues a
-// transaction. runLocal returns errRefused if the worker is unavailable. It also does so if this node
-// cannot write and either the request needs the primary or the node lacks the database.
+// transaction.
+//
+// It returns errRefused, so that the caller can try another node, if the worker is unavailable. It also does
+// so on a node that is not the writable primary, if the request needs the primary or the node lacks the
+// database.
 func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*outcome, error) {
 	term, d := s.writable(open), s.Databases.Known(q.Database)
 	if d == nil && term != nil {
@@ -88,8 +91,9 @@ func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*o
 	return out, nil
 }
 
-// workerError converts an error of [worker.Worker.Run]. mayWrite says that the pipeline was allowed to
-// write; its outcome is then unknown unless it was never sent.
+// workerError converts an error of [worker.Worker.Run]. It returns errRefused if the pipeline can safely be
+// retried. Otherwise, if the pipeline was allowed to write (mayWrite), it returns err, which the caller
+// reports as an unknown outcome.
 func workerError(err error, mayWrite bool) error {
 	switch {
 	case errors.Is(err, worker.ErrUnavailable), !mayWrite && errors.Is(err, worker.ErrKilled):
@@ -104,7 +108,7 @@ func workerError(err error, mayWrite bool) error {
 
 // rejection returns the error for a pipeline that the worker did not run.
 func rejection(r worker.Response) error {
-	if r.Rows != nil { // The message quotes a very long input.
+	if r.Rows != nil { // The worker streams an error message that is too long for one frame. Read only its start.
 		r.Body, _ = io.ReadAll(io.LimitReader(r.Rows, worker.MaxChunk))
 		_ = r.Rows.Close() // never fails
 	}
@@ -117,9 +121,9 @@ func rejection(r worker.Response) error {
 	return &api.SQLError{Status: http.StatusBadRequest, Code: hrana.BadRequest, Message: string(r.Body)}
 }
 
-// capturedPosition makes the node capture the database's latest commits, and returns a position that
-// includes the commit just made. It returns the zero position if capturing fails or this node's session as
-// primary has ended.
+// capturedPosition makes the node read the database's latest commits from the WAL (capture them), and returns
+// a position that includes the commit just made. It returns the zero position if that fails or this node's
+// term as primary has ended.
 func (s *Service) capturedPosition(ctx context.Context, d *database.Database, term *role.Session) (none walstream.Position) {
 	pos, err := d.FlushShared(ctx)
 	if err != nil || pos.Epoch != term.Epoch || !s.termActive(term) {

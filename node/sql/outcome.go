@@ -31,11 +31,12 @@ func (o *outcome) discard() {
 	}
 }
 
-// maxBatonPrefix is enough of a response to contain its baton.
+// maxBatonPrefix is how many bytes at the start of a streamed response are searched for its baton (stream
+// handle).
 const maxBatonPrefix = 512
 
-// answer converts o to the response for the client, with the replication index filled in. Unless stream is
-// set, it reads a streamed response of known length into memory.
+// answer converts o to the response for the client. It fills in the replication index, except in the rows of
+// a streamed cursor or dump. If stream is false, it reads a streamed response of known length into memory.
 func (o *outcome) answer(stream bool) (api.SQLAnswer, error) {
 	a := api.SQLAnswer{At: o.at}
 	if o.length < 0 {
@@ -79,12 +80,13 @@ func openBaton(body []byte) string {
 	return string(baton)
 }
 
-// replacer is a stream in which every occurrence of was is replaced with is.
+// replacer is a reader that replaces every occurrence of the byte string "was" in its input with the byte
+// string "is".
 type replacer struct {
 	io.Closer
 	in      *bufio.Reader
 	was, is []byte
-	pending []byte // part of is that has not been read yet
+	pending []byte // the part of the replacement text that Read has not returned yet
 }
 
 // Read implements [io.Reader].
@@ -103,7 +105,7 @@ func (r *replacer) Read(p []byte) (n int, err error) {
 			continue
 		case at > 0:
 			text = text[:at]
-		case err == nil: // The remaining bytes may be the start of an occurrence.
+		case err == nil: // Hold back the last bytes, because they may be the start of an occurrence.
 			text = text[:len(text)-len(r.was)+1]
 		case err != io.EOF || len(text) == 0:
 			return n, err

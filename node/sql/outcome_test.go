@@ -19,7 +19,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// The replacer finds occurrences wherever the reads split them.
+// The replacer finds an occurrence even if it is split across reads, and passes read errors on.
 func TestReplacer(t *testing.T) {
 	for _, text := range []string{"", "ab", "abc", "abcabc", "aabcab", strings.Repeat("xabcab", 100) + "abc"} {
 		for _, in := range []io.Reader{strings.NewReader(text), iotest.OneByteReader(strings.NewReader(text))} {
@@ -35,7 +35,8 @@ func TestReplacer(t *testing.T) {
 	}
 }
 
-// A large response is streamed through both nodes, and only after its commit is confirmed.
+// A large response to a forwarded request is streamed intact from the primary. If its commit cannot be
+// confirmed, the outcome is reported as unknown instead.
 func TestLargeForwardedResponse(t *testing.T) {
 	body := `{"baton":"t.n1.x","results":"` + strings.Repeat("x", 3*worker.MaxChunk) + `","replication_index":"@"}`
 	forward := func(confirm func(context.Context) error) (*outcome, error) {

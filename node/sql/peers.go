@@ -47,7 +47,7 @@ const (
 	headerCommitted   = "Lsnode-Committed"
 	headerUnconfirmed = "Lsnode-Unconfirmed" // Trailer with the reason that durability could not be confirmed.
 	headerConfirmed   = "Lsnode-Confirmed"   // The commit is already durable, so the trailer will be empty.
-	headerRows        = "Lsnode-Rows"        // The body is a cursor's rows, streamed as they are produced.
+	headerRows        = "Lsnode-Rows"        // The body is a cursor's rows or a dump, streamed as it is produced.
 	headerCode        = "Lsnode-Code"        // error code of a request that had no effect
 )
 
@@ -132,9 +132,12 @@ func (s *Service) cancel(number string) {
 	}
 }
 
-// runOnce calls the run callback at most once per request number. For a known number, it waits for that
-// request and returns its outcome. If the callback is nil, an unknown number is recorded as refused, so
-// that a delayed copy of the request is not executed.
+// runOnce calls the run callback unless the request number is already known. For a known number, it waits for
+// that request and returns its outcome. A successful request that committed nothing is forgotten, because it
+// is safe to repeat.
+//
+// If the callback is nil, an unknown number is recorded as refused, so that a delayed copy of the request is
+// not executed.
 func (s *Service) runOnce(number string, run func(context.Context) (*outcome, error)) (*outcome, error) {
 	// The request must outlive its connection, because the sender may reconnect and ask for the result.
 	ctx := context.Background()
@@ -357,7 +360,7 @@ func (s *Service) whileAlive(ctx context.Context, node string) (context.Context,
 	if !s.Cluster.Alive(node) {
 		cancel()
 	}
-	timer := time.AfterFunc(livenessInterval, watch) // Most requests finish before it fires.
+	timer := time.AfterFunc(livenessInterval, watch) // Start polling only after a delay, because most requests finish sooner.
 	return ctx, func() {
 		timer.Stop()
 		cancel()

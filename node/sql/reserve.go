@@ -15,8 +15,8 @@ const (
 	smallRequest = 16 << 10
 	// bytesPerValue is the approximate memory that one JSON value needs once it is decoded.
 	bytesPerValue = 64
-	// decodingBudget limits the total decoding cost of the large requests in the worker. A request that costs
-	// more runs without other large requests.
+	// decodingBudget limits the estimated memory, in bytes, for decoding all large requests in the worker. A
+	// request that alone exceeds it runs without other large requests.
 	decodingBudget = 64 << 20
 )
 
@@ -35,8 +35,9 @@ func decodingCost(body []byte, memory int64) (int64, error) {
 	return 2*int64(len(body)) + values*bytesPerValue, nil
 }
 
-// reserve blocks until the worker has room to decode a pipeline. A pipeline that continues a transaction (open)
-// does not wait, because the others may be waiting for that transaction's lock.
+// reserve blocks until the worker has enough memory to decode a pipeline, for at most primaryTimeout. A
+// pipeline that continues a transaction (open) does not wait, because the running requests may be waiting for
+// that transaction's lock.
 func (s *Service) reserve(ctx context.Context, pipeline []byte, open bool) (release func(), err error) {
 	cost, err := decodingCost(pipeline, s.Config.SQLMemory)
 	if cost == 0 || open {

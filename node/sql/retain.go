@@ -9,29 +9,31 @@ const (
 	// outcomeRetention is the minimum time for which a forwarded request is remembered if it committed or failed,
 	// so that the sender can ask again after a broken connection. A sender asks for at most primaryTimeout.
 	outcomeRetention = time.Minute
-	// maxRetainedBytes limits the memory of the retained responses. Beyond it, the oldest requests are remembered
-	// only by their numbers.
+	// maxRetainedBytes limits the memory of the responses that are kept for senders that reconnect. Beyond it,
+	// the oldest responses are dropped, and only their request numbers are remembered.
 	maxRetainedBytes = 8 << 20
 	// outcomeOverhead is the approximate memory of a retained response, apart from its body.
 	outcomeOverhead = 1 << 10
 )
 
-// errResponseGone is the result of asking again for a request whose response was not retained. The sender
-// reports the outcome as unknown, and does not repeat the request.
+// errResponseGone is returned to a node that asks again for the response to a forwarded request, if the
+// response was not retained. That node reports the outcome as unknown, and does not repeat the request.
 var errResponseGone = errors.New("the connection to the primary broke, and the primary no longer has the response")
 
-// responseGone replaces each request whose response was dropped.
+// responseGone is the placeholder in Service.peerRequests for a finished request whose response was dropped
+// to save memory.
 var responseGone = func() *peerRequest {
 	h := &peerRequest{done: make(chan struct{}), err: errResponseGone, cancel: func() {}}
 	close(h.done)
 	return h
 }()
 
-// retained lists the finished requests that the Service remembers, oldest first.
+// retained lists, oldest first, the finished forwarded requests that the Service remembers in case their
+// sender reconnects.
 type retained struct {
 	requests []retainedRequest
 	dropped  int // The responses of requests[:dropped] have been dropped.
-	bytes    int // memory of the other responses
+	bytes    int // approximate memory of the responses that have not been dropped
 }
 
 type retainedRequest struct {

@@ -194,7 +194,7 @@ func badRequest(err error) error {
 // fail returns a response in which every request of q's pipeline failed with e.
 func (s *Service) fail(q api.SQLRequest, e *hrana.Error) (none api.SQLAnswer, err error) {
 	p, err := hrana.FormPipeline.Read(q.Pipeline)
-	if err != nil { // No worker can have run a malformed pipeline.
+	if err != nil { // The pipeline is malformed, so no worker can have run it. Report a bad request instead.
 		s.count(resultRefused)
 		return none, badRequest(err)
 	}

@@ -65,11 +65,11 @@ func (c *conn) Unwrap() driver.Conn { return c.Conn }
 
 // checkReadOnly handles SQLite's read-only error, and returns other errors unchanged.
 //
-// A connection that has read the database while it was fenced (closed to writes) stays read-only, even
-// after the node becomes primary. So a read-only error on a previously used connection marks all existing
+// A connection that has read the database while it was fenced (closed to writes) stays read-only, even after
+// the node becomes primary. So a read-only error on a previously used connection marks all existing
 // connections as stale. Outside a transaction, checkReadOnly then returns [driver.ErrBadConn], so that
-// database/sql retries on another connection. On a new connection the error reflects the current state and
-// is returned as is.
+// database/sql retries on another connection. On a new connection the error reflects the current state and is
+// returned as is.
 func (c *conn) checkReadOnly(err error) error {
 	used := c.used
 	c.used = true

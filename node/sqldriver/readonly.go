@@ -9,14 +9,15 @@ import (
 // sqlToken matches a comment, a quoted string or name, a word, or any other character except white space.
 var sqlToken = regexp.MustCompile("(?s)--[^\n]*|/\\*.*?(?:\\*/|$)|'[^']*'|\"[^\"]*\"|`[^`]*`|\\[[^]]*\\]|\\w+|\\S")
 
-// reportingPragmas take an argument but never write.
+// reportingPragmas lists the pragmas that accept an argument but only read.
 var reportingPragmas = []string{
 	"FOREIGN_KEY_CHECK", "FOREIGN_KEY_LIST", "INDEX_INFO", "INDEX_LIST", "INDEX_XINFO", "INTEGRITY_CHECK",
 	"QUICK_CHECK", "TABLE_INFO", "TABLE_LIST", "TABLE_XINFO",
 }
 
-// connectionPragmas change a setting of the connection, not the database. Applications set them on
-// followers too, where waiting for a commit would fail.
+// connectionPragmas lists the pragmas that are not treated as commits, because they change settings or run
+// checkpoints rather than change rows. Applications run them on followers too, where waiting for a commit
+// would fail.
 var connectionPragmas = []string{
 	"ANALYSIS_LIMIT", "AUTOMATIC_INDEX", "BUSY_TIMEOUT", "CACHE_SIZE", "CACHE_SPILL", "CASE_SENSITIVE_LIKE",
 	"CELL_SIZE_CHECK", "CHECKPOINT_FULLFSYNC", "DEFER_FOREIGN_KEYS", "FOREIGN_KEYS", "FULLFSYNC", "HARD_HEAP_LIMIT",
@@ -26,8 +27,8 @@ var connectionPragmas = []string{
 	"WAL_CHECKPOINT",
 }
 
-// isReadOnly reports whether no statement in query can commit a change. When in doubt it returns false,
-// which costs only a wait.
+// isReadOnly reports whether no statement in query can commit a change. When in doubt it returns false, which
+// only causes an unnecessary wait for durability.
 func isReadOnly(query string) bool {
 	// Most queries are a single SELECT, which needs no tokenizing.
 	text := strings.TrimSpace(query)
@@ -54,7 +55,7 @@ func mayWrite(tokens []string) bool {
 	switch tokens[0] {
 	case "SELECT", "VALUES", "EXPLAIN":
 		return false
-	case "WITH": // INTO follows both INSERT and REPLACE, and REPLACE alone may be the function.
+	case "WITH": // Detect INSERT and REPLACE by their INTO, because the word REPLACE could also be the replace() function.
 		return slices.Contains(tokens, "INTO") || slices.Contains(tokens, "UPDATE") || slices.Contains(tokens, "DELETE")
 	case "PRAGMA":
 		rest := tokens[1:]

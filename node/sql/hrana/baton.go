@@ -5,17 +5,17 @@ import (
 	"strings"
 )
 
-// Baton is the handle with which a client continues its stream of requests. It identifies the stream and
-// its node, and carries the state that another node needs if that node is lost. It is not signed: batons
-// cannot be guessed, and a client that alters its own affects only itself.
+// Baton is the handle with which a client continues its stream of requests. It identifies the stream and its
+// node, and carries the state that another node needs if that node is lost. It is not signed: stream IDs
+// cannot be guessed, and a client that alters its own baton affects only itself.
 type Baton struct {
 	Node        string // ID of the node that holds the stream's state; empty if no node does
 	Stream      string // random stream ID
 	Transaction bool   // a transaction was open when the baton was issued
 	ReadOnly    bool   // that transaction was started with BEGIN READONLY
 	NoKeys      bool   // PRAGMA foreign_keys is off
-	// State holds the rest of the connection's state, such as its pragmas, in a format that only the SQL engine
-	// interprets. Released versions treat it as part of Stream.
+	// State holds the rest of the connection's state, such as its pragmas, in a format that only the SQL
+	// engine interprets. Older versions of lsnode parse it as part of Stream.
 	State string
 }
 

@@ -5,8 +5,8 @@ import "encoding/json"
 // Form is the wire format of a request and its response.
 type Form string
 
-// The supported forms. Every request is converted to a pipeline, and the pipeline's response is converted
-// back.
+// The supported forms. A request in any form is converted to a pipeline. Except for a dump, the pipeline's
+// response is then converted back to that form.
 const (
 	FormPipeline   Form = ""
 	FormCursor     Form = "cursor"

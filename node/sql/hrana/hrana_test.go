@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// TestValuesRoundTrip checks that SQLite values survive JSON encoding unchanged.
+// TestValuesRoundTrip checks that SQLite values survive JSON encoding unchanged, and that malformed values
+// are rejected.
 func TestValuesRoundTrip(t *testing.T) {
 	for _, want := range []any{
 		nil, int64(0), int64(math.MaxInt64), int64(math.MinInt64), 0.1, -1e300, math.Inf(1), math.Inf(-1),

@@ -22,7 +22,7 @@ type Request struct {
 	Batch *Batch  `json:"batch,omitempty"`
 	SQL   *string `json:"sql,omitempty"`
 	SQLID *int32  `json:"sql_id,omitempty"`
-	// WantRows makes a sequence return a [BatchResult]. It is a protocol extension used by "lsnode sql".
+	// WantRows makes a sequence return a [BatchResult]. It is an lsnode extension to the protocol.
 	WantRows bool `json:"want_rows,omitempty"`
 }
 
@@ -206,8 +206,8 @@ func (p *Pipeline) inTransaction() bool {
 	return open
 }
 
-// Failed returns a response in which every request failed with e. If the client may be in a transaction,
-// the response's baton says so, and the node then rejects the client's statements until it sends ROLLBACK.
+// Failed returns a response in which every request failed with e. If the client may be in a transaction, the
+// response's baton says so. The node then rejects the client's statements until the client sends ROLLBACK.
 func (p *Pipeline) Failed(e *Error) Answer {
 	before := ParseBaton(p.Baton)
 	next := NewBaton("", p.inTransaction(), before.NoKeys)
