@@ -111,9 +111,9 @@ func TestLeaseLost(t *testing.T) {
 	w.checkAcked(next)
 }
 
-// TestReelectedGoesOn checks that a primary becomes the next primary if it loses Raft leadership and
-// regains it before it has closed its databases. Handing leadership back would be risky, because the
-// interim leader could be far behind.
+// TestReelectedGoesOn checks that a primary stays primary, in a new epoch, if it loses Raft leadership and
+// regains it before fencing its databases. Transferring leadership instead could pick a node that is far
+// behind.
 func TestReelectedGoesOn(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") != "1" {
 		t.Skip("it may take minutes until both were elected in turn: LSNODE_LONG=1")

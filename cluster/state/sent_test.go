@@ -12,8 +12,9 @@ func sentIn(epoch uint64, cursors map[string]string, receivers ...string) Comman
 	return Command{Sent: &Sent{Epoch: epoch, Places: cursors, Receivers: receivers}}
 }
 
-// Sink cursors survive a failover, cannot be overwritten by the old primary, and are deleted with their
-// database. A snapshot with cursors has a version that older binaries reject.
+// The cluster state records how far each sink has read a change log. These positions survive a failover,
+// cannot be overwritten by the old primary, and are deleted with their database. A Raft snapshot that
+// contains them has a version that older binaries reject.
 func TestSent(t *testing.T) {
 	s := mustApply(t, cluster(t), Command{AddDatabase: &AddDatabase{Name: "web"}}, candidacy("n1"), promote(1, "n1", Position{}),
 		sentIn(1, map[string]string{"crm/app": "a1", "crm/web": "w1", "crm/gone": "g1"}),

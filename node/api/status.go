@@ -99,7 +99,9 @@ type Database struct {
 	Checksum string `json:"checksum"` // database checksum at TXID, 16 hex digits
 	Bookmark string `json:"bookmark"` // the current position, encoded as an opaque string for clients
 	State    State  `json:"state"`
-	Error    string `json:"error"` // why the database is not being served on this node; empty if there is no error
+	// Error is the database's current error on this node, or empty. The database may still be served, for
+	// example after a failed checkpoint; see State.
+	Error string `json:"error"`
 	// Warning reports that the database file of the cluster's only voter was replaced or reverted to an older
 	// state, so commits may have been lost. It remains set until a rollback or a restart.
 	Warning string `json:"warning,omitempty"`

@@ -101,7 +101,7 @@ func workerError(err error, mayWrite bool) error {
 	case mayWrite:
 		return err
 	}
-	// Do not retry: the query itself may have crashed the worker, and would then crash the primary's too.
+	// Do not retry on the primary: if this query crashed the local worker, it would crash that worker too.
 	return &api.SQLError{Status: http.StatusInternalServerError, Code: "READ_FAILED",
 		Message: fmt.Sprintf("%v; nothing was changed; if this repeats, check whether the query exhausts the host's memory", err)}
 }

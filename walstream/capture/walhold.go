@@ -44,9 +44,10 @@ func (h *walHold) preventRestart() (bool, error) {
 	next, err := h.tryLock(func(i int) bool { _, used := h.db.Index().ReadMark(i); return !used })
 	bound := false
 	if next == noLock && err == nil && h.held <= 0 {
-		// No lock with an unused read mark is available, so share a reader's lock. Prefer the highest, because
-		// a checkpoint clears unneeded marks in ascending order. By the time a checkpoint waits for our lock,
-		// it has cleared the mark of a lower lock, to which we can then switch.
+		// Every available lock has a read mark in use, so share a reader's lock, although that limits
+		// checkpoints. Take the highest: a checkpoint resets stale marks to unused in ascending order, so it
+		// frees a lower lock before it blocks on ours. A later call switches to that lock, and the checkpoint
+		// continues.
 		next, err = h.tryLock(func(int) bool { return true })
 		bound = true
 	}

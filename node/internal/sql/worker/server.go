@@ -95,7 +95,7 @@ func (s *server) control(f frame) {
 	default:
 		select {
 		case w.credits <- struct{}{}:
-		default: // not expected: the node returns only credits that were used
+		default: // the channel is never full, because the node allows one more chunk only after consuming one
 		}
 	}
 }
