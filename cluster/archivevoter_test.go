@@ -197,7 +197,7 @@ func TestArchiveMakesRoom(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := w.primary()
-	w.others(p)[0].kill() // the primary now needs the record and finds it missing
+	w.others(p)[0].kill() // Without the other host, the primary needs the archive voter's record and finds it missing.
 	for _, n := range w.nodes {
 		if n.c == nil && n != third {
 			n.start()

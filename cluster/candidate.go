@@ -245,7 +245,7 @@ func (d *candidate) requestPositions(ctx context.Context, node string) (promote.
 		d.c.raiseFloor(answer.Promised)
 		return promote.Answer{}, fmt.Errorf("query node %s: %w: %d", d.c.NameOf(node), promise.ErrPromised, answer.Promised)
 	}
-	answer.Node = node // do not trust the ID in the response
+	answer.Node = node // Use the ID of the node that was called, instead of trusting the ID in the response.
 	return answer.Answer, nil
 }
 

@@ -180,7 +180,7 @@ func TestBrokenNodeHandsOver(t *testing.T) {
 func TestSourceLeads(t *testing.T) {
 	t.Parallel()
 	w := startThreeLAN(t)
-	source := w.nodes[len(w.nodes)-1] // not the node that Raft prefers in a tie
+	source := w.nodes[len(w.nodes)-1] // the last node, because a leadership transfer without a target prefers the earlier ones
 	w.eventually("the last one is primary", func() bool {
 		if now := w.primary(); now != source {
 			_ = now.c.Switchover(timeoutCtx(t), source.name) // may fail until the target has caught up

@@ -54,7 +54,9 @@ type switchRequest struct {
 	ctx    context.Context // the requester's context
 	target string          // node ID
 	began  time.Time       // set just before writers are locked out
-	done   chan error      // buffered; receives nil once the target has all commits and leadership was transferred
+	// buffered; receives the switchover's error, or nil once the target has all commits and leadership was
+	// transferred
+	done chan error
 }
 
 // run serves as primary until the term ends, for example because the lease or leadership is lost, the node

@@ -22,7 +22,7 @@ type Role string
 
 // The roles, as status shows them.
 const (
-	RoleFenced    Role = "fenced"    // no primary to follow, or not running yet
+	RoleFenced    Role = "fenced"    // neither follows nor is a candidate or primary, for example because no primary is known
 	RoleFollower  Role = "follower"  // follows a primary
 	RoleCandidate Role = "candidate" // the Raft leader before its promotion, or a sole voter that awaits its election
 	RolePrimary   Role = "primary"   // may write while its lease is valid
@@ -318,7 +318,8 @@ func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchR
 	// If leadership was lost and has been won again, keep it for the next term. A transfer could go to a node
 	// that has just resumed and is far behind.
 	reelected := errors.Is(context.Cause(ctx), errLeadershipLost)
-	// Also keep leadership if a recovery has replaced this cluster: another leader might not know that yet.
+	// Also keep leadership if "lsnode recover" on another node has replaced this cluster. Another leader might
+	// not know that yet.
 	if c.Raft.IsLeader() && !reelected && len(c.Voters()) > 1 && !c.joining.Replaced() {
 		if transferErr := c.transfer(context.WithoutCancel(ctx), ""); transferErr != nil {
 			c.logger.Info("keep leading", "reason", transferErr)
@@ -348,7 +349,8 @@ func (c *Cluster) abortCandidacy(ctx context.Context, err error) error {
 	return err
 }
 
-// transfer transfers Raft leadership to target, or to a voter of Raft's choice if target is empty.
+// transfer transfers Raft leadership to target. If target is empty, it picks any responsive voting host that
+// is not a witness.
 func (c *Cluster) transfer(ctx context.Context, target string) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*c.Timing().Raft+time.Second)
 	defer cancel()

@@ -94,7 +94,8 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	case explicit.ID != "":
 		return &state.TimingChange{Level: level, Fixed: true, Cause: state.TimingSetting,
 			Reason: fmt.Sprintf("%s runs with --timing %s", explicit.Name, level)}, nil
-	// The timing level is fixed by some member's --timing, and that may be the member that has not responded.
+	// A member's --timing setting has fixed the level, and it may be the member that has not responded. Keep
+	// the level until that member responds.
 	case newest.Fixed && unknown != nil:
 		return nil, unknown
 	case newest.Fixed:

@@ -69,8 +69,8 @@ func (c *Controller) report(ctx context.Context, s stall) {
 }
 
 // raiseAfter runs on the leader when a former primary reports late lease renewals. It raises the timing
-// level, unless the level is already high enough or a quorum of voters was down at the time. A repeated
-// report changes nothing, because the new level is derived from the level in the report.
+// level, unless the level is already high enough or fewer than a quorum of the voters ran throughout the
+// delay. A repeated report changes nothing, because the new level is derived from the level in the report.
 func (c *Controller) raiseAfter(ctx context.Context, s stall) (member.Empty, error) {
 	if err := c.member.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return member.Empty{}, err

@@ -134,7 +134,7 @@ const (
 	overflowVersion = 2
 )
 
-// file is the JSON format of the record. Lease is left readable for operators.
+// file is the JSON format of the record. The Lease field is not encrypted, so that operators can read it.
 type file struct {
 	Version int               `json:"version"`
 	Number  uint64            `json:"number"`

@@ -55,7 +55,7 @@ type register struct {
 	seen        Record        // the newest record seen, for detecting a rollback; only Number and Write are set
 	claimSeenAt time.Duration // when this host first saw the record's lease claim with its current value
 	rival       Rival         // tracks the other host's elections, so that this host does not disrupt them
-	lastWriteID string        // write ID of the last attempted write
+	lastWriteID string        // write ID of this host's last attempt to write the record
 	lost        error
 	throttle    throttle
 }

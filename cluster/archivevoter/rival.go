@@ -25,7 +25,7 @@ const maxRounds = 10
 // t.Lease ago. Otherwise the election may be long over.
 func (o *Rival) See(r *Record, own bool, now time.Duration, t Timing) {
 	switch {
-	case r.Lease.Epoch > o.epoch: // an election led to a new lease
+	case r.Lease.Epoch > o.epoch: // The record has a lease claim in a new epoch, so the elections are over.
 		o.pending, o.rounds = false, 0
 	case own:
 		o.pending = false

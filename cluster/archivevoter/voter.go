@@ -41,19 +41,19 @@ type Voter struct {
 	writtenAt    time.Duration // when this host sent its last confirmed write as leader; guarded by mu
 	agreedAt     time.Duration // when the record was last confirmed to be this host's own write; guarded by mu
 	pendingSince time.Duration // start of the first request since the last success, or 0; guarded by mu
-	lastErr      error         // error of the last request; guarded by mu
+	lastErr      error         // error of the last operation on the record, or nil; guarded by mu
 }
 
-// Claimant supplies the data that a primary adds to the Raft state in each write. Every such write renews
-// the primary's lease claim.
+// Claimant supplies the data that a primary adds to the Raft state when [Voter.Write] writes the record.
+// Every such write renews the primary's lease claim.
 type Claimant struct {
 	Epoch uint64
 	// Held returns the unarchived commits to store in the record, given those already there. A nil result
 	// leaves them unchanged. Held must return nil until the new primary has opened its databases for writes,
 	// and must not block.
 	Held func(old Held) Held
-	// Renewed is called after each successful write with the time until which the primary may rely on its lease
-	// claim: the claim's expiry minus Timing.Margin.
+	// Renewed is called after each write that renews the lease claim. Its argument is the time until which the
+	// primary may rely on the claim: the claim's expiry minus Timing.Margin.
 	Renewed func(until time.Duration)
 }
 
@@ -407,7 +407,7 @@ func (v *Voter) Read(ctx context.Context) (positions map[string]state.Position, 
 type Status struct {
 	Number uint64        // highest record number seen
 	Waits  time.Duration // how long requests have been pending or failing, or 0
-	Err    error         // error of the last request
+	Err    error         // error of the last operation on the record, or nil if it succeeded
 }
 
 // Status returns the current status.

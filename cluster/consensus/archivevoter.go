@@ -44,9 +44,9 @@ const (
 	// It covers another host that responds to heartbeats but cannot store entries, for example because its
 	// disk is full.
 	stallTimeout = time.Second
-	// heartbeatCacheTTL is how long heartbeats to the archive voter succeed without contacting the store,
-	// counted from this leader's last write to the store. A leader that claims the lease in the archive uses
-	// the lease's duration, minus its margin, instead.
+	// heartbeatCacheTTL is how long heartbeats to the archive voter succeed without contacting the store. It
+	// counts from when this leader last confirmed that the voter's record was its own write. A leader that
+	// claims the lease in the archive uses the lease's duration, minus its margin, instead.
 	heartbeatCacheTTL = 2 * time.Second
 	// candidacyDelay is the time that a new Raft leader typically needs to append the log entry that makes it a
 	// candidate for primary.

@@ -12,13 +12,13 @@ var (
 	// ErrNotLeader is wrapped when a change is requested on a node that is not the leader or is transferring
 	// leadership. The change will never take effect.
 	ErrNotLeader = errors.New("node is not the cluster's leader")
-	// ErrUnknown is wrapped when a change was proposed but the leadership or the caller's context ended before
-	// the outcome was known. The change may still be committed.
+	// ErrUnknown is wrapped when the outcome of an operation is unknown, because the leadership ended, the
+	// caller's context ended, or Raft was closed first. A proposed change may still be committed.
 	ErrUnknown = errors.New("outcome is unknown")
 	// ErrTarget is wrapped when the target of a leadership transfer is not a voter, does not respond, or does
 	// not catch up in time.
 	ErrTarget = errors.New("node cannot take over")
-	// ErrClosed is wrapped by calls after Close.
+	// ErrClosed is wrapped by operations that fail because Close was called before or during them.
 	ErrClosed = errors.New("raft is closed")
 
 	errNoAddress = errors.New("address is unknown")

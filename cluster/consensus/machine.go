@@ -21,7 +21,7 @@ type fsm struct {
 	// configIndex is the log index of the last committed membership change. After startup or the restore of a
 	// snapshot, it is 0 until a membership change is applied.
 	configIndex atomic.Uint64
-	logChanged  notify.Notifier // notified when an entry is stored or committed
+	logChanged  notify.Notifier // notified when a log entry is stored or applied, and when Raft is closed
 
 	mu      sync.Mutex // held while the machine changes
 	applied uint64     // index of the last command applied since the start; guarded by mu

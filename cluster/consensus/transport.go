@@ -147,7 +147,7 @@ type peerTransport struct {
 	*raft.NetworkTransport
 	member       func(raft.ServerID) (Member, bool)
 	started      time.Time
-	idleInterval time.Duration    // delay that slows down heartbeats to non-voters and requests that carry no new entries
+	idleInterval time.Duration    // base delay that slows down heartbeats to non-voters, and requests that carry no new entries
 	logChanged   *notify.Notifier // notified when the local log changes
 	anyResponse  notify.Notifier  // notified when any peer responds
 	heartbeats   heartbeatRouter  // routes incoming heartbeats

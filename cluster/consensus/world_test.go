@@ -67,8 +67,8 @@ type world struct {
 	token secure.Token
 	dirs  map[string]string
 	log   logtest.Log // log output of all nodes
-	// heartbeat is the heartbeat timeout. It is longer than in production so that a busy machine does not
-	// depose a leader on which a test relies.
+	// heartbeat is Raft's heartbeat timeout for nodes started from now on. The default is longer than in
+	// production, so that a busy machine does not depose a leader on which a test relies.
 	heartbeat time.Duration
 	ready     chan struct{} // Config.Ready for nodes started from now on; may be nil
 	listen    string        // listen address for nodes started from now on; "" picks a free port

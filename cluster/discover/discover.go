@@ -51,9 +51,9 @@ func Validate(peer string) error {
 	return nil
 }
 
-// Expand resolves peers to distinct "HOST:PORT" addresses, in the order of peers and sorted within each
-// peer. Peers that fail to resolve are skipped. If no address remains, the error wraps [ErrNotFound] and
-// the lookup errors.
+// Expand resolves peers to distinct "HOST:PORT" addresses, in the order of peers and sorted within each peer.
+// Peers that fail to resolve are skipped. If peers is not empty and yields no address, the error wraps
+// [ErrNotFound] and the lookup errors.
 func Expand(ctx context.Context, r Resolver, peers []string) ([]string, error) {
 	var (
 		all  []string

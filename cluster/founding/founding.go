@@ -45,7 +45,7 @@ type vote struct {
 type MeetAnswer struct {
 	ID      string `json:"id"`
 	Cluster string `json:"cluster"` // cluster ID; empty if it has none yet
-	Expect  int    `json:"expect"`  // the number of nodes that it expects for the bootstrap
+	Expect  int    `json:"expect"`  // the number of nodes that the responding node expects for the bootstrap, or 0
 }
 
 // voteRequest asks a node to vote for Founder to bootstrap the cluster.

@@ -21,7 +21,7 @@ func (j *Joining) Run(ctx context.Context) {
 	var (
 		p      retry.Backoff
 		warned time.Time
-		failed time.Time // when announcements started to fail; zero after a success
+		failed time.Time // time of the first retryable failure since the last successful announcement, or zero
 	)
 	for ctx.Err() == nil {
 		changed := j.member.Raft.Changed()

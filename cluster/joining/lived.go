@@ -24,7 +24,7 @@ type livedResponse struct {
 	// Lived is true if the cluster had a primary at the requested time. It is also true if the responding node
 	// has just started and cannot know.
 	Lived   bool `json:"lived"`
-	Primary bool `json:"primary"` // the cluster has a primary now
+	Primary bool `json:"primary"` // the responding node has heard from a primary within the last lease duration
 }
 
 // maxPrimarySilence is how long a cluster still counts as alive without contact from its primary.

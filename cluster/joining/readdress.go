@@ -67,7 +67,8 @@ func (j *Joining) updateRaftAddress(ctx context.Context, to state.Node) error {
 	}
 	for _, m := range members {
 		if m.ID != to.ID && m.Address == to.Address {
-			if err := move(m, m.ID+".invalid:7400"); err != nil { // Raft requires unique addresses
+			// Give the other member a placeholder address, because Raft requires unique addresses.
+			if err := move(m, m.ID+".invalid:7400"); err != nil {
 				return err
 			}
 		}

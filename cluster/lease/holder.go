@@ -17,7 +17,7 @@ type Holder struct {
 	timing   Timing
 	voters   []string                 // voter IDs from the newest Raft configuration, committed or not
 	sent     map[string]time.Duration // by node: send time of the newest renewal that it granted
-	expiries map[string]time.Duration // by node ID: when the primary must stop relying on that node's last grant
+	expiries map[string]time.Duration // by node ID: when the primary must stop relying on the lease that the node has granted
 	// grants holds, by node ID, the timing of the renewal that set the node's entry in expiries. The archive
 	// voter has no entry.
 	grants   map[string]Timing

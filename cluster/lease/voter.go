@@ -13,16 +13,16 @@ import (
 // the first such grant, because a restarted voter has forgotten its grants and waits for the recorded
 // duration instead. The caller stores the record: see [Voter.NextRecord].
 type Voter struct {
-	timing       Timing        // the configured timing; the record field never falls below timing.Lease
+	timing       Timing        // the configured timing; this voter may always grant a lease of timing.Lease
 	promised     uint64        // highest candidate epoch that Ask has accepted; lower epochs are refused
 	started      time.Duration // process start time
 	heldUntil    time.Duration // candidates must wait until then, because a granted lease may still be valid
 	fenced       uint64        // highest epoch in which no primary can write any more
 	primaryEpoch uint64        // this node's epoch while it may write; otherwise 0
 
-	record time.Duration // the longest lease that it may promise now
-	// needed maps each lease duration that is in use to the time when that use ends. Until then, the record
-	// field must not fall below that duration.
+	record time.Duration // the longest lease duration that this voter may grant now
+	// needed maps each lease duration above timing.Lease that is in use to the time when that use ends. Until
+	// then, the maximum duration stored on disk must not fall below it.
 	needed map[time.Duration]time.Duration
 }
 

@@ -43,8 +43,8 @@ func (m *Member) HostPort(id string) string {
 	return ""
 }
 
-// Acquaintances returns the addresses of all other known nodes: the configured peers, the peers that this
-// node joined through, and the hosts in the Raft configuration.
+// Acquaintances returns the addresses at which other nodes may be found: the configured peers, the peers that
+// this node joined through, and the other hosts in the Raft configuration.
 func (m *Member) Acquaintances() []string {
 	peers := m.config.Peers
 	if by := m.joinedBy.Load(); by != nil {

@@ -13,19 +13,22 @@ import (
 // Errors that callers can test with [errors.Is]. Those listed in errorsByCode also match when the request
 // was forwarded to another node.
 var (
-	// ErrNoPrimary means that no node is primary at the moment. The call may be retried.
+	// ErrNoPrimary means that the request needs a primary and did not reach one: no leader is known, or the
+	// node that handled it is not primary. The call may be retried.
 	ErrNoPrimary = errors.New("no node is primary at the moment")
 	// ErrUnknownNode means that no member has the given name or ID.
 	ErrUnknownNode = state.ErrUnknownNode
 	// ErrNameTaken means that a live member has the given name.
 	ErrNameTaken = state.ErrNameTaken
-	// ErrStaleEpoch means that this node's term has ended.
+	// ErrStaleEpoch means that the request belongs to an epoch that is not the current one, usually because
+	// this node's term as primary has ended.
 	ErrStaleEpoch = state.ErrStaleEpoch
 	// ErrNotVoter means that the node is not a voter, so it cannot be primary.
 	ErrNotVoter = errors.New("the node is not a voter")
 	// ErrNotCaughtUp means that a node lacks acknowledged commits or does not keep up.
 	ErrNotCaughtUp = errors.New("the node has not caught up")
-	// ErrUnreachable means that a node does not respond.
+	// ErrUnreachable means that a node or the archive voter cannot be reached, for example because it does not
+	// respond or its address is unknown.
 	ErrUnreachable = errors.New("the node does not respond")
 	// ErrSoleVoter means that this node is the only voter and no member can replace it.
 	ErrSoleVoter = errors.New("the node is the only voter, and no other member can replace it")
@@ -46,9 +49,11 @@ var (
 	ErrNoToken = errors.New("no cluster token given")
 	// ErrTokenRefused means that the cluster uses a different token than this node.
 	ErrTokenRefused = errors.New("the cluster refuses this node's token")
-	// ErrNotFresh means that the data directory already belongs to a cluster.
+	// ErrNotFresh means that the data directory already belongs to a cluster, or holds an unfinished
+	// bootstrap.
 	ErrNotFresh = errors.New("the data directory already belongs to a cluster")
-	// ErrInvalid means that the request itself is invalid.
+	// ErrInvalid means that the request is malformed, or that the cluster's state, settings or versions do not
+	// allow it.
 	ErrInvalid = state.ErrInvalid
 )
 

@@ -39,20 +39,21 @@ type Config struct {
 // state, and gossip. Call Start, Serve, OpenGossip and Close once each, in that order. The other methods
 // are safe for concurrent use.
 type Member struct {
-	config    Config
-	logger    *slog.Logger
-	self      string                       // the node's ID
-	id        atomic.Pointer[string]       // the cluster ID; "" until the node belongs to a cluster
-	Machine   *Machine                     // the Raft state machine
-	Life      string                       // random ID that distinguishes this process from others with the same identity
-	changed   notify.Notifier              // notified when the state, the role or the members change
+	config  Config
+	logger  *slog.Logger
+	self    string                 // the node's ID
+	id      atomic.Pointer[string] // the cluster ID; "" until the node belongs to a cluster
+	Machine *Machine               // the Raft state machine
+	Life    string                 // random ID that distinguishes this process from others with the same identity
+	// wakes the callers of Changed; notified when the state, role, members, liveness, timing or tokens change
+	changed   notify.Notifier
 	removed   chan struct{}                // closed once this node cannot continue as a member
 	joinedBy  atomic.Pointer[[]string]     // the peers that this process joined through
 	gossiping atomic.Pointer[gossipRunner] // set once, when the cluster's ID is known
 	// adopted is the lease.Level that AdoptLease last derived from a primary's lease. It applies while the
 	// replicated state records no level.
 	adopted atomic.Int32
-	// nodes that a quorum-loss recovery excluded and that are known to have rejoined
+	// rejoined tracks the nodes that "lsnode recover" excluded and that have since joined again.
 	rejoined rejoined
 
 	// Start sets the fields from keys to Raft, and Serve sets stop. They do not change afterwards.

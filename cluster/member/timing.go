@@ -72,7 +72,8 @@ func ParseTiming(profile string) (Timing, error) {
 	return Timing{}, fmt.Errorf("parse timing %q: must be auto, lan or wan", profile)
 }
 
-// StartTogether is how long after its own start a candidate waits for the last primary, which may be the only
-// node with the newest commits after a full shutdown. A node that has heard from that primary since it
-// started does not wait. If the quorum depends on a witness, the wait has no limit.
+// StartTogether is the time allowed for the other nodes to start, counted from this node's own start. A
+// candidate waits that long for the last primary, which may be the only node with the newest commits after a
+// full shutdown. It does not wait if it has heard from that primary since it started. If the quorum depends
+// on a witness, the wait has no limit.
 const StartTogether = 5 * time.Second

@@ -24,7 +24,7 @@ var (
 	ErrWrongNode = errors.New("a different node responds at this address")
 	// ErrProtocol is wrapped when the node at an address does not support the requested protocol.
 	ErrProtocol = errors.New("no protocol in common")
-	// ErrClosed is wrapped by calls after [Mux.Close].
+	// ErrClosed means that the [Mux], or the [Listener] on which Accept was called, has been closed.
 	ErrClosed = fmt.Errorf("the node's port is closed: %w", net.ErrClosed)
 )
 

@@ -16,7 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// ErrLeaseLost means that a quorum did not renew the lease in time, which ends the primary's term.
+// ErrLeaseLost means that the primary no longer holds its lease, which ends its term. Usually a quorum did
+// not renew the lease in time.
 var ErrLeaseLost = errors.New("the lease was not renewed by a majority of voters in time")
 
 // Keeper maintains a primary's lease in one epoch. It sends renewals to every member that is or may become a
@@ -344,6 +345,7 @@ func (l Lease) Valid() bool { return clock.Now() < l.keeper.Until() }
 // For a sole voter it is far in the future.
 func (l Lease) Until() time.Time { return clock.Wall(l.keeper.Until()) }
 
-// Deadline is [Lease.Until] on CLOCK_BOOTTIME, which all processes of a host share. It is the largest
-// Duration for a sole voter, and zero once the lease has ended permanently.
+// Deadline is [Lease.Until] on CLOCK_BOOTTIME, which all processes of a host share. It is zero before a
+// quorum has granted the lease, and once the lease has ended permanently. Until that end, it is the largest
+// Duration for a sole voter.
 func (l Lease) Deadline() time.Duration { return l.keeper.Until() }

@@ -12,7 +12,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// ErrPromised is returned for a request whose epoch is lower than one that the voter has promised.
+// ErrPromised means that a voter rejects a request as outdated, usually because it has already accepted a
+// candidate with a higher epoch.
 var ErrPromised = errors.New("a higher epoch has been promised")
 
 // Voter wraps a [lease.Voter] with a clock, a lock and durable storage. It is safe for concurrent use.

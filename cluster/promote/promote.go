@@ -19,10 +19,10 @@ var ErrNoMajority = errors.New("no majority has responded")
 // lower epoch, so its positions cannot advance.
 type Answer struct {
 	Node string `json:"node"`
-	// last durable position of each database, not counting diverged commits
+	// Positions holds the last durable position of each database, not counting diverged commits.
 	Positions map[string]state.Position `json:"positions,omitempty"`
 	NoPromote bool                      `json:"noPromote,omitempty"` // the node declines to be primary
-	// decides among equally up-to-date nodes; the higher value wins
+	// Priority decides among equally up-to-date nodes. The higher value wins.
 	Priority int  `json:"priority,omitempty"`
 	Full     bool `json:"full,omitempty"` // a disk of the node is full
 }

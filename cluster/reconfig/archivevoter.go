@@ -314,9 +314,9 @@ func (a *ArchiveVoter) Held() archivevoter.Held {
 type ArchiveStatus struct {
 	Wanted bool
 	Votes  bool
-	Needed bool          // this primary's lease and syncs depend on the archive voter
+	Needed bool          // this node is primary, and its lease and syncs may depend on the archive voter
 	Silent time.Duration // how long requests to the store have been pending or failing; otherwise 0
-	Err    error         // why the archive does not vote, or the last request's error
+	Err    error         // why the archive does not vote or this node cannot use it; otherwise the last request's error, if any
 }
 
 // Status returns the archive voter's current status. The needed flag means that this primary's lease and

@@ -385,7 +385,8 @@ func (vs *Voters) demote(ctx context.Context, id, reason string) error {
 	return nil
 }
 
-// refresh passes the members of the newest configuration, except the archive voter, to the lease keeper.
+// refresh passes the members of the newest Raft configuration, except the archive voter, to the Keeper that
+// renews the lease.
 func (vs *Voters) refresh() {
 	var all []string
 	for _, m := range vs.member.Raft.Configuration() {
