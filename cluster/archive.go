@@ -15,8 +15,8 @@ func (c *Cluster) SetArchiveVotes(ctx context.Context, wanted bool) error {
 }
 
 // Held returns the unarchived commits that the archive voter stores. The result is meaningful only while this
-// node is the Raft leader. A candidate for primary reads them in [Data.Advance] when the archive voter has
-// commits that the candidate lacks.
+// node is the Raft leader. A candidate for primary fetches from it, in [Data.Advance], the commits that it
+// lacks. A primary uses it to learn which commits the archive voter already has.
 func (c *Cluster) Held() archivevoter.Held { return c.archive.Held() }
 
 // ArchiveVote returns the current status of the archive voter.

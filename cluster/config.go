@@ -57,8 +57,8 @@ type Config struct {
 	// Priority decides which of several equally up-to-date nodes becomes primary. The higher value wins.
 	// Default 0.
 	Priority int
-	// NoPromote advertises that this node declines to be primary. It should agree with [Data.NoPromote].
-	// Default false.
+	// NoPromote advertises to the other nodes that this node declines to be primary. If it is set,
+	// [Data.NoPromote] should return true as well. Default false.
 	NoPromote bool
 	// Witness makes a new member a voter without databases, so its [Data] must have none. An existing witness
 	// stays a witness without this setting. [Open] rejects the setting for an existing member that is not a

@@ -115,9 +115,9 @@ type Term = FollowerTerm
 // Lease reports how long a primary may write. It is safe for concurrent use.
 type Lease = promise.Lease
 
-// SourceError is returned by [Data.Advance] if this node needs commits that another node has but cannot serve
-// yet. The other node can open its databases only as primary or follower, and it cannot follow while there is
-// no primary. It should therefore become the candidate instead.
+// SourceError is returned by [Data.Advance] if this node needs commits that another node has, and that node
+// refuses to serve them. Typically that node cannot open its databases, because it does so only as primary or
+// follower, and there is no primary to follow. It should therefore become the candidate instead.
 type SourceError struct {
 	Node string // ID of the node that has the commits
 	Err  error  // why it cannot serve them

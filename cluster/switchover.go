@@ -16,9 +16,9 @@ import (
 // best-ranked voter to catch up. Writes continue meanwhile.
 const preferredWait = 2 * time.Second
 
-// Switchover makes another voter primary without losing a commit. The to argument is a name or ID; if it is
-// empty, the caught-up voter with the highest priority is chosen. Switchover may be called on any node, and
-// returns once the new primary is promoted.
+// Switchover makes another voter primary without losing a commit. The to argument is a name or ID. If it is
+// empty, Switchover chooses among the eligible, caught-up voters, preferring free disk space and then a high
+// priority. It may be called on any node, and returns once the new primary is promoted.
 //
 // If the databases cannot be handed over, the old primary continues. A node whose disk is full is rejected
 // while the primary or another eligible voter has free space.

@@ -18,7 +18,7 @@ var (
 	ErrNoPrimary = errors.New("no node is primary at the moment")
 	// ErrUnknownNode means that no member has the given name or ID.
 	ErrUnknownNode = state.ErrUnknownNode
-	// ErrNameTaken means that a live member has the given name.
+	// ErrNameTaken means that another member already has the given name.
 	ErrNameTaken = state.ErrNameTaken
 	// ErrStaleEpoch means that the request belongs to an epoch that is not the current one, usually because
 	// this node's term as primary has ended.
@@ -32,7 +32,8 @@ var (
 	ErrUnreachable = errors.New("the node does not respond")
 	// ErrSoleVoter means that this node is the only voter and no member can replace it.
 	ErrSoleVoter = errors.New("the node is the only voter, and no other member can replace it")
-	// ErrIsPrimary means that the operation is not possible on the primary. Switch over first.
+	// ErrIsPrimary means that the given node is the primary, which can neither be removed nor be the target of
+	// a switchover.
 	ErrIsPrimary = errors.New("the node is primary")
 	// ErrRemoved means that this node is no longer a member.
 	ErrRemoved = errors.New("the node has been removed from the cluster")

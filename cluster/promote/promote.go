@@ -21,7 +21,8 @@ type Answer struct {
 	Node string `json:"node"`
 	// Positions holds the last durable position of each database, not counting diverged commits.
 	Positions map[string]state.Position `json:"positions,omitempty"`
-	NoPromote bool                      `json:"noPromote,omitempty"` // the node declines to be primary
+	// the voter declines to be primary, or cannot be because it is a witness or the archive
+	NoPromote bool `json:"noPromote,omitempty"`
 	// Priority decides among equally up-to-date nodes. The higher value wins.
 	Priority int  `json:"priority,omitempty"`
 	Full     bool `json:"full,omitempty"` // a disk of the node is full

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// ErrToken is wrapped when [ParseToken] is given an invalid token.
+// ErrToken is wrapped when a token is malformed or empty.
 var ErrToken = errors.New("not a cluster token")
 
 const (

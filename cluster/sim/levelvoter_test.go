@@ -28,7 +28,7 @@ type levelNode struct {
 	stored     time.Duration // the maximum lease duration known to be on disk; zero during a write or after a failed one
 	writing    *levelRecord  // the maximum lease duration that is being written to disk, or nil
 	waitEnd    time.Duration // when all leases that this voter may have granted before its last start have expired
-	heldLong   time.Duration // expiry of the last grant that was longer than the configured lease
+	heldLong   time.Duration // when the leases that this voter granted for longer than its configured duration expire
 	levelPrimary
 
 	// writable is the time, on the node's clock, until which applications can write. A crash does not reset

@@ -19,7 +19,7 @@ type life struct {
 	logs   map[string][]state.Position // each member's log, by ID; all members vote
 	acked  []state.Position            // the log up to the last commit that a quorum had, which no failover may lose
 	key    []byte                      // key derived from this cluster's token, which proves ownership of the archive
-	// this cluster is unreachable for a node that is about to bootstrap from the archive
+	// hidden means that a node that is about to bootstrap from the archive cannot reach this cluster.
 	hidden bool
 
 	ownershipTTL    int            // countdown of calls until archive ownership is checked again

@@ -36,20 +36,23 @@ type node struct {
 	offset       time.Duration
 	rate         float64
 	voter        *lease.Voter
-	// highest epoch reported by a voter that rejected this node's candidacy; the next candidacy must exceed it
+	// floor is the highest epoch reported by a voter that rejected this node's candidacy. The next candidacy
+	// must exceed it.
 	floor uint64
-	// confirmed means that a leader has told this node, since its last start, how far the replicated state has
-	// advanced. Until then the node's state may be stale, and it must not truncate its log based on it.
+	// confirmed means that this node has learned, since its last start, how far the replicated state has
+	// advanced. It learns that from the leader or by committing its own candidacy. Until then its state may be
+	// stale, and it must not truncate its log based on it.
 	confirmed bool
 	// minState holds the values that State.Epoch and State.Primary.Epoch must reach before this node's copy of
 	// the replicated state counts as current.
 	minState [2]uint64
 	settling uint64 // epoch of the newest primary that this node has started to follow
-	settled  uint64 // epoch of the primary for which this node has finished discarding diverged log entries
+	settled  uint64 // epoch of the last primary under which this node has finished discarding its diverged log entries
 
 	primary
-	// writableUntil is the time, on the node's clock, until which the application can write to a database that
-	// the node failed to close. The guard, a watchdog process, closes it at that time.
+	// writableUntil is the time, on the node's clock, until which the application can still write after this
+	// node has stopped acting as primary. It applies if the node crashed, or if it is the sole voter and so
+	// leaves its database writable.
 	writableUntil time.Duration
 }
 

@@ -27,7 +27,7 @@ type primary struct {
 	base     state.Position         // log position from which this primary started
 	known    map[int]state.Position // each node's durable position, in any epoch
 	acked    state.Position         // the newest position acknowledged as durable on a quorum
-	changing bool                   // a voter change is in progress
+	changing bool                   // the primary is waiting for a voter change that it requested
 }
 
 func (n *node) becomeFollower() {

@@ -13,9 +13,10 @@ import (
 type recoveryRules struct {
 	noPeerCheck    bool // a candidate does not learn of a recovery from the recovered node
 	noArchiveCheck bool // a candidate does not learn of a recovery from the archive
-	// of the old and the recovered cluster, the one with the higher epoch may always claim the archive
+	// the old and the recovered cluster compete for the archive by epoch alone: the higher one always wins
 	epochDecides bool
-	// once refused, a recovered cluster can never claim the archive, even after all other hosts join it
+	// a recovered cluster that the archive once refused can never claim it, even after all other hosts have
+	// joined
 	refusalStays bool
 	ignoreLived  bool // the old cluster yields to a recovered host even if it kept running and had a primary throughout
 	forgetMissed bool // a second recovery may reuse the epochs of a first one that it knows only from the archive

@@ -6,8 +6,8 @@ import "fmt"
 // reading the related Raft commands, so it is set only once all members support it.
 type ArchiveVote struct {
 	Wanted bool `json:"wanted,omitempty"`
-	// ID and Key are the voter's ID and the encryption key of its record. They are empty if no voter has been
-	// created.
+	// ID and Key are the archive voter's ID and the encryption key of its record. They are empty while no
+	// archive voter exists.
 	ID  string `json:"id,omitempty"`
 	Key []byte `json:"key,omitempty"`
 }

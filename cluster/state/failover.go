@@ -25,7 +25,7 @@ const (
 	CauseGuard      Cause = "guard"      // lsnode died or hung on the old primary, and its guard fenced the databases
 	// the old primary ended its term and closed its databases, as after losing the lease
 	CauseFenced Cause = "fenced"
-	CauseLost   Cause = "lost" // the old primary stopped responding
+	CauseLost   Cause = "lost" // no notice arrived that the old primary's term had ended, usually because it stopped responding
 )
 
 // Failover records the steps of one change of primary. Times are from the new primary's clock. A zero time
@@ -43,7 +43,7 @@ type Failover struct {
 	Fenced    time.Time `json:"fenced,omitzero"`    // the new primary learned that the old one had stopped writing
 	Elected   time.Time `json:"elected,omitzero"`   // the new primary won the Raft election
 	Candidacy time.Time `json:"candidacy,omitzero"` // Raft committed the new primary's request for an epoch
-	Answered  time.Time `json:"answered,omitzero"`  // a quorum of voters had reported their database positions
+	Answered  time.Time `json:"answered,omitzero"`  // the new primary finished collecting the voters' database positions
 	Advanced  time.Time `json:"advanced,omitzero"`  // the new primary caught up with the reported positions
 	Promoted  time.Time `json:"promoted,omitzero"`
 	Opened    time.Time `json:"opened,omitzero"` // the new primary's databases became writable

@@ -48,7 +48,7 @@ type Rotation struct {
 	Sealed []byte        `json:"sealed"`
 	Phase  RotationPhase `json:"phase"`
 	// Confirmed lists the IDs of the members that have durably completed this phase. Archived is true once the
-	// primary has updated the archive's token-based proof of ownership for this phase.
+	// primary has confirmed this phase for the archive; see [Rotation.WaitsForArchive].
 	Confirmed []string  `json:"confirmed,omitempty"`
 	Archived  bool      `json:"archived,omitempty"`
 	Left      []string  `json:"left,omitempty"` // IDs of members that the rotation does not wait for

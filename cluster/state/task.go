@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// ErrTaskBusy means that a task cannot start because it is running, has already succeeded, or conflicts
-// with another running task.
+// ErrTaskBusy means that a task cannot start because it is running, has already succeeded, or conflicts with
+// another running task. It is also returned for an attempt number that is not the next one.
 var ErrTaskBusy = errors.New("a task is running or has already run")
 
 // Limits on retained tasks. Each task, and each of its databases, counts as one toward MaxTasks, so that

@@ -37,7 +37,7 @@ type TimingChange struct {
 	At     time.Time   `json:"at"`
 }
 
-// Timing returns the newest change of the timing level, and false if the level has never changed.
+// Timing returns the newest change of the timing level, and false if the state records none.
 func (s *State) Timing() (TimingChange, bool) {
 	if len(s.TimingChanges) == 0 {
 		return TimingChange{}, false

@@ -9,13 +9,14 @@ import (
 const (
 	methodQuiet    = "cluster.quiet"    // requests a voter's Fitness and the time since it last granted a renewal
 	methodCampaign = "cluster.campaign" // sent by a dead primary's guard process to make a voter start an election
-	MethodFenced   = "cluster.fenced"   // sent by a former primary or its guard process: writes in the epoch have stopped
+	// sent by a former primary or candidate, or its guard process: nothing can be written in the epoch any more
+	MethodFenced = "cluster.fenced"
 )
 
 // Fitness describes how suitable a voter is as the next candidate.
 type Fitness struct {
 	LastIndex uint64 `json:"lastIndex"` // last index of the node's Raft log, which decides whether it can be elected
-	Abstains  bool   `json:"abstains"`  // the node declines to be primary
+	Abstains  bool   `json:"abstains"`  // the node declines to be primary or may not be, for example because failover is paused
 	Priority  int    `json:"priority"`
 	Full      bool   `json:"full,omitempty"` // a disk of the node is full
 }

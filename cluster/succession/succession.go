@@ -21,8 +21,8 @@ type renewalTimer struct {
 
 	mu    sync.Mutex
 	after time.Duration // how long the primary may write after a renewal; guarded by mu
-	last  time.Duration // time of the last renewal, on CLOCK_BOOTTIME; guarded by mu
-	from  string        // the primary's ID; guarded by mu
+	last  time.Duration // time of the last renewal, or of the timer's creation, on CLOCK_BOOTTIME; guarded by mu
+	from  string        // ID of the node that requested the last renewal; guarded by mu
 	term  uint64        // the Raft term at the last renewal; guarded by mu
 }
 
@@ -66,8 +66,8 @@ type Config struct {
 
 // Archive gives access to the archive voter.
 type Archive interface {
-	// Quiet reports whether the record of the archive voter with the given ID is known to hold no unexpired
-	// lease. It must return within a short time.
+	// Quiet reports whether the record of the archive voter with the given ID shows that the other host
+	// neither holds a lease there nor is being elected. It must return within a short time.
 	Quiet(ctx context.Context, id string) bool
 }
 
@@ -96,7 +96,7 @@ func (s *Succession) RenewedFor(primary string, length time.Duration) {
 // quietResponse is the response to methodQuiet.
 type quietResponse struct {
 	Fitness
-	Quiet time.Duration `json:"quiet"` // time since the voter last granted a renewal
+	Quiet time.Duration `json:"quiet"` // time since the voter last granted another node's renewal, or since it started
 }
 
 // Run starts an election as soon as the primary's lease has expired because a quorum has received no

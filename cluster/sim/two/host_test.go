@@ -65,11 +65,12 @@ type host struct {
 	deadline time.Duration // the time at which the guard closes the databases to writers unless the lease is renewed
 
 	// Volatile state.
-	voter          *lease.Voter
-	holder         *lease.Holder
-	phase          phase
-	commit         int
-	lastBeat       time.Duration // last heartbeat from a primary or leader
+	voter  *lease.Voter
+	holder *lease.Holder
+	phase  phase
+	commit int
+	// time from which a follower measures the leader's silence; normally that of the last heartbeat
+	lastBeat       time.Duration
 	heard          time.Duration // send time of the latest request that the other host responded to
 	nextTry        time.Duration
 	phaseAt        time.Duration

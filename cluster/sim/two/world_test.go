@@ -21,7 +21,7 @@ type rules struct {
 	noWait     bool // a host does not wait for the other host's lease claim in the archive to expire
 	storeClock bool // a lease claim's age is computed from its writer's wall clock instead of the observer's own clock
 	replyTime  bool // the lease is measured from the store's response instead of from when the write was sent
-	countFreed bool // a primary still relies on its lease claim in the archive after releasing it
+	countFreed bool // a primary still counts the archive voter's lease grant after it has released that lease
 	openFreed  bool // a lease claim is released while the databases are still writable
 	askEarly   bool // a new candidacy clears a lease claim while the databases are still writable
 	shortWait  bool // a host that failed to close its databases responds to candidates at once
