@@ -22,7 +22,8 @@ type Stats struct {
 	Copying     time.Duration // total duration of the checkpoints
 	Restarts    uint64        // WAL restarts
 	Kept        uint64        // checkpoints that should have restarted the WAL but could not, usually because of readers
-	// time of the first failed attempt to restart the WAL; zero if none has failed since the last restart
+	// KeptSince is the time of the first checkpoint counted in Kept since the last WAL restart, or zero if
+	// there was none.
 	KeptSince time.Time
 	Paused    time.Duration // total time that applying was paused for WAL restarts
 }
@@ -76,7 +77,8 @@ func (r *Replica) Run(ctx context.Context) error {
 		}
 		next = r.walFrames() + r.checkpointInterval()
 		switch {
-		case blocked || err != nil: // Wait longer before the next checkpoint, because each failed attempt is costly.
+		// Let the WAL grow further before the next checkpoint, because each failed attempt is costly.
+		case blocked || err != nil:
 			next += r.walFrames() / 4
 			idle.Reset(r.c.IdleAfter)
 		case isIdle: // nothing to do until the next Apply
@@ -114,14 +116,15 @@ func (r *Replica) walFrames() uint32 {
 }
 
 // checkpoint copies the WAL into the database, restarts the WAL if possible, and records the position.
-// blocked reports that the restart had to be postponed, usually because of readers.
+// blocked reports that the checkpoint was skipped or that a due restart had to be postponed, usually because
+// of readers.
 func (r *Replica) checkpoint(ctx context.Context, idle bool) (blocked bool, err error) {
 	if !r.Fenced() {
 		return false, nil
 	}
-	// Skip the checkpoint if another program may have overwritten the file with a different database, unless
-	// the WAL has grown too long. Our WAL pages would make that database look like a damaged replica, and the
-	// node would repair it instead of saving it in quarantine.
+	// Skip the checkpoint if another program may have overwritten the file with a different database. Our WAL
+	// pages would make that database look like a damaged replica, and the node would repair it instead of
+	// saving it in quarantine. A WAL that has grown too long is checkpointed regardless.
 	if touched, err := r.c.DB.StillTouched(); err != nil || (touched || r.needsFullVerify()) &&
 		r.walFrames() < 8*r.c.CheckpointFrames {
 		return true, err
@@ -132,9 +135,9 @@ func (r *Replica) checkpoint(ctx context.Context, idle bool) (blocked bool, err 
 		return false, err
 	}
 	restarted, pause := false, idle || r.walFrames() >= 4*r.c.CheckpointFrames
-	// Try to restart the WAL only if readers kept few frames from being checkpointed. A reader that lags
-	// further is probably long-running, so briefly pausing Apply would not help. The threshold grows with the
-	// length of the WAL.
+	// Try to restart the WAL only if the checkpoint left few frames uncopied. Many uncopied frames suggest a
+	// long-running reader, so briefly pausing Apply would not help. The threshold grows with the length of the
+	// WAL.
 	if behind <= max(r.c.CheckpointFrames, r.walFrames()/25) {
 		restarted, err = r.restart(ctx, pause)
 	}

@@ -47,7 +47,7 @@ type coalescer struct {
 	count      int               // transactions read
 	newest     map[uint32]int    // maps a page number to the index (from 1) of the last transaction that wrote the page
 	images     map[uint32][]byte // maps a page number to its newest image; nil once the memory limit is exceeded
-	imageBytes int               // total size of images
+	imageBytes int               // total size of the cached images in bytes
 }
 
 // read makes the first pass. It finds the transaction with the newest image of each page, and caches the

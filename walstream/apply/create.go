@@ -20,8 +20,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// ErrExists is wrapped by the error of [Create] if the path is occupied by anything but a placeholder or an
-// unused empty file, or if the path has a -wal or -journal file.
+// ErrExists is wrapped by the error of [Create] if another file is in the way, or if the path has a -wal or
+// -journal file. An unused empty file or a placeholder (see [CreatePlaceholder]) is not in the way.
 var ErrExists = errors.New("a file already exists at the replica's path")
 
 // tempPrefix is the file name prefix of replicas and placeholders under construction.

@@ -44,7 +44,7 @@ func (r *Replica) fenceLocked(ctx context.Context, held *sqlitedb.WriteLock) err
 	if err != nil {
 		return r.revokeInsteadLocked(ctx, err)
 	}
-	// Writing the fence mark below matters most, so attempt it even if these two calls fail.
+	// Writing the fence mark below matters most, so attempt it even if the two calls on the next line fail.
 	err = errors.Join(r.clearCleanFlagLocked(), r.c.DB.AdmitReaders())
 	if merr := r.markDurablyLocked(); merr != nil {
 		if err = errors.Join(err, fmt.Errorf("write mark: %w", merr)); !diskError(merr) {

@@ -16,9 +16,10 @@ import (
 type Record struct {
 	Mine     bool               // the state file describes the file now at the path
 	Open     bool               // applications may have written to the file
-	Odd      bool               // while this node was primary, it found content in the file that no application had committed
+	Odd      bool               // the file had content that no application committed; see [Replica.NoteOdd]
 	Position walstream.Position // position of the content; zero if unknown, which makes the content unusable
-	// the last shutdown was clean, and the file's size and modification time were recorded then
+	// Ended reports that the state file holds the size and modification time that the database file had at a
+	// clean shutdown.
 	Ended bool
 }
 

@@ -33,7 +33,7 @@ var (
 	// ErrUnsettled means that the replica's content is unknown; call Settle or Repair first. It wraps
 	// ErrChecksum because both errors are handled by comparing the content.
 	ErrUnsettled = fmt.Errorf("replica content is unknown: %w", ErrChecksum)
-	// ErrNotFenced means that the Replica does not hold the write lock.
+	// ErrNotFenced means that the Replica does not hold the write lock, or that Fence did not complete.
 	ErrNotFenced = errors.New("database is not fenced by this node")
 )
 
@@ -69,8 +69,8 @@ type Config struct {
 	// KeepWAL. The default is the size of 8*CheckpointFrames frames.
 	KeepWAL int64
 
-	// Checkpointed, if set, is called with the result of each checkpoint attempt in Run. The WAL keeps growing
-	// while checkpoints fail. The function must not block.
+	// Checkpointed, if set, is called with the result of each checkpoint attempt in Run. The result is nil for
+	// a skipped checkpoint too. The WAL keeps growing while checkpoints fail. The function must not block.
 	Checkpointed func(error)
 
 	Logger *slog.Logger // nil disables logging
@@ -177,8 +177,9 @@ type Replica struct {
 		page1      []byte              // reused buffer for page 1; nil while idle
 		// true if the fence mark on page 1 is known to be on disk; reset when the lock is released
 		marked bool
-		clean  bool  // the state file says that the last shutdown was clean; Fence clears this flag
-		doubt  Doubt // verification needed before the applied position can be trusted
+		// the state file says that the last shutdown was clean; cleared by Fence or when the position is invalidated
+		clean bool
+		doubt Doubt // verification needed before the applied position can be trusted
 	}
 	record struct {
 		sync.Mutex // held while writing the state file; lock it before the apply mutex
@@ -187,7 +188,7 @@ type Replica struct {
 	mu struct {
 		sync.Mutex
 		applied walstream.Position // position visible to readers; zero if the content is unknown
-		durable walstream.Position // position in the state file
+		durable walstream.Position // last position recorded in the state file for this database file; zero if none
 		stats   Stats
 	}
 }
@@ -278,8 +279,8 @@ func (r *Replica) Doubt() Doubt {
 	return r.apply.doubt
 }
 
-// Distrust notes that a process has written to the file without going through SQLite, so that every page
-// must be verified. The note survives a restart once a position has been recorded.
+// Distrust notes that the file may have been changed outside SQLite, so that every page must be verified. The
+// note survives a restart once a position has been recorded.
 func (r *Replica) Distrust() {
 	r.apply.Lock()
 	defer r.apply.Unlock()
@@ -294,7 +295,8 @@ func (r *Replica) Applied() walstream.Position {
 	return r.mu.applied
 }
 
-// Durable returns the position in the state file, up to which the database is durable.
+// Durable returns the last position recorded in the state file, up to which the database is durable. It is
+// zero if none has been recorded for this database file.
 func (r *Replica) Durable() walstream.Position {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -37,7 +37,8 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// errStateVersion is returned for a state file written by a newer version of lsnode.
+// errStateVersion is wrapped by the error for a state file of an unknown format version, such as one written
+// by a newer lsnode.
 var errStateVersion = errors.New("state file has an unknown version")
 
 // state is the content of one slot of the state file. It is comparable.
@@ -48,7 +49,8 @@ type state struct {
 	tainted    bool               // the file has content that no application committed
 	// identifies the database file, and the boot of the host in which the state was recorded
 	file sqlitedb.Identity
-	end  sqlitedb.Written // the file's modification time and size at a clean shutdown; zero if unknown
+	// the file's modification time and size at a clean shutdown; zero if unknown, or the sentinel unverified
+	end sqlitedb.Written
 }
 
 // unverified is a sentinel for state.end, the recorded modification time and size. It is stored if the file's

@@ -122,8 +122,8 @@ func (r *Replica) writeLocked(ctx context.Context, t *walstream.Txn) error {
 				t.PageCount)
 		}
 		if last == 0 && p.No != 1 && r.apply.w.Header().MaxFrame == 0 {
-			// Start every WAL of a replica with page 1, which has the fence mark. The mark distinguishes this WAL from
-			// that of another database whose file is later put at this path.
+			// Start every WAL of a replica with page 1, which has the fence mark. If another database is later
+			// put at this path, the mark shows that this WAL belongs to the replica and not to that database.
 			if err := r.rewritePage1Locked(); err != nil {
 				return err
 			}

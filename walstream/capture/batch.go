@@ -39,7 +39,7 @@ type pageRef struct {
 type batch struct {
 	db           *sqlitedb.DB
 	to           walPoint
-	commits      int       // number of commits, excluding those that only set or clear the fence mark
+	commits      int       // number of commits, excluding those that only fence or unfence the database
 	pageCount    uint32    // database size after the batch
 	minPageCount uint32    // smallest database size after any of its commits
 	marked       bool      // the newest page 1 in the batch has the fence mark or another read-only mark
@@ -167,8 +167,8 @@ func (s *commitScan) add(f sqlitefile.FrameHeader, page []byte) {
 	mark := false
 	if f.PageNo == 1 {
 		before := s.marked
-		// Checksums ignore the read-only mark. If page 1 has the same checksum as before, treat this frame as a
-		// change of the mark by lsnode, not as a write by the application.
+		// Checksums ignore the read-only mark. If page 1 has the same checksum as before the scan, only the
+		// mark can have changed. Attribute that frame to lsnode, not to the application.
 		if s.prevPage1Sum != 0 {
 			before, s.prevPage1Sum = pagesum.Page(1, page) == s.prevPage1Sum, 0
 		}

@@ -24,8 +24,8 @@ type Capture struct {
 	table *pagesum.Table
 	ckpt  *checkpointer
 
-	// sem is a cancelable mutex, held by the goroutine that is reading the WAL. It guards the following fields,
-	// and methods named ...Locked require it.
+	// sem is a cancelable mutex, held by the goroutine that is reading the WAL. It guards the fields from hold
+	// to forcedSalt, and methods named ...Locked require it.
 	sem           chan struct{}
 	hold          *walHold
 	reader        *reader
@@ -36,17 +36,18 @@ type Capture struct {
 	unsealed      bool   // SQLite committed frames without checksums, and resealLocked has yet to add them
 	load          bulkLoad
 	forceBackoff  backoff
-	lastSizeCheck time.Time // when the size of the -wal file was last checked
+	lastSizeCheck time.Time // when shrinkWALLocked last checked the size of the -wal file
 	lastFileState fileState // state of the database file at the last check for writes that bypass SQLite
-	// true if a write that bypassed SQLite is suspected; cleared when a comparison of all pages finds no
-	// difference
+	// true if a write that bypassed SQLite is suspected; cleared by Resume or Rebase, or when a comparison of
+	// all pages finds nothing to report
 	suspect bool
 	// tainted is set once a commit has modified a page that was overwritten outside SQLite. Every capture then
 	// fails with this error until the next Resume or Rebase.
-	tainted     *Rewritten
-	ignored     []uint32        // pages changed outside SQLite that the caller chose to tolerate
-	forcedSalt  sqlitefile.Salt // salt of the WAL at the last forced restart; zero if none
-	checkpoints sync.WaitGroup  // background checkpoints started by Run
+	tainted *Rewritten
+	ignored []uint32 // pages changed outside SQLite that the caller chose to tolerate
+	// salt of the WAL at the last forced restart; zero if there was none, or once it is known to have failed
+	forcedSalt  sqlitefile.Salt
+	checkpoints sync.WaitGroup // background checkpoints started by Run
 	// awaited is the wal-index header at awaitCopied's last wait for a checkpoint. It prevents a second wait
 	// in the same state. Only Run's loop uses it.
 	awaited sqlitefile.IndexHeader
@@ -65,8 +66,8 @@ type Stats struct {
 	Commits      uint64        // commits in the shipped transactions
 	Pages        uint64        // pages in the shipped transactions
 	Restarts     uint64        // WAL restarts observed
-	Checkpoints  uint64        // checkpoints run by capture
-	Copying      time.Duration // total duration of those checkpoints
+	Checkpoints  uint64        // background checkpoint runs, each of up to three passes
+	Copying      time.Duration // total duration of the background checkpoint runs
 	Forced       uint64        // times that writers were blocked so that the WAL could restart
 	Held         time.Duration // total time that writers were blocked so that the WAL could restart
 	LongestHold  time.Duration // longest time that writers were blocked for one restart
@@ -93,7 +94,8 @@ func New(cfg Config) (*Capture, error) {
 	return c, nil
 }
 
-// Position returns the position after the last transaction that the Sink accepted.
+// Position returns the position after the last transaction that the Sink accepted, or Config.Start if there
+// was none.
 func (c *Capture) Position() walstream.Position {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -161,8 +163,8 @@ func (c *Capture) release() { <-c.sem }
 type pollResult struct {
 	header         sqlitefile.IndexHeader
 	copied         uint32 // frames that had been checkpointed at the time
-	idle           bool   // there was nothing to do
-	captured       bool   // there were new frames
+	idle           bool   // there were no new frames, and the read lock needed no switch
+	captured       bool   // there were new frames, or the WAL had restarted
 	behind         bool   // the read lock could not be switched yet, or the wal-index was torn; poll again soon
 	restartBlocked bool   // everything is checkpointed, but our read lock still prevents a restart
 }

@@ -23,7 +23,7 @@ const (
 	minForceBackoff = 100 * time.Millisecond // initial delay after a failed forced restart
 	maxForceBackoff = 10 * time.Second
 	nextPass        = 10 * time.Millisecond // delay between checkpoints that have little to copy
-	retryStuck      = time.Second           // delay after readers prevented a checkpoint from copying anything
+	retryStuck      = time.Second           // delay after a checkpoint that could not copy anything, usually because of readers
 )
 
 // checkpointer runs checkpoints, one at a time.
@@ -147,9 +147,9 @@ func (c *Capture) shortenLocked(ctx context.Context, h sqlitefile.IndexHeader, t
 	if c.ckpt.due(h, copied, c.cfg.CheckpointFrames) {
 		c.checkpoint(ctx, t)
 	}
-	// Force a restart only if the WAL is long, mostly checkpointed, and the backoff has expired. If many frames
-	// are uncopied, a checkpoint must run first. If they stay uncopied, another process's reader is the cause,
-	// and blocking writers would not help.
+	// Force a restart only if the WAL is long and mostly checkpointed, and the backoff has expired. If many
+	// frames are uncopied, a checkpoint must run first. If they stay uncopied, another process's reader is the
+	// cause, and blocking writers would not help.
 	if h.MaxFrame < c.cfg.ForceFrames || h.MaxFrame-min(copied, h.MaxFrame) > c.cfg.ForceFrames/2 || !c.forceBackoff.ready() {
 		return nil
 	}
@@ -201,9 +201,10 @@ func (c *Capture) forceRestartLocked(ctx context.Context) error {
 }
 
 const (
-	// maxIdleWALBytes is the size above which a fully checkpointed -wal file is truncated.
+	// maxIdleWALBytes is the size above which capture truncates a fully checkpointed -wal file.
 	maxIdleWALBytes = 8 << 20
-	// sizeCheckPolls is the time between checks of the -wal file's size, in multiples of Config.Poll.
+	// sizeCheckPolls is the minimum time between shrinkWALLocked's checks of the -wal file's size, in
+	// multiples of Config.Poll.
 	sizeCheckPolls = 5
 )
 
@@ -246,8 +247,8 @@ func (c *Capture) truncateWAL(ctx context.Context) error {
 }
 
 // restartLocked reads the remaining commits into memory, checkpoints them, and switches to read lock 0, so
-// that the next writer restarts the WAL. It reports whether all these steps succeeded. The caller blocks
-// writers, so the WAL cannot restart in between.
+// that the next writer restarts the WAL. It reports whether these steps succeeded, and then also truncates an
+// oversized -wal file. The caller blocks writers, so the WAL cannot restart in between.
 func (c *Capture) restartLocked(ctx context.Context) (bool, error) {
 	if ok, err := c.readPendingLocked(ctx); !ok || err != nil {
 		return false, err

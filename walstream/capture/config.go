@@ -40,13 +40,13 @@ type Config struct {
 	Sink Sink
 	// Watcher wakes the Capture when the files change. If it is nil, Run creates its own.
 	Watcher *filewatch.Watcher
-	// Later, if set, adjusts the poll delay of an idle database. It may extend the delay so that many databases
-	// are polled together.
+	// Later, if set, receives the time until an idle database's next poll and returns the time to wait. It may
+	// extend the wait so that many databases are polled together.
 	Later func(time.Duration) time.Duration
 	// Logger receives log messages. If it is nil, nothing is logged.
 	Logger *slog.Logger
-	// Interval is the minimum time between two captures under load. It is quadrupled while the application
-	// commits at full speed. The default is 500 µs.
+	// Interval is the time between two polls under load. It is quadrupled while the application commits at
+	// full speed. The default is 500 µs.
 	Interval time.Duration
 	// Poll is how often the database is checked in the absence of notifications. The default is 1 s.
 	Poll time.Duration
@@ -103,7 +103,7 @@ var (
 	// The error is a [*Discontinuity].
 	ErrDiscontinuous = errors.New("the WAL does not continue from the captured position")
 	// ErrFenced means that page 1 marks the database as read-only. A primary never sets that mark while it
-	// captures, so another process has fenced the database.
+	// captures, so the database was fenced earlier or by another process.
 	ErrFenced = errors.New("the database was fenced by another process")
 	// ErrPageSize means that the database's page size differs from the captured one. Its replication must be
 	// reinitialized.
@@ -117,7 +117,7 @@ var (
 	// (because SQLite takes the database size from the wal-index) and call [Capture.Rebase] to capture the
 	// differences.
 	ErrRewritten = errors.New("the database file was written to outside SQLite")
-	// ErrNotResumed means that Resume or Rebase must be called first.
+	// ErrNotResumed means that Resume or Rebase must succeed first. It is also returned after Close.
 	ErrNotResumed = errors.New("capture has no WAL offset yet")
 )
 

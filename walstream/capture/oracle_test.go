@@ -175,8 +175,8 @@ func (w *fixture) openDB() {
 	}
 }
 
-// start creates a Capture at the last shipped position, calls Resume (or Rebase if the WAL is
-// discontinuous), and runs it in the background.
+// start creates a Capture at the last shipped position, calls Resume (or Rebase if the WAL is discontinuous),
+// and runs the Capture in the background.
 func (w *fixture) start(change func(*capture.Config)) {
 	w.t.Helper()
 	w.newCapture(change)

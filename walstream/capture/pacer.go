@@ -40,7 +40,7 @@ const (
 	fullSpeedFactor = 4
 )
 
-// pacer tracks recent activity to decide when to poll next. Only Run's loop uses it.
+// pacer tracks recent activity to decide when to poll the WAL next. Only Run's loop uses it.
 type pacer struct {
 	minInterval, poll time.Duration
 	interval          time.Duration // current time between polls under load
@@ -88,8 +88,8 @@ func (p *pacer) retryDelay(latest time.Duration) time.Duration {
 	return min(max(time.Since(p.lastActivity)/delayDivisor, minPollDelay), latest)
 }
 
-// arm re-enables inotify notifications for t's files. It does so at most once per p.interval. It does nothing
-// under load, when capture relies on polling alone.
+// arm re-enables inotify notifications for t's files, at most once per p.interval. It does nothing under
+// load, when capture relies on polling alone.
 func (p *pacer) arm(t *filewatch.Target, warn func(string, ...any)) {
 	now := time.Now()
 	if p.underLoad() || t.Armed() || now.Sub(p.lastArm) < p.interval {

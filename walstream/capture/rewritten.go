@@ -14,9 +14,11 @@ import (
 // Rewritten is the error for pages of the database file that differ from the captured content although no
 // commit changed them. Either a process bypassed SQLite or the disk is failing. It wraps [ErrRewritten].
 type Rewritten struct {
-	Pages []uint32           // differing pages in ascending order; at most the first 4096
-	Built bool               // an uncaptured commit modified a page that had been overwritten outside SQLite
-	Sum   walstream.Checksum // checksum of the whole database with the current content of Pages; 0 if it was not computed
+	// differing pages in ascending order, except ignored ones; at most 4096, and can be empty if Built is set
+	Pages []uint32
+	Built bool // an uncaptured commit modified a page that had been overwritten outside SQLite
+	// checksum that the database has with the file's current content of Pages; 0 if it was not computed
+	Sum walstream.Checksum
 }
 
 // Error describes the difference.
@@ -136,8 +138,8 @@ func (s comparison) changedByNewCommit(ctx context.Context, no uint32) (bool, er
 }
 
 // Ignore lets capture continue although the given pages, reported in a [Rewritten], were changed outside
-// SQLite. Capture still fails with [ErrRewritten] if a commit modifies such a page, and can fail if page 1 is
-// among them.
+// SQLite. Capture still fails with [ErrRewritten] if a commit modifies one of these pages. It can also fail
+// if page 1 is among them.
 func (c *Capture) Ignore(ctx context.Context, pages []uint32) error {
 	if err := c.acquire(ctx); err != nil {
 		return err

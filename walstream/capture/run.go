@@ -17,9 +17,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Run captures commits until ctx is done, in which case it returns nil, or until an error occurs. The WAL
-// stays pinned, so Run may be called again, for example after a Sink error. Other errors include
-// [ErrNotResumed], [ErrFenced], [ErrReplaced], [ErrRewritten], [ErrPageSize], [ErrDiscontinuous], WAL
+// Run captures commits until ctx is done, in which case it returns nil, or until an error occurs. The read
+// lock on the WAL stays held, so Run may be called again, for example after a Sink error. Other errors
+// include [ErrNotResumed], [ErrFenced], [ErrReplaced], [ErrRewritten], [ErrPageSize], [ErrDiscontinuous], WAL
 // frames that contradict the wal-index, and SQLite or I/O errors.
 func (c *Capture) Run(ctx context.Context) (err error) {
 	if !c.resumed {
@@ -60,8 +60,8 @@ func (c *Capture) Run(ctx context.Context) (err error) {
 	return fmt.Errorf("capture %s: %w", c.cfg.Name, err)
 }
 
-// loop alternates between active polling and idle waiting. The polling runs on a temporary goroutine, so
-// that the stack of the waiting goroutine stays small.
+// loop alternates between active polling and idle waiting. The polling runs on a temporary goroutine, so that
+// the stack of the waiting goroutine stays small.
 func (c *Capture) loop(ctx context.Context, t *filewatch.Target) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -335,9 +335,9 @@ func (c *Capture) inProgressDelay(l pollResult, p *pacer, wait time.Duration) (t
 	return wait, nil
 }
 
-// copying reports whether a checkpoint is running, by testing the checkpoint lock. If matters is false, it
-// skips the test and returns false. It does the same while this DB holds the lock for a bulk load: only our
-// own checkpoints can run then, and they trigger a poll when they finish.
+// copying reports whether a checkpoint is running, by testing the checkpoint lock. It skips the test and
+// returns false if the argument matters is false, or if this DB holds the lock for a bulk load. During a bulk
+// load only our own checkpoints can run, and they trigger a poll when they finish.
 func (c *Capture) copying(matters bool) (bool, error) {
 	return c.lockHeld(sqlitefile.LockCheckpoint, matters && !c.db.HoldsCheckpoints())
 }

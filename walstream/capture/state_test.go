@@ -226,8 +226,8 @@ func TestAllMarksInUse(t *testing.T) {
 	w.finish([]int64{1, 2, 3, 4, 5})
 }
 
-// Transactions larger than MemoryBytes, whose pages are reread from the WAL, are captured correctly while
-// the application keeps writing.
+// Transactions larger than MemoryBytes, whose pages are reread from the WAL, are captured correctly while the
+// application keeps writing.
 func TestLarge(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(func(c *capture.Config) { c.MemoryBytes = 20000 })

@@ -12,16 +12,17 @@ import (
 // fileState records the checkpoint progress and the database file's change time and size. If the file changes
 // without checkpoint progress, a process has bypassed SQLite.
 type fileState struct {
-	at                  time.Time // when pages were last sampled
+	at                  time.Time // when a few pages were last sampled; not updated while read lock 0 is held
 	salt                sqlitefile.Salt
 	attempted, backfill uint32
 	file                sqlitedb.Stamp
 }
 
 const (
-	// activeSamplePages is the number of pages sampled once per Config.Poll while the database is active.
+	// activeSamplePages is the approximate number of pages sampled once per Config.Poll while checkpoints can
+	// change the database file.
 	activeSamplePages = 8
-	// samplePages is the number of pages sampled by Resume and when the database becomes idle.
+	// samplePages is the approximate number of pages sampled by Resume and when the database becomes idle.
 	samplePages = 256
 	// writeSettleTime is how long the file must stay unchanged before an external write, such as cp, is
 	// considered finished.

@@ -20,7 +20,9 @@ type walHold struct {
 	held      int  // index of the read lock, or noLock
 	markInUse bool // the held lock's read mark is set to a frame, so checkpoints cannot copy beyond that frame
 
-	file sqlitedb.Stamp // change time and size of the database file, recorded when read lock 0 was acquired
+	// change time and size of the database file, recorded when read lock 0 is acquired and after an external
+	// write
+	file sqlitedb.Stamp
 }
 
 func newWALHold(db *sqlitedb.DB) *walHold { return &walHold{db: db, held: noLock} }
@@ -45,9 +47,9 @@ func (h *walHold) preventRestart() (bool, error) {
 	bound := false
 	if next == noLock && err == nil && h.held <= 0 {
 		// Every available lock has a read mark in use, so share a reader's lock, although that limits
-		// checkpoints. Take the highest: a checkpoint resets stale marks to unused in ascending order, so it
-		// frees a lower lock before it blocks on ours. A later call switches to that lock, and the checkpoint
-		// continues.
+		// checkpoints. Take the highest lock. A checkpoint resets stale marks to unused in ascending order, so
+		// it frees a lower lock before it blocks on ours. A later call switches to the freed lock, and the
+		// checkpoint continues.
 		next, err = h.tryLock(func(int) bool { return true })
 		bound = true
 	}

@@ -13,9 +13,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
-// If cp restores an older version of the file, Flush reports it and ships no later commit, even though page
-// 1 is unchanged. Ignore lets capture continue unless a commit is based on a differing page. Changing the
-// file mode is not reported.
+// If cp restores an older version of the file, Flush reports it and ships no later commit, even though page 1
+// is unchanged. Ignore lets capture continue unless a commit modifies a differing page. Changing the file
+// mode is not reported.
 func TestOlderCopyPutBack(t *testing.T) {
 	const other = "insert into log values(1)"
 	for _, file := range []struct {
