@@ -15,11 +15,12 @@ import (
 
 // Errors returned when decoding records.
 var (
-	// ErrTorn means that the input ends in the middle of a record.
+	// ErrTorn means that the input ends in the middle of a record or of a transaction.
 	ErrTorn = errors.New("record is torn")
-	// ErrCorrupt means that the input is damaged or is not a record.
+	// ErrCorrupt means that the input is damaged or malformed. The log and the network protocols use it too.
 	ErrCorrupt = errors.New("record is corrupt")
-	// ErrVersion means that a record has an intact header with an unsupported format version.
+	// ErrVersion means that a record has an intact header with an unsupported format version. The network
+	// protocols also use it for an unsupported protocol version.
 	ErrVersion = errors.New("record has an unknown version")
 )
 

@@ -279,8 +279,8 @@ func (r *Replica) Doubt() Doubt {
 	return r.apply.doubt
 }
 
-// Distrust notes that the file may have been changed outside SQLite, so that every page must be verified. The
-// note survives a restart once a position has been recorded.
+// Distrust notes that the file may not match its checksum table, for example after a write that bypassed
+// SQLite. Every page must then be verified. The note survives a restart once a position has been recorded.
 func (r *Replica) Distrust() {
 	r.apply.Lock()
 	defer r.apply.Unlock()

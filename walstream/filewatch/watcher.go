@@ -64,7 +64,7 @@ type watch struct {
 // Target represents the watched files of one database.
 type Target struct {
 	w     *Watcher
-	C     chan struct{} // receives a value when a file changes after Arm
+	C     chan struct{} // receives a value when a file changes after Arm, or when Wake is called
 	files [2]watch      // the watches on the -wal file and the database file, in that order
 	moved bool          // a file may have been renamed or unlinked; guarded by w.mu
 }
@@ -134,8 +134,8 @@ func (w *Watcher) Close() error {
 	return w.f.Close()
 }
 
-// Run delivers notifications until ctx is done or the Watcher is closed, and then returns nil. It returns
-// an error if reading from inotify fails.
+// Run delivers notifications until the Watcher is closed, and then returns nil. It closes the Watcher when
+// ctx is done. It returns an error if reading from inotify fails.
 func (w *Watcher) Run(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() { _ = w.Close() }) // a close error cannot lose data
 	defer stop()
@@ -180,8 +180,8 @@ func (w *Watcher) dispatch(b []byte) {
 	}
 }
 
-// handleEventLocked handles one event. IN_IGNORED means that the kernel has dropped the watch along with
-// its file, so the next Arm adds a new one.
+// handleEventLocked handles one inotify event. IN_IGNORED means that the kernel has dropped the watch along
+// with its file, so the next Arm adds a new watch.
 func (w *Watcher) handleEventLocked(wd int32, mask uint32) {
 	file := w.mu.watches[wd]
 	if file == nil {
@@ -194,7 +194,7 @@ func (w *Watcher) handleEventLocked(wd int32, mask uint32) {
 		file.reportsWrites = false
 	case !file.armed && !moved:
 		if file.reportsWrites && file.set(mutedMask) != nil {
-			delete(w.mu.watches, wd) // changing the watch failed, normally because the file was closed, so forget it
+			delete(w.mu.watches, wd) // changing the watch failed, normally because the file was closed, so forget the watch
 			file.reportsWrites = false
 		}
 		return

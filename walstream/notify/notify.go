@@ -7,7 +7,7 @@ import "sync"
 // concurrent use.
 type Notifier struct {
 	mu sync.Mutex
-	ch chan struct{} // closed by the next Notify; nil until Next is called
+	ch chan struct{} // closed and set to nil by the next Notify; created on demand by Next
 }
 
 // Next returns a channel that the next Notify closes. Call it before reading the shared state, so that no

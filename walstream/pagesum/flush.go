@@ -18,9 +18,10 @@ func (t *Table) Flush(pos walstream.Position) error {
 }
 
 // FlushCurrent makes the table durable at the position [Table.Current]. Unlike [Table.Flush], it is safe
-// while other goroutines commit. If the callback synced is not nil, FlushCurrent calls it before writing
-// anything, and it must block until that position is durable in the log. If it returns an error, nothing is
-// written. FlushCurrent does nothing if the table has no file or the file is up to date.
+// while other goroutines commit. It does nothing if the table has no file or the file is up to date.
+//
+// The optional callback synced is called before anything is written, and must block until the given position
+// is durable in the log. If the callback returns an error, nothing is written.
 func (t *Table) FlushCurrent(synced func(walstream.Position) error) error {
 	return t.flush(func() walstream.Position { return t.mu.current }, synced)
 }

@@ -26,8 +26,8 @@ type Table struct {
 	mu struct {
 		sync.RWMutex
 		sums     []walstream.Checksum // sums[i] is for page i+1; 0 if unknown or the lock-byte page
-		checksum walstream.Checksum   // XOR of sums
-		position walstream.Position   // position of the last flush
+		checksum walstream.Checksum   // XOR of sums, with walstream.ChecksumFlag set
+		position walstream.Position   // position of the last flush, initially that of the file
 		current  walstream.Position   // position of the last commit, initially that of the file
 		dirty    map[uint32]struct{}  // numbers of the file's 4 KiB blocks of checksums that need flushing
 	}

@@ -153,7 +153,7 @@ func (c *Client) connect(ctx context.Context, t frameType, payload []byte) (*lin
 func closeOnCancel(ctx context.Context, l *link, do func(*link) error) error {
 	defer context.AfterFunc(ctx, func() { l.conn.Close() })()
 	err := do(l)
-	// errStopped means that the caller's range loop over Since has exited, so do not replace it. Since would
+	// Do not replace errStopped, which means that the caller's range loop over Since has exited. Since would
 	// yield any other error to the finished loop, which panics.
 	if ctx.Err() != nil && err != nil && err != errStopped {
 		return context.Cause(ctx)

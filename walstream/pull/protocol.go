@@ -63,7 +63,7 @@ const (
 // Errors of the pull protocol. A server can also report [txlog.ErrTruncated], [txlog.ErrNotOnLine] and
 // [walstream.ErrVersion].
 var (
-	// ErrUnknownDatabase means that the node does not have the database.
+	// ErrUnknownDatabase means that the node does not have the database, or has no content for it yet.
 	ErrUnknownDatabase = errors.New("unknown database")
 	// ErrBusy means that the node is serving its maximum number of repairs. Retry later or use another node.
 	ErrBusy = errors.New("node is busy")
@@ -73,8 +73,8 @@ var (
 	ErrExpired = errors.New("snapshot expired")
 	// ErrRefused means that the node did not understand the request.
 	ErrRefused = errors.New("request refused")
-	// ErrPeer means that the serving node failed for a reason that has no error of its own. The error's text
-	// gives the reason.
+	// ErrPeer means that the serving node failed for a reason that no other error here covers. The error's
+	// text gives the reason.
 	ErrPeer = errors.New("node failed")
 	// ErrProtocol means that the peer violated the protocol.
 	ErrProtocol = errors.New("protocol violation")

@@ -106,7 +106,7 @@ type repairReceiver struct {
 	l      *link
 	header walstream.Header // describes the node's snapshot
 	have   overlay          // page checksums of the caller's replica, updated with the pages received
-	last   uint32           // number of the last page received
+	last   uint32           // number of the last page received; 0 if none
 }
 
 // run makes one attempt at the repair over the connection l.

@@ -59,7 +59,7 @@ type repairSender struct {
 	expiry time.Time // when the snapshot expires
 
 	buf   []byte // read buffer for pages
-	batch []byte // payload of the next frame of pages, sent when it is full
+	batch []byte // payload of the next frame of pages; sent when it is full or a window of ranges ends
 	pack  walstream.Packer
 }
 
@@ -135,8 +135,8 @@ func (d *repairSender) compare(first uint32, n int) (bitmap, error) {
 }
 
 // localSums returns the snapshot's page checksums for range n. A checksum of 0 is an error, except for the
-// lock-byte page. A client reports 0 for a page that it lacks, so such a page would seem to match and would
-// never be sent.
+// lock-byte page. A client reports 0 for a page that it lacks, so a page without a checksum would seem to
+// match and would never be sent.
 func (d *repairSender) localSums(n uint32) ([]walstream.Checksum, error) {
 	sums := rangeSums(d.snap.Sums, n)
 	for i, sum := range sums {

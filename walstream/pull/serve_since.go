@@ -38,7 +38,7 @@ type feed struct {
 	l   *link
 	q   *sinceRequest
 
-	after   walstream.Position        // position after the last complete transaction sent
+	after   walstream.Position        // position after the last complete transaction sent; initially the requested position
 	pinged  time.Time                 // when the last ping was sent
 	pending atomic.Pointer[time.Time] // send time of the oldest unanswered ping, or nil
 }

@@ -74,7 +74,7 @@ func (c *Client) Since(ctx context.Context, q Since) iter.Seq2[*Pulled, error] {
 // puller reads the response to one since request.
 type puller struct {
 	l  *link
-	at walstream.Position // position after the last complete transaction
+	at walstream.Position // position after the last complete transaction; initially the requested position
 }
 
 func (p *puller) run(yield func(*Pulled) bool) error {

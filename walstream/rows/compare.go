@@ -84,8 +84,8 @@ func (c *comparison) diffTrees(before, after uint32) error {
 // align removes the subtrees that occur in both lists and contain no written page. It returns the remaining
 // items and, for each, whether it also occurs in the other list.
 //
-// Common items have the same order in both lists, so align matches the common prefix and suffix directly
-// and needs a map only for the middle.
+// Common items have the same order in both lists, so align matches the common prefix and suffix directly and
+// needs a map only for the middle.
 func (c *comparison) align(olds, news []item) (a, b []item, inOld, inNew []bool) {
 	clean := func(i item) bool { return i.cell < 0 && !c.marks.has(i.page) }
 	a, b = olds[:0], news[:0]

@@ -167,7 +167,7 @@ func (db scratch) readColumns(t *Table) (stored map[int64]int, defaults []string
 }
 
 // readRowidLayout sets the record layout of a rowid table. It also sets t.Alias if the primary key is an
-// alias of the rowid, which shows in SQLite creating no index for that key.
+// alias of the rowid. Such a key is recognizable because SQLite creates no index for it.
 func (db scratch) readRowidLayout(t *Table) error {
 	for i := range t.Columns {
 		t.record = append(t.record, i)

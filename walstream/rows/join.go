@@ -133,9 +133,9 @@ func (c *comparison) join(olds, news []item) error {
 	return nil
 }
 
-// allWritten reports whether leaves is not empty and every page in it was written, as in a VACUUM. All nodes
-// must emit the same events for the same commits, so it checks c.written, which is the same on every node.
-// c.marks also depends on each node's Tracker.owners, which may have stale entries.
+// allWritten reports whether leaves is not empty and every page in it was written, as in a VACUUM. It checks
+// c.written rather than c.marks, because all nodes must emit the same events for the same commits. c.marks
+// can differ between nodes, since it depends on Tracker.owners, which may have stale entries.
 func (c *comparison) allWritten(leaves []item) bool {
 	return len(leaves) > 0 && !slices.ContainsFunc(leaves, func(i item) bool { return !c.written.has(i.page) })
 }

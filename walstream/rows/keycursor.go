@@ -31,8 +31,8 @@ const (
 	maxCursorKey = 96 // A longer encoded key, in bytes, is stored in a Cursor only as a hash.
 )
 
-// keyHash is a truncated SHA-256 hash of a row's key. A Cursor stores it if the key itself is too long or
-// uses a collation other than BINARY. The zero value stands for no key.
+// keyHash is a truncated SHA-256 hash of a row's key. A Cursor stores the hash if the key itself is too long
+// or has text with a collation other than BINARY. The zero value stands for no key.
 type keyHash [12]byte
 
 // keyOrder is the sort order of one key field of a WITHOUT ROWID table.

@@ -52,8 +52,8 @@ type keyScan struct {
 	checksum []byte // Checksum of the table's sort order; the prefix of every cursor.
 	path     []int  // path of the current row
 	parents  []node // the page at each level of path
-	// earlier caches, for each level of path, the key hash of the preceding cell in that page. An entry is
-	// zero until precedingSeparator computes it.
+	// earlier caches, for each level of path, the key hash of the cell that precedes the path's index in that
+	// page. An entry is zero until precedingSeparator computes it.
 	earlier []keyHash
 	pages   int64 // pages that the traversal may still visit; guards against cycles
 }

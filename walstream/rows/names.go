@@ -21,12 +21,12 @@ type Names struct {
 	// For each page, the page that points to it. Entries may be stale, so each is verified before use.
 	owners  []uint32
 	objects map[object]bool   // the rows of sqlite_schema
-	roots   map[uint32]string // table name by b-tree root page
+	roots   map[uint32]string // table name by root page of the table's b-tree or of one of its indexes
 }
 
-// maxNamed is the smallest page count that is too large for Names. An overflow page starts with the number
-// of the next page. From 2^25 on, the first byte of that number can equal a b-tree page type, so the two
-// kinds of page could be confused.
+// maxNamed is the smallest page count that is too large for Names. An overflow page starts with the number of
+// the next page. From page 2^25 on, the first byte of that number can equal a b-tree page type, so an
+// overflow page could be mistaken for a b-tree page.
 const maxNamed = 1 << 25
 
 var (

@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// Tables returns the current tables, sorted by lower-case name.
+// Tables returns the current tables, sorted by lower-case name. It omits virtual tables and SQLite's own
+// sqlite_* tables.
 func (t *Tracker) Tables() []*Table {
 	all := make([]*Table, 0, len(t.schema.tables))
 	for _, name := range slices.Sorted(maps.Keys(t.schema.tables)) {

@@ -23,7 +23,7 @@ var runLength = 1 << 17
 type sorter struct {
 	tuples []tuple // tuples added since the last sorted run was written
 	runs   spill
-	ends   []int64 // the offset in s.runs at which each sorted run ends
+	ends   []int64 // the offset in runs at which each sorted run ends
 }
 
 func (s *sorter) add(t tuple) error {

@@ -92,7 +92,7 @@ func (s *spill) addRow(rowid int64, row []Value) (ref uint64, err error) {
 // requested in the order in which they were added.
 type rowReader struct {
 	spill  *spill
-	window []byte // read-ahead buffer; its first byte is at offset r.start of the spill
+	window []byte // read-ahead buffer; holds the bytes of the spill from offset start
 	start  int64
 }
 

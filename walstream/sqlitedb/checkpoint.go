@@ -44,9 +44,12 @@ func (db *DB) Checkpoint(limit uint32) (ran bool, err error) {
 	return ran, err
 }
 
-// HoldCheckpoints takes the checkpoint lock until [DB.AllowCheckpoints], so that only this DB can
-// checkpoint. SQLite then skips automatic checkpoints and reports explicit ones as busy. HoldCheckpoints
-// does nothing if a checkpoint is running; use [DB.HoldsCheckpoints] to find out whether it took effect.
+// HoldCheckpoints takes the checkpoint lock, so that only this DB can checkpoint. SQLite then skips automatic
+// checkpoints and reports explicit ones as busy. [DB.AllowCheckpoints] releases the lock, as do Recover and
+// usually Rest.
+//
+// HoldCheckpoints does nothing if a checkpoint is running; use [DB.HoldsCheckpoints] to find out whether it
+// took effect.
 func (db *DB) HoldCheckpoints() error {
 	if !db.ckpt.TryLock() {
 		return nil

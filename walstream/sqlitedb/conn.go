@@ -66,7 +66,7 @@ func (db *DB) Conn(ctx context.Context) (*Conn, error) {
 		if moved, err := db.Replaced(); moved {
 			return nil, errors.Join(fmt.Errorf("connect to %s: %w", db.path, ErrMoved), err)
 		}
-		if db.Emptied() { // opening an emptied file would make SQLite delete the WAL and lose its commits
+		if db.Emptied() { // opening a file that was truncated to nothing would make SQLite delete the WAL and lose its commits
 			return nil, db.refuse(Malformed, ErrEmptied)
 		}
 		var err error

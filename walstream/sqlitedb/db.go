@@ -15,12 +15,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// ErrClosed is wrapped by the errors of a DB that has been closed.
+// ErrClosed is wrapped by the error for opening a connection or snapshot on a DB that has been closed.
 var ErrClosed = errors.New("database is closed")
 
-// ErrMoved is wrapped by the errors of a DB whose database, -wal or -shm path now refers to a different
-// file or to none. A new connection would open the wrong file, and could create a WAL while another process
-// is about to restore one.
+// ErrMoved means that the database, -wal or -shm path of an open DB now refers to a different file or to
+// none. [DB.Conn] and a connection's first read fail with it. A new connection would open the wrong file, and
+// could create a WAL while another process is about to restore one.
 var ErrMoved = errors.New("the database file or its WAL was moved, deleted or replaced")
 
 // Options configures [Open].

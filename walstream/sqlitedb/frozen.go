@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Frozen holds the write lock of a database in any journal mode, without changing the file. Readers are not affected;
-// writers get SQLITE_BUSY until Close. It is used by one goroutine at a time.
+// Frozen holds the write lock of a database in any journal mode. Taking the lock does not change the file.
+// Readers are not affected; writers get SQLITE_BUSY until Close. A Frozen is not safe for concurrent use.
 type Frozen struct {
 	db   *DB
 	lock *WriteLock // nil in rollback-journal mode, where db.main holds SQLite's RESERVED lock

@@ -41,8 +41,8 @@ func (db *DB) Place(salt sqlitefile.Salt, frame uint32, cksum sqlitefile.Cksum) 
 }
 
 // Replaced reports whether the database, -wal or -shm file is no longer at its path. If so, this DB would
-// miss the commits of new connections. If the database file is missing, the error wraps [fs.ErrNotExist].
-// The result is also true after any other error.
+// miss the commits of new connections. The result is true whenever there is an error. If the database file is
+// missing, the error wraps [fs.ErrNotExist].
 func (db *DB) Replaced() (bool, error) {
 	same, err := sameFile(db.path, db.main)
 	if err != nil {
