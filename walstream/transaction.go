@@ -38,11 +38,13 @@ type Header struct {
 	Database  string
 	Kind      Kind
 	PageSize  uint32
-	PageCount uint32    // database size in pages after the transaction
-	Time      time.Time // when the primary captured the newest commit, to the millisecond
-	Pre       Position  // position before the transaction; zero for KindBase
-	Post      Position  // position after the transaction, which may combine several commits
-	Place     Place
+	PageCount uint32 // database size in pages after the transaction; may be 0 unless Kind is KindPages
+	// Time is when the primary captured the newest commit, to the millisecond. An epoch or base record may
+	// hold the time of its own creation instead.
+	Time  time.Time
+	Pre   Position // position before the transaction; zero for KindBase
+	Post  Position // position after the transaction, which may combine several commits
+	Place Place
 	// Uncounted reports that the transaction may contain more commits than its TXIDs indicate. This happens
 	// when capture could not read the commits from the WAL, for example after downtime, and found the changed
 	// pages by comparing checksums instead.

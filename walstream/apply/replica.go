@@ -21,8 +21,8 @@ import (
 
 // Errors that callers can test for with errors.Is.
 var (
-	// ErrChecksum means that applying the transaction would not produce the checksum in its header. Nothing
-	// became visible, and the replica needs repair.
+	// ErrChecksum means that a replica's content does not or would not have the expected checksum. After this
+	// error, Apply and Repair have made no part of the transaction visible, and Create has installed no file.
 	ErrChecksum = errors.New("checksum mismatch after the transaction")
 	// ErrGap means that the transaction does not start at the replica's position.
 	ErrGap = errors.New("transaction does not follow the replica's position")

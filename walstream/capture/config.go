@@ -100,7 +100,7 @@ func (c Config) validate() error {
 // Errors that callers can test for with errors.Is.
 var (
 	// ErrDiscontinuous means that capture cannot prove that the WAL continues from the last captured location.
-	// The error is a [*Discontinuity].
+	// This package reports it as a [*Discontinuity].
 	ErrDiscontinuous = errors.New("the WAL does not continue from the captured position")
 	// ErrFenced means that page 1 marks the database as read-only. A primary never sets that mark while it
 	// captures, so the database was fenced earlier or by another process.

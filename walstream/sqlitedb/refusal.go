@@ -33,8 +33,8 @@ const (
 var ErrTooMany = errors.New("too many open files (each database needs three); " +
 	"raise the limit of this process (ulimit -n, LimitNOFILE in the systemd unit) or of the host (fs.file-max)")
 
-// Refusal is the error that [Open] returns for a file that is not a usable database. The condition may be
-// temporary, so Open can be retried.
+// Refusal is the error that [Open] and other functions of this package return for a file that is not a usable
+// database. The condition may be temporary, so the call can be retried.
 type Refusal struct {
 	Path   string
 	Reason Reason

@@ -29,8 +29,9 @@ const dataTablesFilter = `WHERE type = 'table' AND rootpage <> 0 AND name NOT LI
 		v.sql LIKE '%fts5%' AND s.name IN (v.name || '_data', v.name || '_idx', v.name || '_config') OR
 		v.sql LIKE '%rtree%' AND s.name = v.name || '_node'))`
 
-// Rowless reports whether all tables other than those of migration tools are empty, as they are after an
-// application's first start.
+// Rowless reports whether the database has no application data, as after an application's first start. It
+// ignores the tables of migration tools, SQLite's internal tables, and the initial rows of FTS5 and R*Tree
+// indexes.
 func (c *Conn) Rowless() (bool, error) {
 	names, err := c.queryText("SELECT coalesce(group_concat(name, char(0)), '') FROM sqlite_schema AS s " + dataTablesFilter)
 	if err != nil {

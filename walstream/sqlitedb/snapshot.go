@@ -22,13 +22,14 @@ const chunkBytes = 1 << 20
 // read transaction may not pin the WAL. It then reads all pages from the file, which cannot change while
 // the transaction is open.
 type Snapshot struct {
-	db       *DB
-	conn     *Conn
-	header   sqlitefile.IndexHeader
-	count    uint32
-	copied   bool              // every frame was checkpointed, so read only from the file
+	db     *DB
+	conn   *Conn
+	header sqlitefile.IndexHeader
+	count  uint32
+	// every frame was already checkpointed when the snapshot began, so read only from the database file
+	copied   bool
 	useIndex bool              // look up single pages in the wal-index instead of building the frames map
-	frames   map[uint32]uint32 // newest frame of each page in the WAL; built at first use
+	frames   map[uint32]uint32 // newest frame of each page in the WAL; built at first use, and empty if copied is set
 }
 
 // Snapshot opens a snapshot of the newest commit. It briefly takes the write lock, unless writeLocked is
@@ -103,8 +104,8 @@ func (db *DB) RecentSnapshot(ctx context.Context) (_ *Snapshot, err error) {
 
 // begin starts the snapshot. The write lock must be held, so that the header cannot change.
 func (s *Snapshot) begin(ctx context.Context) error {
-	// Read the header first. If it is torn, a read transaction would need the write lock to recover it, and we
-	// hold that lock.
+	// Read the header before starting the read transaction. If the header is torn, the transaction would need
+	// the write lock to recover it, and we hold that lock.
 	h, err := s.db.Header(ctx)
 	if err != nil {
 		return err
@@ -157,7 +158,8 @@ func (db *DB) Header(ctx context.Context) (sqlitefile.IndexHeader, error) {
 	}
 }
 
-// ErrTornIndex means that a writer died while updating the wal-index. [DB.Recover] makes SQLite repair it.
+// ErrTornIndex means that the wal-index header is invalid, usually because a writer died while updating it.
+// [DB.Recover] makes SQLite repair it.
 var ErrTornIndex = errors.New("the header of the wal-index is torn")
 
 // Header returns the wal-index header at which the snapshot was taken.

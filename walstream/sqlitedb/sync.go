@@ -17,7 +17,7 @@ import (
 type syncFailure struct {
 	sync.Mutex
 	err  error           // nil if no failure is outstanding
-	main bool            // the fsync of the main database file failed, which is permanent
+	main bool            // an fsync of the main database file failed; this failure never clears
 	salt sqlitefile.Salt // salt of the WAL at the time of the failure, to detect a restart; zero if not known yet
 }
 

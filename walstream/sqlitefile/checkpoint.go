@@ -174,8 +174,8 @@ func (c *checkpointer) run() error {
 		}
 		pages = pages[n:]
 	}
-	// Truncate and sync the database file only if the whole WAL was copied. Otherwise a later commit may have
-	// grown the database.
+	// Truncate and sync the database file only if the whole WAL was copied. If frames remain, a later commit
+	// may have grown the database, so the size in our header may be too small.
 	if c.Index.word(wordMaxFrame) == c.to {
 		if want := int64(c.header.PageCount) * int64(c.PageSize); size > want {
 			if err := c.writeStamped(func() error { return c.Main.Truncate(want) }); err != nil {

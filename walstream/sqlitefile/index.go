@@ -39,14 +39,14 @@ const (
 // ReadLocks is the number of read locks, and of read marks.
 const ReadLocks = 5
 
-// ErrIndexClosed is returned when an [Index] is used after Close.
+// ErrIndexClosed is returned by those [Index] methods that return an error, if they are called after Close.
 var ErrIndexClosed = errors.New("wal-index is closed")
 
 // IndexHeader is the wal-index header, which describes the committed state. It is comparable: equal headers
 // denote the same snapshot of the database.
 type IndexHeader struct {
 	Version   uint32
-	Change    uint32 // counts transactions, modulo 2^32
+	Change    uint32 // incremented by each commit, modulo 2^32
 	Init      bool   // false if the index is uninitialized
 	BigEndian bool   // the WAL's checksums use big-endian byte order
 	PageSize  uint32 // 0 in an index that has seen no frame yet

@@ -46,8 +46,8 @@ func (x *Index) publish(h IndexHeader) (err error) {
 // number of checkpointed frames).
 //
 // It resets the count first: if the process dies before publishing the header, the frames are merely
-// checkpointed again. SQLite resets the count last, so a crash in between leaves a count that hides the
-// first frames of the new WAL; see fixBackfill.
+// checkpointed again. SQLite resets the count last, so a crash in between leaves a count that hides the first
+// frames of the new WAL; see fixBackfill.
 func (x *Index) restart(h IndexHeader) (err error) {
 	defer recoverFault(debug.SetPanicOnFault(true), &err)
 	b, err := x.block(0)

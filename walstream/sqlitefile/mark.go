@@ -110,8 +110,8 @@ func currentHeader(f Files) (b [DBHeaderSize]byte, err error) {
 		if err != nil {
 			return b, err
 		}
-		// Committed frames are overwritten only after a WAL restart. If one happened during the read, the bytes may
-		// be garbage, so retry.
+		// Committed frames are overwritten only after a WAL restart. If the WAL restarted during the read, the
+		// bytes may be garbage, so retry.
 		if now, ok := f.Index.Header(); same && ok && now.Salt == h.Salt {
 			return b, nil
 		}

@@ -16,13 +16,14 @@ const revokedVersion = 0x4c534e00 // "LSN\0"
 // ErrRevoked is wrapped by errors about a wal-index that [RevokeIndex] has revoked.
 var ErrRevoked = errors.New("the wal-index is revoked: SQLite clients can neither read nor write through it")
 
-// RevokeIndex makes a wal-index unusable for SQLite by giving its header an unknown version. Every connection that
-// uses this -shm file then fails with SQLITE_CANTOPEN when it starts a transaction or a checkpoint, and an open read
-// transaction cannot be upgraded to a write.
+// RevokeIndex makes a wal-index unusable for SQLite by giving its header an unknown version. Every connection
+// that uses this -shm file then fails with SQLITE_CANTOPEN when it starts a transaction or a checkpoint, and
+// an open read transaction cannot be upgraded to a write.
 //
-// Unlike the mark on page 1, this needs no readable database, no intact WAL and no free disk space. It is not durable:
-// SQLite resets the index once no process holds its [LockDMS] byte. The rest of a valid header is preserved, so
-// committed frames can still be read through an [Index]. The caller holds the write lock.
+// Unlike marking page 1 read-only, this needs no readable database, no intact WAL and no free disk space. It
+// is not durable: SQLite resets the index once no process holds its [LockDMS] byte. The rest of a valid
+// header is preserved, so committed frames can still be read through an [Index]. The caller holds the write
+// lock.
 func RevokeIndex(shm *os.File, x *Index) error {
 	h, _ := x.Header()
 	w := encodeIndexHeader(h, revokedVersion)

@@ -13,14 +13,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrTornIndex is wrapped by errors from [Writer.Acquire] when the wal-index header is invalid: a writer
-// died while updating it, or the index is uninitialized. The write lock is not held in that case. Any
-// SQLite connection recovers the index when it next starts a read, after which Acquire can be retried.
+// ErrTornIndex means that the wal-index header is invalid: a writer died while updating it, or the index is
+// uninitialized or truncated. [Writer.Acquire] does not hold the write lock after this error. Any SQLite
+// connection recovers the index when it next starts a read, after which Acquire can be retried.
 var ErrTornIndex = errors.New("wal-index has no valid header")
 
-// ErrWALDiffers is wrapped by errors from [Writer.Acquire] and [CheckWAL] when the -wal does not match the
-// wal-index, because something other than SQLite truncated or replaced the file. Nothing may be appended to
-// such a WAL.
+// ErrWALDiffers means that the -wal file does not match the wal-index, typically because something other than
+// SQLite truncated or replaced the file. [Writer.Acquire], [CheckWAL] and [Reseal] report it. Nothing may be
+// appended to such a WAL.
 var ErrWALDiffers = errors.New("WAL does not match the wal-index")
 
 // errUnsealed means that the last commit frame has no checksum, or one that differs from the wal-index.

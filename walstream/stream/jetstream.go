@@ -18,7 +18,7 @@ const (
 	headerReserve = 4 << 10
 )
 
-// ErrNotKept means that no JetStream stream on the server stores the subject.
+// ErrNotKept means that no JetStream stream responded to a message, normally because none stores its subject.
 var ErrNotKept = errors.New("no JetStream stream stores this subject")
 
 // ErrMaxMsgSize means that a stream rejected a message because it exceeds the stream's max_msg_size.

@@ -71,7 +71,8 @@ func TestGapIsFilled(t *testing.T) {
 		switch {
 		case i%10 == 5, i%10 == 6: // simulate lost messages
 		case i == 60:
-			err = p.Standing("db", wiretest.At(1, 60)) // the last transaction is lost, and only a heartbeat reveals it
+			// the last transaction is lost, and only this message with the position reveals it
+			err = p.Standing("db", wiretest.At(1, 60))
 		case i%10 == 9:
 			err = p.Announce(&x.Header)
 		default:

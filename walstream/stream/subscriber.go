@@ -16,7 +16,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// ErrLost means that the connection to the broker failed or could not be established.
+// ErrLost means that the connection to the broker or the subscription failed, or could not be established.
 var ErrLost = errors.New("live stream lost")
 
 // SubscriberConfig configures a [Subscriber].
@@ -194,7 +194,7 @@ func (s *Subscriber) receive(ctx context.Context, nc *nats.Conn) error {
 	}
 }
 
-// countDropped adds the newly dropped messages of sub to s.dropped and logs them. counted is the
+// countDropped adds the newly dropped messages of sub to s.dropped and logs their number. counted is the
 // subscription's total at the previous call, and the result is the new total.
 //
 // Polling the total is more reliable than watching for nats.ErrSlowConsumer. The NATS client clears that

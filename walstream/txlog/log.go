@@ -33,7 +33,7 @@ type Log struct {
 		// far the log is durable, and the frame being appended.
 		buf   []byte
 		mark  format.Location // how far the log was durable according to the last mark frame written
-		count uint64          // number of frames that put has written
+		count uint64          // number of frames that put has written, not counting mark frames
 	}
 	prealloc preallocator
 	// files is held while segment files are synced, given their footer, truncated or removed.
@@ -135,8 +135,8 @@ func (l *Log) Close() error {
 	return nil
 }
 
-// Last returns the position after the last transaction of db, or zero if there is none. The position may
-// not be durable yet.
+// Last returns the position at which the log of db ends, or zero if the log has nothing for db. The position
+// may not be durable yet.
 func (l *Log) Last(db string) walstream.Position {
 	h, _ := l.LastHeader(db)
 	return h.Post

@@ -47,8 +47,8 @@ var (
 	// ErrNotOnLine means that the position is not in the database's history: the log never contained it, or
 	// [Log.Void] has discarded it.
 	ErrNotOnLine = errors.New("position is not in the log")
-	// ErrFailed means that an fsync, or the rollback of a failed write, has failed. The state on disk is
-	// unknown, so nothing can be appended until the log is reopened.
+	// ErrFailed means that an fsync has failed, or that the log could not clean up after a failed or abandoned
+	// write. The state on disk is unknown, so nothing can be appended until the log is reopened.
 	ErrFailed = errors.New("log has failed")
 	// ErrClosed means that the log has been closed.
 	ErrClosed = errors.New("log is closed")

@@ -26,7 +26,7 @@ type segmentFile struct {
 	file    file
 	size    int64
 	head    format.Head
-	headErr error // set if the segment header is damaged or incomplete
+	headErr error // set if the segment header is damaged, incomplete or names another segment
 	seg     *segment
 }
 

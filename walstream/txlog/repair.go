@@ -57,8 +57,8 @@ func (f *segmentFile) zeroFrom(from int64) (bool, error) {
 // dropFrom removes the i-th and all later segments, because the valid log ends at the given location. It
 // returns an error instead if the log is known to have been durable beyond that location.
 func (r *recovery) dropFrom(i int, at format.Location, cause error) error {
-	// Damage at the start of the oldest file can be due to a crash only if that file is segment 1, which may
-	// have been in the middle of its creation. Any other oldest file was durable before Trim deleted its
+	// A crash can explain damage at the start of the oldest file only if that file is segment 1, whose
+	// creation may have been interrupted. Any other oldest file was durable before Trim deleted its
 	// predecessors.
 	beyond := i == 0 && at.Seg != 1
 	size := int64(0)

@@ -36,7 +36,8 @@ type segment struct {
 
 	// The following three fields are guarded by Log.mu. touched is the set of databases whose log was changed
 	// by a frame in this segment. footer is the segment's encoded index, held from the creation of the next
-	// segment until seal writes it to the file. footerSize is its size in bytes once it is sealed.
+	// segment until seal writes it to the file. footerSize is the footer's size in bytes once the segment is
+	// sealed.
 	touched    map[string]struct{}
 	footer     []byte
 	footerSize int64

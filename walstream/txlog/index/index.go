@@ -32,11 +32,11 @@ type Index struct {
 // State is the index's record of one database. Other packages must treat its fields as read-only.
 type State struct {
 	Name string
-	// Base.Post is the position before the oldest retained transaction. Base.Kind is 0 if no record is known to
-	// end there.
+	// Base.Post is the position before the oldest retained transaction. Base.Kind is 0 if the header of the
+	// record that ends at that position is unknown.
 	Base   walstream.Header
 	BaseAt format.Location   // the database's records before this location are ignored
-	Last   walstream.Header  // header of the last transaction; Kind is 0 if there is none
+	Last   walstream.Header  // header of the last transaction, epoch record or base record; Kind is 0 if there is none
 	End    format.Location   // end of the last frame that changed the database's log
 	Voids  []format.Interval // ranges of discarded records; copy-on-write, so readers can retain the slice
 	// Line is a counter that Index.Void and Index.Rebase increment. A reader compares it with an earlier value
