@@ -35,7 +35,7 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 		return c.Ignore(ctx, wrong.Pages)
 	case reconcile.HandOver:
 		return r.handOver(ctx, c, wrong)
-	case reconcile.Capture: // A sole voter stays primary. Return an error, so that Run reopens the file.
+	case reconcile.Capture: // This node is the only voter, so it stays primary. Return an error, so that Run reopens the file.
 		if rewritten {
 			d.MarkOverwritten(ctx)
 			return reason
@@ -54,7 +54,9 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 		return r.refuse(reason)
 	}
 	d.RemoveStaleWAL()
-	if d.File.Check() != nil { // the last commits cannot be captured, so a switchover is pointless
+	// The WAL is unusable, so its last commits cannot be captured. End the term without trying to hand them to
+	// another node.
+	if d.File.Check() != nil {
 		return r.refuse(reason)
 	}
 	return r.stepDown(ctx, c, r.refuse(reason))
@@ -124,7 +126,8 @@ func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) e
 		if failed == nil {
 			break
 		}
-		// The file was modified outside SQLite, so its last commits cannot be given to another node.
+		// Give up the switchover: the file was modified outside SQLite, so its last commits must not reach
+		// another node.
 		if _, ferr := c.Flush(ctx); errors.Is(ferr, capture.ErrRewritten) {
 			return errors.Join(err, ferr, d.Replica.NoteOdd())
 		}

@@ -21,7 +21,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// errGap indicates that a received transaction does not continue the local log.
+// errGap indicates that the local log may be missing transactions, so the follower must pull them. For
+// example, a received transaction does not continue the log, or a message was dropped.
 var errGap = errors.New("a transaction is missing")
 
 // errAnnounced indicates that a transaction was too large to be sent over NATS. The primary only announced
@@ -43,20 +44,22 @@ type Upstream struct {
 	Now     func() state.Line
 	Primary string                        // ID of the primary
 	Dial    func(node string) pull.Dialer // returns a dialer for pulling from the given node
-	Sources func() []string               // IDs of running nodes to copy a database from, best first
+	// Returns the IDs of the running nodes that a database can be copied from, best first.
+	Sources func() []string
 	// Archive returns the newest restore point of a database, for seeding. It is nil if the cluster has no
 	// archive.
 	Archive func(ctx context.Context, name string) (*restore.Point, error)
 	// Examine, if not nil, verifies a replica that another program has written to, and repairs any damage.
 	Examine func(context.Context, *Database)
 	// Last, if not nil, returns the end of the primary's log for a database, or false if that is unknown. The
-	// value may be cached. It was read after this node subscribed to the primary's transactions, so newer ones
-	// arrive as messages.
+	// result may be cached, but dates from after this node subscribed to the primary's messages. So any newer
+	// transaction arrives as a message.
 	Last func(ctx context.Context, db string) (walstream.Position, bool)
 	// LookupChecksum, if not nil, returns the position in the primary's log at which a database had the given
 	// checksum, or zero if there is none.
 	LookupChecksum func(ctx context.Context, db string, sum walstream.Checksum) (walstream.Position, error)
-	// Pulls limits concurrent pulls, so that databases share connections. If it is nil, there is no limit.
+	// Pulls limits how many databases catch up from other nodes at once, so that they can share connections.
+	// If it is nil, there is no limit.
 	Pulls dbfile.Limiter
 
 	clients sync.Map // Maps a node ID to its *pull.Client.
@@ -71,19 +74,23 @@ type arrival struct {
 // Follower replicates one database from the primary for one term. It receives live messages, pulls missing
 // transactions, and logs and applies them. [Follower.Run] does this work in a single goroutine.
 type Follower struct {
-	Database        *Database
-	Upstream        *Upstream
-	inbox           chan arrival
-	missed          chan struct{}                      // signaled when a message was dropped or the primary is known to be ahead
+	Database *Database
+	Upstream *Upstream
+	inbox    chan arrival
+	// Signaled by Nudge when transactions may be missing, for example after a dropped message. Run then pulls
+	// them.
+	missed          chan struct{}
 	lastTip         atomic.Pointer[walstream.Position] // The position that the primary last announced; see ObserveTip.
 	repairRequested chan struct{}                      // signaled when a request is added to pendingRepairs
-	// lookedUp is set once the primary has been asked whether an unknown local file is an earlier state of the
-	// database. Only Run uses it.
+	// lookedUp is set once the follower has checked whether an unknown file at the replica's path is an
+	// earlier state of the database. Only Run uses it.
 	lookedUp bool
 
 	repairMu       sync.Mutex
 	pendingRepairs []repairRequest // repair requests not yet started; guarded by repairMu
-	activeRepairs  []chan struct{} // done channels of the repairs in progress; guarded by repairMu
+	// One channel per repair request in progress. Each is closed when its repair has finished. Guarded by
+	// repairMu.
+	activeRepairs []chan struct{}
 }
 
 // NewFollower returns a Follower that replicates d from upstream t.
@@ -181,7 +188,7 @@ func (f *Follower) recognise(ctx context.Context) bool {
 		return false
 	}
 	known, err := f.Database.Recognise(ctx, f.lookupChecksum)
-	f.lookedUp = err == nil // Check only once, unless the check failed: it reads the whole file.
+	f.lookedUp = err == nil // The check reads the whole file, so repeat it only if it failed.
 	if err != nil && ctx.Err() == nil {
 		f.Database.Logger.Warn("cannot determine whether the file at the replica's path is an earlier state of the database",
 			"database", f.Database.Name, "error", err)

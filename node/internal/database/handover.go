@@ -61,7 +61,9 @@ func (h *handover) Fence(ctx context.Context, replicated bool) error {
 	intactAt := make(map[*Database]int64, len(h.held))
 	for d, lock := range h.held {
 		group.Go(func() error {
-			at := d.IntactAt() // before the fence, which stops capture and may close the files
+			// Check that the files are still at their path before fencing, because the fence stops capture and may close
+			// them.
+			at := d.IntactAt()
 			err := d.FenceHeld(ctx, lock)
 			h.mu.Lock()
 			defer h.mu.Unlock()

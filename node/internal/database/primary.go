@@ -21,8 +21,10 @@ import (
 
 // Session describes this node's current term as primary. All of its databases share it.
 type Session struct {
-	Epoch           walstream.Epoch
-	AfterSwitchover bool // the previous primary handed over all of its commits
+	Epoch walstream.Epoch
+	// Set if this term began with a planned switchover, in which the previous primary handed over all of its
+	// commits.
+	AfterSwitchover bool
 	Publisher       *stream.Publisher
 	Valid           func() bool // reports whether the lease is currently held
 	// Set during a switchover. The switchover code, not Primary, then fences the databases.
@@ -33,8 +35,9 @@ type Session struct {
 	Registered func(db string) bool
 	OnWrite    func()      // called for each captured transaction that was written in this term
 	Sole       func() bool // reports whether no other node can become primary
-	// Newest, if not nil, returns an error if a database was re-registered in this term and another node has a
-	// newer position of it. This node must then not accept writes to its own, older file.
+	// Newest, if not nil, checks that this node's file is not out of date. It returns an error if the database
+	// was registered again in this term and another node has a newer position. This node must then not accept
+	// writes to the database.
 	Newest func(ctx context.Context, db string) error
 	// HandOver switches over to another node. It returns nil once this term has ended, or an error if no node
 	// can take over.
@@ -74,8 +77,8 @@ type Primary struct {
 	Session  *Session
 	// This database's handle in the archiver. Unset if there is no archive, or until capture has started.
 	archive fanout.Database
-	// Set while runCapture runs. Transactions shipped at other times predate this term, so they do not trigger
-	// Session.OnWrite.
+	// Set while runCapture runs, that is, once startup has finished. Transactions shipped during startup were
+	// committed before this term, so they do not trigger Session.OnWrite.
 	capturing bool
 	termEnded bool // the term has ended, and its last commits are being captured
 }
@@ -111,7 +114,7 @@ func (r *Primary) Run(ctx context.Context) error {
 			why = "unmade"
 		}
 		r.Database.Progress.SetState(api.StateRefused, err)
-		if why != last { // log each reason once; the status keeps showing it
+		if why != last { // Log only when the reason changes. The status keeps showing it.
 			r.logRefused(err)
 			last = why
 		}
@@ -286,7 +289,8 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		}
 	}
 	record := d.Replica.Record()
-	// If written is true, applications may have made commits that the log lacks. Capture ships them.
+	// written is true if applications may have made commits that the log lacks. Capture then ships those
+	// commits.
 	written := record.Open || !record.Mine
 	last, _ := d.TXLog.LastHeader(d.Name)
 	var err error
@@ -370,8 +374,8 @@ func (r *Primary) openOrFetch(ctx context.Context) error {
 	if r := d.Replica.Record(); !r.Mine || r.Open || !r.Position.IsZero() {
 		return nil
 	}
-	// This file has no rows and was made read-only to receive a replica, but no node has the database. Make it
-	// writable again for the application.
+	// No node has the database. But this file, which has no rows, was made read-only in order to receive a
+	// replica. Make it writable again for the application.
 	if err := d.Replica.Fence(ctx); err != nil {
 		return err
 	}

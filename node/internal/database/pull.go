@@ -84,7 +84,7 @@ func (t *Upstream) client(node string) *pull.Client {
 	return c.(*pull.Client)
 }
 
-// errQuiet indicates that no further large transaction arrived within followLinger.
+// errQuiet ends a pull when no further transaction has arrived in time, usually within followLinger.
 var errQuiet = errors.New("nothing more to pull")
 
 // followLinger is how long a pull with Follow set stays open to wait for the next large transaction.

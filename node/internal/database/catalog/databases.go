@@ -35,7 +35,9 @@ type Set struct {
 
 	mu        sync.Mutex
 	databases map[string]*database.Database // guarded by mu
-	sorted    []*database.Database          // immutable cache of databases, sorted by name; nil if stale; guarded by mu
+	// The databases map as a slice sorted by name, or nil if it must be rebuilt. The slice is replaced, never
+	// modified. Guarded by mu.
+	sorted []*database.Database
 }
 
 // NewDatabases returns an empty Set. moved is called whenever a database's visible position changes, and
@@ -45,8 +47,8 @@ func NewDatabases(config *config.Config, cluster *cluster.Cluster, known *Regist
 	return &Set{Config: config, Cluster: cluster, Registry: known, Shared: shared, Metrics: metrics, Moved: moved}
 }
 
-// Names returns the sorted names from [Set.ClusterDatabases] and [Registry.Local], without the databases
-// that were unregistered.
+// Names returns the sorted names of the cluster's databases ([Set.ClusterDatabases]) and of those that the
+// operator specified on this node ([Registry.Local]). It omits unregistered databases.
 func (s *Set) Names() []string {
 	all := s.ClusterDatabases()
 	for name := range s.Registry.Local() {

@@ -21,9 +21,10 @@ func (s *Set) ArchivedName(name string) string {
 	return cmp.Or(s.Registry.File(name), s.FileName(name))
 }
 
-// NameFiles adds missing file names to the cluster state, until ctx is done. Earlier versions did not store
-// them there. It does so only for files in the watched directory whose extension is not ".db". It also warns
-// about local replicas whose file name differs from the cluster's.
+// NameFiles publishes the file names of databases to the cluster state, because earlier versions did not
+// store them there. It publishes only the names of files in the watched directory whose extension is not
+// ".db". It also warns about local replicas whose file name differs from the cluster's. It runs until ctx is
+// done.
 func (s *Set) NameFiles(ctx context.Context) error {
 	// tried maps a database to the node that was primary at the last attempt to publish its file name.
 	tried, warned := map[string]string{}, map[string]bool{}

@@ -39,13 +39,17 @@ type Registry struct {
 	remembered map[string]string
 	added      map[string]string // Paths by database name, registered at run time. Persisted. Guarded by mu.
 	detached   map[string]bool   // Databases that were unregistered and closed on this node. Persisted. Guarded by mu.
-	found      map[string]string // Paths by database name, from the watched directory. Guarded by mu.
-	gone       map[string]bool   // Names of databases that an earlier scan found but the last scan did not. Guarded by mu.
+	// Paths by database name, from the watched directory. An entry stays after its file has disappeared. Guarded
+	// by mu.
+	found map[string]string
+	gone  map[string]bool // Names of databases that an earlier scan found but the last scan did not. Guarded by mu.
 	// refused holds the reason for each database name, file or directory that the last scan rejected. Guarded
 	// by mu.
 	refused map[string]string
-	folders []string        // guarded by mu; directories visited by the last scan
-	changed notify.Notifier // notified when the set of databases changes
+	folders []string // guarded by mu; directories visited by the last scan
+	// Notified when a database is added or forgotten, or a file disappears from or returns to the watched
+	// directory.
+	changed notify.Notifier
 }
 
 // registryFile is the content of databases.json.
@@ -288,8 +292,8 @@ func (r *Registry) Register(name, path string) error {
 	return nil
 }
 
-// Forget durably undoes [Registry.Register]. It still remembers the path: if another node registers the
-// database again, this node puts its replica at that path.
+// Forget durably undoes [Registry.Register], but remembers the path. If another node registers the database
+// again, this node puts its replica at that path.
 func (r *Registry) Forget(name string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -308,7 +312,8 @@ func (r *Registry) Forget(name string) error {
 	return nil
 }
 
-// Changed returns a channel that is closed when the set of databases next changes.
+// Changed returns a channel that is closed when the operator next adds a database, or [Registry.Forget]
+// removes one. It is also closed when a scan finds that a database file has appeared or disappeared.
 func (r *Registry) Changed() <-chan struct{} {
 	return r.changed.Next()
 }
@@ -329,7 +334,8 @@ func (r *Registry) Scan() error {
 	for name := range r.found {
 		r.gone[name] = true
 	}
-	// If two files map to the same database name, prefer the file that was used for that name before.
+	// Sort the files at remembered paths first. If two files map to the same database name, the file that had
+	// the name before then keeps it.
 	slices.SortStableFunc(files, func(a, b foundFile) int { return r.rankLocked(a) - r.rankLocked(b) })
 	fresh, placed := false, maps.Clone(r.remembered)
 	for _, f := range files {

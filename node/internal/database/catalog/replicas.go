@@ -76,7 +76,8 @@ func (s *Set) RemovePlaceholders() {
 	}
 }
 
-// Unadopted returns the locally configured databases that have a file with rows but no log.
+// Unadopted returns the databases that the operator specified on this node whose file has rows but is not
+// replicated yet. It omits unregistered databases.
 func (s *Set) Unadopted(ctx context.Context) (names []string) {
 	for name := range s.Registry.Local() {
 		if d := s.Peek(name); d != nil && !s.unregistered(name) && d.Unadopted(ctx) {

@@ -30,8 +30,8 @@ const inUse = time.Minute
 func InUseFirst(names []string, last func(name string) (walstream.Header, bool), now time.Time) []string {
 	var used, idle []string
 	for _, name := range names {
-		// Count only application commits: they carry pages and a WAL location. Log records that lsnode creates
-		// lack one of the two.
+		// Count only application commits as activity. Their headers have the kind KindPages and a location in
+		// the WAL (Place). The log records that lsnode itself creates lack one of the two.
 		if h, _ := last(name); h.Kind == walstream.KindPages && h.Place != (walstream.Place{}) && now.Sub(h.Time) < inUse {
 			used = append(used, name)
 		} else {

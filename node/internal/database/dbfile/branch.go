@@ -32,8 +32,9 @@ func (d *Database) branchPoint(ctx context.Context, from, last walstream.Positio
 			}
 		}
 	}
-	// The checksum table reveals pages changed by uncaptured commits, but only if it still matches the end of
-	// the log. Otherwise any page may have changed.
+	// Find the pages that were changed by commits that never reached the log, by comparing the snapshot with
+	// the checksum table. That works only if the table matches the end of the log. Otherwise any page may have
+	// changed.
 	known := d.Table.Checksum() == last.Checksum
 	if known {
 		found, err := d.scan(ctx, snapshot)

@@ -109,7 +109,9 @@ func (d *Database) WALEnd(ctx context.Context) (walstream.Place, error) {
 type CaptureOptions struct {
 	Epoch walstream.Epoch
 	Sink  capture.Sink
-	Sole  bool // no other node can become primary, so the file is authoritative
+	// Set if no other node can become primary. The local file then counts as correct even if it differs from the
+	// log.
+	Sole bool
 }
 
 // Resume starts capture at the end of the log, whose newest header is the argument last.

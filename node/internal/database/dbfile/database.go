@@ -32,7 +32,8 @@ import (
 )
 
 var (
-	// ErrAbsent indicates that the database file does not exist yet.
+	// ErrAbsent indicates that there is no database file to use: the file is missing, empty or a placeholder,
+	// or an operation needs it open and it is closed.
 	ErrAbsent = errors.New("the file does not exist yet")
 	// ErrForeign indicates that the file at a replica's path was neither created nor captured by this node.
 	ErrForeign = errors.New("the file already exists and is not a known replica of this cluster; " +
@@ -85,8 +86,8 @@ type Database struct {
 	// while a snapshot starts.
 	content sync.Mutex
 	opened  *opened // The checkpoint goroutine; nil while the database is closed. Guarded by content.
-	// The local file of a not yet replicated database, write-locked while the hosts compare their files to
-	// choose the initial one. It is nil at other times. Guarded by content.
+	// The file of a database that is not replicated yet, or nil. This node holds its write lock while the file
+	// is compared with other hosts' files or with the cluster's history. Guarded by content.
 	frozen        *frozenFile
 	capture       *capture.Capture // guarded by content; set while primary
 	reportedStats reportedStats    // statistics already added to the metrics; guarded by content
@@ -96,10 +97,10 @@ type Database struct {
 	fsyncs    batch.Group[struct{}] // batches concurrent SyncFiles calls
 	flushes   sharedFlush           // batches concurrent FlushShared calls
 
-	writable atomic.Bool               // this process has unfenced the file and not fenced it since
-	OpenedAt atomic.Pointer[time.Time] // when the file was last unfenced; nil if never
-	// ClosedAt is the [Clock] time just before the fence was last lifted, which is the last moment at which the
-	// database was known to be fenced. It is 0 if this process has never lifted the fence.
+	writable atomic.Bool               // Set while this process, as primary, lets applications write to the file.
+	OpenedAt atomic.Pointer[time.Time] // When this process last made the database writable; nil if it never has.
+	// ClosedAt is the [Clock] time just before [Database.Unfence] last made a read-only (fenced) file
+	// writable, or 0 if it never has. Reopening the file after an abandoned switchover does not change it.
 	ClosedAt atomic.Int64
 	// Records the last switchover (planned change of primary) away from this node, or is nil. Unfence clears
 	// it when it makes the database writable again.
@@ -124,8 +125,10 @@ type Database struct {
 // Parts holds the components of an open database, for use by its follower or primary. Database opens and
 // closes them; they are nil while it is closed.
 type Parts struct {
-	File    *sqlitedb.DB
-	Table   *pagesum.Table // page checksums as of the end of the log
+	File *sqlitedb.DB
+	// Checksum of each page. It normally describes the end of the log, but can differ until the file is
+	// reconciled with the log.
+	Table   *pagesum.Table
 	Replica *apply.Replica // applies transactions and fences the file
 }
 
@@ -209,8 +212,8 @@ func (d *Database) startCheckpointer() {
 	d.openCount.Add(1)
 }
 
-// Close closes the database, in an order that preserves SQLite's locks until its connections are closed.
-// The database can be reopened.
+// Close closes the database, which can be reopened later. It closes the parts in an order that preserves
+// SQLite's file locks until this node's SQLite connections are closed.
 func (d *Database) Close(ctx context.Context) error {
 	if d.unusable != nil {
 		return d.closeUnusable(ctx, d.quarantineOpenFiles(ctx))

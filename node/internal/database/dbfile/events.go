@@ -26,8 +26,8 @@ func (d *Database) emitStateChange(was, now api.State, reason string) {
 	})
 }
 
-// Unfenced reports whether applications can still write to the database. After an attempt to fence, this
-// usually means that an open transaction is blocking the fence.
+// Unfenced reports whether this process has made the database writable and has not made it read-only (fenced
+// it) since. After an attempt to fence, true usually means that an open transaction is blocking the fence.
 func (d *Database) Unfenced() bool { return d.writable.Load() }
 
 // setWritable records whether the database is writable, and emits a fence event if that has changed.

@@ -33,16 +33,20 @@ func (d *Database) AwaitCapture(ctx context.Context) *capture.Capture {
 	}
 }
 
-// handoverRecord describes a switchover: another node received every commit made between the times since and
-// until. The last of them is at the position end.
+// handoverRecord describes a switchover, that is, a planned change of primary. Another node received every
+// commit that was made here between the times since and until. The field end is the position of the last
+// commit.
 type handoverRecord struct {
 	end   walstream.Position
-	since int64 // [Clock] time at which this node last made the database writable
-	until int64 // result of [Database.IntactAt] before the fence
+	since int64 // [Clock] time at which this node, as primary, began to accept writes (the value of Database.ClosedAt).
+	// [Clock] time just before the database became read-only, or 0 if its files had been replaced. See
+	// [Database.IntactAt].
+	until int64
 }
 
-// IntactAt returns the current [Clock] time, or 0 if the database's files were removed or replaced. Commits to
-// the new files are not captured, so no switchover hands them over.
+// IntactAt returns the current [Clock] time if the open files are still at the database's path. It returns 0
+// if the database is closed or its files were removed or replaced. Commits to replacement files are not
+// captured, so a switchover does not hand them to the next primary.
 func (d *Database) IntactAt() int64 {
 	now := Clock()
 	d.content.Lock()
@@ -50,7 +54,7 @@ func (d *Database) IntactAt() int64 {
 	if d.opened == nil {
 		return 0
 	}
-	if replaced, _ := d.File.Replaced(); replaced { // The result is also true after an error.
+	if replaced, _ := d.File.Replaced(); replaced { // Replaced also returns true if it fails, so the error can be ignored.
 		return 0
 	}
 	return now

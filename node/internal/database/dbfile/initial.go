@@ -52,8 +52,8 @@ type frozenFile struct {
 	InitialFile
 }
 
-// ChecksumLookup returns the position at which the cluster's database had the given checksum, or zero if it
-// never did.
+// ChecksumLookup returns the position at which the cluster's database had the given checksum, or zero if no
+// such position is known.
 type ChecksumLookup = func(context.Context, walstream.Checksum) (walstream.Position, error)
 
 func (d *Database) comparisonPath() string { return filepath.Join(d.Dir, "comparison.json") }

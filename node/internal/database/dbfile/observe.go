@@ -23,10 +23,11 @@ const samplePages = 16
 // details needed to perform the chosen step.
 type observation struct {
 	reconcile.Observation
-	// last is the end of the log. cut is the last logged position that is on the cluster's timeline.
+	// last is the end of the log. cut is the last logged position that is also in the cluster's history (its
+	// timeline).
 	last, cut walstream.Position
-	commits   int                // lower bound on the application commits beyond the end of the log
-	exact     bool               // The commits field is an exact count, not only a lower bound.
+	commits   int                // Minimum number of application commits that the file has and the log lacks.
+	exact     bool               // Set if the commits field is an exact count, not only a lower bound.
 	matched   walstream.Position // log position that the file's content matches; zero if none was found
 	// abandoned is set if lsnode has already given up the file's content and marked it for repair (see
 	// [apply.Replica.Forget]). That content need not be quarantined.

@@ -15,7 +15,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// errReplaced indicates that the open files are no longer the ones that clients reach through the path.
+// errReplaced indicates that the open files can no longer serve as the replica: one was removed, replaced or
+// overwritten, or the WAL or wal-index has become unusable.
 var errReplaced = errors.New("the replica's file, or its -wal or -shm, was removed or replaced while it was open")
 
 // checkPath returns an error that wraps errReplaced if the path no longer leads to the open files, or if
@@ -76,7 +77,8 @@ func (d *Database) quarantineOpenFiles(ctx context.Context) error {
 		s.commits, s.exact = 1, false // The commits could not be counted. Assume one, so that the file is quarantined.
 	}
 	from := d.replicatedUpTo(s.last)
-	// A sole voter keeps all of its logged commits, so only uncaptured ones need quarantine.
+	// If this node is the only voter, no failover can discard its logged commits. Only the commits that the
+	// log lacks need quarantine then.
 	if d.unusable != nil && d.unusable.sole {
 		from = s.last
 	}

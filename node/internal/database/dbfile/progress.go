@@ -32,8 +32,8 @@ type Progress struct {
 	committed        walstream.Position
 	committedChanged notify.Notifier    // notified when committed advances
 	tip              walstream.Position // newest known position of the primary
-	// A position that the primary reported before this replica had reached it, used to measure lag. When the
-	// replica reaches this position, the Current field is set to markAt.
+	// A position that the primary reported before this replica had reached it. It serves to measure lag: once
+	// the replica reaches this position, it is known to be up to date as of markAt.
 	mark   walstream.Position
 	markAt time.Time // When the primary reported the position in mark.
 	// Latest time at which the primary is known to have had no commit that this replica lacks. Lag is measured
@@ -44,8 +44,8 @@ type Progress struct {
 	damaged     int             // number of damaged pages not yet repaired
 	copied      api.Progress    // progress of the running seed or repair; zero if unknown
 	advanced    notify.Notifier // notified when visible changes
-	aheadOf     walstream.TXID  // txid passed to the last call of AheadOfFor
-	aheadSince  time.Time       // when AheadOfFor was first called with that txid
+	aheadOf     walstream.TXID  // The txid that was passed to the last call of AheadOfFor, which measures archive lag.
+	aheadSince  time.Time       // When AheadOfFor was first called with the txid in aheadOf.
 }
 
 func NewProgress() *Progress {

@@ -31,8 +31,8 @@ func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Positi
 	if err := d.setEntryTimes(&entry, from); err != nil {
 		return err
 	}
-	// It is not known yet which of the logged commits the cluster also has. Reduce the entry's count to a
-	// lower bound: the uncaptured commits, or 1 if there are none.
+	// It is not known yet which of the logged commits the cluster also has, so report only a lower bound. The
+	// entry then counts the commits that the log lacks, or 1 if there are none.
 	if logged > 0 && from != s.cut {
 		entry.Logged, entry.Exact = uint64(1-min(s.commits, 1)), false
 	}

@@ -30,7 +30,9 @@ import (
 type unusable struct {
 	lockout *sqlitedb.Lockout
 	emptied bool // The file was found empty, so the old WAL must not be used with whatever is copied into it next.
-	sole    bool // This node is the only voter and keeps all logged commits, so only commits beyond the log need quarantine.
+	// Set if this node is the only voter. It then keeps all logged commits, so only commits that the log lacks
+	// need quarantine.
+	sole bool
 }
 
 // lockOut locks all clients out of an open database by making its wal-index unusable (revoking it). The

@@ -19,8 +19,8 @@ import (
 // again, a connection that cached the lost schema would use it for different tables.
 func (d *Database) RenewSchema(ctx context.Context, epoch walstream.Epoch, last walstream.Header,
 	ship func(*walstream.Txn) error) (walstream.Header, error) {
-	// This node does not hold the write lock, for example because it reopened the database after a failed start
-	// of capture.
+	// Take the write lock if this node does not hold it. That happens, for example, when it has reopened the
+	// database after capture failed to start.
 	if !d.Replica.Fenced() {
 		if mark, err := d.Replica.Mark(); err != nil || mark <= sqlitefile.MarkWAL {
 			return last, err

@@ -19,8 +19,8 @@ type settleRequest struct {
 	// alone reports whether this node has the only reachable replica. It is set only if this node is about to
 	// become primary and will continue from the end of its own log.
 	alone  func(context.Context) bool
-	limit  time.Duration // timeout for an application's open transaction; 0 waits until ctx is done
-	waited bool          // settle has already waited for the files to stop changing
+	limit  time.Duration // How long to wait for an application's open write transaction; 0 means until ctx is done.
+	waited bool          // Set once settle has waited for the files to stop changing, so that it waits only once.
 }
 
 // Settle turns the file into a consistent, read-only replica. It fences the file, removes log entries that
@@ -104,8 +104,9 @@ func (d *Database) step(ctx context.Context, a reconcile.Action, q *settleReques
 	return fmt.Errorf("%v %s: not a valid action for a replica", a, d.Path)
 }
 
-// finishSettle records that the replica is at the end of the log. It does nothing if applications may have
-// written to the file, which happens only on a node that is about to become primary.
+// finishSettle records that the replica is at the end of the log. It does nothing if the file is still marked
+// as possibly written by applications. At this point, only a node that is about to become primary has such a
+// file.
 func (d *Database) finishSettle(ctx context.Context, s *observation) error {
 	if s.MaybeDirty {
 		return nil

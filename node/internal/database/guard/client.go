@@ -50,7 +50,7 @@ type Status struct {
 	PID      int    // 0 if no guard is running
 	Alive    bool   // the guard has a recent heartbeat
 	Restarts int    // number of guards that died or failed to start
-	Err      string // why no guard is running
+	Err      string // Why the last guard died or failed to start. It is cleared when a new guard starts.
 	Late     Late   // Times that a guard fenced too late, including in earlier runs of the node.
 }
 
@@ -124,7 +124,8 @@ func (c *Client) Locked(db Database) error {
 	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
 }
 
-// Closed tells the guard that a database is durably read-only, so that the guard no longer has to fence it.
+// Closed tells the guard that it no longer has to fence a database, because the database is durably read-only
+// or its file is gone.
 func (c *Client) Closed(name string) error {
 	return c.updateTable(func(t *table) { t.Databases = t.without(name) })
 }
@@ -329,7 +330,7 @@ func (c *Client) start(group *cgroup) (*exec.Cmd, *os.File, error) {
 	cmd.Stderr = c.config.Output
 	cmd.ExtraFiles = []*os.File{c.page.file, c.self, wake} // The guard receives these as fdPage, fdNode and fdAlarm.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	c.page.setBeat(0) // clear the previous guard's heartbeat
+	c.page.setBeat(0) // Clear the previous guard's heartbeat, so that the new guard does not count as alive too early.
 	if err := errors.Join(cmd.Start(), wake.Close()); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("start guard: %w", err), alarm.Close())
 	}

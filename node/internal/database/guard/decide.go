@@ -14,9 +14,9 @@ const (
 
 const (
 	// pollInterval is the longest time between two reads of the shared memory while a database may have to be
-	// fenced. The guard cannot simply sleep until the lease deadline, because adding voters can move the
-	// deadline earlier. The node publishes that deadline only after each new voter has promised to honor the
-	// lease.
+	// fenced. The guard cannot simply sleep until the lease deadline, because that deadline can move earlier
+	// when voters are added. (The node publishes the earlier deadline once each new voter has promised to
+	// honor the lease.)
 	pollInterval = 100 * time.Millisecond
 	// holdPollInterval is how often the guard checks the lease while it blocks writers. It is short so that
 	// they resume soon after a renewal.
@@ -73,8 +73,8 @@ func grace(t table) time.Duration { return t.Margin / 4 }
 // this close to its deadline has already missed several lease renewals.
 func holdEarly(t table) time.Duration { return t.Margin }
 
-// stoppedEarly returns how long before the deadline writers are blocked if the node is suspended. Such a
-// node cannot renew its lease until it is resumed.
+// stoppedEarly returns how long before the lease deadline the guard starts to block writers if the node's
+// process is suspended. The guard acts earlier in that case, because a suspended node cannot renew its lease.
 func stoppedEarly(t table) time.Duration { return max((t.Lease-t.Margin)/2, t.Margin) }
 
 // killTimeout returns how long a running node may keep a write lock that the guard needs, before the guard

@@ -51,7 +51,7 @@ type job struct {
 	stop      context.CancelFunc
 	done      chan struct{} // closed when the job has finished
 	end       outcome       // result of the job; valid once done is closed
-	blockedAt time.Duration // when writers were blocked; valid once done is closed, if end is fencedAll
+	blockedAt time.Duration // When the guard began to block writers. Valid once done is closed, and only if end is fencedAll.
 }
 
 func newFenceRound(g *guard, v view) *fenceRound {
@@ -164,8 +164,8 @@ func (w *fenceRound) tryFence(ctx context.Context, j *job) error {
 		j.heldAt = bootTime()
 	}
 	j.blockedAt, j.heldAt = j.heldAt, 0
-	// Limit concurrent mark writes. No application can make Fence wait while it holds a semaphore slot,
-	// because the guard already has the write lock.
+	// Limit concurrent writes of the fence mark. The guard already holds the write lock here, so no
+	// application's transaction can make Fence wait and tie up a semaphore slot.
 	return withToken(w.marking, func() error { return j.fence.Fence(ctx) })
 }
 

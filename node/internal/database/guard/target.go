@@ -46,9 +46,9 @@ type asyncOp struct {
 	hold bool // true if the operation takes the write lock, false if it opens the files
 }
 
-// newTarget returns a target for db, and opens its files in the background once the channel named before is
-// closed. That channel lets it wait until a previous target for the same file is closed, because SQLite's
-// locks do not allow two owners in one process.
+// newTarget returns a target for db and opens its files in the background. Opening starts only once the
+// channel before is closed, which signals that a previous target for the same file has closed its files.
+// SQLite's locks do not allow two owners in one process.
 func newTarget(db Database, before <-chan struct{}, tokens chan struct{}) *target {
 	t := &target{Database: db, fence: apply.NewEmergencyFence(db.Path), tokens: tokens, closed: make(chan struct{})}
 	t.prepare(before)

@@ -52,7 +52,7 @@ type guard struct {
 	closing         map[string]chan struct{}
 	opening         chan struct{} // semaphore that limits concurrent opens
 	restorePriority func()        // undoes boostThreads; nil if not boosted
-	targetsKey      targetsKey    // The state for which the targets map was last updated.
+	targetsKey      targetsKey    // The inputs from which the targets map was last built. The map is rebuilt when they change.
 	// Databases that the guard has already tried to fence in the latest epoch that needed fencing.
 	handled       handledSet
 	lease         lastLease
@@ -122,7 +122,7 @@ func (g *guard) watch() error {
 		dead := g.node.dead()
 		v, err := g.page.read()
 		if err != nil {
-			v.table = g.table // fall back to the last readable table
+			v.table = g.table // Use the last list of databases that could be read.
 			if text := err.Error(); text != warned {
 				warned = text
 				g.log.Error("guard cannot read its node's state", "error", err)

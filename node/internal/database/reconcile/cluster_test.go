@@ -63,8 +63,8 @@ func (w *world) promote(n *node, o Observation) {
 	}
 	w.epoch++
 	w.terms = append(w.terms, term{w.epoch, n.log.end})
-	// Pass true to allow the loss of commits that the new term excludes, because the only file that has them
-	// may be damaged.
+	// The new term may exclude some commits, and the only file that has them may be damaged. Pass true, so
+	// that losing them is not a violation.
 	w.checkCommits(true)
 	last := w.entries[n.log.end]
 	at := w.endOf(n) // The file is still fenced, so no application can extend the WAL.

@@ -5,13 +5,14 @@ type Relation int
 
 // Results of [Classify].
 const (
-	Absent     Relation = iota // no file, or lsnode's placeholder
+	Absent     Relation = iota // The path has no file, an empty file, or lsnode's placeholder.
 	Unreadable                 // not a database that SQLite can read
 	Equal                      // matches the end of the log
 	Behind                     // matches an earlier position in the log
-	Ahead                      // the end of the log plus application commits
-	Damaged                    // has corrupt pages, but no additional application commits
-	Other                      // another database, a mixture of two, or an old backup that was then written to
+	Ahead                      // The file has the content at the end of the log, plus newer application commits.
+	Damaged                    // Some pages differ from the log, but not because of application commits.
+	// Anything else, such as another database, a mixture of two, or an old backup that was then written to.
+	Other
 )
 
 // String returns the relation's name for log messages.
@@ -61,15 +62,17 @@ const (
 	MoveAside                       // rename the file and create a placeholder
 	MarkDirty                       // record that applications may have written to the file
 	Fence                           // make the file read-only for applications
-	Quarantine                      // quarantine the file, then drop logged commits that are not on the timeline
-	Repair                          // repair the file from the log or from another node
-	MarkClean                       // record that the file has no commits that the log lacks
+	// Copy the file into quarantine if it has data that the cluster lacks, and drop logged commits that are not
+	// in the cluster's history.
+	Quarantine
+	Repair    // repair the file from the log or from another node
+	MarkClean // record that the file has no commits that the log lacks
 )
 
 // Additional actions that [DecidePrimary] returns for a primary, whose file applications are writing to.
 const (
-	Capture      Action = iota + 100 // capture the file's current content
-	HandOver                         // switch over to another node; continue if none can take over
+	Capture      Action = iota + 100 // Accept the file's current content as the database, and replicate it.
+	HandOver                         // Let another node become primary, so that this file can be repaired.
 	StepDown                         // end the term without capturing the file's content
 	ReportDamage                     // report the damage and continue
 )
@@ -105,7 +108,7 @@ func Decide(o Observation) Action {
 	case !o.Fenced:
 		return Fence
 	case o.MaybeDirty && o.Promoting && (relation == Equal || relation == Ahead || relation == Damaged && o.OnlyReplica && !o.LogSuffices):
-		return Proceed // this node will capture any additional commits as primary
+		return Proceed // Leave the file as it is. This node is about to become primary and will capture any additional commits.
 	case o.MaybeDirty && (relation == Equal && !o.DivergedTail || relation == Behind):
 		return MarkClean
 	case o.MaybeDirty, relation == Other:

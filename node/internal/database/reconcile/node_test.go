@@ -39,7 +39,9 @@ type node struct {
 	witness         bool  // votes, but has no database
 	dead            bool  // permanently down
 	boot            int32 // boot ID of the host
-	corrupt         bool  // the primary's file has undetected corruption; checkpoints, which would hide it, are suppressed
+	// Set while the primary's file has undetected corruption. The model then suppresses checkpoints, which could
+	// hide it.
+	corrupt bool
 	// The unfinished half of an operator's action, such as copying a backup's WAL after its database file; or
 	// nil.
 	secondStep func()
@@ -280,10 +282,9 @@ func (w *world) lead(n *node, o Observation, c content) {
 	}
 }
 
-// strayWAL reports whether the WAL belongs to a previous file. There are two signs of that:
-//
-//   - The WAL has the fence mark, but none of its commits wrote the file's page 0.
-//   - The WAL continues from the log, but the state record refers to another file.
+// strayWAL reports whether the WAL belongs to a file that was at the path earlier. One sign is that the WAL
+// has the fence mark although none of its commits wrote this file's page 0. The other is that the WAL
+// continues from the log although the state record refers to another file.
 func (w *world) strayWAL(n *node, o Observation, marked bool) bool {
 	header := w.files[n.open.file].pages[0]
 	own := slices.ContainsFunc(w.wals[n.open.wal].commits, func(c commit) bool { return c.mask&1 != 0 && c.pages[0] == header })

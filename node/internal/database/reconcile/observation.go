@@ -10,7 +10,8 @@ const (
 	SameFile    PathState = iota // the file that this node has open, or a file that it can open
 	NoFile                       // no file, or an empty one
 	Placeholder                  // an empty read-only database that lsnode created to reserve the path
-	OtherFile                    // the open file or its -wal was replaced, or the WAL disagrees with its index
+	// The open file, its -wal or its -shm was removed or replaced, or the WAL disagrees with its index.
+	OtherFile
 )
 
 // Content describes how the data that SQLite reads from the file compares with this node's log.
@@ -18,17 +19,21 @@ type Content int
 
 // Values of [Observation.Content].
 const (
-	Differs        Content = iota // matches no position in the log
-	FewPagesDiffer                // matches the end of the log except for one or two pages, not including page 1
-	EarlierState                  // matches an earlier position in the log
-	AtLogEnd                      // matches the end of the log
+	Differs Content = iota // The file matches no position in the log, or was not compared.
+	// The file matches the end of the log except for isolated damage: one or two pages other than page 1, or
+	// pages that a newer version in the WAL hides.
+	FewPagesDiffer
+	EarlierState // matches an earlier position in the log
+	AtLogEnd     // matches the end of the log
 )
 
 // Observation holds the known facts about a database file. The observer may skip expensive checks, and leave
 // their fields unset, once the other fields determine the outcome.
 type Observation struct {
-	Path      PathState
-	Quiescent bool // Quiescent is set if no process has changed the files recently.
+	Path PathState
+	// Quiescent is false if another process has just changed the files, so that lsnode should wait for it to
+	// finish.
+	Quiescent bool
 	Readable  bool // Readable is set if SQLite can read the file as a database.
 	// Fenced is set if page 1 carries the fence mark as read through the WAL. For a replica, the main file must
 	// carry it too.
@@ -46,8 +51,8 @@ type Observation struct {
 	// WALContinues is set if the WAL is the one that the last logged commit was captured from, as shown by its
 	// salts and checksums.
 	WALContinues bool
-	// CapturedIntact is set if the pages that were already captured are unchanged, apart from later commits in
-	// the WAL.
+	// CapturedIntact is set if the pages that this node has already logged are unchanged in the file, apart
+	// from later commits in the WAL. The check may cover only a sample of the pages.
 	CapturedIntact bool
 	ExtraCommits   bool // ExtraCommits is set if the file has commits beyond the end of the log.
 	// CountersPlausible is set if the change counter and schema cookie in the file's header could result from
