@@ -25,15 +25,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// errOffTimeline indicates that the source, a node or the archive, is at a position outside the cluster's
-// timeline.
+// errOffTimeline indicates that a node or the archive offered data from a position that is not in the
+// cluster's history (its timeline).
 var errOffTimeline = errors.New("the source is not on the cluster's timeline")
 
-// errBehind indicates that the source, a node or the archive, is behind this node's log.
+// errBehind indicates that a node or the archive offered a state that is older than this node's last commit
+// in the cluster's history.
 var errBehind = errors.New("the source is behind")
 
-// seed creates this node's first replica of the database. It tries the archive first, which spares other
-// nodes from reading their whole file, and then the running nodes in the order of Upstream.Sources.
+// seed creates a replica of the database when this node has no file for it. It tries the archive first, which
+// spares other nodes from reading their whole file. It then tries the running nodes in the order of
+// Upstream.Sources.
 func (f *Follower) seed(ctx context.Context) error {
 	var errs []error
 	if f.Upstream.Archive != nil {
@@ -55,7 +57,8 @@ func (f *Follower) seed(ctx context.Context) error {
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		if !slices.ContainsFunc(errs, func(e error) bool { return e.Error() == err.Error() }) { // skip duplicate errors
+		// Report each distinct error only once.
+		if !slices.ContainsFunc(errs, func(e error) bool { return e.Error() == err.Error() }) {
 			errs = append(errs, err)
 		}
 	}
@@ -123,7 +126,8 @@ func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial p
 	found *dbfile.Report) error {
 	damaged := 0 // Number of damaged pages that this node reported while it was primary.
 	if found == nil {
-		// Without a report, pretend that an unknown page is damaged. That forces the full rescan below.
+		// No verification has listed the damaged pages, so pretend that an unknown page is damaged. That forces
+		// the full rescan below.
 		found = &dbfile.Report{Unlisted: 1}
 		damaged = d.Progress.Status(d.Name, d.Path, time.Now()).DamagedPages
 	}

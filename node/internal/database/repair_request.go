@@ -60,8 +60,8 @@ func (f *Follower) finishRepairs() {
 	f.activeRepairs = nil
 }
 
-// startRepairs marks the pending requests as in progress and reports whether there were any. found lists
-// the damaged pages if there was exactly one request and it named them.
+// startRepairs marks the pending repair requests as in progress, and reports whether there were any. If there
+// was exactly one, found is its list of damaged pages, which may be nil. Otherwise found is nil.
 func (f *Follower) startRepairs() (found *dbfile.Report, wanted bool) {
 	select {
 	case <-f.repairRequested:

@@ -69,8 +69,8 @@ func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p
 		}
 		sums.Into(table)
 		made = *h
-		// Enter the gate, which rejects an outdated epoch, only after the slow download. While the gate is
-		// held, this node cannot answer a candidate, so holding it during the download would stall an election.
+		// Check the epoch with Gate.Enter only now, after the slow download. Until release is called, this node
+		// cannot answer a candidate, so entering earlier could stall an election.
 		leave, err := d.Gate.Enter(authority)
 		if err == nil {
 			release = leave

@@ -48,7 +48,7 @@ func TestFileLosesPower(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		wrote  string // row that an application inserts before lsnode starts
-		cut    int    // number of commits that are not on the timeline
+		cut    int    // Number of commits at the end of the log that are not in the cluster's history.
 		keep   bool   // call SettleCandidate instead of Settle
 		repair bool
 		rows   string   // expected rows in the file afterwards

@@ -91,7 +91,7 @@ func TestDeposedPrimaryKeepsItsTail(t *testing.T) {
 	if out := app.Run("INSERT INTO t VALUES(6);"); !strings.Contains(out, "readonly") {
 		t.Errorf("a write after it: %q", out)
 	}
-	// Settling again, even after a crash, quarantines nothing more.
+	// Reconciling the file again, even after a crash, quarantines nothing more.
 	s.crash()
 	repair, err = s.settle(timelineOf(s.at(3)), false)
 	if err != nil || !repair {

@@ -261,7 +261,7 @@ func TestCandidateLooksAtItsPlace(t *testing.T) {
 			t.Parallel()
 			_, s, _, stop := followed(t)
 			stop()
-			// Fence opens the database, in case the follower stopped before doing so
+			// Fence opens the database, in case the follower stopped before doing so.
 			dbtest.Must(t, s.d.Fence(t.Context()))
 			how.do(t, s)
 			repair, err := s.settle(timelineOf(), true)
@@ -290,7 +290,7 @@ func TestOverwrittenCopyIsNotShipped(t *testing.T) {
 	primary, s, app, stop := followed(t)
 	app.Run("BEGIN; CREATE TABLE u(a); INSERT INTO u VALUES(77); COMMIT;")
 	s.follow(primary, 1, timelineOf(), primary.reach(5))
-	for i := range 2 { // get table u out of the WAL and into the main file
+	for i := range 2 { // Move the pages of table u out of the WAL and into the main file.
 		s.close()
 		dbtest.SQLite(t, s.path, "PRAGMA wal_checkpoint(TRUNCATE)")
 		s.open()

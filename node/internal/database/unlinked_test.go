@@ -16,7 +16,8 @@ func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		replace bool
-		synced  walstream.TXID // last commit on a quorum: 2 covers row 1, 4 covers all rows
+		// Last commit that is durable on a quorum. Commit 2 includes only row 1, and commit 4 includes all rows.
+		synced walstream.TXID
 	}{"removed": {false, 2}, "made anew": {true, 2}, "with nothing that is here alone": {false, 4}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

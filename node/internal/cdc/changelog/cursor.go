@@ -97,7 +97,7 @@ func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, err
 		return c, errBehind
 	}
 	defer c.close()
-	matched := false // the previous entry has the same TXID and checksum as pos
+	matched := false // Set if the previous entry has the same TXID and checksum as pos.
 	for {
 		here := cursor{store: l, no: c.no, off: c.off}
 		kind, data, err := c.next()

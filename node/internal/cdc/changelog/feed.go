@@ -76,14 +76,16 @@ type Feed struct {
 	copy    *privateCopy       // the feed's private copy of the database, or nil while unavailable; guarded by mu
 	tracker *rows.Tracker      // derives row changes from page changes; guarded by mu
 	at      walstream.Position // position of the last transaction applied to the private copy; guarded by mu
-	time    time.Time          // time of the commit at that position; guarded by mu
-	store   *store             // the change log on disk; set once, before ready is closed
+	// Timestamp for snapshot events: the time of the last processed commit or, before the first one, when the
+	// private copy was opened or created. Guarded by mu.
+	time  time.Time
+	store *store // the change log on disk; set once, before ready is closed
 
 	// Only the goroutine that calls Run uses the remaining fields.
 	checkpointPos  walstream.Position // position at which the private copy was last synced
 	checkpointTime time.Time
 	unsynced       int64         // bytes written to the copy since the last checkpoint
-	buffers        writerBuffers // reused by each transaction's writer
+	buffers        writerBuffers // Memory that is reused for encoding each transaction's events.
 	pendingSince   time.Time     // when the oldest unflushed transaction was processed; zero if none
 }
 

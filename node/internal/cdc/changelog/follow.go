@@ -77,8 +77,8 @@ func (f *Feed) FollowFilter(ctx context.Context, since string, filter Filter, se
 	return r.run(ctx)
 }
 
-// ErrNoLog is returned by Follow if the change log does not open in time, and by HasTable and Columns while
-// the feed's private copy of the database is unavailable.
+// ErrNoLog means that a database's change log is not available. Follow returns it if the change log does not
+// open in time. HasTable and Columns return it while the feed's private copy of the database is unavailable.
 var ErrNoLog = errors.New("the change log is not available yet")
 
 // ErrSince is returned by Follow when its since argument cannot be parsed.
@@ -98,7 +98,7 @@ func (l *store) position() walstream.Position {
 type reader struct {
 	feed      *Feed
 	filter    Filter
-	connected walstream.Position // committed position when the reader connected
+	connected walstream.Position // The last position that was durable on a quorum when the reader connected.
 	send      func(Event) error
 	at        cursor
 	id        id // ID of the last event, or the starting point
@@ -109,7 +109,7 @@ type reader struct {
 	// Number of events to skip at the start of the next transaction, because the consumer received them before
 	// it reconnected.
 	skip  int
-	sent  int // Number of events of the current transaction that the consumer has received.
+	sent  int // Number of events of the current transaction that the consumer has received, including before it reconnected.
 	event int // number of the last event read in the current transaction
 }
 

@@ -19,8 +19,8 @@ type scanPos struct {
 	table string // Lower-case name of the current table; empty before the first table.
 	begun bool   // some rows of the table have been read
 	rowid int64  // last rowid read
-	// key is the last key read from a WITHOUT ROWID table. If it is empty while begun is set, that table is
-	// complete.
+	// key is the last primary key read from a WITHOUT ROWID table. For such a table, an empty key together
+	// with begun means that all rows have been read.
 	key rows.Cursor
 
 	backfill bool

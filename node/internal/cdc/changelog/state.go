@@ -8,10 +8,12 @@ import (
 
 // State is the status of a feed.
 type State struct {
-	At    walstream.Position // position processed so far; zero if there is no change log yet
-	Err   string             // why the feed is stalled; empty if it is not
-	Bytes int64              // size of the change log
-	Since time.Time          // approximate start of the retained history
+	At walstream.Position // position processed so far; zero if there is no change log yet
+	// Why the feed is not processing transactions: an error, or that its private copy is being created. Empty
+	// otherwise.
+	Err   string
+	Bytes int64     // Size of the change log on disk.
+	Since time.Time // approximate start of the retained history
 }
 
 // State returns the feed's current status.

@@ -43,7 +43,9 @@ type head struct {
 	Version int                `json:"version,omitempty"` // format version, set in the first entry of a segment
 	Pre     walstream.Position `json:"pre"`               // position before the transaction
 	Post    walstream.Position `json:"post"`              // position after the transaction, or of the mark or reset
-	Time    int64              `json:"time,omitempty"`    // Unix time in milliseconds
+	// Commit time of the transaction or, in a segment's first entry, the segment's creation time. In Unix
+	// milliseconds.
+	Time int64 `json:"time,omitempty"`
 	// Merged is set if this entry stands for several transactions that were missing from the transaction log,
 	// and was built by comparing pages. Other nodes may have those transactions as separate entries.
 	Merged bool   `json:"merged,omitempty"`
@@ -72,13 +74,13 @@ type store struct {
 	buf  []byte   // entries not yet written to file
 	size int64    // size of the last segment, including uncommitted entries and buf
 	at   walstream.Position
-	// oldest is the time of the first transaction in the last segment, or zero if it has none.
+	// oldest is roughly when the first transaction in the last segment was written, or zero if there is none.
 	oldest time.Time
 
 	mu        sync.Mutex
 	segments  []*segment         // oldest first, never empty; guarded by mu
 	published walstream.Position // The position at the end of the change log, for readers; guarded by mu.
-	more      notify.Notifier    // notified when entries are committed
+	more      notify.Notifier    // Notified when entries are committed or a new segment starts.
 }
 
 // segment describes one file of the change log.
@@ -106,7 +108,8 @@ func openStore(dir string) (_ *store, err error) {
 		if _, err := fmt.Sscanf(filepath.Base(name), "%x", &f.no); err != nil {
 			return nil, fmt.Errorf("open change log: unexpected file %s", name)
 		}
-		if err := l.readSegmentHeader(f); errors.Is(err, io.EOF) && f.size < entryHeaderSize { // a crash interrupted the segment's creation
+		// The file is too short for one entry: a crash interrupted its creation.
+		if err := l.readSegmentHeader(f); errors.Is(err, io.EOF) && f.size < entryHeaderSize {
 			if err := os.Remove(name); err != nil {
 				return nil, err
 			}

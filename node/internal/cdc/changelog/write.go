@@ -17,7 +17,7 @@ const (
 	Renumbered  = "renumbered"  // the rows of a table without a primary key got new rowids
 	Transaction = "transaction" // end of a transaction
 	Begin       = "begin"       // a snapshot of all rows follows; discard all earlier data
-	Complete    = "complete"    // end of a snapshot or backfill; only changes follow
+	Complete    = "complete"    // end of a snapshot or backfill: all requested rows have been sent
 	Warning     = "warning"     // a requested table does not exist; see Filter.WarnUnknown
 )
 
@@ -29,7 +29,9 @@ type writer struct {
 	source debezium.Source
 	begun  bool
 	table  *rows.Table
-	names  []byte // The current table's name as encoded by writeLine, cached for its later events; nil until first use.
+	// The current table's name in the encoding that writeLine uses. It is cached for the table's later events,
+	// and nil until first use.
+	names  []byte
 	counts []debezium.Count
 	total  int
 	bytes  int64

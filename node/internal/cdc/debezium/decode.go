@@ -31,7 +31,7 @@ func parseObject(data []byte) object {
 		m.name, _ = t.(string) // the decoder accepts only strings as names
 		o = append(o, m)
 	}
-	if _, err := d.Token(); err != nil { // the closing brace
+	if _, err := d.Token(); err != nil { // Consume the closing brace.
 		return nil
 	}
 	return o

@@ -37,7 +37,7 @@ type delivery struct {
 
 	mu      sync.Mutex
 	offset  offset    // guarded by mu
-	err     error     // why delivery is stalled, or nil; guarded by mu
+	err     error     // Why delivery is stalled or has stopped, or nil. Guarded by mu.
 	since   time.Time // when the stall started; guarded by mu
 	warning string    // a likely mistake in the sink's options that does not stop delivery; guarded by mu
 }
@@ -152,8 +152,9 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 		if err := flush(); err != nil {
 			return err
 		}
-		// The send succeeded, so clear the delivery's error. A heartbeat (empty Type) does not clear it while
-		// delivery is blocked: each retry starts with a heartbeat, before it reaches the blocked event again.
+		// The send succeeded, so clear the delivery's error. The exception is a heartbeat (empty Type) while an
+		// event is blocked. Each retry starts with a heartbeat and then reaches the blocked event again, so the
+		// error still applies.
 		if e.Type != "" || !d.blocked {
 			d.blocked = false
 			d.recordResult(nil)

@@ -11,8 +11,8 @@ import (
 
 // Options configures [Compare].
 type Options struct {
-	Limit int  // Maximum number of statements per table, and also of row comments; default 100.
-	Still bool // no process writes to the current database, so it is read without locks
+	Limit int  // Maximum number of statements per table, and separately of comments about conflicting rows. The default is 100.
+	Still bool // Set if no process writes to the current database. It is then read without locks.
 	// Branch creates a new database file at path, with the content at the branch point (the last state that
 	// both sides shared). Its first argument is the path of a writable copy of the current database, from
 	// which it may take pages.
@@ -32,15 +32,17 @@ type Report struct {
 	Compared int     // number of tables that Compare tried to compare, including those that failed
 }
 
-// Table counts the differing rows of one table. If the last state that both sides shared is known, it counts
-// only rows that the quarantined commits changed and that differ in the current database.
+// Table counts the rows of one table that differ between the quarantined copy and the current database. If
+// the last state that both shared is known, rows that only the cluster changed are not counted.
 type Table struct {
-	Name      string
-	Kept      int64 // rows only in the quarantined copy
-	Now       int64 // rows only in the current database
-	Changed   int64
-	LeftOut   int64 // differing rows omitted because of Options.Limit
-	Conflicts int64 // differing rows that get no statement because they conflict with the current database
+	Name    string
+	Kept    int64 // rows only in the quarantined copy
+	Now     int64 // rows only in the current database
+	Changed int64
+	LeftOut int64 // differing rows omitted because of Options.Limit
+	// Differing rows that get no statement because they conflict with the current database. If the table's last
+	// shared state is unknown, it counts only rows whose statement had to be skipped.
+	Conflicts int64
 	Err       error // why the comparison of this table is incomplete
 }
 

@@ -22,8 +22,8 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 	default:
 		f.Changed++
 	}
-	// If both sides insert into a table without a key, unrelated rows can get the same rowid. The quarantined
-	// row is then inserted with a new rowid.
+	// If both databases inserted into a table without a primary key, unrelated rows can have the same rowid.
+	// The quarantined row is then inserted with a new rowid.
 	rowidCollision := t.implicitRowid && was == nil && now != nil && !t.baseUnknown
 	adds := kept != nil && was == nil && now == nil || rowidCollision
 	if t.dropped || !adds && (t.baseUnknown || !sameRow(was, now)) {

@@ -18,13 +18,15 @@ type tableDiff struct {
 	// Set if rows are matched by implicit rowid. Unrelated new rows in the two databases may then have the
 	// same key.
 	implicitRowid bool
-	// Set if the columns field includes all of the table's current columns, so a row can be deleted and
-	// reinserted.
-	allColumns  bool
-	dropped     bool // the table is missing from the current database
-	baseUnknown bool // Set if it is unknown what the table held before the two databases diverged.
-	// Looks up a row in the current database. It is nil if the table is missing there, or if the current
-	// database also stands in for the table's earlier state.
+	// Set if the compared columns include all columns that the table has now. Only then can a row be deleted
+	// and reinserted without losing values.
+	allColumns bool
+	dropped    bool // the table is missing from the current database
+	// Set if there is no common earlier state of the table to compare with: that state is unknown, or the table
+	// did not exist in it.
+	baseUnknown bool
+	// Query that looks up a row in the current database. It is nil if the table is missing there. It is also
+	// nil if the current database is compared directly, because there is no separate earlier state.
 	currentRow  *sql.Stmt
 	foreignKeys map[string]string // maps a foreign key column to the referenced table
 	statements  int               // rows that need a statement, including those over the limit
