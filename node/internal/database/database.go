@@ -19,8 +19,8 @@ type Database struct {
 	Syncs      batch.Group[api.Synced] // Batches concurrent requests to wait until a quorum has the commits on disk.
 	RollbackMu sync.Mutex              // Held while an operator rolls the database back to an earlier state.
 	InDirtySet atomic.Bool             // set while the database is on the node's list of changed databases
-	// When the progress of a seed, repair or restore was last logged. Only the running Follower or Primary uses
-	// it.
+	// When the progress of a seed, repair or restore was last logged. It has no lock, so only one such
+	// operation may report progress at a time.
 	reported time.Time
 }
 
@@ -40,7 +40,8 @@ const syncOverlap = time.Millisecond
 // ErrNoSource indicates that no other reachable node has any data for a database.
 var ErrNoSource = errors.New("no other reachable node has the database")
 
-// ErrLost indicates that a database has a history, but no reachable node has a replica of it.
+// ErrLost indicates that the cluster has replicated a database before, but no reachable node can supply a
+// replica of it now.
 var ErrLost = errors.New("no node that answers has a copy of it; start a node that has a replica; " +
 	"if none is left, run lsnode unregister, " +
 	"put a backup at the database's path on the primary " +

@@ -26,8 +26,11 @@ type Session struct {
 	// commits.
 	AfterSwitchover bool
 	Publisher       *stream.Publisher
-	Valid           func() bool // reports whether the lease is currently held
-	// Set during a switchover. The switchover code, not Primary, then fences the databases.
+	// Reports whether this node may still write: its lease is valid and the guard process has not fenced this
+	// epoch.
+	Valid func() bool
+	// Set during a switchover or a clean shutdown. That code, not [Primary], then makes the databases
+	// read-only.
 	HandingOver atomic.Bool
 	Register    func(ctx context.Context, db string) error // adds a new database to the cluster state
 	// Registered reports whether the cluster state has any record of a database, even one that marks it as
@@ -49,7 +52,7 @@ type Session struct {
 	// Fetch copies a database from another node when this node has no usable data for it. The error wraps
 	// [ErrNoSource] if no reachable node has any data. Other errors explain why the caller must wait.
 	Fetch    func(ctx context.Context, d *Database) error
-	Archiver *fanout.Archiver // nil if there is no archive
+	Archiver *fanout.Archiver // nil if there is no archive, or if the archiver failed to start
 }
 
 // mayWrite reports whether applications may currently write on this node.
@@ -75,7 +78,8 @@ const termPollInterval = 20 * time.Millisecond
 type Primary struct {
 	Database *Database
 	Session  *Session
-	// This database's handle in the archiver. Unset if there is no archive, or until capture has started.
+	// This database's handle in the archiver. It is unset if the term has no archiver, and until capture has
+	// started.
 	archive fanout.Database
 	// Set while runCapture runs, that is, once startup has finished. Transactions shipped during startup were
 	// committed before this term, so they do not trigger Session.OnWrite.

@@ -107,8 +107,8 @@ func (c *Syncer) WatchCommitted(ctx context.Context, name string, hasReaders fun
 	}
 }
 
-// errNothingToWatch makes WatchCommitted retry later: there is no primary, the database is unknown, or it
-// has no readers on the primary.
+// errNothingToWatch makes WatchCommitted retry later. It means that there is no primary, that the database is
+// unknown, or that this node is the primary and its change log has no readers.
 var errNothingToWatch = errors.New("there is no primary, or no database yet")
 
 func (c *Syncer) watchCommittedOnce(ctx context.Context, name string, hasReaders func() bool) error {

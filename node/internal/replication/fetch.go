@@ -14,11 +14,11 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// FetchMissing obtains a database of which this primary has no data. It returns [database.ErrNoSource] if no
-// responding node has the database.
+// FetchMissing obtains a database of which this primary has no usable replica. It returns
+// [database.ErrNoSource] if no responding node has the database.
 //
-// If the database is registered, an earlier primary created it and failed before this node had a replica.
-// FetchMissing then fetches it from another node.
+// If the database is registered, FetchMissing fetches it from another node. That is needed if this node's
+// replica was lost, or if an earlier primary created the database and failed before this node had a replica.
 //
 // Otherwise another node may have a file that is not replicated yet. FetchMissing then hands the primary role
 // to that node, because only a primary can start replicating a file. If several nodes have one, it returns an

@@ -20,9 +20,9 @@ type followerTracker struct {
 	mu    sync.Mutex
 	nodes map[string]*followerState // by node ID; guarded by mu
 
-	// The per-database TXIDs, durable on a quorum, that PublishSynced last passed to the databases.
+	// The TXIDs that PublishSynced last passed to the databases as being durable on a quorum.
 	published atomic.Pointer[quorum.Majority]
-	// when PublishSynced last ran without being rate-limited; nil if not yet in this term
+	// When PublishSynced last did its work, for rate limiting. It is nil at the start of a term.
 	publishedAt atomic.Pointer[time.Time]
 }
 

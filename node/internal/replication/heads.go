@@ -16,8 +16,9 @@ type headCache struct {
 	client *pull.Client
 
 	mu      sync.Mutex
-	fetched bool                          // guarded by mu
-	last    map[string]walstream.Position // nil if the request failed; guarded by mu
+	fetched bool // Set after the first request, even if it failed. Guarded by mu.
+	// End of the primary's log, by database. It is nil if the request failed. Guarded by mu.
+	last map[string]walstream.Position
 }
 
 // headsTimeout limits the request for the primary's log positions. Without a response, each database's

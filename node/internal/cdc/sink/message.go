@@ -87,7 +87,7 @@ func Position(id string) walstream.Position {
 
 // eventMeta holds the fields of an event's data that publishers need.
 type eventMeta struct {
-	Time   int64 `json:"ts_ms"` // set in transaction and row events
+	Time   int64 `json:"ts_ms"` // Commit time in Unix milliseconds. Begin and complete events have none.
 	Source struct {
 		Table *string `json:"table"`
 		Time  int64   `json:"ts_ms"`

@@ -17,15 +17,17 @@ import (
 type offset struct {
 	// id is the last acknowledged event ID. It is empty if there is none, and [changelog.Start] if the receiver
 	// needs all rows.
-	id       string
-	begins   int  // How often the receiver was sent existing rows: the number of begin events plus the number of backfills.
+	id string
+	// How often the receiver was sent existing rows: the number of begin events plus the number of backfills. It
+	// is part of the message IDs.
+	begins   int
 	complete bool // All rows were delivered, but the "complete" event that ends them was not.
 
 	// tag is a random part of the message IDs. It separates this stream from those of other receivers, and from
 	// earlier streams of the same receiver whose offset was deleted. Offsets from older versions have none.
 	tag string
-	// tagEpoch is the first epoch whose events have the tag in their message IDs. Earlier events keep their
-	// untagged IDs, because an older lsnode version may have sent them already.
+	// tagEpoch is the first epoch whose events have the tag in their message IDs, or 0 for all epochs. Earlier
+	// events keep their untagged IDs, because an older lsnode version may have sent them already.
 	tagEpoch uint64
 	// selection records which tables and columns the receiver had selected, encoded by [selection.String].
 	selection string

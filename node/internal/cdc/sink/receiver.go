@@ -24,8 +24,8 @@ type Receiver struct {
 	url       *url.URL
 	databases []string // database name patterns; empty means every database with a change log
 	selection selection
-	// start is set by from=start. The receiver then gets the existing rows when it is new, and when tables are
-	// added to its selection.
+	// start is set by the option from=start. The receiver then gets the existing rows when it is new, and when
+	// tables are added to its selection.
 	start  bool
 	secret string // webhook signing secrets, or the path of a file that holds them
 	login  stream.Login

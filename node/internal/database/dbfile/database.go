@@ -38,7 +38,8 @@ var (
 	// ErrForeign indicates that the file at a replica's path was neither created nor captured by this node.
 	ErrForeign = errors.New("the file already exists and is not a known replica of this cluster; " +
 		"move it away, or start with --replace, which renames it")
-	// ErrDeposed indicates that this node's lease has ended, so it may no longer ship transactions.
+	// ErrDeposed indicates that this node may not act as primary in the given epoch, for example because its
+	// lease has expired or its term has ended.
 	ErrDeposed = errors.New("the lease has ended")
 )
 

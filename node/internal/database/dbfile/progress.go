@@ -19,10 +19,11 @@ type Progress struct {
 	// OnAdvance, if not nil, is called when the visible position changes. It must not block. Set it before use.
 	OnAdvance func()
 
-	mu            sync.Mutex
-	state         api.State
-	err           string
-	undecided     *Undecided         // Set while the hosts are comparing their files of a new database.
+	mu    sync.Mutex
+	state api.State
+	err   string
+	// Set while a new database waits for the cluster to settle which host's file it starts from.
+	undecided     *Undecided
 	warning       string             // Warning shown in the status.
 	checkpointErr string             // error of the last checkpoint, if it failed
 	visible       walstream.Position // position that local readers see
@@ -42,7 +43,7 @@ type Progress struct {
 	wal         int64           // WAL size in bytes
 	quarantined int             // number of quarantined commits
 	damaged     int             // number of damaged pages not yet repaired
-	copied      api.Progress    // progress of the running seed or repair; zero if unknown
+	copied      api.Progress    // Progress of the running seed, repair or restore; zero if unknown.
 	advanced    notify.Notifier // notified when visible changes
 	aheadOf     walstream.TXID  // The txid that was passed to the last call of AheadOfFor, which measures archive lag.
 	aheadSince  time.Time       // When AheadOfFor was first called with the txid in aheadOf.

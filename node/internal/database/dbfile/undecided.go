@@ -1,7 +1,7 @@
 package dbfile
 
-// Undecided is the error that a new database reports while several hosts may each have a file for it, and
-// the primary has not yet chosen the file to start from.
+// Undecided is the error that a new database reports until it is settled which host's file it starts from.
+// The hosts are still comparing their files, or the host with the chosen file must first become primary.
 type Undecided struct {
 	Reason   string
 	Conflict bool // The hosts' files differ. The status then shows the database as refused instead of fenced.

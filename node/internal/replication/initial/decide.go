@@ -29,7 +29,7 @@ type Holder struct {
 // own file.
 type verdict struct {
 	source   Holder
-	wait     string // why no file can be adopted yet, and what the operator can do
+	wait     string // Why no host's file can become the database yet, and what the operator can do about it.
 	conflict bool   // the files differ, so waiting does not help
 }
 

@@ -34,8 +34,8 @@ type report struct {
 	Pending *dbfile.Comparison  `json:"pending,omitempty"`
 }
 
-// outcome is the result of one call of [Files.Compare] on the primary. Every host records it and shows it
-// in its status.
+// outcome is the result of one call of [Files.Compare] on the primary. The primary sends it to the other
+// hosts, so that they can record it and show it in their status.
 type outcome struct {
 	Database string `json:"database"`
 	// The comparison that hosts must record, or nil if it has ended.

@@ -408,7 +408,8 @@ func (b *Barrier) DurablePosition(node, db string) walstream.Position {
 type Majority struct {
 	TXIDs  map[string]walstream.TXID
 	voters []string
-	// Barrier.changed at the time of computation. If that channel has been replaced, this value is stale.
+	// The value of Barrier.changed when this Majority was computed. If the Barrier has replaced that channel
+	// since, the Majority may be out of date.
 	changed chan struct{}
 }
 

@@ -16,8 +16,9 @@ import (
 type Responder struct {
 	Shared *dbfile.Shared
 	Ends   func() *Ends // returns the durable positions of all registered databases
-	// OnHeartbeat is called as soon as a heartbeat arrives. It returns a function that is called with this
-	// node's positions once they are durable, or nil if this node does not follow the sender in that epoch.
+	// OnHeartbeat is called as soon as a heartbeat arrives. It returns nil if this node does not follow the
+	// sender in that epoch. Otherwise it returns a function, which the Responder calls with this node's log
+	// positions once they are durable.
 	OnHeartbeat func(from string, q Request) (compare func(own *Ends))
 	Inventory   func(context.Context) Inventory
 }

@@ -26,12 +26,13 @@ type Verifier struct {
 	*role.Roles
 	follower *replication.Follower
 
-	ctx    context.Context // parent context of the checks that read every page from disk; canceled by Close
+	ctx    context.Context // Parent context of the deep checks that operators request. It is canceled by Close.
 	cancel context.CancelFunc
 	work   sync.WaitGroup
 
-	mu     sync.Mutex
-	checks map[string]*deepCheck // The latest deep check (a read of every page from disk) of each database; guarded by mu.
+	mu sync.Mutex
+	// The latest requested deep check (a read of every page from disk) of each database. Guarded by mu.
+	checks map[string]*deepCheck
 }
 
 // New returns a Verifier for this node.
@@ -67,11 +68,12 @@ type verifyRequest struct {
 
 // verifyResponse is one node's state of a database.
 type verifyResponse struct {
-	Done     bool              `json:"done"`
-	Position string            `json:"position"` // the position in the node's log at the requested TXID
-	Sums     string            `json:"sums"`     // combined checksum of all pages, as of At
-	At       string            `json:"at"`       // the node's position when Sums was read
-	Pages    uint32            `json:"pages"`    // number of pages read from disk
+	Done bool `json:"done"`
+	// The node's log position at the requested TXID. If its log starts later, this is the requested position.
+	Position string            `json:"position"`
+	Sums     string            `json:"sums"`  // combined checksum of all pages, as of At
+	At       string            `json:"at"`    // the node's position when Sums was read
+	Pages    uint32            `json:"pages"` // number of pages read from disk
 	Damaged  int               `json:"damaged"`
 	Named    map[uint32]string `json:"named,omitempty"` // up to maxListedPages damaged pages, with descriptions
 	Repaired bool              `json:"repaired"`
