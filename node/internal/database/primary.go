@@ -38,9 +38,9 @@ type Session struct {
 	Registered func(db string) bool
 	OnWrite    func()      // called for each captured transaction that was written in this term
 	Sole       func() bool // reports whether no other node can become primary
-	// Newest, if not nil, checks that this node's file is not out of date. It returns an error if the database
-	// was registered again in this term and another node has a newer position. This node must then not accept
-	// writes to the database.
+	// Newest, if not nil, checks that this node's file is not out of date when a database was registered again
+	// in this term. It returns an error if another node may have newer data, or if the cluster state cannot be
+	// updated. This node must then not accept writes to the database.
 	Newest func(ctx context.Context, db string) error
 	// HandOver switches over to another node. It returns nil once this term has ended, or an error if no node
 	// can take over.

@@ -5,7 +5,7 @@ package dbfile
 type Undecided struct {
 	Reason   string
 	Conflict bool // The hosts' files differ. The status then shows the database as refused instead of fenced.
-	Blocking bool // If set, the primary does not report itself as open for writing until this database has a chosen file.
+	Blocking bool // If set, the primary does not report itself as open for writing while this error lasts.
 }
 
 // Error returns the reason.
