@@ -2,16 +2,25 @@ package cli
 
 import (
 	"errors"
+	"fmt"
+	"net"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// errorText returns the message of a command's error, shortened if a node reported the error.
+// errorText returns the message of a command's error, shortened if a node reported the error or is not running.
 func errorText(err error) string {
 	if _, fromNode := errors.AsType[*api.Error](err); fromNode {
 		return shortenChain(err.Error())
+	}
+	if dial, ok := errors.AsType[*net.OpError](err); ok && errors.Is(dial, syscall.ECONNREFUSED) {
+		// The caller has named the address already.
+		if address := fmt.Sprint(dial.Addr); strings.Count(err.Error(), address) > 1 {
+			return strings.Replace(err.Error(), dial.Error(), "connection refused", 1)
+		}
 	}
 	return err.Error()
 }

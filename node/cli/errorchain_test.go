@@ -26,6 +26,13 @@ func TestErrorTextNamesOperationOnce(t *testing.T) {
 	}
 }
 
+func TestRefusedConnectionNamesAddressOnce(t *testing.T) {
+	got := call(t, nil, nil, "status", "--http", "127.0.0.1:1")
+	if want := "get status: request to node at 127.0.0.1:1: connection refused;"; !strings.Contains(got.err, want) {
+		t.Errorf("got %q, want %q", got.err, want)
+	}
+}
+
 func TestUsageErrorsNameTheRemedy(t *testing.T) {
 	for args, want := range map[string]string{
 		"switchover n2": "--to n2", "reload": "SIGHUP", "config reload": "SIGHUP",
