@@ -160,9 +160,9 @@ func expectReplies(programs []*program, want, line string) {
 
 const insert = "INSERT INTO item(n) VALUES(1)"
 
-// reopenPause is the minimum time between the SQLite extension's checks whether a read-only connection can
-// write again. It applies to transactions that begin with a read. Tests sleep longer than this after a
-// failover, because the last check may have happened just before the primary was killed.
+// reopenPause is how often, at most, the SQLite extension checks whether a read-only connection can write
+// again. The limit applies to transactions that begin with a read. Tests sleep longer than this after a
+// failover, so that the next transaction triggers a check.
 const reopenPause = 100 * time.Millisecond
 
 // checkSurvivesFailover checks that programs with open connections to n can write while n is primary, and get

@@ -93,8 +93,9 @@ func (a *onS3) runSteps(s *steps, primary *testcluster.Node, commits int) {
 }
 
 // restoreToPoint runs a restore with args, verifies the rows, and returns the number of the restored commit.
-// That commit must not be later than the target commit, whose number is most. It must also not be earlier
-// than any commit in sure that precedes the target; sure lists the commits known to be restorable.
+// The argument most is the number of the target commit, and sure lists commits that are known to be
+// restorable. The test fails if the restore goes past the target, or stops short of a commit in sure that
+// precedes the target.
 func (a *onS3) restoreToPoint(s *steps, sure []int, most int, args ...string) int {
 	a.t.Helper()
 	r, err := a.restore(a.direct(), args...)

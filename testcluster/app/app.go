@@ -35,8 +35,8 @@ func Main(args []string, out, errs io.Writer) int {
 	if err := r.flagSet.Parse(args[1:]); err != nil {
 		return 2
 	}
-	// Launcher.Start waits for this first report, so that it returns only after the signal handler is
-	// installed.
+	// Print a first report now. Launcher.Start waits for it, and so returns only after the signal handler
+	// above is installed.
 	err := r.out.Encode(r.report)
 	if err == nil {
 		err = r.supervise(ctx, apps[args[0]])

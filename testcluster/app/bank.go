@@ -49,7 +49,7 @@ type writer struct {
 	accounts int64
 	vacuumed bool
 	stmts    map[string]*sql.Stmt
-	remote   *stream      // if set, statements go to the cluster instead of conn
+	remote   *stream      // If set, exec sends statements to the cluster instead of running them on conn.
 	ack      func() error // Waits until the last commit is durable on a quorum; nil disables the wait.
 }
 
@@ -202,7 +202,7 @@ func (w *writer) committed(seq int64) error {
 		return err
 	}
 	if w.ack == nil || w.ack() != nil {
-		return nil // if the sync fails, the commit is simply not marked as synced
+		return nil // Without a successful sync, the commit is not marked as synced.
 	}
 	w.report.Synced++
 	return w.log.Synced(seq, Clock())

@@ -108,7 +108,7 @@ func (d *Digest) readFrames(wal *os.File, frames map[uint32]int64) error {
 	var head [walHeaderSize]byte
 	if n, err := io.ReadFull(wal, head[:]); n < walHeaderSize {
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-			return nil // no WAL yet
+			return nil // the WAL is empty or has no complete header
 		}
 		return err
 	}

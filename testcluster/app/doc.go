@@ -7,8 +7,8 @@
 //	      └───── one JSON [Report] per line ◀──┘ stdout
 //
 // An application runs in the same binary as its launcher: a test binary (whose TestMain checks [EnvName]),
-// `lsnode demo-app`, or the benchmark. Writers record each commit in the table "register" and, optionally,
-// in an [oracle.Log].
+// `lsnode demo-app`, or the benchmark. The first five applications below record each commit in the table
+// "register" and, optionally, in an [oracle.Log].
 //
 //	bank        transfers money between accounts, keeping the total constant
 //	register    appends rows of various sizes

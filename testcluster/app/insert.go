@@ -26,8 +26,8 @@ func (r *run) loadTable() (*Conn, error) {
 	return c, nil
 }
 
-// enablePreciseSleep locks the goroutine to its thread and lowers the thread's timer slack to 1 µs, for use
-// with sleepUntil. The runtime's timers can be a millisecond late.
+// enablePreciseSleep prepares the goroutine for sleepUntil, which is more precise than Go's timers. It locks
+// the goroutine to its thread and lowers the thread's timer slack to 1 µs.
 func enablePreciseSleep() error {
 	runtime.LockOSThread()
 	if err := unix.Prctl(unix.PR_SET_TIMERSLACK, 1000, 0, 0, 0); err != nil {

@@ -23,12 +23,13 @@ const EnvName = "LSNODE_TESTCLUSTER_APP"
 type Report struct {
 	App   string `json:"app"`
 	Done  bool   `json:"done,omitempty"` // set in the final report
-	Count int64  `json:"count"`          // commits, reads, probes or checkpoints that succeeded
-	// Seq is the highest sequence number that a writer has committed. For a reader, it is the sum of the
-	// highest numbers it has seen from each writer.
-	Seq      int64 `json:"seq,omitempty"`
-	First    int64 `json:"first,omitempty"`    // [Clock] time of the first success since the last rejection
-	Last     int64 `json:"last,omitempty"`     // [Clock] time of the latest success
+	Count int64  `json:"count"`          // successful operations: commits, reads, probes or rows, depending on the application
+	// Seq is the highest sequence number or row ID that the application has written or seen. For the "reader"
+	// and "hold" applications, it is the sum of the highest numbers seen from each writer.
+	Seq int64 `json:"seq,omitempty"`
+	// [Clock] time of the first success since the last rejection or restart; in benchmarks, the start time
+	First    int64 `json:"first,omitempty"`
+	Last     int64 `json:"last,omitempty"`     // [Clock] time of the latest success; for "load", the end time
 	Refused  int64 `json:"refused,omitempty"`  // attempts rejected, usually as read-only
 	Failed   int64 `json:"failed,omitempty"`   // attempts that failed, usually with a disk error
 	Restarts int64 `json:"restarts,omitempty"` // restarts of a supervised application
@@ -71,11 +72,11 @@ type Child struct {
 	mu      sync.Mutex
 	last    Report        // guarded by mu
 	updated chan struct{} // closed and replaced with each report; guarded by mu
-	err     error         // exit error; guarded by mu until exited is closed
+	err     error         // why the application failed, or nil; guarded by mu until exited is closed
 }
 
-// Start starts the named application and returns once it has printed its first report or exited. The
-// application is killed if this process dies.
+// Start starts the named application and returns once it has printed its first report or exited. If the
+// calling process dies, the kernel kills the application.
 func (l Launcher) Start(name string, args ...string) (*Child, error) {
 	argv := append(append(append([]string{}, l.Args...), name), args...)
 	c := &Child{cmd: exec.Command(l.Path, argv...), stderr: &tail{},

@@ -21,8 +21,8 @@ func Clock() int64 {
 	return t.Nano()
 }
 
-// probeBusy is the SQLite busy timeout for test writes. It is short because waiting for another writer
-// reveals nothing about lsnode.
+// probeBusy is the SQLite busy timeout for the prober's writes. It is short because a wait for another writer
+// does not show whether lsnode allows writes.
 const probeBusy = 20 * time.Millisecond
 
 // runProber continuously attempts a write that changes nothing, on both a long-lived and a fresh

@@ -103,7 +103,7 @@ func runLand(ctx context.Context, r *run) error {
 	}
 }
 
-// ready prints a report with Count 1, which signals to the launcher that setup is complete.
+// ready signals to the parent process that setup is complete, by printing a report with Count set to 1.
 func (r *run) ready() error {
 	r.report.Count = 1
 	return r.out.Encode(r.report)

@@ -96,8 +96,9 @@ func waitVisible(ctx context.Context, n *testcluster.Node, row int64) error {
 	}
 }
 
-// peakLimit is the target for a follower's peak memory during a bulk insert, in MB. It is below the default
-// amount of data inserted, and does not grow with that amount.
+// peakLimit is the target for a follower's peak memory during a bulk insert, in MB. The target is fixed
+// because memory use must not grow with the size of the insert. It is lower than the amount inserted by
+// default.
 const peakLimit = 160
 
 // addPeaks reports the peak memory use of the followers and of the primary.

@@ -213,8 +213,8 @@ func (b *bench) switchoverOnce(ctx context.Context, g *group) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	// Wait until the writer on the old primary reports a rejected write. That report has the time of its last
-	// commit.
+	// Wait until the writer on the old primary reports a rejected write. From then on, the writer's report
+	// holds the time of its final commit.
 	old := g.banks[primary]
 	refused := old.Last().Refused
 	if err := waitReport(ctx, old, func(r app.Report) bool { return r.Refused > refused }); err != nil {

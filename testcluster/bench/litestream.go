@@ -14,9 +14,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// build returns the path of an external binary. If the argument given is not empty, it is a path that the
-// user chose, and build returns it as an absolute path. Otherwise build compiles pkg in the directory module,
-// and reuses the result on later calls.
+// build returns the path of an external binary, such as Litestream. If the user passed a path (the argument
+// "given"), build returns it as an absolute path. Otherwise it compiles pkg in the directory "module", once
+// per run.
 func (b *bench) build(ctx context.Context, given, module, pkg string) (string, error) {
 	if given != "" {
 		return filepath.Abs(given)

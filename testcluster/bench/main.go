@@ -47,9 +47,9 @@ type settings struct {
 	Rounds     int           `json:"rounds"`
 	Runs       int           `json:"runs"`      // number of runs for each kind of failover
 	Handovers  int           `json:"handovers"` // number of switchovers
-	Time       time.Duration `json:"time"`      // duration of one measurement
+	Time       time.Duration `json:"time"`      // duration of one measurement; some benchmarks scale it
 	Span       time.Duration `json:"span"`      // how long S3 requests are counted, both idle and under load
-	SizeMB     int64         `json:"size_mb"`   // size of a large database
+	SizeMB     int64         `json:"size_mb"`   // size of a large database, in MB
 	Databases  int           `json:"databases"` // maximum number of databases
 	Followers  int           `json:"followers"` // maximum number of followers
 	Quick      bool          `json:"quick"`

@@ -121,8 +121,8 @@ func (b *bench) latency(ctx context.Context) error {
 func (b *bench) paced(all []contender) error {
 	p50, p99 := make([][]float64, len(all)), make([][]float64, len(all))
 	var samples []int64
-	// Each configuration runs three times as long as in other benchmarks, because the 99.99th percentile needs
-	// 10,000 commits.
+	// In total, each configuration runs three times as long as in other benchmarks, because the 99.99th
+	// percentile needs 10,000 commits.
 	err := b.shortRounds(len(all), func(round, i int) error {
 		r, err := b.runApp("insert", "--db", all[i].db, "--rate", "1000", "--for", (3 * b.Time / shortRoundsFactor).String())
 		if err != nil {

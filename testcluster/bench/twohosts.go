@@ -119,8 +119,8 @@ func vote(state string) func(testcluster.Status) bool {
 	return func(s testcluster.Status) bool { return s.Archive.Vote.State == state }
 }
 
-// waitHealthy waits until both hosts are up and the archive's vote is ready but not needed, and returns the
-// primary.
+// waitHealthy waits until both hosts are up and the archive is ready to act as the third voter, so that one
+// host may fail. It returns the primary.
 func (p *pair) waitHealthy(ctx context.Context) (*testcluster.Node, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
@@ -136,9 +136,9 @@ func (p *pair) waitHealthy(ctx context.Context) (*testcluster.Node, error) {
 	return primary, err
 }
 
-// waitSyncable retries "lsnode sync" on n for up to a minute, until it succeeds. Retries are needed when the
-// quorum consists of n and a slow object store. The primary's lease can then expire before the store has
-// recorded it, and n must be elected again.
+// waitSyncable retries "lsnode sync" on n for up to a minute, until it succeeds. A sync can fail when the
+// quorum consists of n and a slow object store: n's lease may expire before the store has recorded it, and n
+// must then be elected again.
 func waitSyncable(ctx context.Context, n *testcluster.Node) error {
 	for end := time.Now().Add(time.Minute); ; {
 		_, err := n.Run(ctx, "sync", testcluster.DatabaseName, "--timeout", "10s")

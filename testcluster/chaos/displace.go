@@ -27,12 +27,13 @@ type displacement struct {
 	// Apply this fault only to followers. On the primary, the application would commit to the replacement file.
 	followerOnly bool
 	// mixed is true if SQLite may read a mixture of the old file and its replacement. For example, the
-	// replacement may be combined with the old file's WAL, or an application may have the old file open and
-	// write to the replacement's WAL. The history checker then tolerates the loss of commits made to the
-	// replacement.
+	// replacement may be combined with the old file's WAL. Any fault counts as mixed if applications keep the
+	// old file open, because they may write to the replacement's WAL.
+	//
+	// After such a fault, the history checker tolerates the loss of commits made to the replacement.
 	mixed bool
-	// inPlace is true if the fault overwrites the content of the existing file. A follower then combines the
-	// new content with its old WAL.
+	// inPlace marks a fault that overwrites the existing file and leaves its WAL in place. A follower may then
+	// combine the new content with the old WAL, so the fault sets mixed unless it targets the primary.
 	inPlace bool
 	prepare func(*injector, *displacementTarget) error // creates the replacement file; nil if none is needed
 	do      func(*injector, displacementTarget) error
@@ -214,8 +215,8 @@ func displaceOnce(hows []displacement) func(*injector) error {
 	}
 }
 
-// displaceNow applies a displacement and returns its start time. It first kills the node's probers and
-// readers, because what they would observe is undefined.
+// displaceNow removes or replaces the database file as described by how, and returns the fault's start time.
+// It first kills the node's read and write probes, because their results would be undefined.
 func (a *injector) displaceNow(how *displacement, d displacementTarget, role string) (int64, error) {
 	h := a.hosts[d.node]
 	for _, c := range slices.Concat(slices.Collect(maps.Values(h.probers)), slices.Collect(maps.Values(h.readers))) {
@@ -301,7 +302,7 @@ func (a *injector) writeForeignCommits(d displacementTarget, path string) error 
 }
 
 // awaitMarkerCommit waits for a new commit to reach every node, and returns the key of the row that the
-// commit added. Earlier backups lack that row, so it distinguishes a replica from a backup. If a commit
+// commit added. Earlier backups lack that row, so the row distinguishes a replica from a backup. If a commit
 // does not reach all nodes, as after a failover, awaitMarkerCommit tries a later one.
 func (a *injector) awaitMarkerCommit(d displacementTarget) (row oracle.Key, err error) {
 	path := a.Nodes[0].DB(d.name)

@@ -18,7 +18,7 @@ type Options struct {
 	S3          string        // path of the S3 server binary; required if [NeedsS3] returns true
 	Dir         string        // existing directory for run files and histories
 	Span        time.Duration // how long a run keeps injecting faults; default 6 s
-	RateDivisor int           // divisor for the applications' read and write rates; default 1
+	RateDivisor int           // Divides the read and write rates; default 1. Above 1, readers may also stall longer.
 	Keep        bool          // keep all files of passing runs, not only the history; failed runs always keep theirs
 }
 

@@ -55,11 +55,12 @@ type setup struct {
 	services    []testcluster.Service // external services, such as NATS or S3
 	store       *store                // the archive's S3 server, if any
 	writerFlags []string              // extra flags for the writers
-	bytes       int64                 // initial size of each database, to make seeding slow
+	bytes       int64                 // bytes to add to each database before the start, to slow down its first download
 	idle        []string              // databases that no application uses
 }
 
-// worker returns the unique ID of writer k of a database on node n.
+// worker returns the unique ID of a writer application. The arguments are the writer's node, the index of its
+// database, and its index k among that database's writers.
 func (s *scenario) worker(n *testcluster.Node, database, k int) int64 {
 	return int64(s.index(n)+1)*1000 + int64(database)*100 + int64(k) + 1
 }

@@ -21,7 +21,7 @@ type Row struct {
 	// Excepted counts the lost commits that were made while an injected fault left lsnode unable to block
 	// writes on a node that was not primary.
 	Excepted int `json:"excepted"`
-	// quarantine entries that report only a lower bound for their number of commits
+	// AtLeast is the number of quarantine entries and replaced files without an exact count of their commits.
 	AtLeast     int             `json:"at_least"`
 	Restarts    int             `json:"restarts"`
 	Unwritten   time.Duration   `json:"unwritten"`

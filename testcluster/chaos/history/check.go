@@ -17,8 +17,8 @@ const (
 	// maxCrowdedGap replaces MaxReadGap on a busy machine, where the scheduler may delay one reader but not
 	// another.
 	maxCrowdedGap = 20 * time.Second
-	// baselineWindow is used to tell delays of the machine from delays caused by lsnode. A pause of a reader
-	// that runs without lsnode excuses a pause of a replica's reader only if they are at most this far apart.
+	// baselineWindow helps to tell a slow machine from a slow lsnode. The checker excuses a stalled read of a
+	// replica if a reader that runs without lsnode also stalled, at most this long before or after.
 	baselineWindow = 5 * time.Second
 	// slack is the tolerated difference between the times at which a status poll and a reader observe the same
 	// change.
@@ -157,8 +157,8 @@ func (c *checker) checkContent(f Copy, recorded map[oracle.Key]Commit) {
 }
 
 // checkLosses reports successful commits that are missing from the replica f. A missing commit whose sync was
-// acknowledged is always reported. Any other is tolerated if it is in quarantine, or if it was made while the
-// database file was removed or replaced.
+// acknowledged is always reported. Any other is tolerated if a quarantined or renamed file contains it, or if
+// it was made while the database file was removed or replaced.
 func (c *checker) checkLosses(f Copy, recorded map[oracle.Key]Commit, quarantined map[oracle.Key]bool) {
 	held := f.keys()
 	var synced, silent []oracle.Key
@@ -300,8 +300,9 @@ func (e *epochs) consumeChange(from, until int64) bool {
 // whether there was one.
 //
 // If kept is true, the entry must record quarantined commits. It may precede the period by up to
-// maxDiscardDelay, because the replica discards those commits only once there is a primary to repair from. If
-// kept is false, the entry must record an epoch change, and a matching quarantine entry is removed too.
+// maxDiscardDelay, because the replica discards those commits only once there is a primary to repair from.
+//
+// If kept is false, the entry must record an epoch change. A matching quarantine entry is then removed too.
 func (e *epochs) consume(from, until int64, kept bool) bool {
 	late := slack
 	if kept {

@@ -16,14 +16,15 @@ import (
 
 // Run holds the parameters of a run.
 type Run struct {
-	Seed      uint64    `json:"seed"`
-	Workload  string    `json:"workload"`
-	Fault     string    `json:"fault"`
-	Nodes     []string  `json:"nodes"`
-	Databases []string  `json:"databases"`
-	Archived  bool      `json:"archived,omitempty"` // the databases are restored from an archive at the end
-	Crowded   bool      `json:"crowded,omitempty"`  // other programs may have kept the machine busy
-	Began     time.Time `json:"began"`
+	Seed      uint64   `json:"seed"`
+	Workload  string   `json:"workload"`
+	Fault     string   `json:"fault"`
+	Nodes     []string `json:"nodes"`
+	Databases []string `json:"databases"`
+	Archived  bool     `json:"archived,omitempty"` // the databases are restored from an archive at the end
+	// Other programs may have kept the machine busy, so readers are allowed longer stalls.
+	Crowded bool      `json:"crowded,omitempty"`
+	Began   time.Time `json:"began"`
 }
 
 // Fault records one fault injected into the cluster.
@@ -63,9 +64,9 @@ type Displacement struct {
 
 // Epoch records that a node's replica entered an epoch between the times After and By.
 //
-// If Kept is set, the record instead means that the replica quarantined commits in that period. That can
-// happen without an epoch change: a node may be elected, but deposed again before it becomes primary for the
-// database.
+// If Kept is set, the record instead means that the node quarantined commits in that period. That can happen
+// without an epoch change, if the node wins an election but is deposed before it opens the database for
+// writes.
 type Epoch struct {
 	Node     string `json:"node"`
 	Database string `json:"database"`
@@ -75,14 +76,15 @@ type Epoch struct {
 	Kept     bool   `json:"kept,omitempty"`
 }
 
-// Promotion is the moment at which a node was first seen to be primary.
+// Promotion records when a node was first seen to be primary in an epoch.
 type Promotion struct {
 	Node  string `json:"node"`
 	Epoch uint64 `json:"epoch"`
 	At    int64  `json:"at"`
 }
 
-// Restart records that a node exited on its own and was restarted.
+// Restart records that a node exited unexpectedly, for example because its guard killed it, and was
+// restarted.
 type Restart struct {
 	Node string `json:"node"`
 	At   int64  `json:"at"`
@@ -227,7 +229,7 @@ func (f *File) Epoch(x Epoch) { f.add(line{Epoch: &x}) }
 // Promotion records that a node became primary.
 func (f *File) Promotion(x Promotion) { f.add(line{Promotion: &x}) }
 
-// Restart records that a node exited on its own and was restarted.
+// Restart records that a node exited unexpectedly and was restarted.
 func (f *File) Restart(x Restart) { f.add(line{Restart: &x}) }
 
 // Commit records an attempted commit and its outcome.

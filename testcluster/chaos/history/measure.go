@@ -18,15 +18,17 @@ type Figures struct {
 	// Excepted counts the lost commits that were made during an [Exception]: a period in which an injected
 	// fault left lsnode unable to block writes on a node that was not primary.
 	Excepted int `json:"excepted"`
-	AtLeast  int `json:"at_least"` // quarantine entries that report only a lower bound for their number of commits
-	Restarts int `json:"restarts"` // restarts of nodes that exited on their own
+	AtLeast  int `json:"at_least"` // quarantine entries and replaced files without an exact count of their commits
+	Restarts int `json:"restarts"` // restarts of nodes that exited unexpectedly
 	// Failovers holds, for each fault that required a failover, the time until the first commit on another
 	// node.
 	Failovers []time.Duration `json:"failovers"`
 	Unwritten time.Duration   `json:"unwritten"` // longest period without a commit
-	// number of reads, excluding those of the database that runs without lsnode
-	Reads       int           `json:"reads"`
-	LongestRead time.Duration `json:"longest_gap"` // longest gap between two results of a reader
+	// Reads is the number of reads of replicas. Reads of the baseline database, which runs without lsnode, do
+	// not count.
+	Reads int `json:"reads"`
+	// longest gap between two results of a replica's reader, outside exempt periods
+	LongestRead time.Duration `json:"longest_gap"`
 	// Longest gap between two results of a baseline reader, which runs without lsnode.
 	LongestBare time.Duration `json:"bare_gap"`
 	Healed      time.Duration `json:"healed"` // longest time from the end of a fault to recovery

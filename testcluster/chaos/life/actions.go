@@ -115,7 +115,8 @@ var actions = []action{
 
 func withArchive(l *life) bool { return l.setting == archived && len(l.ledgers[0].moments) > 1 }
 
-// hasSeveralVoters reports whether more than one node votes.
+// hasSeveralVoters reports whether the cluster is large enough to have more than one voter. That takes three
+// members, counting one that is down.
 func hasSeveralVoters(l *life) bool { return len(l.Nodes) > 2 || l.away != nil }
 
 func allMembersUp(l *life) bool { return l.away == nil }

@@ -21,7 +21,7 @@ const (
 	fateRequired   fate = iota + 1 // synced and seen in the cluster: must be present
 	fateOptional                   // may be present or not, e.g. quarantined or concurrent with a rollback
 	fateRolledBack                 // removed by a rollback: must be absent
-	fateOffline                    // Missing from the running nodes; it may exist only on the member that is down.
+	fateOffline                    // missing from the running nodes; the member that is down may still have it
 )
 
 // ledger tracks the expected state of one database's commits.
@@ -35,9 +35,12 @@ type ledger struct {
 
 func newLedger(name string) *ledger { return &ledger{name: name, fates: map[oracle.Key]fate{}} }
 
-// moment is an observed state of a database, which a later restore or rollback can target. It is recorded by
-// requesting a sync between the times m.from and m.until. The state includes the commits completed before
-// m.from, and none begun after m.until. m.at is the wall-clock time that corresponds to m.until.
+// moment is an observed state of a database, which a later restore or rollback can target. The test observes
+// the state by requesting a sync.
+//
+// The fields from and until are the times just before and just after that sync. The state includes the
+// commits that completed before from, and none that began after until. The field at is until as a wall-clock
+// time.
 type moment struct {
 	from, until int64 // times from [app.Clock]
 	at          time.Time
@@ -47,7 +50,8 @@ type moment struct {
 	ambiguous bool
 }
 
-// clockStep is the precision of the archive's timestamps.
+// clockStep is the tolerance for comparing commit times with the archive's timestamps, whose precision is
+// limited.
 const clockStep = 2 * time.Millisecond
 
 // checkRows returns an error if rows differs from the observed state m. Commits that completed less than

@@ -76,12 +76,12 @@ type life struct {
 type Result struct {
 	Life    string // The cluster configuration and the actions attempted, in the syntax of [ParseLife].
 	Seed    uint64
-	Dir     string // directory of the run's files, if they were kept
+	Dir     string // directory of the run's files; removed after a passing run unless Options.Keep is set
 	Acts    int
 	Commits int
 	Took    time.Duration
 	Notes   []string // unexpected events that are not failures
-	Fault   error    // the reason for the failure; nil if the run passed
+	Fault   error    // why the run or its cleanup failed; nil on success
 	Logs    string   // last lines of the nodes' logs, if the run failed
 }
 

@@ -20,7 +20,8 @@ import (
 // followInterval is the replica's --follow-interval.
 const followInterval = 50 * time.Millisecond
 
-// pollCycle is a little more than the replica's longest pause between polls.
+// pollCycle is a little longer than the longest pause between two polls of the archive by "lsnode restore
+// --follow".
 const pollCycle = 70 * followInterval
 
 // replica is an "lsnode restore --follow" process that follows the first database from the archive. It reads

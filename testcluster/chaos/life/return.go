@@ -103,9 +103,8 @@ func (l *life) startAfterElection(ctx context.Context, recovered *testcluster.No
 }
 
 // checkNeverPrimary returns an error if n became primary although "lsnode recover" had removed it from the
-// cluster. The argument before lists the events that n had logged before it restarted. Only events after
-// those, and before n next stops, are searched. After that stop, n rejoins the cluster and may become
-// primary.
+// cluster. The argument before lists the events that n had logged before it restarted; those are ignored. The
+// search also ends at n's next stop, because n then rejoins the cluster and may become primary.
 func checkNeverPrimary(n *testcluster.Node, before []events.Event) error {
 	all, err := recordedEvents(n)
 	for _, e := range all {
