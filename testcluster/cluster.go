@@ -28,7 +28,7 @@ type Options struct {
 	// Spare is the number of extra hosts, which run no node, in the network that Namespace creates.
 	Spare     int
 	Nonvoters bool // Every node except the first joins as a nonvoter.
-	Disks     bool // run each node on a Host that can lose power
+	Disks     bool // run each node on a [Host], a simulated machine that can lose power
 	// Small, if not 0, gives each node two SmallDisks of this many bytes: one for its data directory and one
 	// for its databases.
 	Small int64
@@ -293,9 +293,9 @@ func (c *Cluster) PrimaryNow(ctx context.Context, except ...*Node) (*Node, strin
 	return nil, strings.Join(seen, "; ")
 }
 
-// Heir finds the node that took over from the primary old, which may be nil. It waits until a writer on any
-// other node commits later than since, an [app.Clock] time. It returns that node, and the time of the
-// writer's first commit since its last rejected write.
+// Heir waits for a failover and returns the new primary: the first node other than old whose writer commits
+// after the [app.Clock] time since. old may be nil. Heir also returns the time of that writer's first commit
+// since its last rejected write.
 func Heir(ctx context.Context, writers map[*Node]*app.Child, old *Node, since int64) (*Node, int64, error) {
 	for {
 		for n, c := range writers {

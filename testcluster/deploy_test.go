@@ -69,9 +69,9 @@ func (w *deployCluster) awaitApplication(n *testcluster.Node, what string, ok fu
 	})
 }
 
-// TestDeploy checks three deployments of an application that lsnode supervises. One under load must not fail
-// a request. One with a failing migration must not restart the followers' applications. One by restarting
-// lsnode on the primary's host must migrate exactly once.
+// TestDeploy deploys an application that lsnode supervises three times. The first deployment runs under load
+// and must not fail a request. The second has a failing migration and must not restart the followers'
+// applications. The third restarts lsnode on the primary's host and must migrate exactly once.
 //
 // Finally, the primary's application keeps crashing, and another node must take over.
 func TestDeploy(t *testing.T) {

@@ -26,7 +26,7 @@ type archived struct {
 	*world
 	url, dir string
 	token    string   // path of the saved token
-	base     []string // Commit record files from before all nodes were last destroyed, limited to commits known to be archived.
+	base     []string // Files that record the commits known to be archived when all nodes were last destroyed.
 	before   int      // Index in world.records of the first writer started since all nodes were last destroyed.
 }
 
@@ -123,9 +123,9 @@ func (a *archived) waitArchived(n *testcluster.Node) string {
 	return s.Archived(testcluster.DatabaseName).TXID
 }
 
-// archivedRecords returns the paths of commit record files that list only archived commits. It copies the
-// writers' current record files, and waits until the archive has all commits made so far. The result is
-// a.base followed by the paths of the copies.
+// archivedRecords returns files that record commits which are certain to be in the archive. To get them, it
+// copies the files in which the writers record their commits, and then waits until the archive has caught up.
+// The result also includes a.base, the files from before all nodes were last destroyed.
 func (a *archived) archivedRecords(n *testcluster.Node) (copies []string) {
 	a.t.Helper()
 	copies = slices.Clone(a.base)

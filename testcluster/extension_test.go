@@ -252,7 +252,7 @@ func TestCommitSurvivesKill(t *testing.T) {
 			old.Kill()
 		}
 	}
-	old.Kill() // Kill the primary in case a commit failed, and ended the loop, before the loop could kill it.
+	old.Kill() // Kill the primary here too, because a failed commit may have ended the loop before the kill.
 	n := w.primary(old)
 	r := pools[n].run(0, fmt.Sprintf("SELECT count(*) FROM filled WHERE x <= %d", committed))
 	if r.String() != fmt.Sprint(committed) {

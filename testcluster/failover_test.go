@@ -40,8 +40,10 @@ func (w *world) startReader(n *testcluster.Node) *app.Child {
 }
 
 // ready waits until the cluster has settled and the writer on the primary is committing. It returns the
-// primary. banks holds each node's writer. If the test has called world.probers, ready also waits for
-// successful test writes on the primary, and records the primary in w.primaries.
+// primary. banks holds each node's writer.
+//
+// If the test has started write probes with world.probers, ready also waits until they succeed on the
+// primary. It then records the primary in w.primaries.
 func (w *world) ready(banks map[*testcluster.Node]*app.Child) *testcluster.Node {
 	w.t.Helper()
 	for {

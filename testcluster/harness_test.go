@@ -243,11 +243,11 @@ func (w *world) pause(most time.Duration) {
 	time.Sleep(time.Duration(w.rng.Int64N(int64(most))))
 }
 
-// checkSingleWriter fails the test if two nodes were writable at the same time. notes maps each node to its
-// file of writable intervals, as returned by world.probers.
+// checkSingleWriter fails the test if two nodes were writable at the same time. notes maps each node to the
+// file that records when it was writable, as returned by world.probers.
 //
-// To rule out a vacuous pass, it also requires that the test has seen at least two primaries (w.primaries),
-// and that there are at least as many intervals as primaries.
+// The check is meaningful only after a change of primary. It therefore also fails if the test has seen fewer
+// than two primaries (w.primaries), or if the files record fewer writable periods than there were primaries.
 func (w *world) checkSingleWriter(notes map[*testcluster.Node]string) {
 	w.t.Helper()
 	if len(w.primaries) < 2 {

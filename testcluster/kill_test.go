@@ -86,9 +86,9 @@ var activities = map[string]activity{
 		}},
 }
 
-// waitUncaptured waits for commits that lsnode does not replicate, because the caller has suspended it. It
-// returns once the writer bank has made five more commits, or the guard has made the database read-only and a
-// write is refused.
+// waitUncaptured lets the writer bank make commits that are not replicated. The caller must have suspended
+// lsnode on the writer's node. waitUncaptured returns after five more commits, or when a write is refused
+// because the guard process has made the database read-only.
 func (w *world) waitUncaptured(bank *app.Child) {
 	w.t.Helper()
 	from := bank.Last()

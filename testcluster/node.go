@@ -300,8 +300,8 @@ func (n *Node) Terminate(timeout time.Duration) error {
 	}
 }
 
-// WaitExit waits until the node's process exits or ctx is done. It returns the process's exit error, which is
-// nil for status 0 or if the node was never started.
+// WaitExit waits until the node's process exits and returns its exit error. That is nil for status 0, or if
+// the node was never started. If ctx is done first, WaitExit returns an error that wraps ctx.Err().
 func (n *Node) WaitExit(ctx context.Context) error {
 	p := n.current()
 	if p == nil {

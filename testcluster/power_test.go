@@ -82,8 +82,10 @@ func (p *powerCluster) sealVisible(n *testcluster.Node) {
 }
 
 // load starts a writer on primary that, like most applications, does not fsync its commits. With probability
-// 2/3 it also starts a loop of sync requests. After a random delay, it returns the writer, its worker ID, and
-// a function that stops the sync loop and returns the synced commits.
+// 2/3 it also starts a loop of sync requests. It returns after a random delay.
+//
+// The results are the writer, its worker ID, and a function that stops the sync loop and returns the synced
+// commits.
 func (p *powerCluster) load(primary *testcluster.Node) (bank *app.Child, worker int64, sealed func() []oracle.Key) {
 	p.t.Helper()
 	// Vary the checkpoint interval. Frequent checkpoints reset the WAL often; rare ones leave many commits in a
@@ -194,8 +196,8 @@ func (p *powerCluster) quarantineEntries() (all []quarantineEntry) {
 // checkQuarantineEntry checks that a quarantined database file has at least as many commits as the node had
 // logged. It also updates newest, which maps each writer to its last surviving commit, from the file's rows.
 //
-// The minimum number of rows is the TXID minus the epoch of the last logged commit (e.To). That is because
-// every transaction adds at least one row, except the first of each epoch.
+// e.To holds the epoch and TXID of the last logged commit. Every transaction adds at least one row, except
+// the first of each epoch. So the file must have at least TXID minus epoch rows.
 //
 // The count is not checked if the cluster has nonvoters, or if the entry has no log range (e.From equals
 // e.To). In the second case the file was saved as the power failure left it, before the log was replayed. It

@@ -61,8 +61,8 @@ func TestPreferences(t *testing.T) {
 	}
 }
 
-// TestJoinByName checks that a peer can be a DNS name with several addresses, not all of which need to
-// respond.
+// TestJoinByName checks that a node can join through a peer that is given as a DNS name
+// ("dns:localhost:PORT").
 func TestJoinByName(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{Size: 2})

@@ -175,9 +175,10 @@ func (v *visitor) check(n *testcluster.Node, method string, page app.Page) error
 // read on each of two nodes.
 func (v *visitor) satisfied() bool { return v.writes > 0 && len(v.local) > 1 }
 
-// startVisitors starts size simulated browsers. The returned function stops them and returns them. Before
-// stopping, each browser that has not failed must complete a minimum of requests (see visitor.satisfied). Set
-// deaths if the test kills primaries.
+// startVisitors starts size simulated browsers. Set deaths if the test kills primaries.
+//
+// The returned function stops the browsers and returns them. It first lets each browser that has not failed
+// complete a minimum of requests (see visitor.satisfied).
 func (w *webCluster) startVisitors(size int, deaths bool) (end func() []*visitor) {
 	var (
 		wg   sync.WaitGroup

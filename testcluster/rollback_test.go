@@ -103,8 +103,8 @@ func (a *archived) rollBackUnderLoad(by string) {
 		a.must(err)
 		to = url.Values{"timestamp": {s.Archived(testcluster.DatabaseName).At}}
 	}
-	// The rollback must keep every commit in the record "earlier". It must undo at least those made between
-	// the records "before" and "undone".
+	// Each call of committed returns the commits made so far. The rollback must keep all commits in "earlier".
+	// It must undo at least those that are in "undone" but not in "before".
 	before := committed()
 	a.waitMore(bank, 50)
 	a.waitMore(mixed, 20)

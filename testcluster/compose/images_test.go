@@ -115,7 +115,7 @@ func build(t *testing.T, ctx context.Context, dir string, env []string, argv ...
 }
 
 // importBase creates an image with the shared libraries that programs need, at their original paths, and
-// returns its name.
+// returns its name. If they need none, it returns "scratch".
 func importBase(t *testing.T, ctx context.Context, programs ...string) string {
 	t.Helper()
 	libraries := map[string]bool{}

@@ -75,7 +75,7 @@ func (m *Mirror) Follow(ctx context.Context, nodes []*testcluster.Node, first in
 	until func() walstream.Position) error {
 	for i := first; ctx.Err() == nil; i++ {
 		n := nodes[i%len(nodes)]
-		// If the file is unreadable, the node rejects the request and the loop tries the next node.
+		// Ignore the error: without a token the node rejects the request, and the loop tries the next node.
 		token, _ := os.ReadFile(filepath.Join(n.DataDir, api.TokenFile))
 		client := &api.Client{Address: n.HTTP, Token: strings.TrimSpace(string(token)),
 			HTTP: &http.Client{Transport: &http.Transport{DialContext: n.Dial, DisableKeepAlives: true}}}
@@ -145,7 +145,8 @@ func (m *Mirror) At() walstream.Position { return m.at }
 // mirror's state.
 func (m *Mirror) Apply(c api.Change) error {
 	m.lastID = c.ID
-	if at, err := walstream.ParseBookmark(c.ID); err == nil { // only the end of a transaction has a bookmark as its ID
+	// An ID that is a bookmark marks a position between two transactions.
+	if at, err := walstream.ParseBookmark(c.ID); err == nil {
 		m.at = at
 	}
 	var e event

@@ -17,11 +17,11 @@ import (
 // Found is the result of comparing a database with a [Record].
 type Found struct {
 	Rows    int   // number of rows in the register table
-	Missing []Key // committed but absent
-	Phantom []Key // present, but never logged or logged as rolled back
-	Wrong   []Key // present with different content
-	Doubted []Key // present, and the writer never learned whether the commit succeeded
-	Lost    []Key // absent, and the writer never learned whether the commit succeeded
+	Missing []Key // rows that were committed but are absent
+	Phantom []Key // rows that are present, but were never logged or were logged as rolled back
+	Wrong   []Key // rows that are present with different content
+	Doubted []Key // rows that are present, although the writer never learned whether the commit succeeded
+	Lost    []Key // rows that are absent, and whose writer never learned whether the commit succeeded
 }
 
 // Err returns an error if f.Missing, f.Phantom or f.Wrong is not empty. A row whose commit has an unknown

@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// first and last delimit the ports to choose from. They are below Linux's ephemeral range, which starts at
-// 32768 by default. An outgoing connection could take an ephemeral port while the server that needs it is not
-// listening.
+// first and last delimit the ports to choose from. They lie below Linux's ephemeral range, which starts at
+// 32768 by default. The kernel could give an ephemeral port to an outgoing connection while a test server is
+// down, and the server could then not bind it.
 const first, last = 10_000, 32_767
 
 // tries is the maximum number of random ports that Free tests.
