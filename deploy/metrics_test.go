@@ -64,7 +64,7 @@ func expressions(t *testing.T) (all []string) {
 	return all
 }
 
-// Real nodes export every metric that the dashboard and alerts use, and their metrics pass promlint.
+// Real nodes export every metric that the dashboard and alerts use, and their lsnode_* metrics pass promlint.
 func TestMetricsAreThere(t *testing.T) {
 	asked := check(t, strings.Join(expressions(t), "\n"), "expressions") + check(t, "", "rules", "alerts.yml")
 	wanted := strings.Fields(asked)

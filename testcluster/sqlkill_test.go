@@ -22,7 +22,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// done is the result that a [sqlStream] returns for a successful statement.
+// done is the result that [sqlStream.run] returns for a successful statement.
 const done = "done"
 
 // sqlStream is a client session in Hrana, the libSQL HTTP protocol. It is not safe for concurrent use.
@@ -240,7 +240,7 @@ func TestSQLWhenTheWayBreaks(t *testing.T) {
 	m.checkOutcome("moved", s.run(m.otherVoters(m.primary())[0], "COMMIT"), done)
 }
 
-// workerBusy reports whether n's SQL worker process is using CPU time.
+// workerBusy reports whether n's SQL worker process uses CPU time during the next 100 ms.
 func workerBusy(n *testcluster.Node) bool {
 	used := func() (ticks int) {
 		lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", n.PID()))

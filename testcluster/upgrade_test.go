@@ -114,9 +114,9 @@ func (u *upgradeCluster) others(not *testcluster.Node) []*testcluster.Node {
 	return slices.DeleteFunc(slices.Clone(u.Nodes), func(n *testcluster.Node) bool { return n == not })
 }
 
-// checkVersionWarnings checks the warnings that "lsnode status" prints on n. differ specifies whether it must
-// report that the nodes run different versions. newer lists the nodes with a newer version than n. If there
-// are any, the output must name them and ask for an upgrade; otherwise it must not ask.
+// checkVersionWarnings checks the warnings that "lsnode status" prints on n. If differ is true, the output
+// must say that the nodes run different versions. newer lists the nodes with a newer version than n. The
+// output must name them and ask for an upgrade if, and only if, there are any.
 func (u *upgradeCluster) checkVersionWarnings(n *testcluster.Node, differ bool, newer ...string) {
 	u.t.Helper()
 	out, err := n.Run(u.ctx, "status")

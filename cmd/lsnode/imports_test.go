@@ -62,9 +62,9 @@ var allowed = []struct {
 	{"testcluster", []string{"testcluster", "node", "cluster", "archive", "walstream"}},
 }
 
-// nodeLayers assigns the directories below node to layers, lowest first. Each listed directory is called a
-// part and includes its subdirectories, except those listed separately. A package may import packages of
-// its own part and of lower layers. Different parts of the same layer must not import each other.
+// nodeLayers assigns the directories below node to layers, lowest first. An entry covers a directory and its
+// subdirectories, except those that have their own entry. A package may import packages of its own entry and
+// of lower layers. Different entries of one layer must not import each other.
 var nodeLayers = [][]string{
 	{"internal/host", "internal/units", "events", "quarantine", "sql/hrana", "sqldriver", "web", "extension/native",
 		"internal/cdc/debezium"},
@@ -197,8 +197,9 @@ func TestImportViolation(t *testing.T) {
 	}
 }
 
-// Every import follows the layering rules of importViolation. Files in the module's root are exempt, and so
-// are test files, which may use any package, including testcluster.
+// Every import follows the layering rules of importViolation. Test files are exempt and may use any package,
+// including testcluster. Files in the module's root, in testdata and in nested modules are not checked
+// either.
 func TestImportDirection(t *testing.T) {
 	root, err := filepath.Abs(filepath.Join("..", ".."))
 	if err != nil {

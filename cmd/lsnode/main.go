@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/node/cli"
 )
 
-// release is the version of a binary that was not built in a Git checkout. The linker sets it:
-// -ldflags '-X main.release=v1.2.3'.
+// release, if set, is the version that the binary reports. It overrides the version in Go's build
+// information. The linker sets it: -ldflags '-X main.release=v1.2.3'.
 var release string
 
 func main() {

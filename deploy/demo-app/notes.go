@@ -42,7 +42,8 @@ func (n notes) open(mode string) (*sql.DB, error) {
 	return db, nil
 }
 
-// add inserts a note. It succeeds only on the primary; on a replica SQLite rejects the write.
+// add inserts a note, creating the database if necessary. Call it only on the primary: SQLite rejects a write
+// to a replica.
 func (n notes) add(ctx context.Context, node, text string) (err error) {
 	db, err := n.open("rwc")
 	if err != nil {

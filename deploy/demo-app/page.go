@@ -104,8 +104,8 @@ func (a *application) list(w http.ResponseWriter, r *http.Request) {
 }
 
 // add handles POST /notes. If this node is primary, add writes the note. Otherwise it forwards the note to
-// the application on the primary. It responds with 503 instead if there is no primary or the note has
-// already been forwarded.
+// the application on the primary; a note is forwarded at most once. If the note cannot be stored, for example
+// because there is no primary, add responds with 503.
 func (a *application) add(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, 64<<10)
 	text := strings.TrimSpace(r.FormValue("text"))

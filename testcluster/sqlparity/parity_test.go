@@ -130,7 +130,8 @@ func TestSameAsSQLite(t *testing.T) {
 func checkScript(c client, e entryPoint, seed uint64) {
 	t := c.t
 	g := generator{rand.New(rand.NewPCG(seed, 0)), fmt.Sprintf("s%x_", seed)}
-	// Match lsnode's default. lsnode_exec instead uses its caller's setting, so it is tested both ways.
+	// Enable foreign keys in the sqlite3 shell, as lsnode does by default. The SQL function lsnode_exec
+	// follows its caller's setting instead, so it is tested with foreign keys both on and off.
 	c.setup = "PRAGMA foreign_keys=ON;"
 	if e.name == "exec" && seed%2 == 1 {
 		c.setup = ""

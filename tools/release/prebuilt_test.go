@@ -23,8 +23,8 @@ const (
 
 func cacheDir() string { return cmp.Or(os.Getenv(cacheVariable), releases) }
 
-// repackaged holds the versions that the function prebuilt has packaged in this test run. Packages left by an
-// earlier run are rebuilt, because they may be stale.
+// repackaged holds the versions that the function prebuilt has already packaged in this test run. Packages
+// from an earlier run do not count, because they may be stale.
 var repackaged = map[string]bool{}
 
 // prebuilt creates hosts.sh and the packages for an existing binary, and returns their directory.
