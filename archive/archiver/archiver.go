@@ -29,7 +29,8 @@ type Archiver struct {
 	mu        sync.Mutex
 	databases map[string]*Database // guarded by mu
 	queue     queue                // tasks with a due time; guarded by mu
-	// Tasks that are due but wait because their lane is at its concurrency limit. Guarded by mu.
+	// starved holds the tasks that are due but have not started, because their lane is at its concurrency
+	// limit or Reset has paused the archiver. Guarded by mu.
 	starved [lanes][]*task
 	running [lanes]int // guarded by mu
 	pauses  int        // number of Reset calls that keep jobs from starting; guarded by mu
@@ -39,7 +40,7 @@ type Archiver struct {
 type Database struct {
 	a         *Archiver
 	name      string
-	touched   atomic.Bool   // A commit has been logged since the last upload began.
+	touched   atomic.Bool   // The log may have grown since the last upload began.
 	logged    atomic.Int64  // total size in bytes of the transactions reported to Touch
 	reporting chan struct{} // A semaphore that is held while archive progress is being reported to the cluster.
 	tasks     [lanes]*task
@@ -47,13 +48,13 @@ type Database struct {
 	// Guarded by a.mu:
 	plan            *planner
 	forgotten       bool      // the database was removed by Forget
-	seen            time.Time // When Touch first reported a commit since the last upload started; zero if it has not.
+	seen            time.Time // When the touched flag was set; zero if it is not set.
 	written         int64     // The value that the logged counter had when the last successful upload started.
 	errs            [lanes]error
 	snapshotWaiters waiters          // callers waiting for a snapshot
 	flushWaiters    waiters          // callers waiting for an upload to finish
 	testWaiters     waiters          // callers waiting for a test restore to finish
-	uploadedSizes   map[string]int64 // sizes, by key, of the objects uploaded since the last restorability check
+	uploadedSizes   map[string]int64 // Sizes, by key, of the objects that were uploaded since the last restorability check.
 	// The result of the last successful restorability check. [Archiver.FlushVerified] builds on it instead of
 	// checking the whole archive again.
 	checked checked
@@ -61,8 +62,9 @@ type Database struct {
 	// Only this database's running upload job uses the next field, so it needs no lock.
 	retryEnd walstream.TXID // last TXID of a segment whose upload must be retried; 0 if none
 	// Only this database's running maintenance job uses the following fields, so they need no lock.
-	heal   bool             // The archive is damaged, so the next snapshot must be read from the live database.
-	proven map[string]int64 // Sizes, by key, of the objects that passed the last restorability check.
+	heal bool // The archive is damaged, so the next snapshot must be read from the live database.
+	// Sizes, by key, of the objects that passed the last restorability check; nil after damage was found.
+	proven map[string]int64
 	// outline summarizes the objects that a restore needed at the last restorability check. With it, the next
 	// check can list fewer objects. If it is nil, the next check lists all objects.
 	outline    *restore.Outline

@@ -15,8 +15,7 @@ import (
 )
 
 // TestArchive checks that constant writes produce about one segment per second, and that the segments are
-// compacted and restorable. In ten idle hours there must be no uploads and at most two list requests per
-// hour.
+// compacted and restorable. Ten idle hours must then cause no uploads and at most 20 list requests.
 func TestArchive(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t

@@ -54,7 +54,7 @@ type Source struct {
 type Event struct {
 	Database string
 	Kind     EventKind
-	Bytes    int64          // bytes written, or bytes read by a test restore
+	Bytes    int64          // size of the uploaded object, or bytes read by a test restore
 	Objects  int            // number of objects deleted
 	TXID     walstream.TXID // last transaction restored by a test restore
 	Err      error          // the damage that a test restore found

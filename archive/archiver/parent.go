@@ -61,7 +61,7 @@ func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) erro
 
 // resume reloads the manifest of this term's folder. The folder already exists if the database was
 // unregistered and registered again in this term, or if a response from the store was lost. The error wraps
-// [ErrForeign] if another node wrote the manifest.
+// [ErrForeign] if another node or cluster wrote the manifest.
 func (a *Archiver) resume(ctx context.Context, s store.Store, d *Database) error {
 	key := a.termFolder(d, s).Manifest()
 	text, err := readManifest(ctx, s, key)

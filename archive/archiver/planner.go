@@ -53,10 +53,11 @@ type object struct {
 // no I/O. The archiver reports each outcome by calling one of its methods.
 type planner struct {
 	policy Policy
-	began  time.Time // start of the term
+	began  time.Time // when this planner was created, normally at the start of the term
 
-	dirty          time.Time       // when the oldest unarchived commit was seen; zero if none
-	flushRequested bool            // Flush was called, so the next upload does not wait for the segment interval.
+	// When the database was first seen to need an upload job, usually because of a commit; zero if it needs none.
+	dirty          time.Time
+	flushRequested bool            // Flush or Reset was called, so the next upload does not wait for the segment interval.
 	folder         walstream.Epoch // epoch of the folder in which the archive ends
 	// Position of the last archived transaction that is in this node's history; zero if not yet known.
 	archived walstream.Position
@@ -69,9 +70,10 @@ type planner struct {
 	pending [][]object
 	due     []time.Time // For each compaction level, when its next merge is due; zero if it has nothing to merge.
 
-	snapshot    time.Time          // when the newest snapshot was created
+	// When the newest snapshot was created or, if that is unknown, when this planner was created.
+	snapshot    time.Time
 	snapshotPos walstream.Position // position of this term's newest snapshot
-	changed     bool               // transactions were archived after the newest snapshot
+	changed     bool               // This planner has archived transactions that the newest snapshot lacks.
 	sweepAt     time.Time          // When to next search for expired objects; zero if not scheduled.
 	proveAt     time.Time          // When the next restorability check is due; zero if nothing is archived.
 	proven      Proof              // the last successful restorability check
@@ -87,7 +89,7 @@ type planner struct {
 	noDeletesUntil time.Time // deletions are suspended until this time
 	lastReport     Report
 	reportedAt     time.Time      // When lastReport was published; zero if it dates from before this planner was created.
-	wanted         bool           // a snapshot was requested
+	wanted         bool           // A snapshot was requested, either by a caller or because of damage or new encryption keys.
 	wantedTXID     walstream.TXID // the requested snapshot must include this transaction
 
 	failures   [lanes]int
@@ -374,8 +376,8 @@ func (s *planner) report() Report {
 func (s *planner) reported(r Report, now time.Time) { s.lastReport, s.reportedAt = r, now }
 
 // swept records the result of a search for expired objects. It adds the expired ranges to the pending
-// deletions, up to maxDeletes, and skips ranges that are already covered. next is when more objects will
-// expire, or zero if none will until more are written.
+// deletions, up to maxDeletes, and skips ranges that are already covered. The argument next is when more
+// objects will expire, or zero if none will until more are written.
 func (s *planner) swept(ranges []Range, next, now time.Time) {
 	if len(s.deletes) == 0 {
 		s.removeAt = now.Add(s.policy.Grace)
@@ -439,8 +441,8 @@ func (s *planner) failed(l lane, j job, now time.Time) {
 }
 
 // succeeded records that job j succeeded, and clears the retry delay of its lane. It reports whether the
-// caller may clear the lane's error too. That is false if j is a restorability check and the error came from
-// another job, which may still be failing.
+// caller may clear the lane's error too. The caller may not if j is a restorability check and the error came
+// from another job, because that job may still be failing.
 func (s *planner) succeeded(l lane, j job) bool {
 	s.retry[l] = time.Time{}
 	if j == jobProve && s.failures[l] > 0 && s.lastFailed[l] != jobProve {

@@ -16,11 +16,12 @@ import (
 type Report struct {
 	// Version is the format version, set by [Report.Encode]. Older reports omit it.
 	Version  int                `json:"v,omitempty"`
-	Epoch    walstream.Epoch    `json:"epoch"`             // epoch of the folder that holds TXID
-	TXID     walstream.TXID     `json:"txid"`              // last archived transaction
-	Checksum walstream.Checksum `json:"checksum"`          // database checksum at TXID
-	Time     time.Time          `json:"time"`              // commit time of TXID
-	Snapshot time.Time          `json:"snapshot,omitzero"` // when the newest snapshot was created
+	Epoch    walstream.Epoch    `json:"epoch"`    // epoch of the folder that holds TXID
+	TXID     walstream.TXID     `json:"txid"`     // last archived transaction
+	Checksum walstream.Checksum `json:"checksum"` // database checksum at TXID
+	Time     time.Time          `json:"time"`     // commit time of TXID
+	// when the newest snapshot was created or, if that is unknown, when archiving resumed
+	Snapshot time.Time `json:"snapshot,omitzero"`
 	// A transaction passed to Archiver.Keep that is not archived yet; 0 if none. A segment must end exactly
 	// there.
 	Keep    walstream.TXID `json:"keep,omitzero"`

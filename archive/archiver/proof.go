@@ -56,8 +56,8 @@ func (p Proof) worthReporting(lastReport Proof) bool {
 	return p.TXID != lastReport.TXID || p.At.Sub(lastReport.At) >= proofReportInterval
 }
 
-// expired returns an error if a restorability check or test restore is overdue; see [Report.Expired]. If
-// one has never succeeded, its interval counts from the start of the term.
+// expired returns an error if a restorability check or test restore is overdue; see [Report.Expired]. If one
+// has never succeeded, its interval counts from when the planner was created.
 func (s *planner) expired(now time.Time) error {
 	r := s.report()
 	if r.TXID == 0 {

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// proveAfter is the delay between an upload and the next restorability check.
+	// proveAfter is the longest scheduled delay between an upload and the next restorability check.
 	proveAfter = 15 * time.Second
 	// proveFirst is the delay before the first restorability check of a database that was archived in an
 	// earlier term. It grows by proveFirstEach for each registered database, so that a failover with many

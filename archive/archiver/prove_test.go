@@ -48,7 +48,8 @@ func heals(t *testing.T, keys *sealed.Keys) {
 	})
 }
 
-// TestHealsAtRest checks that a damaged snapshot of an idle database is replaced within about a day.
+// TestHealsAtRest empties every archived object of an idle database. The archive must be restorable again
+// within about a day.
 func TestHealsAtRest(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())

@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// ErrForeign means that the current epoch's folder contains an object that this primary did not write,
-// although only this primary may write there.
+// ErrForeign means that the archive holds an object that conflicts with what this primary has to write. For
+// example, another node wrote to the current epoch's folder, which is reserved for this primary.
 var ErrForeign = errors.New("the archive already has an object with this name and different content that this node did not write")
 
 // putFile uploads f to a folder as a segment or snapshot. If the key exists, the object must be identical,
@@ -60,8 +60,9 @@ func verifyExisting(ctx context.Context, s store.Store, key string, size int64, 
 type folder struct {
 	mu          sync.Mutex
 	parent      archiveEnd // The point in an earlier epoch's folder from which this folder continues. Guarded by mu.
-	hasManifest bool       // the manifest is stored; guarded by mu
-	text        []byte     // the encoded manifest, fixed at the first attempt to store it; guarded by mu
+	hasManifest bool       // The manifest is known to be stored. Guarded by mu.
+	// The encoded manifest. It never changes within an archive once it was built or loaded. Guarded by mu.
+	text []byte
 }
 
 // ensureManifest stores the folder's manifest if necessary. It must be called before any other object is

@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// commitUnmerged waits until just after a compaction, commits for the duration d, and returns the keys of
-// the new raw segments.
+// commitUnmerged waits until just after a compaction, commits for the duration d, and returns the keys of the
+// new level-0 segments, which are not merged yet.
 func (w *world) commitUnmerged(d time.Duration) []string {
 	interval := testPolicy().Compaction[0]
 	time.Sleep(time.Until(time.Now().Truncate(interval).Add(interval + 2*time.Second)))
@@ -24,7 +24,7 @@ func (w *world) commitUnmerged(d time.Duration) []string {
 	return slices.DeleteFunc(w.store.Keys(), func(k string) bool { return slices.Contains(before, k) || !strings.Contains(k, "/0000/") })
 }
 
-// stat returns the attributes of an object. It fails the test if the object is missing.
+// stat returns the attributes of an object. It marks the test as failed if the object is missing.
 func (w *world) stat(key string) store.Object {
 	w.t.Helper()
 	o, err := w.open(w.sealKeys).Stat(w.t.Context(), key)

@@ -8,7 +8,8 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 )
 
-// After Reset, an emptied store is restorable immediately, and archiving continues without errors.
+// TestReset checks that a store that was emptied is restorable as soon as Reset returns, and that archiving
+// continues without errors.
 func TestReset(t *testing.T) {
 	for _, encrypted := range []bool{false, true} {
 		keys := newKey(t).keys(t)

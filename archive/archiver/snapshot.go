@@ -68,8 +68,8 @@ func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 }
 
 // prepareSnapshot reports whether the next snapshot may have to replace an existing snapshot of the same
-// transaction. That is so if the database is unchanged and no caller requested the snapshot. The old snapshot
-// must then have become too old or been damaged.
+// transaction. That is the case if the database is unchanged and no snapshot was requested. A snapshot is
+// then due only because the existing one is too old or damaged.
 //
 // If a test restore found damage, prepareSnapshot also sets d.heal, so that the snapshot is read from the
 // live database.
@@ -82,8 +82,9 @@ func (a *Archiver) prepareSnapshot(d *Database) bool {
 	return !d.plan.wanted && !d.plan.changed
 }
 
-// Unusable reports whether a restore error means that the archive is incomplete, damaged, or encrypted with a
-// key that is not available.
+// Unusable reports whether a restore error is caused by the contents of the archive, so that a retry will not
+// help. The archive may be incomplete, damaged, encrypted with an unavailable key, or lack the requested
+// restore point.
 func Unusable(err error) bool {
 	return damaged(err) || errors.Is(err, store.ErrSealed) || errors.Is(err, restore.ErrMissing) ||
 		errors.Is(err, restore.ErrDamaged) || errors.Is(err, ltxfile.ErrPageSize) ||

@@ -23,7 +23,7 @@ type testState struct {
 	after   time.Time     // earliest start of the next scheduled test
 	wait    time.Duration // current backoff after a failure
 	damaged bool          // a test found damage and no snapshot has been made since
-	wanted  bool          // a caller of Test is waiting
+	wanted  bool          // Test has requested a test restore, which has not finished yet
 }
 
 // testAt returns when the next test restore is due, or zero if none is scheduled. The time is jittered
@@ -66,7 +66,7 @@ func (t *testState) healed(now time.Time) {
 }
 
 // test restores the newest state of a database and discards the output. If it finds damage, it schedules a
-// snapshot from the database.
+// snapshot of the live database.
 func (a *Archiver) test(ctx context.Context, d *Database) error {
 	began, restoring := time.Now(), a.cfg.Test
 	if restoring == nil {

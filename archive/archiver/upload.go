@@ -142,7 +142,8 @@ func (a *Archiver) checkParent(ctx context.Context, s store.Store, d *Database, 
 func (a *Archiver) collect(ctx context.Context, c *ltxfile.Collector, d *Database, from walstream.Position,
 	until walstream.TXID, slow time.Duration) (walstream.Position, time.Time, error) {
 	end, _ := a.cfg.Log.LastHeader(d.name)
-	// full is the commit time at which this segment ends. It is set when the first transaction is added.
+	// Commits at or after the time full go into the next segment. It is set when the first transaction is
+	// added.
 	policy, full := a.policy(), time.Time{}
 	return compose.Collect(ctx, c, a.cfg.Log, d.name, from, until, func(t *walstream.Txn) bool {
 		if !full.IsZero() {
@@ -158,8 +159,8 @@ func (a *Archiver) collect(ctx context.Context, c *ltxfile.Collector, d *Databas
 	})
 }
 
-// uploadBase uploads a snapshot read from the database. The snapshot starts a new archive, or resumes one
-// after a gap in the log.
+// uploadBase uploads a snapshot read from the live database. The snapshot starts a new archive, or resumes
+// one that segments cannot continue, as after a gap in the log.
 func (a *Archiver) uploadBase(ctx context.Context, s store.Store, d *Database) error {
 	f, c, err := a.fromDatabase(ctx, d)
 	if err != nil {

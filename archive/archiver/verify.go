@@ -23,9 +23,9 @@ type checked struct {
 	sizes   map[string]int64 // sizes, by key, of the objects that passed the check
 }
 
-// FlushVerified is like [Archiver.Flush], but also verifies the archive if there is nothing to upload. In
-// that case it checks that the archive is restorable up to the end of the log. If it is not, FlushVerified
-// starts the repair and waits for it. A database without transactions is not checked.
+// FlushVerified is like [Archiver.Flush], but if there is nothing to upload, it checks that the archive is
+// restorable up to the end of the log. If the check finds damage, FlushVerified starts the repair and waits
+// for it. A database without transactions is not checked.
 func (a *Archiver) FlushVerified(ctx context.Context, name string) error {
 	goal := a.cfg.Log.Last(name).TXID
 	a.mu.Lock()

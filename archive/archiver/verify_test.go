@@ -28,7 +28,8 @@ func (w *world) loseObjects(newestOnly bool) {
 	}
 }
 
-// The loss of an idle database's objects is repaired by FlushVerified, or otherwise by the periodic check.
+// If an idle database's archived objects are lost, FlushVerified repairs the archive. Without that call, the
+// periodic restorability check repairs it.
 func TestIdleArchiveIsVerified(t *testing.T) {
 	for i := range 8 {
 		newestOnly, failover, flush := i&1 != 0, i&2 != 0, i&4 != 0

@@ -99,7 +99,7 @@ func inWorld(t *testing.T, test func(w *world)) {
 	})
 }
 
-// adopt starts the log with a database of a few pages.
+// adopt creates a database of four pages and records it as the first entry of the log.
 func (w *world) adopt() {
 	w.epoch = 1
 	w.count = 4
@@ -251,7 +251,8 @@ func (w *world) Store(context.Context) (store.Store, error) {
 	return w.termStore, nil
 }
 
-// open returns the store as seen with the given keys, which may be nil.
+// open returns the world's store, wrapped to encrypt and decrypt with the given keys. With nil keys, nothing
+// is encrypted and encrypted objects cannot be read.
 func (w *world) open(keys *sealed.Keys) store.Store {
 	if keys == nil {
 		return sealed.Guard(w.store)

@@ -49,8 +49,8 @@ type Options struct {
 	Compressible bool
 }
 
-// term holds the transactions of one epoch. The transactions up to and including the TXID in branch are
-// shared with the parent epoch.
+// term holds the transactions of one epoch. It shares those up to and including the TXID branch with its
+// parent epoch.
 type term struct {
 	epoch   walstream.Epoch
 	parent  *term

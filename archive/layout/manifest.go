@@ -51,9 +51,9 @@ type Epoch struct {
 	Start walstream.Position `json:"start"`
 }
 
-// Left reports whether p is a commit of an earlier epoch that is not in this epoch's history. That is so if p
-// lies beyond e.Start, or has the same TXID as e.Start and another checksum. Left returns false if the
-// manifest has no Start.
+// Left reports whether p is a commit of an earlier epoch that this epoch's history has discarded. That is the
+// case if p lies beyond e.Start, or has the same TXID as e.Start and another checksum. Left returns false if
+// the manifest has no Start.
 func (e Epoch) Left(p walstream.Position) bool {
 	s := e.Start
 	return p.Epoch < e.Epoch && !s.IsZero() &&
@@ -126,8 +126,8 @@ func FileName(m store.Meta) string { return m[metaFile] }
 // NodeName returns the primary's name from a manifest's metadata, or "".
 func NodeName(m store.Meta) string { return m[metaNode] }
 
-// Contents is the metadata of a segment. It is stored as object metadata on S3, and in a sidecar file in a
-// directory.
+// Contents is the metadata of a segment or snapshot. Object stores hold it as object metadata, and
+// directories in a sidecar file.
 type Contents struct {
 	Epoch walstream.Epoch    // epoch of the last transaction
 	Pre   walstream.Checksum // database checksum before the segment; zero for a snapshot

@@ -17,7 +17,7 @@ const (
 	same      relation = iota // the destination's newest state is the replica's
 	ahead                     // the destination has a newer state of the same cluster, or there is no replica
 	behind                    // the destination has an older state of the same cluster, or one that the cluster has discarded
-	unrelated                 // the destination holds a history that is not the replica's, such as another cluster's
+	unrelated                 // the destination holds a different history than the replica, such as another cluster's
 )
 
 // answer is the result of polling one destination.
@@ -54,8 +54,9 @@ func (a answer) relate(replica restore.Head) relation {
 	return unrelated // the same epoch and TXID, but another checksum
 }
 
-// superseded reports whether the destination's history is obsolete, given the newest known state. That is so
-// if newest belongs to another cluster, or its epoch has discarded the destination's last commit.
+// superseded reports whether the destination's history is obsolete, given the newest known state. It is
+// obsolete if newest belongs to another cluster, or if the epoch of newest has discarded the destination's
+// last commit.
 func (a answer) superseded(newest restore.Head) bool {
 	return newest.OtherCluster(a.head) || newest.Abandons(a.head)
 }
@@ -96,7 +97,7 @@ func candidates(answers []answer, replica restore.Head) (usable []int) {
 type assessment struct {
 	// errs holds an error or nil for each destination. Lagging behind another destination is not an error.
 	errs     []error
-	complete bool // every destination has answered
+	complete bool // the latest poll of every destination succeeded
 	// current is the time up to which the replica is known to have every archived commit; zero if unknown.
 	current time.Time
 }

@@ -32,12 +32,12 @@ type Config struct {
 	// Interval is the delay after a poll that found new data. While polls find nothing, the delay doubles up to
 	// [MaxPauses] times Interval. The default is one second.
 	Interval time.Duration
-	Progress func(restore.Progress) // optional; receives the progress of the initial restore
+	Progress func(restore.Progress) // optional; receives the download progress while no replica exists yet
 	Logger   *slog.Logger           // Default: slog.Default()
 }
 
-// ErrBehind means that a destination cannot update the replica: it has only an older state, or a history that
-// the cluster has discarded.
+// ErrBehind means that a destination cannot update the replica. The destination has only an older state, a
+// history that the cluster has discarded, or an unrelated history.
 var ErrBehind = restore.ErrBehind
 
 // pollTimeout is how long a poll may take before its destination is reported as unresponsive.
@@ -60,14 +60,14 @@ type Status struct {
 	// state among them. While a destination does not respond, it advances only to the commit time of newly
 	// applied commits.
 	Current time.Time
-	Anew    int // number of times that an existing replica needed a download of the entire database
+	Anew    int // number of times that a download of the entire database was started for an existing replica
 	Places  []PlaceStatus
 }
 
 // PlaceStatus reports whether a destination is readable.
 type PlaceStatus struct {
 	URL    string
-	Err    error // why the destination cannot be followed; nil if there is no problem
+	Err    error // why the destination cannot be followed, or that the replica's content is corrupt; nil if there is no problem
 	Polled bool  // at least one poll of this destination has succeeded, failed or timed out
 }
 
@@ -75,7 +75,7 @@ type PlaceStatus struct {
 // The other methods are safe for concurrent use.
 type Follower struct {
 	cfg Config
-	// timeout limits one poll, and grace is how long Promote waits for a slow destination. They are
+	// timeout limits one poll, and grace is how long Promote waits for a slow destination. They equal
 	// pollTimeout and [restore.ShortPatience], except in tests.
 	timeout, grace time.Duration
 	// committed is the commit time of the replica's position, if known. Only Run and Promote use it.
@@ -83,7 +83,7 @@ type Follower struct {
 
 	mu      sync.Mutex
 	status  Status          // guarded by mu
-	changed notify.Notifier // notified when status changes
+	changed notify.Notifier // notified whenever status is updated
 }
 
 // New returns a Follower. Call Run to start it.
@@ -108,7 +108,8 @@ func (f *Follower) Status() Status {
 	return s
 }
 
-// Changed returns a channel that is closed when the status next changes.
+// Changed returns a channel that is closed at the next status update. An update may leave the status
+// unchanged.
 func (f *Follower) Changed() <-chan struct{} {
 	return f.changed.Next()
 }

@@ -32,7 +32,7 @@ type history struct {
 	// Reached is a position that the replica has reached in its current epoch. It is needed after a crash,
 	// when the replica's recorded position may still be in an earlier epoch.
 	Reached walstream.Position `json:"reached"`
-	// identify the history of a Litestream backup; empty for an lsnode archive
+	// Fingerprints identify the history of a Litestream backup. They are empty for an lsnode archive.
 	Fingerprints []restore.Fingerprint `json:"fingerprints,omitempty"`
 	// Directory is the inode number of the state directory. It changes when the directory is copied.
 	Directory uint64 `json:"directory"`

@@ -50,14 +50,14 @@ type live struct {
 	log       *slog.Logger
 	lock      *os.File // An exclusive lock on this file keeps other followers out.
 
-	// These fields are nil while there is no replica.
+	// The next four fields are nil while there is no replica.
 	db      *sqlitedb.DB
 	table   *pagesum.Table // checksums of the replica's pages
 	replica *apply.Replica
 	stop    func() // stops replica.Run and waits for it
 
 	history  history // zero if unknown
-	verified bool    // the entire replica has been read since it was opened
+	verified bool    // the entire replica has been read since openLive, whether or not its checksum matched
 }
 
 // openLive locks the state directory for path and opens the replica, if it exists.

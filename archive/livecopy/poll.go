@@ -17,11 +17,14 @@ type destination struct {
 
 	polling time.Time // start of the running poll; zero if none is running
 	answer  answer    // result of the last poll, or a timeout error while an overdue poll is still running
-	unused  bool      // a successful answer arrived between two rounds, so the next round uses it instead of polling again
-	// the last poll failed or was overdue, so rounds stop waiting for this destination once another has answered
+	unused  bool      // A successful answer arrived between two rounds. The next round uses it instead of polling again.
+	// suspect is set if the last poll failed or was overdue. Rounds then stop waiting for this destination as
+	// soon as another has answered.
 	suspect bool
 
-	readErr  error         // error of the last attempt to update the replica from here
+	// why the last attempt to update the replica from this destination failed; nil if it succeeded or no longer
+	// matters
+	readErr  error
 	retryAt  time.Time     // after a failed update, the next update from this destination waits until this time
 	stallMax time.Duration // how long a download may make no progress; see [Follower.download]
 	logged   bool          // a problem has been logged, and the recovery has not

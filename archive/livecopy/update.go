@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
-// Reasons for a full restore, in addition to those of package restore.
+// Reasons why the entire database must be downloaded, in addition to those that package restore defines.
 var (
 	errUnrelated = errors.New("the archive and the replica have different histories")
 	errContent   = errors.New("the replica's content does not match its checksum")
@@ -75,8 +75,8 @@ func (f *Follower) updateFrom(ctx context.Context, l *live, d *destination) erro
 }
 
 // applyFrom downloads the changes after the position at and applies them to the replica. If at is zero, it
-// downloads the entire database and logs why as the reason. switching is set if the replica moves to an
-// unrelated history.
+// downloads the entire database; the argument why is the reason to log for that. The argument switching is
+// true if the replica moves to an unrelated history.
 func (f *Follower) applyFrom(ctx context.Context, l *live, d *destination, at walstream.Position, switching bool,
 	why error) (err error) {
 	got, plan, err := f.download(ctx, l, d, at, why)

@@ -164,9 +164,9 @@ func (c *Collector) put(no uint32, data []byte) error {
 	return nil
 }
 
-// flush moves the pages in memory to the temporary file, in ascending order. They normally start a new run.
-// They extend the last run instead if they all come after its pages, as within one large transaction, and the
-// database has not shrunk since.
+// flush moves the pages in memory to the temporary file, in ascending order. They normally start a new run (a
+// sorted sequence of pages). If they all come after the pages of the last run, as within one large
+// transaction, they extend that run instead, unless the database has shrunk since.
 func (c *Collector) flush() error {
 	if len(c.batch) == 0 {
 		c.resetBatch()

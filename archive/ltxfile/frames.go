@@ -75,8 +75,8 @@ func (f *Frames) Next() (uint32, error) {
 // Page decompresses the page that Next returned into dst, which must be one page long. It must be called for
 // every page, because the file checksum covers the uncompressed data.
 //
-// Page returns the same checksum as [pagesum.Page], except for page 1. For that page the caller must call
-// pagesum.Page itself.
+// Page returns the page's checksum, as [pagesum.Page] computes it. The exception is page 1, for which the
+// caller must ignore the result and call pagesum.Page itself.
 func (f *Frames) Page(dst []byte) (walstream.Checksum, error) {
 	f.pending = false
 	if err := f.unpack.unpack(f.frame, dst); err != nil {

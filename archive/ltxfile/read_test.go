@@ -281,8 +281,8 @@ func TestReadRefuses(t *testing.T) {
 	}
 }
 
-// Truncation at any length must be detected. A flipped bit must cause an error, or at least change the CRC of
-// the stored bytes. The latter happens if the altered data still decompresses to the same page.
+// Truncation at any length must be detected. A flipped bit must cause an error, unless the altered data still
+// decompresses to the same page. In that case the CRC of the stored bytes must change.
 func TestReadTellsEveryDamage(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	for kind, good := range map[string][]byte{

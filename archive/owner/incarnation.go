@@ -19,7 +19,7 @@ var ErrOutlived = errors.New("another instance of this cluster owns the archive"
 // Expect holds what a primary already knows or requires when it calls [ClaimForEpoch]. The zero value
 // requires nothing.
 type Expect struct {
-	There bool // The primary has written to this archive before, so a missing cluster.json is an error.
+	There bool // The archive is known to have had an owner, so a missing cluster.json is an error.
 	// Fresh is the age at which cluster.json is rewritten, because a store's lifecycle rules may delete old
 	// objects. Zero means never.
 	Fresh time.Duration

@@ -29,7 +29,7 @@ var (
 type ForeignError struct {
 	URL     string // URL of the archive
 	Cluster string // ID of the owning cluster
-	Self    string // ID of the caller's cluster; empty for a new cluster
+	Self    string // ID of the caller's cluster; empty if the caller has no cluster yet
 }
 
 // Error names the owner and suggests remedies.
@@ -58,8 +58,8 @@ type Owner struct {
 	// the ID and uses only epochs above Floor. The old cluster, whose first epoch is below Floor, may no longer
 	// write.
 	Floor uint64
-	// Epoch is the highest epoch in which a primary has verified its ownership, which it does before it writes
-	// to the archive.
+	// Epoch is the highest epoch in which a primary has claimed the archive. A primary does so before it
+	// writes anything else there.
 	Epoch uint64
 	// These fields record recoveries, in which an operator restarts a single node as the whole cluster after
 	// quorum loss. Zero means none.
@@ -277,8 +277,8 @@ func Adopt(ctx context.Context, s store.Store, old Owner, cluster string, key []
 
 // write replaces cluster.json with next, by compare-and-swap against old. It first probes that the store
 // supports conditional writes. On a conflict it rereads cluster.json, because an earlier attempt may have
-// succeeded and lost its response. If the archive has passed to the cluster of next, with the same HMAC,
-// write returns nil.
+// succeeded and lost its response. It returns nil if the owner has changed from the cluster of old to that of
+// next, with the HMAC of next.
 func write(ctx context.Context, s store.Store, old, next Owner) error {
 	text, err := next.encode()
 	if err != nil {

@@ -17,7 +17,7 @@ type Policy struct {
 	// Compaction lists the compaction intervals of level 1 and up, in ascending order. At the end of each
 	// interval, the new segments of the level below are merged into one. Default 30s, 5m, 1h.
 	Compaction []time.Duration
-	// Snapshot is the interval between snapshots of a database that has changed. Default 24h.
+	// Snapshot is the interval between scheduled snapshots of a database that has changed. Default 24h.
 	Snapshot time.Duration
 	// Retention is how far back a database can be restored. Default 720h (30 days).
 	Retention time.Duration
@@ -25,10 +25,11 @@ type Policy struct {
 	// Deleting it loses no data, but leaves fewer restore points. Levels without an entry are retained for
 	// Retention. Default 24h, 168h.
 	Detail []time.Duration
-	// Grace is the delay between deciding to delete an object and deleting it. It must be longer than the
-	// primary's lease, and long enough for a running restore to finish. Default 10m.
+	// Grace is the minimum delay between deciding to delete an object and deleting it. It must be longer than
+	// the primary's lease, and long enough for a running restore to finish. Default 10m.
 	Grace time.Duration
-	// Progress is the interval between progress reports to the cluster. Default 10s.
+	// Progress is the usual interval between progress reports to the cluster. Deletions and restore points are
+	// reported immediately. Default 10s.
 	Progress time.Duration
 	// SegmentBytes is the amount of page data at which a segment ends early, so that a backlog is uploaded in
 	// parts. Default 64 MiB.
@@ -100,7 +101,7 @@ func (p Policy) Validate() error {
 	return errors.Join(errs...)
 }
 
-// SweepEvery returns the interval between searches for expired objects.
+// SweepEvery returns the usual minimum interval between searches for expired objects.
 func (p Policy) SweepEvery() time.Duration {
 	least := p.Retention
 	for _, d := range p.Detail {

@@ -29,8 +29,8 @@ type Checked struct {
 // Problem describes one defect in an archive.
 type Problem struct {
 	Err error `json:"-"`
-	// Unread means that the problem does not affect a default restore, because it lies in a timeline that the
-	// cluster has abandoned.
+	// Unread means that a default restore never reads the affected object or folder, normally because it
+	// belongs to a timeline that the cluster has abandoned.
 	Unread bool   `json:"unread"`
 	Text   string `json:"error"`
 }

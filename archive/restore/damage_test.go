@@ -117,7 +117,7 @@ var undetectable = map[string]bool{
 	"1/0/2-3": true, "1/1/2-4": true, "1/1/5-10": true, "3/0/11-11": true, "3/1/11-15": true,
 	"1/0/4-4":   true,                                // A snapshot ends at this transaction.
 	"1/0/11-12": true,                                // Epoch 3 abandoned these transactions.
-	"3/0/17-20": true,                                // Undetectable: the archive only appears to end earlier.
+	"3/0/17-20": true,                                // Without this segment, the archive merely appears to end earlier.
 	"1/9/1":     true, "1/9/4": true, "3/9/12": true, // These are snapshots. If one is removed, the other two remain.
 }
 

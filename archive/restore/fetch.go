@@ -16,13 +16,14 @@ import (
 // opened is an object whose header, trailer and metadata have been read. A small object is held in memory
 // entirely.
 type opened struct {
-	step     Step
-	header   ltxfile.Header
-	head     []byte // the header's bytes
-	end      int64  // Offset just after the last page frame, from which the index is read.
-	data     []byte // the entire object; nil if it is too large
-	attrs    store.Object
-	contents layout.Contents // the object's metadata; zero in a Litestream replica
+	step   Step
+	header ltxfile.Header
+	head   []byte // the header's bytes
+	end    int64  // Offset just after the last page frame, from which the index is read.
+	data   []byte // the entire object; nil if it is too large
+	attrs  store.Object
+	// the object's metadata; zero in a Litestream replica, and without checksums if the metadata was lost
+	contents layout.Contents
 }
 
 // open reads and validates the header and trailer of an object. An object of at most small bytes is read

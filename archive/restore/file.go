@@ -15,9 +15,10 @@ import (
 )
 
 var (
-	// ErrExists means that a file already exists at the target path.
+	// ErrExists means that a file already exists at the target path, or that a -wal, -shm or -journal file
+	// exists next to it.
 	ErrExists = errors.New("a file already exists at the output path")
-	// ErrInUse means that SQLite or lsnode has the database to be replaced open.
+	// ErrInUse means that the database to be replaced is open in SQLite or lsnode.
 	ErrInUse = errors.New("the database is open in another process")
 )
 

@@ -25,9 +25,11 @@ var (
 	// ErrBetween means that the archive has restore points before and after the target, but not the target
 	// itself.
 	ErrBetween = errors.New("the archive cannot restore that exact point in time")
-	// ErrReadFailed means that the store failed to return an object, possibly temporarily.
+	// ErrReadFailed means that an object could not be read for a reason other than damage or absence, such as
+	// a store outage.
 	ErrReadFailed = errors.New("read")
-	// ErrDamaged means that an object differs from what was uploaded.
+	// ErrDamaged means that the archive's contents are corrupt or inconsistent. For example, an object differs
+	// from what was uploaded, or two objects disagree about a checksum.
 	ErrDamaged = errors.New("damaged data in the archive")
 )
 
@@ -44,7 +46,7 @@ type Folder struct {
 	Written  time.Time    // modification time of the manifest
 	NodeName string       // display name of the primary; empty if not recorded
 	FileName string       // name of the database file; empty if not recorded
-	Objects  []Object     // sorted by level, then by name
+	Objects  []Object     // the segments and snapshots; after a full listing, sorted by level and then by name
 	Strays   []string     // the first few keys that do not fit the archive layout
 }
 
@@ -153,8 +155,8 @@ func (c Chain) base(target walstream.TXID) (base Step, ok bool) {
 }
 
 // suffices reports whether the folders in c are enough for a restore to target, so that no older folder must
-// be listed. That is so if the oldest folder has no parent. It is also so if c has a snapshot for target that
-// includes all transactions taken from that parent.
+// be listed. They are enough if the oldest folder has no parent. They are also enough if c has a snapshot at
+// or before target that includes all transactions inherited from that parent.
 func (c Chain) suffices(target walstream.TXID) bool {
 	last := c.last().Manifest
 	if last.Parent == 0 {

@@ -20,7 +20,7 @@ type Head struct {
 	// Position is that of the last archived transaction. Its checksum is zero if the archive records none, and
 	// its epoch is zero in a Litestream replica.
 	Position walstream.Position
-	Time     time.Time // commit time at Position; zero in a Litestream replica
+	Time     time.Time // commit time at Position; zero if the archive has no metadata for it, as in a Litestream replica
 	// Fingerprints identify the history of a Litestream replica, which records neither a cluster nor database
 	// checksums. They describe its last object and its newest snapshot, in that order.
 	Fingerprints []Fingerprint
@@ -95,7 +95,8 @@ type Fingerprint struct {
 	Level layout.Level   `json:"level"`
 	Min   walstream.TXID `json:"min"`
 	Max   walstream.TXID `json:"max"`
-	// the object's key has the layout of a local directory, not that of S3; see [layout.Folder]
+	// Directory is true if the object's key has the layout of a local directory, and false for that of S3. See
+	// [layout.Folder].
 	Directory bool   `json:"directory"`
 	Size      int64  `json:"size"`
 	Trailer   string `json:"trailer"` // the LTX trailer in hex; it includes the object's checksum

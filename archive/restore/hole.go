@@ -32,7 +32,7 @@ func (h *Hole) Gone() bool { return errors.Is(h.Err, ErrMissing) }
 func (h *Hole) IsManifest() bool { return h.Max == 0 }
 
 // objectError adds the object's key to err and classifies it as [ErrDamaged], [ErrMissing] or
-// [ErrReadFailed]. The first two are returned as a [*Hole].
+// [ErrReadFailed]. For the first two, the result is a [*Hole].
 func objectError(step Step, err error) error {
 	for _, damage := range []error{ltxfile.ErrTruncated, ltxfile.ErrCorrupt, ltxfile.ErrNotLTX, ltxfile.ErrVersion,
 		layout.ErrManifest, store.ErrChanged, store.ErrDamaged} {

@@ -42,8 +42,8 @@ type ListedEpoch struct {
 	OnChain bool `json:"on_chain"`
 	// Number of objects that restores ignore because they end after the point where a later epoch branched off.
 	Beyond    int              `json:"beyond"`
-	First     walstream.TXID   `json:"first"`    // first TXID in any segment
-	Last      walstream.TXID   `json:"last"`     // last TXID in any object
+	First     walstream.TXID   `json:"first"`    // lowest TXID in any segment, not counting snapshots; 0 if there is no segment
+	Last      walstream.TXID   `json:"last"`     // highest TXID in any segment or snapshot
 	Segments  int              `json:"segments"` // number of raw and compacted segments
 	Bytes     int64            `json:"bytes"`
 	Snapshots []ListedSnapshot `json:"snapshots"`
@@ -56,9 +56,9 @@ type ListedSnapshot struct {
 	Bytes int64          `json:"bytes"`
 }
 
-// List summarizes the archive without reading any pages. It lists each folder once, and fetches the commit
-// times of the snapshots and of the ends of each restorable range. Missing objects are reported in
-// Listing.Problems.
+// List summarizes the archive without reading any pages. It lists each folder, and fetches the commit times
+// of the snapshots and of the ends of each restorable range. Listing.Problems reports unreadable manifests,
+// and gaps that make the newest transaction unrestorable.
 func (s *Source) List(ctx context.Context) (*Listing, error) {
 	all, err := s.survey(ctx)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 // Place is one of several archive destinations that should hold the same databases.
 type Place struct {
 	URL  string
-	Open func(context.Context) (store.Store, error) // called at most once per search
+	Open func(context.Context) (store.Store, error) // connects to the destination; called at most once per search
 }
 
 // Patience is a long timeout for [Newest], for callers that would lose data by restoring an older state. It
@@ -32,11 +32,11 @@ var ErrNoResponse = errors.New("the destination does not respond")
 
 // Search queries several destinations concurrently, so that an unresponsive one cannot block the others.
 type Search struct {
-	// Timeout is how long to wait for the other destinations once one has returned a result.
+	// Timeout is how long to wait for the other destinations once one has found what is searched for.
 	Timeout time.Duration
 	// OnWait, if set, is called for each destination that has not responded after [NoticeAfter].
 	OnWait func(url string)
-	// OnTimeout, if set, is called for each destination that the search gives up on.
+	// OnTimeout, if set, is called for each destination that has not responded when Timeout expires.
 	OnTimeout func(url string)
 }
 
@@ -81,9 +81,9 @@ func (s Search) Newest(ctx context.Context, places []Place, name string,
 	return found[0], rest, nil
 }
 
-// Query calls query for all destinations concurrently, and returns the values and errors in the order of places.
-// The search's timeout starts when a query first reports that it has found something. A destination that has not
-// responded by then gets the error [ErrNoResponse].
+// Query calls query for all destinations concurrently, and returns the values and errors in the order of
+// places. The search's timeout starts when a query first reports that it has found something. A destination
+// that has not responded when the timeout expires gets the error [ErrNoResponse].
 func Query[T any](ctx context.Context, s Search, places []Place,
 	query func(context.Context, Place) (value T, found bool, err error)) (values []T, errs []error) {
 	for _, r := range gather(ctx, s, places, query) {

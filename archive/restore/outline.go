@@ -17,8 +17,8 @@ import (
 const outlineAbove = 2000
 
 // segmentLevels returns the compaction levels to list in f, highest first. It always includes the levels of
-// the default policy. It includes a higher level if f has segments there, or if the previous outline (was)
-// had that level.
+// the default policy. It includes a higher level if f has segments there, or if the folder's previous
+// outline, the argument was, has that level.
 func segmentLevels(f *Folder, was folderOutline) (levels []layout.Level) {
 	for level := layout.LevelSnapshot - 1; level >= layout.LevelRaw; level-- {
 		_, known := was.from[level]
@@ -42,8 +42,8 @@ type folderOutline struct {
 	// The largest number of objects seen in the folder by the last full listing or any listing since.
 	count int
 	from  map[layout.Level]walstream.TXID // for each level, the TXID from which to list
-	// Segments that the last plan used but that may start before the TXID in from for their level. They are
-	// looked up individually.
+	// extra holds segments of the last plan that a listing may miss, because they may start before the TXID in
+	// the from field. They are looked up individually.
 	extra []layout.Segment
 }
 

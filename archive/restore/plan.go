@@ -14,7 +14,7 @@ import (
 type Plan struct {
 	Database string
 	TXID     walstream.TXID // The transaction to which the plan restores.
-	Newest   bool           // TXID is the end of the archive
+	Newest   bool           // TXID is the last archived transaction of the selected timeline
 	// The objects to apply in order: a full copy of the database, then segments. If After is set, there are only
 	// segments.
 	Steps []Step

@@ -27,12 +27,12 @@ type Point struct {
 	spare  *Point  // the newest point that the search found in the other destinations; nil if it found none
 }
 
-// Use calls the function read with p. If that fails because an object is damaged, missing or unreadable,
-// Use retries with the newest point among the other destinations that [Newest] searched. It passes the
-// reasons for each fallback to onFallback.
+// Use calls the function read with p. If read fails because an object is damaged, missing or unreadable, Use
+// retries with the newest point among the other destinations that [Newest] searched. It passes the reasons
+// for each fallback to onFallback.
 //
-// Use also abandons a download that stalls, if another destination responded to the search. The stalled
-// destination remains available as a fallback.
+// Use also abandons a download that stalls, if the search found a restore point in another destination. The
+// stalled destination remains available as a fallback.
 func (p *Point) Use(ctx context.Context, onFallback func(why error), read func(*Point) error) error {
 	for {
 		err := read(p.withStallLimit())

@@ -21,8 +21,8 @@ const (
 	mainLockLength = 512
 )
 
-// existingFiles represents the files at the target path. They stay locked until close, so that SQLite
-// cannot start using them.
+// existingFiles represents the files at the target path. The database and its -shm file stay locked until
+// close, so that SQLite cannot start using them.
 type existingFiles struct {
 	main, shm *os.File // nil if the file does not exist
 	sidecars  []string // suffixes of the sidecar files that exist

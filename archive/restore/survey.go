@@ -23,10 +23,10 @@ type Range struct {
 type survey struct {
 	chain  Chain
 	others []*Folder // Folders that are neither the newest nor one of its readable ancestors.
-	// The error from reading an ancestor of the newest folder. It is nil if all were read, or if retention
-	// deleted the ancestor and the newest state does not need it.
+	// The error from reading an ancestor of the newest folder. It is nil if all ancestors were read. It is
+	// also nil if retention deleted an ancestor that the newest state does not need.
 	lost error
-	errs []error // Errors from reading the folders of abandoned timelines.
+	errs []error // Errors from reading the folders that are not in chain, such as those of abandoned timelines.
 }
 
 // survey lists all folders: first the newest one and its ancestors, then the others. An ancestor that is

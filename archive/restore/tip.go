@@ -13,9 +13,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// maxUnobserved is the longest pause between two polls for which a cached end of the archive is trusted, if
-// the cache knows no uncompacted segment. In a longer pause, new segments may have been written, compacted
-// and deleted unnoticed.
+// maxUnobserved is the longest pause between two polls after which the cached end of the archive is still
+// trusted. It applies only if the cache holds no uncompacted segment from which to continue listing. During a
+// longer pause, new segments may have been written, compacted and deleted unnoticed.
 const maxUnobserved = 2 * time.Minute
 
 // tip caches the end of a database's archive, so that the cost of a poll does not depend on the archive's size.
@@ -45,7 +45,8 @@ func (t *Trail) head(ctx context.Context, mayProbe bool) (Head, error) {
 	return t.tip.head, nil
 }
 
-// loadTip finds the end of the archive by listing the newest folder, and its ancestors if it is empty.
+// loadTip finds the end of the archive by listing the newest folder. If that folder has no segment or
+// snapshot yet, it lists the ancestors too.
 func (s *Source) loadTip(ctx context.Context) (*tip, error) {
 	chain, err := s.chain(ctx, 0)
 	if err != nil {

@@ -33,13 +33,13 @@ const maxRawSteps = 100
 // safe for concurrent use.
 type Trail struct {
 	source *Source
-	tip    *tip // nil until the first successful poll
+	tip    *tip // the cached end of the archive; nil if the next poll must load it
 	avoid  avoided
 	probe  probe.Tail // used only by Poll
 }
 
 // avoided holds the keys of the objects that a Trail must not use for now. If an incremental plan fails on a
-// damaged object, later plans exclude all objects of that plan, until a plan succeeds.
+// damaged object, all objects of that plan are avoided until another plan succeeds or fails in the same way.
 type avoided struct {
 	keys map[string]bool
 	why  error

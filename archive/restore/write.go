@@ -35,7 +35,8 @@ type Options struct {
 const (
 	defaultParallelism = 6
 	maxParallelism     = 16
-	chunkSize          = 2 << 20 // maximum number of bytes of compressed pages that one request downloads
+	// maximum size in bytes of a chunk, the run of compressed pages that a worker downloads in one request
+	chunkSize = 2 << 20
 )
 
 func (o Options) withDefaults() Options {

@@ -18,9 +18,9 @@ type Fault struct {
 
 	// These fields set the effect. They can be combined.
 	Err   error         // returned without performing the operation
-	Lost  error         // returned after performing the write, to simulate a lost response
+	Lost  error         // returned after performing a write or delete, to simulate a lost response
 	Delay time.Duration // wait before the operation, cut short if the context is canceled
-	// If Cut is positive, the reader from Get fails after Cut-1 bytes, to simulate a broken connection. A read
+	// If Cut is positive, the reader from Get fails after Cut-1 bytes, to simulate a broken connection. A Get
 	// of fewer than Cut bytes is unaffected.
 	Cut int64
 }

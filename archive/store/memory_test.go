@@ -57,7 +57,8 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// unconditionalStore is a store that accepts write conditions but ignores them.
+// unconditionalStore is a store that ignores the write condition of Put if puts is set, and of Replace if
+// replaces is set.
 type unconditionalStore struct {
 	*store.Memory
 	puts, replaces bool

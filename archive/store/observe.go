@@ -10,8 +10,8 @@ import (
 // Kind is the category under which a request to a store is billed and counted.
 type Kind string
 
-// The request kinds. A store that is not based on HTTP requests, such as a directory, counts each method
-// call as one request.
+// The request kinds. A store that is not based on HTTP requests, such as a directory, counts each method call
+// as one request.
 const (
 	KindPut    Kind = "put"    // writes an object or part, or starts, completes or aborts a multipart upload
 	KindGet    Kind = "get"    // reads content

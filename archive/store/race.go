@@ -119,7 +119,8 @@ func race(ctx context.Context, s Store, key string) error {
 				return err
 			}
 		}
-		// Neither write returned a version, which happens if the winner's response was lost. Ask the store for it.
+		// Neither write returned a version, for example because the winner's response was lost. Ask the store
+		// for the current version.
 		if version = versions[0] + versions[1]; version == "" {
 			o, err := s.Stat(ctx, key)
 			if err != nil {

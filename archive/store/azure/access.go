@@ -72,9 +72,9 @@ func isAccountEndpoint(endpoint, account string) bool {
 		strings.HasSuffix(strings.TrimSuffix(endpoint, "/"), "/"+account)
 }
 
-// client returns a client for the named container. If credentials are missing or malformed, it
-// returns a client whose requests all fail with [store.ErrDenied], so that the node keeps running without
-// its archive. It returns an error if a key is set without an account name.
+// client returns a client for the named container. If credentials are missing or malformed, it returns a
+// client whose requests all fail with [store.ErrDenied], so that the node keeps running without its archive.
+// It returns an error if a key is set without an account name.
 func (a access) client(name string, o *container.ClientOptions) (*container.Client, error) {
 	at := strings.TrimSuffix(a.endpoint, "/") + "/" + name
 	switch {

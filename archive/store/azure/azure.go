@@ -35,8 +35,8 @@ type Options struct {
 	MaxBackoff time.Duration
 	// Timeout is how long a request may stall without sending or receiving a byte. The default is 60 s.
 	Timeout time.Duration
-	// PartSize is the block size, and the size of the largest object uploaded in a single request. The default
-	// is 16 MiB. Larger blocks are used if an object would need more than 50,000.
+	// PartSize is the block size, and the size of the largest object that Put uploads in a single request. The
+	// default is 16 MiB. Larger blocks are used if an object would need more than 50,000.
 	PartSize int64
 
 	Observer store.Observer // may be nil

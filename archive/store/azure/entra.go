@@ -96,7 +96,7 @@ func (f tokenFile) read(context.Context) (string, error) {
 // retry cannot help.
 type credential struct {
 	source azcore.TokenCredential
-	file   tokenFile // empty unless source is a workload identity
+	file   tokenFile // path of the Kubernetes token; empty unless source is a workload identity
 }
 
 // GetToken implements [azcore.TokenCredential].

@@ -16,7 +16,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/exchange"
 )
 
-// responseError formats a service error on one line instead of the SDK's twenty or so.
+// responseError formats a service error on one line. The SDK's own message takes about twenty lines.
 type responseError struct{ *azcore.ResponseError }
 
 // Error implements error.

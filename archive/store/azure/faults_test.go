@@ -51,8 +51,8 @@ func content(t *testing.T, s store.Store, key string) ([]byte, error) {
 	return b, errors.Join(err, r.Close())
 }
 
-// A persistent service error is retried only if it is retryable, and is returned as a single line that
-// wraps the matching store error.
+// A persistent service error is retried only if it is retryable. It is returned as a single line, and wraps
+// the matching store error if there is one.
 func TestErrorClasses(t *testing.T) {
 	for _, tt := range []struct {
 		status   int

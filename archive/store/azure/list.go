@@ -79,9 +79,9 @@ func (l listing) form() int {
 	return 0
 }
 
-// startKey returns the name at which to start a listing that must include every key greater than the
-// argument after. It returns "" to start at the beginning. For a delimited listing, the name is cut at the
-// first "/" that follows the prefix.
+// startKey returns the name at which to start a listing that must include every key greater than the argument
+// after. It returns "" to start at the beginning. For a delimited listing, the name is cut at the first "/"
+// that follows the prefix.
 func (l listing) startKey(after string) string {
 	rest, ok := strings.CutPrefix(after, l.prefix)
 	if !ok {

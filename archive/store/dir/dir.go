@@ -71,8 +71,8 @@ func (s *Store) URL() string { return "file://" + filepath.ToSlash(s.path) }
 // Directory implements [store.Store].
 func (s *Store) Directory() bool { return true }
 
-// Get implements [store.Store]. The reader reads the file as it was when it was
-// opened, also after the object was deleted or replaced.
+// Get implements [store.Store]. The reader keeps the file open, so it returns the original content even if
+// the object is deleted or replaced meanwhile.
 func (s *Store) Get(ctx context.Context, key string, offset,
 	length int64) (_ io.ReadCloser, _ store.Object, err error) {
 	if err := cmp.Or(store.CheckKey(key), store.CheckRange(offset)); err != nil {
@@ -117,8 +117,9 @@ func (s *Store) open(ctx context.Context, key string) (_ *os.File, _ store.Objec
 		return nil, store.Object{}, classify(err)
 	}
 	defer func() { err = errors.Join(err, root.Close()) }()
-	// The object may be deleted or replaced while its metadata is read. Delete removes the content before the
-	// metadata. So the metadata is accepted only if the key still names the opened file afterwards.
+	// The object may be deleted or replaced while its metadata is read, and the metadata would then be missing
+	// or belong to another version. So accept the metadata only if the key still names the opened file
+	// afterwards.
 	for range 10 {
 		f, o, err := openOnce(root, key)
 		if err != nil {

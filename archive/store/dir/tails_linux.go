@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	maxTails     = 256  // number of directories that one store watches
-	maxTailNames = 4096 // number of names cached per directory
+	maxTails     = 256  // approximate limit on the number of directories that one store watches
+	maxTailNames = 4096 // maximum number of names cached per directory
 )
 
 // tails caches the last names of large directories, so that polling for new objects need not read the whole
@@ -30,7 +30,7 @@ const (
 type tails struct {
 	mu      sync.Mutex
 	large   map[string]bool // paths of the directories that were found to be large
-	inotify *inotify        // nil until the first watch
+	inotify *inotify        // nil until the first watch, or if inotify is unavailable
 	byWatch map[int]*tail   // the cached names of each directory, by its inotify watch descriptor
 }
 
@@ -40,8 +40,8 @@ type tail struct {
 	names map[string]bool
 }
 
-// names returns the names in the open directory f that a listing from the given name needs. dir is the
-// directory's path in the store.
+// names returns the names in the open directory f that may be needed by a listing that starts at the name
+// from. dir is the directory's path in the store.
 func (t *tails) names(f *os.File, dir, from string) ([]string, error) {
 	if from != "" {
 		if names, ok, err := t.watched(f, dir, from); ok {
@@ -55,7 +55,7 @@ func (t *tails) names(f *os.File, dir, from string) ([]string, error) {
 	return names, err
 }
 
-// markLarge makes the next listing of dir start to watch it.
+// markLarge records that dir is large, so that a later listing starts to watch and cache it.
 func (t *tails) markLarge(dir string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -165,8 +165,8 @@ type writeOp struct {
 }
 
 // beginWrite opens the store for a modification of key, and creates the subdirectories for temporary files
-// and locks. It also creates the store's own directory, except when the mount check (s.anchor) applies to
-// key. A missing directory then means that the disk is not mounted.
+// and locks. It also creates the store's own directory, unless the mount check (s.anchor) applies to key.
+// With that check, a missing directory means that the disk is not mounted.
 func (s *Store) beginWrite(ctx context.Context, key string) (_ *writeOp, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
@@ -299,7 +299,8 @@ func (w *writeOp) delete(ctx context.Context, key string) (err error) {
 		return nil
 	}
 	for dir := parent(key); ; dir = parent(dir) {
-		if dir == "." || w.root.Remove(dir) != nil { // Stop at the root or at the first directory that is not empty.
+		// Stop at the root, or at the first directory that cannot be removed, normally because it is not empty.
+		if dir == "." || w.root.Remove(dir) != nil {
 			return w.sync(dir)
 		}
 	}

@@ -21,7 +21,8 @@ const (
 	PartSize   = 16 << 20
 )
 
-// Stat implements [store.Store].Stat on top of head, which fetches an object's attributes.
+// Stat implements [store.Store].Stat. It validates the key and calls head, which fetches the object's
+// attributes.
 func Stat(ctx context.Context, key string, head func(context.Context,
 	string) (store.Object, error)) (store.Object, error) {
 	if err := store.CheckKey(key); err != nil {

@@ -37,7 +37,7 @@ type Reader struct {
 	object   store.Object  // The object's attributes from the first response; a resumed read must see the same version.
 	body     io.ReadCloser // nil when there is nothing to read
 	at, end  int64         // range that remains to be read
-	failures int           // consecutive requests that failed without progress
+	failures int           // consecutive responses that broke off without delivering more data
 }
 
 // Get implements [store.Store].Get with range requests.

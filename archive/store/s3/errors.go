@@ -19,8 +19,8 @@ const (
 	codeNoUpload = "NoSuchUpload"
 )
 
-// deniedCodes holds the error codes with which servers reject credentials under a status other than 401 or
-// 403.
+// deniedCodes holds the error codes that mean rejected credentials. Some servers send them with a status
+// other than 401 or 403.
 var deniedCodes = map[string]bool{
 	"ExpiredToken": true, "InvalidToken": true, "TokenRefreshRequired": true, "InvalidAccessKeyId": true,
 	"AuthorizationHeaderMalformed": true,

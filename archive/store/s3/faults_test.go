@@ -263,8 +263,8 @@ func TestChangedWhileRead(t *testing.T) {
 	}
 }
 
-// After a lost response, a write may report a conflict with its own first attempt, but the object is always
-// complete.
+// After a lost response, a write is retried and may report a conflict with its own first attempt. The object
+// must be complete either way.
 func TestLostAnswers(t *testing.T) {
 	p, s := proxied(t, func(o *s3.Options) { o.Attempts = 30 })
 	p.Set(s3server.Faults{Lost: 0.5})

@@ -122,6 +122,6 @@ func signGoogle(r *http.Request, keys aws.Credentials, payloadHash, region strin
 
 func hmacSHA256(key []byte, text string) []byte {
 	h := hmac.New(sha256.New, key)
-	h.Write([]byte(text)) // never fails
+	h.Write([]byte(text)) // writing to a hash never fails
 	return h.Sum(nil)
 }

@@ -47,7 +47,7 @@ const (
 // Server is the fake service. Set its exported fields before the first request.
 type Server struct {
 	Conditions Conditions
-	Page       int  // maximum objects per listing page; default 5000
+	Page       int  // maximum entries per listing page; default 5000
 	Old        bool // Ignore the startFrom listing parameter, as older versions of the service do.
 
 	mu    sync.Mutex
