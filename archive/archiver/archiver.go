@@ -363,13 +363,16 @@ type Status struct {
 	Checksum     walstream.Checksum // database checksum at TXID
 	Time         time.Time          // commit time of TXID
 	Transactions uint64             // number of unarchived transactions
-	Bytes        int64              // logged size of the unarchived transactions
-	Since        time.Time          // when the oldest unarchived transaction was seen; zero if none
+	// approximate logged size of the unarchived transactions; omits those logged before this term
+	Bytes int64
+	// when an upload first became necessary, normally because of a commit; zero if none is pending
+	Since time.Time
 	// Newest transaction that the last successful restorability check found restorable; 0 if none.
 	Proven   walstream.TXID
 	ProvenAt time.Time // When the last successful restorability check ran.
 	Tested   Proof     // the last successful test restore
-	Err      error     // the last error of each kind of job that is failing, joined with errors for overdue checks
+	// Current upload and maintenance failures, damage found by a test restore, and overdue checks; nil if none.
+	Err error
 	// Found reports whether this archiver has confirmed in the store that the database is archived, by an
 	// upload, a lookup or a restorability check. If false, TXID comes only from the progress recorded in the
 	// Raft state.

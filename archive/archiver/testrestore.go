@@ -19,7 +19,9 @@ const (
 
 // testState is the planner's state for test restores.
 type testState struct {
-	last    Proof         // The last successful test restore, possibly under an earlier primary.
+	// last is the last successful test restore, possibly under an earlier primary. Its At is cleared after damage
+	// is repaired, so that another test runs soon.
+	last    Proof
 	after   time.Time     // earliest start of the next scheduled test
 	wait    time.Duration // current backoff after a failure
 	damaged bool          // a test found damage and no snapshot has been made since

@@ -20,7 +20,8 @@ var (
 	ErrExists = errors.New("object already exists")
 	// ErrChanged means that the object no longer has the expected version.
 	ErrChanged = errors.New("object was modified concurrently")
-	// ErrDenied means that the store rejected the credentials or that they lack permission.
+	// ErrDenied means that the credentials are missing, were rejected or lack permission, or that a policy of
+	// the store forbids the operation.
 	ErrDenied = errors.New("the store denies access")
 	// ErrNoBucket means that the bucket or container does not exist.
 	ErrNoBucket = errors.New("bucket does not exist")
@@ -31,13 +32,13 @@ var (
 	// ErrUnconditional means that the store accepts conditional writes but ignores the condition. Such a store
 	// must not be used.
 	ErrUnconditional = errors.New("the store ignores conditions on writes (If-None-Match, If-Match)")
-	// ErrKey means that a key, prefix, metadata, offset or size is invalid. It indicates a bug in the caller;
-	// no request was sent.
+	// ErrKey means that a key, prefix, metadata, offset or size is invalid. It normally indicates a bug in the
+	// caller. The operation has had no effect.
 	ErrKey = errors.New("invalid object key, metadata or range")
 	// ErrSealed means that the object is encrypted and no available key decrypts it.
 	ErrSealed = errors.New("the object is encrypted and none of the provided private keys decrypts it; " +
 		"pass a matching key file with --identity (--archive-identity for a node)")
-	// ErrDamaged means that an encrypted object was corrupted or altered.
+	// ErrDamaged means that an encrypted object was corrupted, altered or replaced with plaintext.
 	ErrDamaged = errors.New("the encrypted object is damaged or was altered")
 )
 

@@ -159,8 +159,8 @@ func TestCheckSaysWhatIsMissing(t *testing.T) {
 	}
 }
 
-// Every request to a custom endpoint carries the signed X-Tigris-Consistent header. Without it, the Tigris
-// object store may evaluate write conditions against one region's stale copy.
+// Requests to a custom endpoint carry the signed X-Tigris-Consistent header. Without it, the Tigris object
+// store may evaluate write conditions against one region's stale copy.
 func TestStrict(t *testing.T) {
 	s := interceptedStore(t, func(_ http.ResponseWriter, r *http.Request) bool {
 		if r.Header.Get("X-Tigris-Consistent") != "true" || !strings.Contains(r.Header.Get("Authorization"), "x-tigris-consistent") {

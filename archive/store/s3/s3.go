@@ -41,9 +41,9 @@ type Options struct {
 	MaxBackoff time.Duration
 	// Timeout is how long a request may stall without sending or receiving a byte. The default is 60 s.
 	Timeout time.Duration
-	// PartSize is the part size of multipart uploads, and the size of the largest object uploaded in a single
-	// request. The default is 16 MiB and the minimum, set by servers, is 5 MiB. Larger parts are used if an
-	// object would need more than 10,000.
+	// PartSize is the part size of multipart uploads, which Put uses for objects larger than this, except on
+	// Google Cloud Storage. The default is 16 MiB and the minimum, set by servers, is 5 MiB. Larger parts are
+	// used if an object would need more than 10,000.
 	PartSize int64
 
 	// Own reports whether a key belongs to this store's caller rather than to another application that shares

@@ -11,9 +11,9 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 )
 
-// signer signs requests without their Accept-Encoding header, because a proxy such as Google's front end
-// may rewrite that header and so invalidate the signature. It also translates conditional writes for Google
-// Cloud Storage and adds the consistency header that the Tigris object store needs.
+// signer signs S3 requests. It leaves the Accept-Encoding header out of the signature, because a proxy such
+// as Google's front end may rewrite that header. It also translates conditional writes for Google Cloud
+// Storage, and adds the consistency header that the Tigris object store needs.
 type signer struct {
 	google         *google
 	customEndpoint bool // an endpoint other than Amazon's default is configured

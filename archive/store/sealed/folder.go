@@ -14,7 +14,7 @@ import (
 // folder records whether and how the objects in an epoch's directory are encrypted. This is derived from
 // the directory's manifest (epoch.json). A folder is immutable.
 type folder struct {
-	manifest *header // The manifest's age header; nil if the directory is not encrypted.
+	manifest *header // The manifest's age header; nil if the directory is not encrypted or the header is unreadable.
 }
 
 // manifestOf returns the key of the manifest of the epoch directory that contains key, or "" if key is not
@@ -32,7 +32,8 @@ func manifestOf(key string) string {
 }
 
 // folderOf returns the encryption state of the epoch directory that contains key. It returns nil if key is
-// outside any epoch directory or the directory's manifest does not exist yet.
+// outside any epoch directory. It also returns nil if the directory's manifest does not exist and is not
+// cached.
 func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	manifest := manifestOf(key)
 	if manifest == "" {

@@ -31,7 +31,7 @@ const (
 // encrypted once for each recipient.
 type header struct {
 	raw     []byte
-	fileKey []byte // nil if no private key decrypts the header
+	fileKey []byte // nil if the header has not been decrypted, as when no private key fits
 	tag     string // Fingerprint of the recipients that the object was encrypted for; see [Keys.tag].
 }
 

@@ -19,7 +19,8 @@ import (
 var (
 	// ErrRecipient means that a recipient is not a public key that age supports.
 	ErrRecipient = errors.New("invalid recipient")
-	// ErrIdentity means that a private key file cannot be used.
+	// ErrIdentity means that a private key file has unusable content or unsafe permissions, or that a key was
+	// passed in place of its file name.
 	ErrIdentity = errors.New("unusable identity file")
 	// ErrKeyMismatch means that none of the private keys can decrypt data encrypted for the recipients.
 	ErrKeyMismatch = errors.New("none of the private keys matches a recipient")

@@ -22,7 +22,7 @@ type object struct {
 	raw     []byte // encoded header; nil if the object is not encrypted
 	nonce   []byte
 	version string
-	header  *header // decrypted header
+	header  *header // decrypted header; nil if the object is not encrypted
 	payload payload
 }
 

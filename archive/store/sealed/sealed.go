@@ -70,8 +70,8 @@ func (s *Store) Put(ctx context.Context, key string, content store.Body, meta st
 		return fail(err)
 	}
 	if err = s.Store.Put(ctx, key, b, meta); key == manifest {
-		// Cache the manifest's header only on success. After an error it is unknown whether the store holds
-		// this manifest or another writer's, so a new header must not be cached.
+		// Cache the manifest's header only on success. After an error, the store may hold either this manifest
+		// or another writer's.
 		if err == nil {
 			s.cacheFolder(manifest, h)
 		} else if s.cachedHeader(manifest) != h {
@@ -117,10 +117,11 @@ func (s *Store) Replace(ctx context.Context, key, version string, content []byte
 	if err != nil {
 		return fail(err)
 	}
-	// Some object stores keep an object's old metadata if the replacement has none, and the new file key could
-	// not decrypt it. So always send metadata, even if it is an encrypted empty value. Directory stores are
-	// the exception. They remove old metadata themselves, and they write metadata and content in two steps, so
-	// a reader could see a mismatched pair.
+	// Always send metadata, even if it is only an encrypted empty value. Some object stores keep an object's
+	// old metadata if the replacement has none, and the object's new key could not decrypt it.
+	//
+	// Directory stores are the exception. They remove old metadata themselves. They also write metadata and
+	// content in two steps, so a reader could see a mismatched pair.
 	seal := encryptMeta
 	if s.Directory() {
 		seal = sealMeta

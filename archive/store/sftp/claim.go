@@ -144,7 +144,7 @@ func (c *session) holder(at string) (string, error) {
 // leftovers, as they do after a crash.
 func (k *claim) release() {
 	k.session.discard(k.dir)
-	// Fails harmlessly if another writer has taken the lock, because the directory is then not empty.
+	// This fails harmlessly if another writer has taken the lock, because the directory is then not empty.
 	_ = k.session.RemoveDirectory(k.outer)
 }
 
@@ -168,7 +168,7 @@ func (c *session) discard(dir string) {
 func (k *claim) abandon(c *session, key string) {
 	for _, outer := range []string{k.store.path(path.Join(newDir, k.id)), k.store.claimOf(key)} {
 		c.discard(path.Join(outer, k.id))
-		// Fails harmlessly if another writer holds the lock, because the directory is then not empty.
+		// This fails harmlessly if another writer holds the lock, because the directory is then not empty.
 		_ = c.RemoveDirectory(outer)
 	}
 }
@@ -187,7 +187,7 @@ func (s *Store) sweepOld(c *session) {
 				c.discard(path.Join(dir, id))
 			}
 			if top == claimDir || files.Abandoned(outer.Name()) {
-				// Fails harmlessly if a writer is using the directory, which is then not empty.
+				// This fails harmlessly if a writer is using the directory, which is then not empty.
 				_ = c.RemoveDirectory(dir)
 			}
 		}

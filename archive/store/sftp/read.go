@@ -40,8 +40,8 @@ func (s *Store) Stat(ctx context.Context, key string) (_ store.Object, err error
 	return f.object, nil
 }
 
-// Get implements [store.Store]. The reader reads the file as it was when it was
-// opened, also after the object was deleted or replaced, while the connection lasts.
+// Get implements [store.Store]. The reader keeps the file open, so it returns the original content even if
+// the object is deleted or replaced meanwhile. That holds only as long as the connection lasts.
 func (s *Store) Get(ctx context.Context, key string, offset,
 	length int64) (_ io.ReadCloser, _ store.Object, err error) {
 	if err := cmp.Or(store.CheckKey(key), store.CheckRange(offset)); err != nil {
@@ -129,9 +129,9 @@ func (s *Store) openOnce(c *session, key string) (f *file, consistent bool, err 
 	return f, true, f.addMeta(after)
 }
 
-// confirmNoMeta reports whether the object exists and has no metadata file. It is needed when the metadata
-// file was absent both before and after an object was opened. An object with metadata could have been created
-// and deleted in between.
+// confirmNoMeta reports whether the object exists and has no metadata file. The caller needs this check if
+// the metadata file was absent both before and after it opened the object. The opened object might still have
+// had metadata, if it was created and deleted between those two reads.
 func (s *Store) confirmNoMeta(c *session, key string) (bool, error) {
 	if exists, err := c.exists(s.path(key)); err != nil || !exists {
 		return false, err

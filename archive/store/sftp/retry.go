@@ -82,14 +82,16 @@ func (c *session) explain(err error) error {
 	return fmt.Errorf("%w (%v)", err, c.reason)
 }
 
-// trustError reports a failure of authentication or host key verification. It is not retried.
+// trustError reports a failure to load SSH keys, to authenticate, or to verify the server's host key. It is
+// not retried.
 type trustError struct{ error }
 
 func (r trustError) Unwrap() error { return r.error }
 
 func trustErrorf(format string, args ...any) error { return trustError{fmt.Errorf(format, args...)} }
 
-// bodyError wraps an error from reading the body to upload.
+// bodyError wraps a local error from reading the body to upload, so that it is not mistaken for a connection
+// failure.
 type bodyError struct{ error }
 
 func (b bodyError) Unwrap() error { return b.error }

@@ -30,8 +30,8 @@ type Options struct {
 	// /etc/ssh/ssh_known_hosts are used.
 	KnownHosts string
 
-	// Attempts is the maximum number of attempts per operation while the connection keeps failing. The default
-	// is 6.
+	// Attempts is the maximum number of attempts per operation. An operation is retried if the connection
+	// fails or another writer removes its lock. The default is 6.
 	Attempts int
 	// MaxBackoff is the maximum delay before a retry. The default is 5 s.
 	MaxBackoff time.Duration

@@ -19,8 +19,8 @@ const (
 	// from its own clock. If a file is newer than that, the directory's listing is not cached.
 	maxSkew = 10 * time.Second
 
-	maxTails       = 256  // number of directories cached per store
-	maxTailEntries = 4096 // number of entries cached per directory
+	maxTails       = 256  // maximum number of directories cached per store
+	maxTailEntries = 4096 // maximum number of entries cached per directory
 )
 
 // tails caches the last entries of large directories, so that polling an unchanged directory takes one

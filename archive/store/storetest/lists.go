@@ -231,7 +231,7 @@ func (s suite) canceled(t *testing.T) {
 	expect(t, "read on", errors.Join(err, r.Close()), context.Canceled)
 }
 
-// failingBody is a body whose reads fail with errBroken at the offset given by its field good.
+// failingBody is a body whose reads fail with errBroken once they pass the offset in the field good.
 type failingBody struct{ size, good int64 }
 
 var errBroken = errors.New("disk is broken")

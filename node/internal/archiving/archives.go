@@ -15,9 +15,9 @@ type Archives struct {
 	*role.Roles
 	encryptionKeys *sealed.Keys // nil if the archive is not encrypted
 
-	// EpochFloor is the highest owner.Owner.Floor seen at any destination. Restoring a cluster from its
-	// archive raises that minimum epoch, so that the destinations reject any nodes that still run from before
-	// the restore.
+	// EpochFloor is the highest minimum epoch (owner.Owner.Floor) that this node has set or has read from a
+	// destination. Restoring a cluster from its archive raises that minimum, so that the destinations reject
+	// any nodes that still run from before the restore.
 	EpochFloor HighWaterMark
 
 	policy       atomic.Pointer[archiver.Policy] // set by a configuration reload; nil means use Config
@@ -27,7 +27,7 @@ type Archives struct {
 	proofErr  atomic.Pointer[string]
 	startedAt time.Time
 
-	// Result of the primary's last access to each destination, by index; nil until the first one.
+	// For each destination, by index, the last access that this node recorded as primary; nil until the first.
 	accesses        []atomic.Pointer[access]
 	primaryVerdicts atomic.Pointer[verdicts] // The archive state that the primary last reported to this node, or nil.
 	verdictCache    verdictCache             // The archive state that this node last reported as primary.

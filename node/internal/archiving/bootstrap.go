@@ -59,8 +59,8 @@ func (b *Bootstrap) createCluster(ctx context.Context) error {
 // Origin determines the initial state of the new cluster and restores its databases from the archive. It
 // claims an unowned archive, and takes over another cluster's archive only with --adopt-archive.
 //
-// Origin can be repeated after a crash at any point. It writes the token first and the archive's owner
-// record second, and a database counts as restored once the log has an entry for it.
+// Origin can be repeated after a crash at any point. It saves the token before it writes the archive's owner
+// record, so a retry can prove its ownership. A retry skips a database that already has an entry in the log.
 func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	if b.Config.Archive == "" {
 		return cluster.Origin{}, nil

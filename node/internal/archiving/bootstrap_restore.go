@@ -102,9 +102,9 @@ func (r *bootstrapRestore) fileName(ctx context.Context, name string, epoch wals
 	return ""
 }
 
-// hasOnlyManifest reports whether the database was started in the archive but nothing was uploaded. Each
-// destination must either lack the database, or have only the manifest of the given epoch, without a parent
-// epoch. It returns false if a destination cannot be read.
+// hasOnlyManifest reports whether archiving of the database began but no content was uploaded. That is true
+// if each destination either lacks the database or has an empty directory for the given epoch, with a
+// manifest that names no parent epoch. It returns false if a destination cannot be read.
 func (r *bootstrapRestore) hasOnlyManifest(ctx context.Context, name string, epoch walstream.Epoch) bool {
 	for _, p := range r.sources {
 		st, err := p.Open(ctx)

@@ -34,16 +34,16 @@ type destination struct {
 	ownerCheckedAt time.Time   // last successful ownership check; guarded by mu
 	probed         bool        // the store passed the conditional write check; guarded by mu
 
-	members []owner.Member // members as of the last ownership check; guarded by mu
-	epoch   uint64         // epoch as of the last ownership check; guarded by mu
+	members []owner.Member // cluster members as of the last successful ownership check; guarded by mu
+	epoch   uint64         // epoch as of the last successful ownership check; guarded by mu
 }
 
 // writableStore returns the store after verifying that this cluster may write to it and that it enforces
 // conditional writes. The second check is needed even for an existing archive, which may have been copied
 // from a different store.
 //
-// A destination without an owner is claimed for this cluster. The exception is one where this node has seen
-// the archive before, according to a local marker file. Its disk may just be unmounted.
+// A destination without an owner is normally claimed for this cluster. But if a local marker file shows that
+// this node has seen the archive there before, writableStore fails, because the disk may just be unmounted.
 func (s *destination) writableStore(ctx context.Context) (store.Store, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -50,8 +50,8 @@ func (a *Archives) destinationStatus(now time.Time) []api.ArchivePlace {
 }
 
 // reportedStatus describes each destination on a node that runs no archiver, from what the primary has
-// reported. The argument primary means that this node is itself the primary, so its archiver has failed to
-// start.
+// reported. If the argument primary is true, this node is itself the primary and has failed to start its
+// archiver.
 func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.ArchivePlace) {
 	reports, received := a.reports(), a.primaryVerdicts.Load()
 	for i, s := range a.destinations {

@@ -98,8 +98,9 @@ func (a *Archives) recovery() owner.Recovery {
 }
 
 // syncEpochFloor raises a destination's minimum epoch to the highest one seen at any destination. Restoring a
-// cluster from its archive raises that minimum to lock out the old nodes. A destination that was unreachable
-// during the restore still has the old value.
+// cluster from its archive raises that minimum to lock out the old nodes, but a destination that was
+// unreachable during the restore still has the old value. With only one destination, syncEpochFloor does
+// nothing.
 func (a *Archives) syncEpochFloor(ctx context.Context, st store.Store) error {
 	if len(a.destinations) < 2 {
 		return nil

@@ -12,7 +12,8 @@ import (
 const (
 	// testRestoreRequestTimeout limits how long one request waits for the restore to finish.
 	testRestoreRequestTimeout = 5 * time.Second
-	// testRestoreIdleTimeout is how long a restore or its result is kept without being polled.
+	// testRestoreIdleTimeout is how long a test restore keeps running, or its result is retained, without
+	// being polled.
 	testRestoreIdleTimeout = time.Minute
 )
 

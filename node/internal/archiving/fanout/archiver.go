@@ -69,7 +69,7 @@ func (a *Archiver) Forget(name string) {
 
 // SetPolicy calls [archiver.Archiver.SetPolicy] for each destination.
 func (a *Archiver) SetPolicy(policy archiver.Policy) error {
-	for _, p := range a.destinations { // all archivers reject the same policies, so none is changed on error
+	for _, p := range a.destinations { // All archivers reject the same policies, so an error leaves all of them unchanged.
 		if err := p.SetPolicy(policy); err != nil {
 			return err
 		}

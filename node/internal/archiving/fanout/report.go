@@ -49,8 +49,8 @@ func (t progressRecord) reportFor(ids []string, id string) archiver.Report {
 		return other
 	case t.Place == id, t.Place == "" && id == ids[0]:
 		return t.Report
-	// Both the record's writer and this node have one destination. Assume that it is the same one under another
-	// URL.
+	// The node that wrote the record had only one destination, and so has this node. Assume that they are the
+	// same destination under different URLs.
 	case len(ids) == 1 && len(t.Others) == 0:
 		return t.Report
 	}

@@ -44,7 +44,7 @@ func unixSeconds(t time.Time) float64 {
 	return float64(t.UnixMilli()) / 1000
 }
 
-// destinationErrors returns the errors of the destinations that could not be read.
+// destinationErrors returns the errors of the destinations that the replica currently cannot follow.
 func (s *Standby) destinationErrors() (errs []error) {
 	for _, place := range s.follower.Status().Places {
 		if place.Err != nil {

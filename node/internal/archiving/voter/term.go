@@ -30,9 +30,9 @@ func (v *Archive) archivedPosition(r *role.Session, name string) walstream.Posit
 	return at
 }
 
-// tailStart returns the position after which the archive voter should hold a database's transactions. That
-// is normally the archived position. If another host is at an earlier position that is still in the log,
-// tailStart returns that one, so that a host that was briefly down can catch up from the voter.
+// tailStart returns the position after which the archive voter should hold a database's transactions. That is
+// normally the archived position. If another host is at an earlier position that is still in the log,
+// tailStart returns the host's position, so that a host that was briefly down can catch up from the voter.
 func (v *Archive) tailStart(r *role.Session, name string) walstream.Position {
 	log := v.Shared.TXLog
 	at := v.archivedPosition(r, name)
@@ -62,12 +62,12 @@ type termState struct {
 	work sync.WaitGroup
 
 	mu      sync.Mutex
-	builder *voterlog.Builder // for the current voter; nil until needed; guarded by mu
+	builder *voterlog.Builder // prepares commits for the current archive voter; nil until needed; guarded by mu
 	sweptAt time.Time         // when sweep last started deleting unreferenced objects; guarded by mu
 	listed  []string          // the voter's objects as listed by the last sweep; guarded by mu
 
 	raceChecked bool  // checkConditionalWrites has a conclusive result
-	raceErr     error // the last result of checkConditionalWrites
+	raceErr     error // the cached result of checkConditionalWrites; meaningful only if raceChecked is set
 }
 
 // checkConditionalWrites verifies that the store lets only one of two concurrent conditional writes

@@ -50,14 +50,15 @@ const (
 	// maxInline is the size in bytes of the largest part (a chunk of log records) that is stored directly in
 	// the voter's record. Larger parts become separate objects.
 	maxInline = 32 << 10
-	// A part of up to alwaysInline bytes is stored in the voter's record even if maxTotalInline is reached,
-	// because a separate object would cost more.
+	// A part (a chunk of log records) of up to alwaysInline bytes is stored in the voter's record even if
+	// maxTotalInline is reached, because a separate object would cost more.
 	alwaysInline = 1 << 10
 	// maxTotalInline limits the bytes of log records, across all databases, that are stored directly in the
 	// voter's record. Parts up to alwaysInline may exceed it.
 	maxTotalInline = 256 << 10
 	maxPart        = 4 << 20 // Uncompressed size at which a part is uploaded and the next one starts.
-	// If a database has more parts than this, the oldest ones that the archive already has are dropped.
+	// If the voter holds more than maxRetainedParts parts (chunks of log records) for a database, the oldest
+	// ones that the archive already has are dropped.
 	maxRetainedParts = 100
 	// maxRetainedBytes is like maxRetainedParts, for the total size of a database's uploaded parts.
 	maxRetainedBytes = 64 << 20
@@ -69,14 +70,16 @@ type Builder struct {
 	cfg Config
 
 	mu sync.Mutex
-	// by database, the log records for the voter to hold; only completely uploaded parts. Guarded by mu.
+	// tails holds, by database, the log records that are ready for the voter to hold. Any objects that they
+	// reference are completely uploaded. Guarded by mu.
 	tails map[string]archivevoter.Tail
 	// locks holds one lock per database; see lockDatabase. The map is guarded by mu.
 	locks         map[string]chan struct{}
 	snapshotSlots chan struct{} // semaphore that limits concurrent uploads of full databases
 
 	publishMu sync.Mutex
-	// name of the object that holds the key with which restores decrypt the voter's data; guarded by publishMu
+	// restoreKeyObject names the object that holds the key with which restores decrypt the voter's data. It is
+	// empty until that object is written. Guarded by publishMu.
 	restoreKeyObject string
 }
 
@@ -170,8 +173,8 @@ func (m *Builder) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 		}
 		size += p.Size
 	}
-	// A large transaction spans several parts with the same To. The last condition drops the rest of them once
-	// the first is dropped.
+	// A large transaction spans several parts that all have the same end position (To). Once its first part is
+	// dropped, the last condition drops its remaining parts too.
 	for done > 0 && (len(t.Parts) > maxRetainedParts || size > maxRetainedBytes || t.Parts[0].To == t.Archived) {
 		size -= t.Parts[0].Size
 		t.Archived, t.Parts = t.Parts[0].To, t.Parts[1:]

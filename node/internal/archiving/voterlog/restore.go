@@ -48,7 +48,8 @@ func (r Restorer) Holds(ctx context.Context, st store.Store, db string) (bool, e
 }
 
 // Open returns a view of st in which the voter's transactions of db beyond the end of the archive appear as
-// segments. It returns st itself if there are none or if they do not continue the archive.
+// segments. It returns st itself if there are no such transactions, if they do not continue the archive, or
+// if the end of the archive cannot be determined.
 func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.Store, error) {
 	// Read the voter's transactions first and the archive's end second. In the other order, a commit could be
 	// archived and dropped from the voter between the two reads, and neither read would see it.
