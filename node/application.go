@@ -31,8 +31,8 @@ func (n *Node) recordHandover() {
 // supervises (--exec).
 type execOnceHost struct{ onceHost }
 
-// Term is like [onceHost.Term], but ok is also false while the application still awaits its restart after
-// this node's promotion. That restart would interrupt the "lsnode once" command.
+// Term is like [onceHost.Term], but ok is also false if this node has become primary and is still going to
+// restart the application. That restart would interrupt the "lsnode once" command.
 func (h execOnceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 	epoch, over, ok = h.onceHost.Term()
 	return epoch, over, ok && h.app.CanWrite(epoch)

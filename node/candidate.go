@@ -24,8 +24,8 @@ import (
 const advanceConcurrency = 4
 
 // Positions implements [cluster.Data]. It first makes the node reject all further data from lower epochs, and
-// flushes the log to disk. It then returns each database's last durable position on line, the cluster's
-// timeline. Databases without such a position are omitted.
+// flushes the log to disk. It then returns each database's last durable position that belongs to the
+// cluster's timeline (the line argument). Databases without such a position are omitted.
 func (n *Node) Positions(ctx context.Context, epoch uint64, line state.Line) (map[string]state.Position, error) {
 	n.shared.Gate.Promise(walstream.Epoch(epoch))
 	if err := n.shared.TXLog.Sync(ctx); err != nil {
@@ -107,8 +107,8 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 		return d.OpenIfExists(ctx)
 	}
 	// An application's open write transaction can keep this node from preparing the file, and so from becoming
-	// primary. Giving up is acceptable only if another node can become primary instead. SettleCandidate calls
-	// noOtherReplica to find out whether any other node has the database.
+	// primary. This node may give up only if another node can become primary instead. SettleCandidate
+	// therefore calls noOtherReplica, which reports true if no other node is known to have the database.
 	var noOtherReplica func(context.Context) bool
 	if haveTarget {
 		noOtherReplica = func(ctx context.Context) bool { return !n.others.AnyHasReplica(ctx, d.Name) }
@@ -137,8 +137,7 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 	return nil
 }
 
-// errBeyondRepair means that a node that is about to become primary cannot make its database file match its
-// log.
+// errBeyondRepair is the error of fetchTarget when it has no node to fetch or repair a database from.
 var errBeyondRepair = errors.New("the database file does not match its log, and none of the nodes that responded can repair it")
 
 // fetchTarget fetches the transactions that a database lacks. It tries the nodes in target.From in order

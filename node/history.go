@@ -12,9 +12,10 @@ import (
 	"github.com/lsnode/lsnode/node/internal/status"
 )
 
-// announceTerm waits until the databases are writable and queues the promote hook. It then adds two times
-// to the cluster's record of this failover: when the databases became writable, and when the first commit
-// occurred.
+// announceTerm waits until this new primary's databases are writable and queues the promote hook. It then
+// adds two times to the cluster's record of this failover: when the databases became writable, and when the
+// first commit occurred. If stopped is not zero, it also records the length of the outage, measured from that
+// time.
 func (n *Node) announceTerm(ctx context.Context, r *role.Session, stopped time.Time) {
 	began := time.Now()
 	if !n.databases.AwaitWritable(ctx) {

@@ -12,8 +12,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// housekeepingInterval is how often database statistics are refreshed and the log is trimmed. The
-// statistics of an idle database are refreshed only once every idleStatsRounds intervals.
+// housekeepingInterval is how often the node does periodic chores, such as refreshing database statistics and
+// trimming the log. The statistics of an idle database are refreshed only once every idleStatsRounds
+// intervals.
 const (
 	housekeepingInterval = time.Second
 	idleStatsRounds      = 30

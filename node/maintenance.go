@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
-// databasePollInterval is how often a waiting request checks whether a database has been opened or closed.
+// databasePollInterval is how often a request that waits for a database to change state checks it again.
 const databasePollInterval = 10 * time.Millisecond
 
 // Pause implements [api.Maintenance].

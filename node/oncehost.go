@@ -118,8 +118,8 @@ func (h onceHost) SyncBookmark(ctx context.Context, db string) (string, error) {
 	}
 }
 
-// Wait blocks until the local replica has reached pos. It returns immediately if this node does not
-// replicate the database.
+// Wait blocks until the local replica has reached pos. It returns immediately if this node is a witness or is
+// configured not to store the database.
 func (h onceHost) Wait(ctx context.Context, db string, pos walstream.Position) error {
 	if h.cfg.Witness || !h.cfg.Takes(db) {
 		return nil

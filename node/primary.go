@@ -22,7 +22,8 @@ import (
 )
 
 const (
-	// handoverTimeout limits how long writers are blocked for a switchover.
+	// handoverTimeout limits how long a primary waits for its last commits when it gives up its role, in a
+	// switchover or at shutdown. Writers are blocked during that time.
 	handoverTimeout = 5 * time.Second
 	// flushInterval is how often a primary writes each database's page checksums to disk, so that a restart has
 	// little of the log to replay.
@@ -113,7 +114,9 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 	return n.endTerm()
 }
 
-// compareFiles implements [database.Session].Compare.
+// compareFiles implements [database.Session].Compare. Before a new database is replicated, it compares this
+// node's file with the other nodes' files. If another node has the file that the cluster should use,
+// compareFiles tries to hand the primary role to that node and returns a [*dbfile.Undecided].
 func (n *Node) compareFiles(ctx context.Context, d *database.Database) error {
 	holder, err := n.initial.Compare(ctx, d)
 	if err != nil || holder.ID == "" {
@@ -169,9 +172,9 @@ func (n *Node) runPrimaryWorkers(ctx context.Context, group *errgroup.Group, cur
 	}
 }
 
-// registerRecreated handles an unregistered database whose file was deleted and then created anew by an
-// application in the watched directory. It registers that database again. If another node may still have the
-// old replica, it only logs a warning.
+// registerRecreated registers a database again if it was unregistered, its file was deleted, and an
+// application then created a new file of the same name in the watched directory. If another node may still
+// have the old replica, registerRecreated only logs a warning.
 //
 // vacant holds the databases whose file was seen to be missing since this node became primary.
 func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {

@@ -77,8 +77,8 @@ func (n *Node) tokensChanged(tokens []secure.Token) {
 	n.http.Access.Recheck()
 }
 
-// tokens returns the cluster tokens that this node accepts. They authorize HTTP requests that change the
-// cluster.
+// tokens returns the cluster tokens that this node accepts, for authorizing HTTP requests. There can be more
+// than one during a token rotation.
 func (n *Node) tokens() (all []string) {
 	for _, t := range n.cluster.Tokens() {
 		all = append(all, t.Reveal())

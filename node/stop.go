@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// stepDownBudget limits how long a graceful shutdown tries to hand the primary role to another node.
+	// stepDownBudget limits how long a graceful shutdown tries to hand the primary role to another node. The
+	// final upload to the archive and the hooks derive their time limits from it too.
 	stepDownBudget = 8 * time.Second
 	// unreachableTimeout is how long a shutdown tries to hand over if no other voter responds. It is short
 	// because all nodes may be stopping together.

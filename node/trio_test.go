@@ -106,7 +106,7 @@ func freeAddress(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// serve is the test application. POST inserts a row, and every response contains the node's name and the
+// serve is the test application. POST inserts a row. A successful response contains the node's name and the
 // row count.
 func (n *trioNode) serve(w http.ResponseWriter, r *http.Request) {
 	db, err := sql.Open("sqlite3", "file:"+n.path+"?mode=rw&_busy_timeout=5000")

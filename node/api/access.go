@@ -34,7 +34,7 @@ const (
 // valid at the same time, so that they can be replaced gradually.
 type Tokens struct {
 	Admin []string // may read status and change the cluster
-	Read  []string // may read status; if empty, reading needs no token
+	Read  []string // may use the read-only endpoints, such as status and events; if empty, those need no token
 	SQL   SQLTokens
 }
 

@@ -56,7 +56,8 @@ type RestartStep struct {
 	Node   string `json:"node,omitempty"`
 	Text   string `json:"text,omitempty"`
 	Output string `json:"output,omitempty"` // the last output of an application that has failed
-	// time from when the proxy began draining requests until the application was healthy
+	// Seconds is set for RestartHealthy. It is the time from when the proxy began draining requests until the
+	// application was healthy.
 	Seconds float64 `json:"seconds,omitempty"`
 }
 

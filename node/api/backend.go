@@ -13,7 +13,8 @@ import (
 // Errors that a [Backend] wraps. They determine the HTTP status code, and the command line's exit status
 // and advice.
 var (
-	// ErrNoPrimary means that the cluster currently has no primary. The request can be retried. Status 503.
+	// ErrNoPrimary means that the cluster currently has no primary, or that this node cannot reach it. The
+	// request can be retried. Status 503.
 	ErrNoPrimary = errors.New("the cluster has no primary")
 	// ErrLineLost means that the commit a client is waiting for is not part of the cluster's history, for
 	// example because it was lost in a failover. It will never become visible. Status 410.
@@ -22,8 +23,8 @@ var (
 	ErrUnknownDatabase = errors.New("no such database")
 	// ErrNotPrimary means that the operation requires the primary and this node is not the primary. Status 421.
 	ErrNotPrimary = errors.New("this node is not the primary")
-	// ErrNotServed means that this node is not currently capturing the database's commits for replication.
-	// Status 503.
+	// ErrNotServed means that the database is temporarily unavailable for the operation, usually because this
+	// node is not capturing its commits for replication. Status 503.
 	ErrNotServed = errors.New("the database is not currently being replicated")
 	// ErrUnconfirmed means that this node stopped being primary before it could confirm that the commits are
 	// durable on a quorum. Status 504.
@@ -34,15 +35,16 @@ var (
 	// respond. The cluster can still have a primary, because a witness votes in elections without storing data.
 	// Status 503.
 	ErrFewCopies = errors.New("too few nodes with replicas are reachable")
-	// ErrRefused means that the cluster's current state does not allow the operation, for example because the
-	// target is behind or the node to remove is alive. The wrapping error says what to do. Status 409.
+	// ErrRefused means that the operation is not allowed with these arguments or in the cluster's current
+	// state. For example, a switchover target is behind, or a path to register is not a file. The wrapping
+	// error gives the reason. Status 409.
 	ErrRefused = errors.New("refused")
 )
 
 // Backend is the node behind a [Server]. Its methods must be safe for concurrent use.
 type Backend interface {
-	// Status returns the node's current status. It is called for every load balancer probe, so it must neither
-	// block nor do I/O. Role is primary only while applications can write on this node.
+	// Status returns the node's current status. It is called for every load balancer probe, so it must return
+	// quickly. Role is primary only while applications can write on this node.
 	Status(ctx context.Context) Status
 
 	// Ready returns nil if every database is served (primary or streaming), a primary is known, and the node's
@@ -157,7 +159,7 @@ type VerifiedNode struct {
 	Damaged   int               `json:"damaged"`         // number of pages that differed from what was written
 	Pages     map[uint32]string `json:"pages,omitempty"` // a sample of the damaged pages, each with its problem
 	Repaired  bool              `json:"repaired"`        // the damaged pages have been repaired
-	Error     string            `json:"error,omitempty"` // why the node could not be compared
+	Error     string            `json:"error,omitempty"` // why the node could not be checked or repaired
 }
 
 // NotSynced is the error for a position that is not known to be durable on a quorum.

@@ -18,7 +18,7 @@ import (
 // Change is one event in a stream of row changes.
 type Change struct {
 	ID   string // resume point: a request to any node with this ID continues after this event
-	Type string // "change", "schema", "transaction", …; empty if the event only advances the ID
+	Type string // kind of event, such as "change", "schema" or "transaction"; empty if the event only advances the ID
 	Data []byte // JSON in Debezium's format; valid only until the next event
 }
 

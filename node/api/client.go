@@ -15,7 +15,7 @@ import (
 )
 
 // maxResponse is the maximum number of bytes that a client reads from one response. It does not apply to
-// streams of events or row changes.
+// streams of events or row changes, or to the response of [Client.OpenSQL].
 const maxResponse = 64 << 20
 
 // Client sends requests to one node. It is safe for concurrent use.
@@ -36,17 +36,18 @@ type Client struct {
 	Forward bool
 }
 
-// Error is a node's response with a status other than 200. With [errors.Is], status 410 matches
-// [ErrLineLost], 409 matches [ErrRefused], and 504 matches [context.DeadlineExceeded].
+// Error is a failure with an HTTP status code, usually a node's response with a status other than 200. With
+// [errors.Is], status 410 matches [ErrLineLost], 409 matches [ErrRefused], and 504 matches
+// [context.DeadlineExceeded].
 type Error struct {
 	Code    int    // HTTP status
-	Message string // the node's error message
+	Message string // description of the failure, usually in the node's words
 	// Unmade lists the databases that no application has created yet. It is set only if they are the sole
 	// reason why the node is not ready.
 	Unmade []string
 }
 
-// Error returns the node's error message.
+// Error returns the message.
 func (e *Error) Error() string { return e.Message }
 
 // Is reports whether target is the sentinel error for the status code.

@@ -15,7 +15,7 @@ import (
 const (
 	defaultTimeout = 5 * time.Second
 	maxTimeout     = time.Hour
-	changeTimeout  = 30 * time.Second // default for requests that change the cluster
+	changeTimeout  = 30 * time.Second // default for administrative requests, such as a switchover or a verification
 )
 
 // livez is the liveness probe. It always responds with 200.
@@ -194,9 +194,9 @@ func (s *Server) remove(w http.ResponseWriter, r *http.Request) {
 	s.runChange(w, r, func(ctx context.Context) (any, error) { return struct{}{}, s.cfg.Backend.Remove(ctx, node) })
 }
 
-// runChange runs an operation that changes the cluster, limited by the request's timeout, and writes the
-// response. Once started, the operation continues even if the client disconnects or its token is revoked,
-// because stopping halfway through, say, a switchover would do more harm than finishing it.
+// runChange runs an administrative operation, limited by the request's timeout, and writes the response. Once
+// started, the operation continues even if the client disconnects or its token is revoked. Stopping halfway
+// through, say, a switchover would do more harm than finishing it.
 func (s *Server) runChange(w http.ResponseWriter, r *http.Request, do func(context.Context) (resp any, err error)) {
 	timeout, err := durationParam(r, "timeout", changeTimeout)
 	if err != nil {

@@ -31,8 +31,8 @@ type Maintenance interface {
 
 	// Reseed makes a follower, given by name or ID, compare every page of its replicas with the primary's and
 	// fetch the pages that differ. Replicas that cannot be opened are fetched in full. Reseed returns once all
-	// replicas are up to date, and may be called on any node. Errors: ErrUnknownNode, ErrRefused (the node is
-	// not a follower), ctx.Err().
+	// replicas are up to date, and may be called on any node. Errors: ErrUnknownNode, ErrRefused (the node
+	// reported an error, for example because it is not a follower), a connection error, ctx.Err().
 	Reseed(ctx context.Context, node string) error
 
 	// RotateToken replaces the cluster token and returns once every node accepts only the new one, except for

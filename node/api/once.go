@@ -30,7 +30,7 @@ const (
 	OnceRun     = "run"     // run the command now and report the result with [Client.EndOnce]
 	OnceStop    = "stop"    // stop the running command, because it can no longer write to the databases
 	OnceDone    = "done"    // the command has run, and this node has its commits
-	OnceFailed  = "failed"  // the command failed or was interrupted, on this or another host
+	OnceFailed  = "failed"  // the command failed or was interrupted on some host, or it cannot be run; Text gives the reason
 )
 
 // OnceStep is one message that the node streams to a client that has asked to run a command once. Any step
@@ -71,9 +71,11 @@ type OnceRunner interface {
 }
 
 const (
-	// onceHeartbeat is the interval between empty keepalive lines in the response to POST /v1/once.
+	// onceHeartbeat is the interval between empty keepalive lines in the responses to POST /v1/once and POST
+	// /v1/restart-app.
 	onceHeartbeat = 5 * time.Second
-	// onceIdleTimeout is how long the client waits for a line before it considers the node dead.
+	// onceIdleTimeout is how long [Client.Once] and [Client.RestartApp] wait for a line of the response before
+	// they consider the node dead.
 	onceIdleTimeout = 30 * time.Second
 )
 

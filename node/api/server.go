@@ -66,7 +66,7 @@ const (
 	maxHeader       = 16 << 10
 	maxBody         = 64 << 10 // default body limit; a route can set its own
 	readTimeout     = 10 * time.Second
-	writeTimeout    = 30 * time.Second // time limit for writing a response, counted from when it is ready
+	writeTimeout    = 30 * time.Second // time limit for writing a finished response, or one part of a stream
 	idleTimeout     = 2 * time.Minute
 	shutdownTimeout = 3 * time.Second
 )
@@ -141,8 +141,8 @@ type route struct {
 	auth      authLevel
 	handler   http.HandlerFunc
 	bodyLimit int64 // request body limit in bytes; default maxBody
-	// changes makes a request with ?changes= get the stream of row changes instead of handler. That stream has
-	// its own token check, so auth does not apply to it.
+	// If changes is true, a request with the parameter ?changes= gets the stream of row changes, and handler
+	// is not called. That stream has its own token check, so auth does not apply to it.
 	changes bool
 
 	crossOrigin bool // web pages from Config.CORSOrigins may call the endpoint

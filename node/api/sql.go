@@ -46,9 +46,11 @@ type SQLAnswer struct {
 	Rows io.ReadCloser      // set instead of Body for a cursor, or a large response if Stream was set; the caller must close it
 	At   walstream.Position // database position that the response reflects; sent to the client as its bookmark
 
-	// Continued is the baton (Hrana's single-use stream handle) that the request consumed, if any.
+	// Continued is the baton that the request used up, if any. A baton is the single-use handle with which a
+	// client of the Hrana protocol continues its session.
 	Continued string
-	// Open is the baton with which the client can continue a transaction that is still open, if any.
+	// Open is set if the request left a transaction open. It is the handle (baton) with which the client
+	// continues that transaction.
 	Open    string
 	OpenFor time.Duration // maximum idle time of the open transaction
 }

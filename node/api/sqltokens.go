@@ -183,7 +183,8 @@ func (s *Server) authorizeSQL(r *http.Request, q *SQLRequest) (valid func() bool
 	q.Database, q.Write = database, write && r.Header.Get(headerReadOnly) == ""
 	writes := q.Write
 	return func() bool {
-		if s.cfg.Access.rechecks.Load() == rechecks { // No token has changed since the check above.
+		// If no token has changed since the request was authorized, it is still valid.
+		if s.cfg.Access.rechecks.Load() == rechecks {
 			return true
 		}
 		read, write := permissions(database)

@@ -11,7 +11,7 @@ const (
 	RolePrimary   Role = "primary"
 	RoleFollower  Role = "follower"
 	RoleCandidate Role = "candidate" // elected, but not yet writable
-	RoleFenced    Role = "fenced"    // knows no primary; its databases are read-only
+	RoleFenced    Role = "fenced"    // knows no primary and is read-only; also shown for another member that is not alive
 	RoleWitness   Role = "witness"   // votes but stores no databases
 )
 
@@ -25,7 +25,7 @@ const (
 	StateCatchingUp State = "catching-up" // fetching missed transactions from a log
 	StateSeeding    State = "seeding"     // receiving its initial content
 	StateRepairing  State = "repairing"   // receiving the pages in which the replica differs from the primary's database
-	StateFenced     State = "fenced"      // read-only, and no primary is known
+	StateFenced     State = "fenced"      // read-only, and not receiving data, for example because no primary is known
 	StateRefused    State = "refused"     // not replicated; Error says why
 	StateUnmade     State = "unmade"      // no application has created it yet
 )
@@ -81,7 +81,7 @@ type Node struct {
 	Name    string `json:"name"`
 	ID      string `json:"id"`
 	Address string `json:"address"` // address for node-to-node traffic, HOST:PORT
-	HTTP    string `json:"http"`    // address of its HTTP API, HOST:PORT
+	HTTP    string `json:"http"`    // address of its HTTP API, HOST:PORT; prefixed with https:// if it uses TLS
 	Role    Role   `json:"role"`
 	Voter   bool   `json:"voter"`
 	Alive   bool   `json:"alive"`
@@ -108,7 +108,8 @@ type Database struct {
 	// LagMS is the replication lag: the milliseconds since this node last knew that it was at the primary's
 	// position. It does not depend on synchronized clocks, and is 0 on the primary.
 	LagMS float64 `json:"lag_ms"`
-	// LagUnknown means that this node has not been at the primary's position since it started. LagMS is 0 then.
+	// LagUnknown means that the lag cannot be measured yet, usually because this node has not been at the
+	// primary's position since it started. LagMS is 0 then.
 	LagUnknown bool `json:"lag_unknown,omitempty"`
 	// LagTXIDs is the number of the primary's commits that this node knows of but has not applied.
 	LagTXIDs   uint64 `json:"lag_txids"`
@@ -238,12 +239,13 @@ type VoteState string
 
 // The states of the archive voter.
 const (
-	VotePossible    VoteState = "possible"    // could vote, but is not configured to
-	VoteWaiting     VoteState = "waiting"     // configured, but not voting yet; Error says why
-	VoteUnneeded    VoteState = "unneeded"    // configured, but enough hosts vote without it
-	VoteReady       VoteState = "ready"       // a voter; unused while both hosts are up
-	VoteNeeded      VoteState = "needed"      // a voter that is in use: one host and the archive form the quorum
-	VoteUnreachable VoteState = "unreachable" // a voter, but unreachable
+	VotePossible VoteState = "possible" // the archive could vote, but is not configured to
+	VoteWaiting  VoteState = "waiting"  // the archive is configured to vote, but is not a voter yet; Error may say why
+	// the archive is configured to vote, but more than two hosts vote, so it is not needed
+	VoteUnneeded    VoteState = "unneeded"
+	VoteReady       VoteState = "ready"       // the archive is a voter, but is not needed while both hosts are up
+	VoteNeeded      VoteState = "needed"      // the archive is a voter, and forms the quorum together with one host
+	VoteUnreachable VoteState = "unreachable" // the archive is a voter, but is unreachable
 )
 
 // ArchiveVote is the status of the archive voter.

@@ -9,7 +9,8 @@ type Timing struct {
 	LeaseMS float64 `json:"lease_ms"` // lease duration at that level, in milliseconds
 	// Fixed is true if a --timing setting determines the level, and false if the level adapts.
 	Fixed bool `json:"fixed"`
-	// Since is when the cluster changed to this level. It is omitted if no such change is recorded.
+	// Since is when the cluster changed to this level. It is omitted if no such change is recorded, or if this
+	// node's own --timing fixes the level.
 	Since time.Time `json:"since,omitzero"`
 	// Reason is a human-readable explanation of the level. It is omitted if the cluster has always used the
 	// default level.

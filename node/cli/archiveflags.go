@@ -65,8 +65,8 @@ type archiveFlags struct {
 //
 // Commands that only examine the archive set inspect. They then also get databases that cannot be restored.
 //
-// Without inspect, the returned stores also include the archive voter's commits. In a two-host cluster, the
-// archive acts as third voter and may store commits that are not regularly archived yet.
+// In a two-host cluster, the archive can act as the third voter, and in that role stores recent commits that
+// are not archived yet. Unless inspect is set, the returned stores include those commits.
 func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect bool) ([]*archiveLocation, error) {
 	f.defaultToInstalled(a, named)
 	urls := nonEmptyURLs(f.Archive)

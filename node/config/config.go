@@ -82,11 +82,13 @@ type Config struct {
 	OrJoin bool // if the cluster that owns the archive is still running, join it instead of failing; default false
 	// Expect is the number of nodes that bootstrap a new cluster together if none of their peers belongs to a
 	// cluster. With the default, 0, a node that has peers never bootstraps; it can only join.
-	Expect    int
-	Timing    string      // lease and election timing: adaptive ("auto") or fixed ("lan", "wan"); default auto
-	FileMode  os.FileMode // permission bits of replicas and their -wal and -shm; default 0644
-	FileGroup string      // group of replicas, by name or number; default: the process's group
-	LogBytes  int64       // size limit of the transaction log; default 1 GiB
+	Expect int
+	Timing string // lease and election timing: adaptive ("auto") or fixed ("lan", "wan"); default auto
+	// permission bits of replicas and their -wal and -shm; default 0644; any other value also applies to the
+	// primary's files
+	FileMode  os.FileMode
+	FileGroup string // group of replicas, by name or number; default: the process's group
+	LogBytes  int64  // size limit of the transaction log; default 1 GiB
 	// Replace allows the node to rename an existing file that occupies the path of a replica or a restored
 	// database. Default false.
 	Replace bool
@@ -142,9 +144,9 @@ type Config struct {
 	// encrypted.
 	ArchiveRecipients, ArchiveIdentities []string
 	// HTTPAdminTokenFile and HTTPReadTokenFile contain tokens, one per line, that the HTTP API accepts in
-	// addition to the cluster token. Admin tokens may read status and change the cluster; read tokens may only
-	// read status. Neither grants access to database contents. Reading status requires a token only if
-	// HTTPReadTokenFile is set.
+	// addition to the cluster token. Read tokens may read status, metrics and events, and wait for commits.
+	// Admin tokens may also change the cluster. Neither grants access to database contents. Reading status
+	// requires a token only if HTTPReadTokenFile is set.
 	HTTPAdminTokenFile, HTTPReadTokenFile string
 	// HTTPSQLTokenFile contains tokens that grant SQL access to databases. Each line is "TOKEN DATABASE:read"
 	// or "TOKEN DATABASE:write", where * in DATABASE matches any text. "TOKEN DATABASE:changes" grants the

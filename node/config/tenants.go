@@ -65,12 +65,13 @@ func (c Config) watchedName(file string) string {
 	return strings.Join(parts, FolderMark)
 }
 
-// Takes reports whether this node replicates the named database.
+// Takes reports whether the patterns in Config.Take select the named database for replication to this node.
+// If there are no patterns, every database is selected.
 func (c Config) Takes(name string) bool {
 	return len(c.Take) == 0 || walstream.NameFits(name, c.Take)
 }
 
-// Taken filters a list of database names down to those that this node replicates.
+// Taken returns those database names for which [Config.Takes] is true.
 func (c Config) Taken(names []string) []string {
 	if len(c.Take) == 0 {
 		return names

@@ -8,8 +8,9 @@ import (
 )
 
 // SettleWitness returns a copy of the configuration with Witness set if the data directory belongs to a
-// witness. For a witness, it also clears the archive, NATS and guard settings and disables audits. A witness
-// can therefore use the same archive and NATS settings as the other hosts.
+// witness (a voter that stores no databases). For a witness, it also clears the archive, NATS and guard
+// settings and disables audits. A witness can therefore be given the same archive and NATS settings as the
+// other hosts.
 func (c Config) SettleWitness() (Config, error) {
 	is, err := cluster.IsWitness(c.DataDir)
 	if err != nil {
