@@ -76,7 +76,7 @@ func (c *changesCmd) diffArchive(a *app) (err error) {
 type temporaryDatabase struct {
 	restore.Result
 	file *os.File
-	dir  string // directory that close must remove; empty if it is gone already
+	dir  string // temporary directory that close must remove; empty if it has already been removed
 }
 
 // restoreTemporary restores the database at target to a temporary file. Where the OS allows, it unlinks the

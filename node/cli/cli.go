@@ -76,8 +76,9 @@ type app struct {
 	program   Program                                 // The version and the demo implementation, from package main.
 	args      []string                                // the command line, without the program name
 	command   string                                  // name of the command; set when the command line is parsed
-	level     string                                  // name of the log level; set when the command line is parsed
-	logLevel  slog.LevelVar                           // Minimum log level, shared by all loggers.
+	// name of the log level; set when the command line is parsed, and when a node reloads its configuration
+	level    string
+	logLevel slog.LevelVar // Minimum log level, shared by all loggers.
 }
 
 // usageError wraps an error caused by wrong usage. It results in exit status 2.

@@ -64,8 +64,8 @@ func (c *restoreCmd) promote(a *app, f *livecopy.Follower) error {
 
 // followSources returns the name of the database to follow and the archive destinations to read it from.
 //
-// In a two-host cluster, the archive acts as third voter and may store commits that are not regularly
-// archived yet. With --promote, reads include those commits.
+// In a two-host cluster, the archive can act as the third voter, and in that role stores recent commits that
+// are not archived yet. With --promote, reads include those commits.
 func (c *restoreCmd) followSources(a *app, options open.Options) (name string, all []livecopy.Place, err error) {
 	urls := nonEmptyURLs(c.Archive)
 	held := voted{Dir: filepath.Dir(c.Out), Warn: func(why error) { a.messagef("%v\n", why) }}

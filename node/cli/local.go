@@ -58,9 +58,9 @@ func (f *localFlags) AfterApply(a *app) error {
 	return nil
 }
 
-// readClient returns a client for requests that need no admin token. It sends the token from
-// --http-token-file if that flag is set. Otherwise it sends the one from --token or --token-file, but only if
-// --data-dir is not set.
+// readClient returns a client for requests that need no admin token. The client uses the token from
+// --http-token-file if that flag is set. Without that flag and without --data-dir, it uses the token from
+// --token or --token-file.
 func (f *localFlags) readClient() (*api.Client, error) {
 	c, err := f.client()
 	if err != nil {

@@ -39,7 +39,8 @@ type throttleState struct {
 
 // repeatState tracks the repetitions of one record.
 type repeatState struct {
-	// Occurrences since the latest suppression period began. Before the first period, it counts all occurrences.
+	// count is the number of times that the record has occurred since its latest suppression period began.
+	// Before the first period, it counts all occurrences.
 	count int
 	until time.Time     // End of the suppression period; zero if the record was never suppressed.
 	next  time.Duration // length of the next suppression period

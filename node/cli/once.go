@@ -40,7 +40,8 @@ const (
 	maxCommandText = 200 // length in bytes at which the command text sent to the node is truncated
 )
 
-// errNoNode indicates that the node is unreachable. The caller retries.
+// errNoNode indicates that the node is unreachable or has closed the connection. "lsnode once" then retries,
+// unless it has already started the user's command.
 var errNoNode = errors.New("the node is not responding")
 
 // Run implements "lsnode once".

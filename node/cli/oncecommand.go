@@ -95,8 +95,8 @@ func (c *command) signal(s syscall.Signal) {
 	_ = syscall.Kill(pid, s) // Ignore the error: the process may have just exited.
 }
 
-// errCutOff indicates that the command was terminated because the local node is gone or is no longer
-// primary.
+// errCutOff indicates that the command was terminated because its connection to the local node ended. That
+// happens if the node exits or is no longer primary.
 var errCutOff = errors.New("the command was stopped because the local node is no longer primary or has exited; " +
 	"run lsnode once on the new primary for the next step")
 

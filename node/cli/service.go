@@ -37,7 +37,7 @@ const packageUser = "lsnode"
 // service is the state of this host's lsnode systemd service, which "lsnode setup" reads and updates.
 type service struct {
 	app         *app
-	text        string               // content of the configuration file
+	text        string               // content of the configuration file, including any settings copied with --inherit
 	values      map[string]fileValue // the settings parsed from text
 	previous    string               // content of servicePrevious; empty if there is no such file
 	environment systemd.Environment
@@ -169,9 +169,9 @@ func (s *service) checkPlan(p servicePlan) error {
 	return s.checkArchives(p.config, p.account)
 }
 
-// apply carries out a plan and returns a summary. If only the application's settings have changed, it
-// restarts just the application and leaves the node running. It also completes an earlier deploy that was
-// interrupted, unless nodeOnly is set.
+// apply carries out a plan and returns a summary. If only the application's settings have changed and the
+// running node can restart its application, apply restarts just the application. It also completes an earlier
+// deploy that was interrupted, unless nodeOnly is set.
 func (s *service) apply(p servicePlan, nodeOnly bool) (summary string, err error) {
 	for _, dir := range p.dirs {
 		if err := p.account.EnsureDir(dir); err != nil {

@@ -22,7 +22,7 @@ import (
 const (
 	serviceTimeout      = 90 * time.Second
 	servicePollInterval = 500 * time.Millisecond
-	archiveTimeout      = 20 * time.Second // Limit for archiving one database.
+	archiveTimeout      = 20 * time.Second // Time limit for archiving one database.
 	maxRestarts         = 3                // Number of exits after which the node or the application counts as failed.
 )
 

@@ -66,7 +66,8 @@ func checkAbsolute(given []systemd.Setting) error {
 	return nil
 }
 
-// checkPorts returns an error if another process is using a port that the node needs.
+// checkPorts returns an error if another process is using a port that the node needs. While the service is
+// running, it checks only the addresses of new proxies, because the node itself may hold the other ports.
 func (s *service) checkPorts(cfg node.Config) error {
 	cfg, err := cfg.WithDefaults()
 	if err != nil {

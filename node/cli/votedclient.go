@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// voted is the stub of voterlog.Restorer for builds that cannot run a node. In a two-host cluster, the
-// archive acts as third voter and stores commits in a separate log. Restores in this build omit the commits
-// that are only in that log, because reading it requires Linux and cgo.
+// voted is the stub of voterlog.Restorer for builds that cannot run a node. An archive that acts as the third
+// voter of a two-host cluster stores recent commits in a separate log. Restores in this build omit the
+// commits that are only in that log, because reading it requires Linux and cgo.
 type voted struct {
 	Dir  string
 	Warn func(why error)
