@@ -241,7 +241,7 @@ type VoteState string
 const (
 	VotePossible VoteState = "possible" // the archive could vote, but is not configured to
 	VoteWaiting  VoteState = "waiting"  // the archive is configured to vote, but is not a voter yet; Error may say why
-	// the archive is configured to vote, but more than two hosts vote, so it is not needed
+	// VoteUnneeded means that the archive is configured to vote, but more than two hosts vote without it.
 	VoteUnneeded    VoteState = "unneeded"
 	VoteReady       VoteState = "ready"       // the archive is a voter, but is not needed while both hosts are up
 	VoteNeeded      VoteState = "needed"      // the archive is a voter, and forms the quorum together with one host

@@ -76,7 +76,7 @@ type app struct {
 	program   Program                                 // The version and the demo implementation, from package main.
 	args      []string                                // the command line, without the program name
 	command   string                                  // name of the command; set when the command line is parsed
-	// name of the log level; set when the command line is parsed, and when a node reloads its configuration
+	// level is the name of the log level. Parsing the command line sets it, and so does a configuration reload.
 	level    string
 	logLevel slog.LevelVar // Minimum log level, shared by all loggers.
 }

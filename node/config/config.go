@@ -84,8 +84,8 @@ type Config struct {
 	// cluster. With the default, 0, a node that has peers never bootstraps; it can only join.
 	Expect int
 	Timing string // lease and election timing: adaptive ("auto") or fixed ("lan", "wan"); default auto
-	// permission bits of replicas and their -wal and -shm; default 0644; any other value also applies to the
-	// primary's files
+	// FileMode holds the permission bits of replicas and their -wal and -shm files. The default is 0644. Any
+	// other value also applies to the primary's files.
 	FileMode  os.FileMode
 	FileGroup string // group of replicas, by name or number; default: the process's group
 	LogBytes  int64  // size limit of the transaction log; default 1 GiB
