@@ -89,7 +89,8 @@ func New(config Config, demote Event) (*Runner, error) {
 	return r, nil
 }
 
-// Enqueue queues an event without blocking. It ignores a Demote that does not follow a Promote.
+// Enqueue queues an event without blocking. It ignores a Demote unless a Promote has been queued since the
+// last Demote.
 func (r *Runner) Enqueue(e Event) {
 	if r == nil {
 		return

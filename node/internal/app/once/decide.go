@@ -22,7 +22,7 @@ type view struct {
 type action int
 
 const (
-	wait  action = iota // Wait until the cluster state changes, then decide again.
+	wait  action = iota // Wait for a cluster change or the next poll, then decide again.
 	begin               // Start an attempt to run the command on this node's host.
 	// Retry a failed or interrupted command, but only if the databases are unchanged since it began.
 	beginIfUnchanged

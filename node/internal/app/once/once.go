@@ -52,10 +52,10 @@ type Host interface {
 	EndTask(ctx context.Context, e state.EndTask) error
 }
 
-// Run handles one "lsnode once" request until it has an outcome or ctx is done. It calls report for each
-// step that the client must know about: wait, run the command, stop it, done or failed. After telling the
-// client to run the command, Run blocks until that attempt ends. If ctx is done before then, the attempt
-// counts as interrupted.
+// Run handles one "lsnode once" request until it has an outcome or ctx is done. It calls report for each step
+// that the client must know about: wait, run the command, stop it, done or failed. After telling the client
+// to run the command, Run blocks until that attempt ends. If ctx is done before then, the attempt counts as
+// interrupted.
 //
 // A failed command is reported as a step, not as an error. Run returns an error if the cluster refuses the
 // request (api.ErrRefused), ctx is done while it waits, report fails, or the task's record in the cluster

@@ -39,9 +39,9 @@ var sqliteMagic = []byte("SQLite format 3\x00")
 type Release struct {
 	ID    string
 	Files int // number of files hashed into ID
-	// Unhashed is a file that the command mentions inside a longer argument, as in sh -c 'sqlite3 db <m.sql',
-	// and that ID does not cover. It is empty if there is none. Such files are not hashed automatically,
-	// because the command may write to them, and because a changed ID would repeat a completed migration.
+	// Unhashed names a script that the command mentions but ID does not cover, such as m.sql in sh -c 'sqlite3
+	// db <m.sql'. It is empty if there is none. Such files are not hashed automatically, because the command
+	// may write to them, and a changed ID would repeat a completed migration.
 	Unhashed string
 }
 

@@ -51,10 +51,11 @@ type Restart struct {
 
 // Result is the outcome of a [Restart]. If Skipped and Error are empty, the application is healthy.
 type Result struct {
-	Skipped string        `json:"skipped,omitempty"` // why there was no process to restart
-	Error   string        `json:"error,omitempty"`
-	Output  string        `json:"output,omitempty"` // the application's last output, if Error is set
-	Took    time.Duration `json:"took,omitempty"`
+	Skipped string `json:"skipped,omitempty"` // why there was no process to restart
+	Error   string `json:"error,omitempty"`
+	// the application's last output, if it was restarted and did not become healthy
+	Output string        `json:"output,omitempty"`
+	Took   time.Duration `json:"took,omitempty"`
 }
 
 // Cluster gives a rollout access to the nodes, which are identified by ID. It must be safe for concurrent

@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// Two collections within burstGap start a burst, which ends after calmGap without a collection.
+	// A burst is a period of frequent garbage collections. It starts with two collections within burstGap, and
+	// ends after calmGap without one.
 	burstGap = 100 * time.Millisecond
 	calmGap  = 3 * time.Second
 	// burstPercent replaces Go's default GC percentage during a burst.

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Needs lists what a configuration requires beyond the unit's default sandbox.
+// Needs lists what a node's configuration requires beyond the default sandbox of the systemd unit.
 type Needs struct {
 	Writes []string // absolute paths of directories that lsnode or the application writes to
 	// Extra lists further writable directories that the operator named. They are not in the configuration

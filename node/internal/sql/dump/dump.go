@@ -58,7 +58,7 @@ func (d *dumper) all(sql string) (rows [][]any, err error) {
 // object is a row of sqlite_schema.
 type object struct {
 	kind, name, sql string
-	virtual         bool // a virtual table, whose rows are in its shadow tables
+	virtual         bool // a virtual table; the dump contains its shadow tables, if any, instead of its rows
 }
 
 func (d *dumper) database() error {

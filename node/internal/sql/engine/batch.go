@@ -7,7 +7,8 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// batch runs the steps whose conditions hold.
+// batch runs the steps of b in order, skipping those whose condition is false. A step's error is recorded in
+// the result and does not stop the batch, except for errNeedsPrimary.
 func (r *request) batch(b *hrana.Batch) (*hrana.BatchResult, error) {
 	result := &hrana.BatchResult{Results: make([]*hrana.StmtResult, len(b.Steps)),
 		Errors: make([]*hrana.Error, len(b.Steps)), Index: hrana.Unset}

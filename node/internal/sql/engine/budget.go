@@ -35,8 +35,8 @@ func (r *reservation) add(n int) bool {
 	return true
 }
 
-// await adds n bytes to the response. It waits for other responses to be released until ctx is canceled or
-// timeout has passed, and reports whether it succeeded.
+// await adds n bytes to the response and reports whether it succeeded. If the budget is used up, await waits
+// for other responses to release memory, until ctx is canceled or timeout has passed.
 func (r *reservation) await(ctx context.Context, n int, timeout time.Duration) bool {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()

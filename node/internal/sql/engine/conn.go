@@ -77,7 +77,8 @@ func (c *conn) fail(rc C.int) error {
 	return e
 }
 
-// exec runs the engine's own SQL, which the authorizer does not check.
+// exec runs SQL that comes from the engine rather than from a client. SQLite's authorizer callback does not
+// check it.
 func (c *conn) exec(sql string) error {
 	text := C.CString(sql)
 	defer C.free(unsafe.Pointer(text))
@@ -106,9 +107,10 @@ func (c *conn) writing() bool { return c.c.writing != 0 }
 // the node). The connection then stays read-only, even after the fence is removed.
 func (c *conn) fenced() bool { return !c.readonly && C.connection_read_only(c.c) != 0 }
 
-// takeCommits returns the number of commits since the last call. The node confirms only these, so none may be
-// missed. That includes commits to a file that is not in WAL mode, such as one that has just replaced the
-// database, for which SQLite does not call the WAL hook.
+// takeCommits returns the number of commits since the last call. The node waits for durability only if a
+// commit is reported, so none may be missed. SQLite's WAL hook counts most commits. The hook is not called
+// for a file that is not in WAL mode, such as one that has just replaced the database, so that case is
+// detected separately.
 func (c *conn) takeCommits() int {
 	n, committing := int(c.c.commits), c.c.committing != 0
 	c.c.commits, c.c.committing = 0, 0
@@ -127,7 +129,7 @@ func (c *conn) usesWAL() (wal bool) {
 	return wal && err == nil
 }
 
-// counters returns the client's values of the SQL functions that report on earlier statements.
+// counters returns the current client's values of last_insert_rowid(), changes() and total_changes().
 func (c *conn) counters() counters {
 	return counters{rowID: int64(c.c.rowid), changes: int64(C.client_changes(c.c)), total: c.total()}
 }

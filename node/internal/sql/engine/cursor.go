@@ -19,7 +19,7 @@ type Cursor interface {
 }
 
 // flushSize is the number of bytes that a streaming cursor collects before it writes them. It is below
-// freeResponse, so that a cursor with small rows rarely needs a reservation.
+// freeResponse, so that a cursor with small rows rarely needs to reserve memory from the budget.
 const flushSize = freeResponse * 3 / 4
 
 // cursor encodes the results of a batch as one JSON entry per line. Ordinary pipelines have a nil cursor,
@@ -74,7 +74,7 @@ func (c *cursor) flush() error {
 	return c.err
 }
 
-// errStalled aborts a statement whose time ran out while the client was not reading its rows.
+// errStalled aborts a statement or a dump whose time ran out while the client was not reading the response.
 var errStalled = &sqliteError{code: codeInterrupt, message: "interrupted while waiting for the client to read"}
 
 // flushRows sends a streaming cursor's buffered lines once they reach flushSize. If the client has not read

@@ -38,9 +38,10 @@ const (
 	// The budget for responses is Limits.Memory / budgetShare. It is only a fraction because the budget counts
 	// a response's encoded size, while the response also occupies memory as Go values and later as garbage.
 	budgetShare = 4
-	// freeResponse is the size up to which a response needs no reservation, so that small requests never wait.
+	// freeResponse is the number of bytes that a response may use without reserving memory from the budget, so
+	// that small requests never wait for memory.
 	freeResponse = 16 << 10
-	// resultSize is the size of a result without columns and rows, or of a short error.
+	// resultSize is the estimated size in bytes of a result without columns and rows, or of a short error.
 	resultSize = 256
 	// memoryWait is the longest that a request waits for other responses to release memory.
 	memoryWait = 10 * time.Second

@@ -34,7 +34,7 @@ func statFiles(path string) fileIDs {
 // A pool is safe for concurrent use.
 type pool struct {
 	memory   atomic.Int64                // SQLite's heap limit; zero if there is none
-	observed atomic.Pointer[observation] // the latest result of observe
+	observed atomic.Pointer[observation] // the cached result of observe, or nil
 
 	mu       sync.Mutex
 	idle     []*conn            // least recently used first

@@ -28,7 +28,7 @@ type request struct {
 	results    int // number of results for which memory is reserved
 	commits    int
 	oldTxn     bool // a transaction that an earlier pipeline started on this node is still open
-	cannotMove bool // the pipeline has used state that only this node has, so it cannot be repeated elsewhere
+	cannotMove bool // the pipeline cannot be repeated elsewhere: it depends on this node's state, or is streaming
 }
 
 // do runs the requests of a pipeline in order. A failed request yields an error result and does not stop

@@ -18,7 +18,7 @@ type Server struct {
 
 	running  chan struct{} // semaphore for reading requests
 	waiting  chan struct{} // semaphore for reading requests that wait to run
-	large    chan struct{} // semaphore for requests that have had to wait for memory
+	large    chan struct{} // semaphore for reading requests that left running to wait for memory
 	cursors  chan struct{} // semaphore for streaming cursors
 	dumps    chan struct{} // semaphore for dumps
 	draining chan struct{} // closed by drain, so that no new write transaction can start

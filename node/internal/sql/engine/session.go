@@ -23,7 +23,8 @@ type session struct {
 // counters holds the values of last_insert_rowid(), changes() and total_changes().
 type counters struct{ rowID, changes, total int64 }
 
-// setting is a pragma that affects only the client's connection, and its value on a new connection.
+// setting describes a pragma that affects only the client's connection. initial is its value on a new
+// connection.
 type setting struct{ name, initial string }
 
 // Settings that need special handling.

@@ -22,8 +22,9 @@ type stream struct {
 	turn  *writeQueue // the write queue in which it is this stream's turn to write, or nil
 	begun time.Time   // when the transaction started or acquired the write lock
 
-	// lost says why the transaction was aborted, or is nil. The client's ROLLBACK clears it. Until then the
-	// stream rejects statements, which would otherwise be committed one by one.
+	// lost is the error that explains why the transaction was aborted, or nil. Until the client acknowledges
+	// the loss, usually with ROLLBACK, the stream rejects statements. They would otherwise be committed one by
+	// one.
 	lost *hrana.Error
 	// rolledBack says that SQLite itself aborted the transaction. As on a local connection, the client may then
 	// also run queries and BEGIN a new transaction.

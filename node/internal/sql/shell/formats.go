@@ -199,7 +199,7 @@ func (*csvEncoder) close()                 {}
 // jsonEncoder writes an indented array with one object per statement. A blob is written as {"base64":"…"}.
 type jsonEncoder struct {
 	out           *bufio.Writer
-	results, rows int // numbers written so far; rows counts within the current result
+	results, rows int // how many results have been written, and how many rows of the current result
 }
 
 func (j *jsonEncoder) begin(columns []string) {

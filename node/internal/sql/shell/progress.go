@@ -7,14 +7,14 @@ import (
 
 // progress records how much of a script is committed, so that an error can say where to resume.
 type progress struct {
-	settled    statement // last statement after which no transaction was open; number is 0 if there is none
+	settled    statement // last statement after which no transaction was open; its number is 0 if there is none
 	wrote      bool      // a statement that may write was committed
 	rolledBack bool      // the script itself rolled back a transaction
 	changed    int64     // rows changed by committed statements
 
 	begin          statement // statement that opened the current transaction
-	pendingWrote   bool      // like wrote, for the current transaction
-	pendingChanged int64     // like changed, for the current transaction
+	pendingWrote   bool      // the open transaction has run a statement that may write
+	pendingChanged int64     // rows changed by the open transaction
 }
 
 // record notes that st succeeded. wasOpen and isOpen say whether a transaction was open before and after it.

@@ -36,8 +36,8 @@ const (
 	maxPayload = 1 << 30
 	// MaxChunk is the largest part of a response body in one frame. A longer body is streamed.
 	MaxChunk = 32 << 10
-	// window is the number of chunks that the worker may send before the node has consumed any. It limits the
-	// node's memory per response, and ensures that a slow client never blocks the shared socket.
+	// window is the number of chunks of one response that the worker may send ahead of the node's reading. It
+	// limits the node's memory per response, and ensures that a slow client never blocks the shared socket.
 	window = 2
 	// socketBuffer is the size of the buffers in which frames are batched.
 	socketBuffer = 64 << 10

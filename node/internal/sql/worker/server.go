@@ -15,13 +15,14 @@ type Handler interface {
 	Run(ctx context.Context, t Task, pipeline []byte, w Responder)
 	// Drain rejects new transactions on the primary, and blocks until the open ones finish or ctx is canceled.
 	Drain(ctx context.Context)
-	// Forget closes the idle connections to the database at path, or to all databases if path is empty.
+	// Forget closes the connections to the database at path, or to all databases if path is empty. A
+	// connection that is in use is closed later, when it is released.
 	Forget(path string)
 }
 
-// Responder sends the response to one call. A handler either calls Send once, or calls Write for a cursor's
-// rows and then End. The methods block while the node's client is not reading. A Responder is not safe for
-// concurrent use.
+// Responder sends the response to one call. A handler either calls Send once, or streams a cursor's rows or a
+// dump with Write and then calls End. The methods block while the node's client is not reading. A Responder
+// is not safe for concurrent use.
 type Responder interface {
 	// Send sends a complete response. The caller must not modify body afterwards.
 	Send(status int, commits bool, body []byte)
@@ -160,7 +161,7 @@ func (w *reply) Send(status int, commits bool, body []byte) {
 			return
 		}
 	}
-	_ = w.sendChunk(head, body, false) // fails only if the node has abandoned the call
+	_ = w.sendChunk(head, body, false) // fails only if the node has abandoned the call or disconnected
 }
 
 // cursorHead describes a response of unknown length, which commits nothing.
@@ -182,7 +183,7 @@ func (w *reply) Write(p []byte) (n int, err error) {
 
 // End implements [Responder].
 func (w *reply) End() {
-	_ = w.sendChunk(cursorHead, w.pending, false) // fails only if the node has abandoned the call
+	_ = w.sendChunk(cursorHead, w.pending, false) // fails only if the node has abandoned the call or disconnected
 }
 
 // sendChunk sends part of the body. If the node has not consumed earlier chunks (see window), it waits first.

@@ -28,8 +28,8 @@ type Task struct {
 // Limits are the node's configured resource limits for client SQL.
 type Limits struct {
 	Idle   time.Duration // maximum idle time of a transaction that holds the write lock
-	Time   time.Duration // maximum duration of a write transaction or statement
-	Memory int64         // SQLite heap limit for the whole process, in bytes
+	Time   time.Duration // maximum duration of a write transaction or write statement
+	Memory int64         // SQLite's heap limit for the whole process, in bytes; also sizes the memory for responses
 }
 
 // StatusNeedsPrimary is the HTTP status for a pipeline that had no effect and must run on the primary.
