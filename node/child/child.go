@@ -45,8 +45,8 @@ func (e *Ended) Error() string {
 	return fmt.Sprintf("the application exited with status %d", e.Status)
 }
 
-// Life identifies one run of the application. Requesting a different Life restarts the application. The
-// zero value means that the application does not run.
+// Life describes whether the application should run, and for which epoch. Requesting a different Life
+// restarts the application. The zero value means that the application does not run.
 type Life struct {
 	Runs bool
 	// Epoch is the epoch in which this node is primary, so that becoming primary again restarts the

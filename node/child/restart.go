@@ -36,10 +36,11 @@ type State struct {
 	// the following runs. Meanwhile a failure is retried instead of ending Run.
 	Trial bool
 
-	// Failures counts the consecutive runs that exited on their own or could not be started. The count starts
-	// again at a Restart, and once a run has lasted for 30 seconds.
+	// Failures counts the consecutive runs that exited on their own or could not be started. An exit caused by
+	// a forwarded signal does not count. The count is reset by Restart, and once a run has lasted for 30
+	// seconds.
 	Failures   int
-	Failure    string // describes the last of those failures
+	Failure    string // describes the most recent failure; empty if Failures is 0
 	BackingOff bool   // the last run has failed, and the next one has not started yet
 
 	output, failedOutput *tail

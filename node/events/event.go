@@ -21,7 +21,8 @@ const (
 	// Member means that the node named Member joined, left, died, came back, or gained or lost its vote. Change
 	// says which.
 	Member Type = "member"
-	// Database means that a database was added to or removed from the cluster. Change says which.
+	// Database means that a database was added to or removed from the cluster, or that its state on this node
+	// changed from Was to State. Change says which.
 	Database Type = "database"
 	// Commit means that local readers now see a database's commits up to TXID. The Commits field counts the
 	// commits since the previous Commit event, if there was one since the node started. The Tables field lists
@@ -39,8 +40,8 @@ const (
 	// Quarantine means that local commits which the rest of the cluster lacks were set aside in quarantine.
 	// Commits is their number.
 	Quarantine Type = "quarantine"
-	// Repair means that a page-by-page repair of a replica started or finished, or that a replica was found
-	// damaged.
+	// Repair means that a replica was found damaged, or that its page-by-page repair started, finished or
+	// failed. Change says which.
 	Repair Type = "repair"
 	// Hook means that a configured hook command failed.
 	Hook Type = "hook"
@@ -90,7 +91,7 @@ type Event struct {
 	Member   string `json:"member,omitempty"`  // name of the member that the event is about
 	Primary  string `json:"primary,omitempty"` // name of the primary
 	Role     string `json:"role,omitempty"`
-	Was      string `json:"was,omitempty"` // the previous role, primary or state
+	Was      string `json:"was,omitempty"` // the previous role, primary, state, timing level or token rotation phase
 	State    string `json:"state,omitempty"`
 	Epoch    uint64 `json:"epoch,omitempty"`
 	TXID     string `json:"txid,omitempty"`     // transaction ID, 16 hex digits

@@ -33,15 +33,15 @@ type Node interface {
 	// Confirm retries transient failures until ctx is canceled. After an error the commits may or may not
 	// survive a failover.
 	Confirm(ctx context.Context, db string, begun int64) (bookmark string, err error)
-	// Committed returns a local position that includes every commit made before the call. It may fail with
-	// ErrUnknownDatabase, ErrNotServed or ctx's error.
+	// Committed returns a local position that includes every commit made before the call. It fails if the
+	// database is unknown or, on the primary, if its commits cannot be captured.
 	Committed(ctx context.Context, db string) (walstream.Position, error)
 	// SQL runs a client's SQL request on the local replica or on the primary.
 	SQL(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error)
 }
 
-// ErrUnknowable means that the node will never be able to determine whether a commit is durable or was
-// lost.
+// ErrUnknowable means that the node cannot determine whether a commit survived, or whether a statement sent
+// with exec took effect. Asking again does not help.
 var ErrUnknowable = errors.New("this node cannot determine whether the commit survived")
 
 const (

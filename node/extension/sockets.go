@@ -28,7 +28,7 @@ type Sockets struct {
 	log     *slog.Logger
 	limiter *ConnLimiter
 	open    map[string]*socket
-	failed  map[string]string // last logged error, by database name
+	failed  map[string]string // text of the most recent error, or "" after a success, by database name
 	round   int
 	all     sync.WaitGroup
 }

@@ -50,7 +50,7 @@ type attempt struct {
 	// settled is set when the response header arrives or watchPrimary cancels the attempt, so that only the
 	// first of the two takes effect.
 	settled atomic.Bool
-	// counted is true while the attempt is counted in Proxy.requests.
+	// counted is true while the attempt is counted in Proxy.requests, the requests that Drain waits for.
 	counted bool
 }
 

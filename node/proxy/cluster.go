@@ -7,8 +7,8 @@ import (
 )
 
 var (
-	// ErrLost is wrapped by [Cluster.Reach] if the client's bookmark is not part of the cluster's history, for
-	// example because its commit was lost in a failover.
+	// ErrLost is wrapped by [Cluster.Reach] if this node cannot wait for the client's bookmark: its commit was
+	// lost, for example in a failover, or its database is unknown here.
 	ErrLost = errors.New("the commit of the client's bookmark was lost in a failover or recovery")
 	// ErrDeposed is wrapped by [Cluster.Committed] if this node is no longer primary in the given epoch.
 	ErrDeposed = errors.New("this node is no longer the primary")
@@ -17,7 +17,7 @@ var (
 // View is a snapshot of the cluster state that routing depends on.
 type View struct {
 	Primary  string // ID of the last known primary; empty if there is none
-	Writable uint64 // this node's epoch while it is the writable primary, otherwise 0
+	Writable uint64 // this node's epoch while it is primary and its application may receive writes, otherwise 0
 	Readable bool   // this node has a usable replica of every proxied database
 	// Changed is closed when the view may have changed. Not every change is signaled, so callers must also
 	// poll.
@@ -39,8 +39,8 @@ type Cluster interface {
 	Dial(ctx context.Context, node string) (net.Conn, error)
 
 	// Reach blocks until the local replicas have reached all positions in marks. It returns an error if ctx is
-	// done or a database is unavailable on this node. The error wraps ErrLost if the replicas will never reach
-	// the positions.
+	// done or a database is unavailable on this node. The error wraps ErrLost if a position is not in the
+	// cluster's history or its database is unknown here.
 	Reach(ctx context.Context, marks Marks) error
 
 	// Seen returns the newest position of each database that a local reader may have seen. On the primary it

@@ -37,7 +37,7 @@ type delivery struct {
 	// marksLost is true if the client's bookmark names an unknown database or commits that the cluster has
 	// lost. The response then replaces the client's cookies.
 	marksLost  bool
-	appDown    bool // the last attempt got no response from the local application
+	appDown    bool // the last attempt was a local read that failed, so the next one skips the local application
 	sent       bool // an application may have received the request
 	deliveries int  // number of attempts that may have reached an application
 	// this node's epoch if it was the writable primary when its application got the request, otherwise 0

@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/rawio"
 )
 
-// Limits on the resources that one client can hold.
+// Limits on the size of request headers and on how long the proxy waits.
 const (
 	maxHeader       = 64 << 10
 	headerTimeout   = 10 * time.Second
@@ -35,7 +35,8 @@ type Proxy struct {
 	remote        *httputil.ReverseProxy
 	held          atomic.Int64 // number of requests being held for a retry
 	writes        inFlight     // writes in flight at the local application
-	requests      inFlight     // all requests in flight at the local application; closed by Drain
+	// requests in flight at the local application, except open WebSockets and event streams; closed by Drain
+	requests inFlight
 }
 
 // New returns a proxy. It acquires no resources until [Proxy.Run] or [Proxy.ServeHTTP] is called.

@@ -100,7 +100,8 @@ func (u *upstream) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// needsDuplex reports whether the server may respond to r while r is still being sent.
+// needsDuplex reports whether r must be written and its response read concurrently. That applies to upgrades
+// and to bodies that are large or of unknown length.
 func needsDuplex(r *http.Request) bool {
 	return r.ContentLength < 0 || r.ContentLength > maxDirectBody || r.Header["Upgrade"] != nil
 }

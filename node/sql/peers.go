@@ -42,8 +42,8 @@ const Protocol = "lsnode-sql/1"
 const (
 	headerAt     = "Lsnode-At"     // bookmark of the database state that the response reflects
 	headerLength = "Lsnode-Length" // length of the body
-	// The pipeline committed. The forwarding node must wait for the HTTP trailer to learn if the commit is
-	// durable.
+	// Set if the pipeline committed. Unless headerConfirmed is also set, the forwarding node must wait for the
+	// HTTP trailer to learn whether the commit is durable.
 	headerCommitted   = "Lsnode-Committed"
 	headerUnconfirmed = "Lsnode-Unconfirmed" // Trailer with the reason that durability could not be confirmed.
 	headerConfirmed   = "Lsnode-Confirmed"   // The commit is already durable, so the trailer will be empty.
@@ -72,7 +72,8 @@ type peerRequest struct {
 	cancel context.CancelFunc // interrupts the request
 }
 
-// errBroken means that the connection failed and the request may have been received.
+// errBroken means that the connection to another node failed or its response was malformed. The request may
+// have been received, unless the error also wraps errUnsent.
 var errBroken = errors.New("the connection to the primary broke")
 
 // Run serves forwarded requests until ctx is canceled.

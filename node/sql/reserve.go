@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// smallRequest is the size up to which the memory for decoding a request is not accounted for.
+	// smallRequest is the size in bytes up to which a request does not count against decodingBudget.
 	smallRequest = 16 << 10
 	// bytesPerValue is the approximate memory that one JSON value needs once it is decoded.
 	bytesPerValue = 64

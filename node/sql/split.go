@@ -50,8 +50,8 @@ func splitAfterTransaction(body []byte) (first, second rawPipeline, ok bool) {
 // doFunc runs a request, like [Service.Do].
 type doFunc func(context.Context, api.SQLRequest) (api.SQLAnswer, error)
 
-// doInParts runs two pipelines in one stream, and returns a single streamed response with the results of both.
-// A large first response stays in its worker meanwhile.
+// doInParts runs two pipelines in one stream, and returns a single streamed response with the results of
+// both. If the first response is large, it stays in the SQL worker while the second pipeline runs.
 func doInParts(ctx context.Context, do doFunc, q api.SQLRequest, first, second rawPipeline) (none api.SQLAnswer, err error) {
 	if q.Pipeline, err = json.Marshal(first); err != nil {
 		return none, badRequest(err)
@@ -84,8 +84,9 @@ func doInParts(ctx context.Context, do doFunc, q api.SQLRequest, first, second r
 	return after, nil
 }
 
-// doSecond runs the second part of a pipeline. It reports a rejection as the result of each request, because
-// the first part has run.
+// doSecond runs the second part of a split pipeline. If that part is rejected, doSecond reports the rejection
+// as the result of each of its requests. Returning an error would wrongly suggest that the first part did not
+// run either.
 func doSecond(ctx context.Context, do doFunc, q api.SQLRequest, second rawPipeline) (a api.SQLAnswer, err error) {
 	if q.Pipeline, err = json.Marshal(second); err != nil {
 		return a, err

@@ -30,8 +30,8 @@ const (
 	// catchUpTimeout is how long a request waits for the local replica to apply the commits that the client has
 	// seen. After that, the request is sent to the primary.
 	catchUpTimeout = 250 * time.Millisecond
-	// primaryTimeout limits each wait on the cluster: for a primary to accept a request, for a quorum, and for
-	// the next primary to report on a commit.
+	// primaryTimeout limits each of several waits, such as for a primary to accept a request, for a quorum,
+	// and for the next primary to report on a commit.
 	primaryTimeout = 10 * time.Second
 	// visibleTimeout is how long, by default, a response waits for the local replica to apply the write.
 	visibleTimeout = time.Second

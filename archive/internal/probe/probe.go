@@ -47,19 +47,19 @@ type Request struct {
 // Tail holds the probing state of one reader. The zero value is ready to use. It is not safe for concurrent use.
 type Tail struct {
 	request Request
-	probed  bool // probing has replaced the listing of the current poll
+	probed  bool // Find has answered the current poll, so the directory was not listed
 
 	grew     time.Time // when a poll last found a new segment
 	complete time.Time // all segments that existed at this time have been returned
-	modified time.Time // the directory's modification time after the last change that is accounted for
+	modified time.Time // the directory's modification time at the last known change; a different time means a new change
 	missed   []string  // keys that the last probe did not find
 	missedAt time.Time // start of that probe
 }
 
 type contextKey struct{}
 
-// Allow returns a context that lets a store answer the listing r by calling [Tail.Find]. A context passes through
-// the stores that wrap another store, which an optional interface would not.
+// Allow returns a context that lets a store answer the listing r by calling [Tail.Find]. A context is used
+// instead of an optional interface, because it also reaches a store that is wrapped by other stores.
 func (t *Tail) Allow(ctx context.Context, r Request) context.Context {
 	t.request = r
 	return context.WithValue(ctx, contextKey{}, t)
@@ -106,7 +106,7 @@ func (t *Tail) Find(d Dir, entries int) (found []store.Object, ok bool, err erro
 			return nil, false, err
 		}
 	} else if !before.Equal(t.modified) {
-		// The change may be a segment that is longer than any guess.
+		// The directory changed although no guess matched. A longer segment may have appeared, so list it.
 		t.modified = before
 		return nil, false, nil
 	}

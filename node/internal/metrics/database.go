@@ -13,10 +13,11 @@ import (
 type Database struct {
 	began time.Time // When this value was created; exported as the creation time of its counters and histograms.
 
-	CapturedCommits     Counter // application commits read from the WAL
-	CapturedTxns        Counter // Transactions sent to followers. Several commits merged into one transaction count once.
-	CapturedPages       Counter // Pages in the transactions sent to followers.
-	CapturedBytes       Counter // Uncompressed bytes of the pages sent to followers.
+	CapturedCommits Counter // application commits read from the WAL
+	// Transactions captured for replication. Several commits merged into one transaction count once.
+	CapturedTxns        Counter
+	CapturedPages       Counter // Pages in the captured transactions.
+	CapturedBytes       Counter // Uncompressed bytes of the captured pages.
 	AppliedCommits      Counter // commits made visible on this replica
 	AppliedTxns         Counter
 	ApplyDelay          Histogram // Seconds from receiving a transaction over NATS until readers can see it.
@@ -36,9 +37,9 @@ type Database struct {
 	ArchiveCompactions  Counter // times archive segments were merged
 	ArchiveSnapshots    Counter // snapshots written to the archive
 	ArchiveDeletes      Counter // objects deleted from the archive
-	ArchiveErrors       Counter // archive operations that failed and will be retried
+	ArchiveErrors       Counter // archive jobs that failed and will be retried, and detections of damage in the archive
 	ArchivePages        Counter // pages read from the database for the archive
-	ArchivedAt          Gauge   // Unix time of the last successful write to the archive
+	ArchivedAt          Gauge   // Unix time of the last successful write to, or deletion from, the archive
 	Checkpoints         Counter // checkpoints run by this node
 	CheckpointTime      Counter // Seconds spent in WAL checkpoints run by this node.
 	HoldTime            Counter // seconds that writers were blocked so that the WAL could restart

@@ -9,10 +9,10 @@ import (
 // node, and carries the state that another node needs if that node is lost. It is not signed: stream IDs
 // cannot be guessed, and a client that alters its own baton affects only itself.
 type Baton struct {
-	Node        string // ID of the node that holds the stream's state; empty if no node does
+	Node        string // ID of the node on which the stream should continue; empty if any node will do
 	Stream      string // random stream ID
-	Transaction bool   // a transaction was open when the baton was issued
-	ReadOnly    bool   // that transaction was started with BEGIN READONLY
+	Transaction bool   // a transaction was open, or was lost and not yet rolled back by the client
+	ReadOnly    bool   // the transaction was started with BEGIN READONLY
 	NoKeys      bool   // PRAGMA foreign_keys is off
 	// State holds the rest of the connection's state, such as its pragmas, in a format that only the SQL
 	// engine interprets. Older versions of lsnode parse it as part of Stream.

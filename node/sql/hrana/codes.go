@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Error codes that do not come from SQLite. NoPrimary and Busy mean that the request was not run.
-// TransactionLost and TransactionTimeout mean that the client's transaction was aborted or lost.
+// Error codes that do not come from SQLite. NoPrimary and Busy mean that the request or statement had no
+// effect. TransactionLost and TransactionTimeout mean that the client's transaction was aborted or lost.
 const (
 	NoPrimary          = "NO_PRIMARY"
 	TransactionLost    = "TRANSACTION_LOST"
