@@ -30,8 +30,8 @@ type Entry struct {
 	From string `json:"from"`
 	To   string `json:"to"`
 	// Logged counts the commits that lsnode had captured in its transaction log. Uncaptured counts those that
-	// were only in the database file or its WAL. Exact is true if all uncaptured commits could be counted in
-	// the WAL. Otherwise some were detected after the WAL was gone, and the counts are lower bounds.
+	// were only in the database file or its WAL. If Exact is false, the counts are lower bounds: for example,
+	// the WAL was already gone, or it was not yet known which logged commits the cluster also has.
 	Logged     uint64 `json:"logged_commits"`
 	Uncaptured int    `json:"uncaptured_commits"`
 	Exact      bool   `json:"exact"`
