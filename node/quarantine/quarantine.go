@@ -30,8 +30,8 @@ type Entry struct {
 	From string `json:"from"`
 	To   string `json:"to"`
 	// Logged counts the commits that lsnode had captured in its transaction log. Uncaptured counts those that
-	// were only in the database file or its WAL. If Exact is false, the counts are lower bounds: for example,
-	// the WAL was already gone, or it was not yet known which logged commits the cluster also has.
+	// were only in the database file or its WAL. If Exact is false, the counts are estimates and usually too
+	// low, for example because the WAL was already gone.
 	Logged     uint64 `json:"logged_commits"`
 	Uncaptured int    `json:"uncaptured_commits"`
 	Exact      bool   `json:"exact"`
@@ -40,13 +40,14 @@ type Entry struct {
 	Begun time.Time `json:"logged_from,omitzero"`
 	Ended time.Time `json:"logged_to,omitzero"`
 	// Written is the last modification time of the database's WAL, and so the latest possible time of an
-	// uncaptured commit. It is zero if there is none.
+	// uncaptured commit. It is zero if Uncaptured is 0.
 	Written time.Time `json:"written,omitzero"`
 	Found   time.Time `json:"found"`
 	File    string    `json:"file"` // name of the copy in the entry's directory
 }
 
-// Commits returns the number of commits in the entry. It is a lower bound unless Exact is set.
+// Commits returns the number of commits in the entry. Unless Exact is set, it is an estimate and usually too
+// low.
 func (k Entry) Commits() uint64 { return k.Logged + uint64(k.Uncaptured) }
 
 // pageSource is the content of a database at one instant.
