@@ -11,9 +11,14 @@ import (
 	"github.com/lsnode/lsnode/cluster/discover"
 	"github.com/lsnode/lsnode/cluster/internal/retry"
 	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
 )
+
+// joinAdviceAfter is how long Join retries before it logs advice about unreachable peers. Nodes that start
+// together are often unreachable for a few seconds.
+const joinAdviceAfter = 5 * time.Second
 
 // Join adds this node to the cluster of the given peers, through any peer that responds. It retries until
 // ctx is done or the node is rejected. On return the membership is durable.
@@ -23,7 +28,9 @@ func (j *Joining) Join(ctx context.Context, peers []string) error {
 	var (
 		p       retry.Backoff
 		lastErr error // error of the last attempt that ctx did not interrupt
+		advised bool
 	)
+	began := time.Now()
 	j.member.JoinBy(peers)
 	for {
 		id, err := j.requestJoin(ctx, peers, self)
@@ -41,6 +48,13 @@ func (j *Joining) Join(ctx context.Context, peers []string) error {
 		}
 		lastErr = err
 		j.config.Logger.Info("cannot join the cluster yet; retrying", "error", err)
+		unreachable := errors.Is(err, rpc.ErrUnreachable) || errors.Is(err, member.ErrUnreachable)
+		if !advised && unreachable && time.Since(began) >= joinAdviceAfter {
+			advised = true
+			j.config.Logger.Warn("cannot reach the cluster; check --peers and that its nodes are running. "+
+				`If all nodes are permanently lost, restore from the archive: start one node with "lsnode run --archive URL" `+
+				"and the cluster's token, then join the others to it", "peers", peers)
+		}
 		if p.Wait(ctx); ctx.Err() != nil {
 			return fmt.Errorf("join cluster: %w (%w)", err, ctx.Err())
 		}

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
@@ -77,6 +78,9 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 	held := voted{Dir: f.spool, Warn: func(why error) { a.messagef("%v\n", why) }}
 	if named != "" && (len(urls) == 0 || !walstream.ValidName(named)) {
 		p, err := a.resolveWithNotice(named, open.Options{Keys: keys})
+		if !inspect && errors.Is(err, errEmptyArchive) {
+			err = a.withSiblingNames(err, named, open.Options{Keys: keys})
+		}
 		if err == nil && !inspect && p.name != "" {
 			p.store, err = held.Open(a.ctx, p.store, p.name)
 		}
@@ -105,7 +109,7 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 			return nil, err
 		}
 		if len(names) == 0 {
-			return nil, fmt.Errorf("read %s: %s", strings.Join(urls, ", "), emptyArchive)
+			return nil, fmt.Errorf("read %s: %w", strings.Join(urls, ", "), errEmptyArchive)
 		}
 	}
 	var all []*archiveLocation
@@ -119,6 +123,9 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 		if err != nil && inspect {
 			p, err = a.firstWithData(places, name, err)
 		}
+		if named != "" && errors.Is(err, restore.ErrNoDatabase) {
+			err = a.withDatabaseNames(err, name, places)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -127,9 +134,38 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 	return all, nil
 }
 
-// emptyArchive describes a location without backups. That is an error, because an archive that lost its
+// errEmptyArchive describes a location without backups. That is an error, because an archive that lost its
 // content looks the same as a new one.
-const emptyArchive = "the location is readable but has no backups; this is normal until a node has archived there"
+var errEmptyArchive = errors.New("the location is readable but has no backups; this is normal until a node has archived there")
+
+// nameHintTimeout limits how long a command that has already failed spends on listing databases for its error.
+const nameHintTimeout = 5 * time.Second
+
+// withDatabaseNames adds the names of the databases at places to err, which reports that the database name
+// was not found. It returns err unchanged if it cannot list any, or if name is among them.
+func (a *app) withDatabaseNames(err error, name string, places []restore.Place) error {
+	ctx, cancel := context.WithTimeout(a.ctx, nameHintTimeout)
+	defer cancel()
+	names, _ := restore.Search{}.Databases(ctx, places) // The caller needs err, not the listing's error.
+	if len(names) == 0 || slices.Contains(names, name) {
+		return err
+	}
+	return fmt.Errorf("%w; the archive contains: %s", err, strings.Join(names, ", "))
+}
+
+// withSiblingNames is like withDatabaseNames for a URL whose last path element may be a mistyped database name.
+func (a *app) withSiblingNames(err error, url string, options open.Options) error {
+	at, parseErr := open.Parse(url)
+	if parseErr != nil {
+		return err
+	}
+	above, name := at.Split()
+	if !walstream.ValidName(name) {
+		return err
+	}
+	return a.withDatabaseNames(err, name, []restore.Place{{URL: above.String(),
+		Open: func(ctx context.Context) (store.Store, error) { return above.Open(ctx, options) }}})
+}
 
 // noteWaiting tells the operator that a destination is slow to respond.
 func (a *app) noteWaiting(url string) { a.messagef("waiting for archive destination %s\n", url) }

@@ -44,6 +44,8 @@ func TestArchiveWithoutURL(t *testing.T) {
 		{"all are gone", restore("app", "--archive", "file://"+gone), 1, gone},
 		{"several databases", restore(both...), 2, "specify one of: app, b"},
 		{"a URL comes first", restore(append(both, "file://"+older+"/app")...), 0, "after transaction 3 "},
+		{"mistyped name", restore(append(both, "ap")...), 1, "the archive contains: app, b"},
+		{"mistyped name in a URL", restore(newer + "/ap"), 1, "the archive contains: app, b"},
 		{"nothing is named", restore(), 2, "no archive specified"},
 		{"list", append([]string{"archive", "list"}, both...), 0, "to 9 ("},
 		{"check one", append([]string{"archive", "check", "b"}, both...), 0, "b: 1 object, "},

@@ -335,12 +335,12 @@ func TestWait(t *testing.T) {
 func TestChanges(t *testing.T) {
 	n := startNode(t, "lsn1-a", tableStatus())
 	for _, tt := range []struct{ args, done, out, err string }{
-		{"switchover --to n2", "switchover n2", "n1\n", ""},
-		{"switchover", "switchover ", "n1\n", ""},
+		{"switchover --to n2", "switchover n2", "n1\n", "n1 is now the primary.\n"},
+		{"switchover", "switchover ", "n1\n", "n1 is now the primary.\n"},
 		{"remove n2", "remove n2", "", "n2 is no longer a member. Its replicas stay read-only until you run \"lsnode release PATH\" on its host.\n"},
 		{"pause", "pause", "", "Failover is paused: if the primary fails, no other node takes over until you run lsnode resume.\n"},
 		{"resume", "resume", "", "Automatic failover is enabled.\n"},
-		{"reseed n2", "reseed n2", "", ""},
+		{"reseed n2", "reseed n2", "", "The replicas on n2 are reseeded from the primary.\n"},
 		{"register main=/srv/m.db", "register main /srv/m.db", "main\n", ""},
 		{"unregister app", "unregister app", "", "app is no longer replicated. Its files stay read-only on all nodes; to make one an ordinary database again, run:\n  lsnode release /srv/app.db\n"},
 		{"leave", "leave", "", "n1 has left the cluster. Its replicas stay read-only; to make one an ordinary database again, run:\n" +

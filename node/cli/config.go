@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/alecthomas/kong"
@@ -34,7 +35,7 @@ func (c *configCheckCmd) Run(a *app, k *kong.Kong) error {
 	if c.File == a.installed.config {
 		environ = append(a.installedEnvironment(), environ...)
 	}
-	checked, err := a.checkFile(c.File, environ)
+	checked, err := a.checkWholeFile(c.File, environ)
 	if checked.settings == nil {
 		return err
 	}
@@ -73,10 +74,41 @@ type checkedFile struct {
 	missing  []string  // required settings that must come from flags or the environment
 }
 
+// maxFileErrors is the maximum number of errors that checkWholeFile reports.
+const maxFileErrors = 20
+
+// checkWholeFile is like checkFile, but reports several errors. The parser stops at the first invalid key,
+// so checkWholeFile repeats the check without that key, until it passes or fails without naming a new line.
+func (a *app) checkWholeFile(path string, environ []string) (checkedFile, error) {
+	var (
+		errs []error
+		skip []int
+	)
+	for {
+		checked, err := a.checkFile(path, environ, skip...)
+		if err == nil {
+			return checked, errors.Join(errs...)
+		}
+		errs = append(errs, err)
+		rest, inFile := strings.CutPrefix(err.Error(), path+":")
+		number, _, _ := strings.Cut(rest, ":")
+		line, err := strconv.Atoi(number)
+		if slices.Contains(skip, line) { // The error is about the file's structure and is already reported.
+			return checked, errors.Join(errs[:len(errs)-1]...)
+		}
+		if !inFile || err != nil || len(errs) == maxFileErrors {
+			return checked, errors.Join(errs...)
+		}
+		skip = append(skip, line)
+	}
+}
+
 // checkFile reads a configuration file as --config would, and validates it against this host. environ is
-// used only to expand ${NAME} in the file: LSNODE_ variables do not override settings here.
-func (a *app) checkFile(path string, environ []string) (c checkedFile, err error) {
-	checked := &app{ctx: a.ctx, program: a.program, out: a.out, err: a.err, settings: &settings{environ: environ, fileOnly: true}}
+// used only to expand ${NAME} in the file: LSNODE_ variables do not override settings here. Keys on the lines
+// in skip are ignored.
+func (a *app) checkFile(path string, environ []string, skip ...int) (c checkedFile, err error) {
+	checked := &app{ctx: a.ctx, program: a.program, out: a.out, err: a.err,
+		settings: &settings{environ: environ, fileOnly: true, skip: skip}}
 	c.command = "run"
 	_, parsed, err := checked.parse([]string{c.command, "--config=" + path})
 	if _, ok := checked.settings.file["peers"]; ok && err == nil {

@@ -61,6 +61,7 @@ func TestConfigCheck(t *testing.T) {
 		{"word of a few", "timing: fast\n", `:1: --timing must be one of "auto","lan","wan" but got "fast"`},
 		{"missing variable", "archive: s3://${NO_BUCKET}/x\n", `:1: archive: ${NO_BUCKET}: environment variable is not set`},
 		{"what can't work together", "archive-compaction: [1h, 5m]\n", `archive compaction [1h0m0s 5m0s]: intervals must ascend`},
+		{"archive as a path", "archive: /srv/my archive\n", "write a directory as a URL: file:///srv/my%20archive"},
 		{"address", "listen: somewhere\n", `listen address "somewhere": expected HOST:PORT`},
 		{"peer", "peers: [7400]\n", `peer "7400": expected HOST:PORT`},
 		{"key of another command", "name: n1\nport: 3000\n", `:2: "lsnode run" ignores "port": to serve an application, use "proxy`},
@@ -93,6 +94,18 @@ func TestConfigCheck(t *testing.T) {
 	}
 	if got := call(t, nil, nil, "config", "check", filepath.Join(t.TempDir(), "none")); got.code != 1 || !strings.Contains(got.err, "no such file") {
 		t.Errorf("no file: %+v", got)
+	}
+}
+
+func TestConfigCheckReportsAllErrors(t *testing.T) {
+	path := writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"),
+		"lisen: :7400\narchive-interval: soon\nnmae: n1\ntiming: fast\nport: 3000\nlisten: somewhere\n")
+	got := call(t, nil, nil, "config", "check", path)
+	for _, want := range []string{`:1: unknown key "lisen"`, ":2: --archive-interval", `:3: unknown key "nmae"`, ":4: --timing",
+		`:5: "lsnode run" ignores "port"`, `listen address "somewhere"`} {
+		if got.code != 1 || strings.Count(got.err, want) != 1 {
+			t.Errorf("%+v, want %q once", got, want)
+		}
 	}
 }
 

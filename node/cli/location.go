@@ -76,8 +76,8 @@ func resolveLocation(ctx context.Context, raw string, options open.Options) (*ar
 		return nil, err
 	}
 	if len(p.databases) == 0 {
-		return nil, fmt.Errorf("read %s: %s. Otherwise the URL is not an archive, an archived database or a Litestream replica",
-			p.url, emptyArchive)
+		return nil, fmt.Errorf("read %s: %w. Otherwise the URL is not an archive, an archived database or a Litestream replica",
+			p.url, errEmptyArchive)
 	}
 	return p, nil
 }

@@ -25,7 +25,7 @@ func (c *reseedCmd) Run(a *app) error {
 	if err != nil {
 		return fmt.Errorf("reseed %s: %w", c.Node, err)
 	}
-	return c.show(a, map[string]string{"node": c.Node}, func() error { return nil })
+	return c.showMessage(a, map[string]string{"node": c.Node}, "The replicas on %s are reseeded from the primary.\n", c.Node)
 }
 
 // reseedPollInterval is how often to poll the follower's progress.

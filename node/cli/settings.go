@@ -27,6 +27,7 @@ type settings struct {
 	fileOnly bool     // use environ only to expand ${NAME} in the file, not to set flags
 	path     string   // path of the configuration file; empty if there is none
 	file     map[string]fileValue
+	skip     []int // lines of the file whose keys are ignored, so that "config check" can find further errors
 }
 
 // fileValue is the value of one key in the configuration file.
@@ -65,7 +66,7 @@ func (s *settings) load(args []string, model *kong.Application) error {
 	if err != nil {
 		return err
 	}
-	s.file, err = parseFile(s.path, body, flagNames(model), s.environ)
+	s.file, err = parseFile(s.path, body, flagNames(model), s.environ, s.skip...)
 	return err
 }
 
@@ -117,7 +118,8 @@ func flagNames(model *kong.Application) []string {
 
 // parseFile parses a YAML mapping from keys to scalars or lists of scalars, and replaces ${NAME} in each
 // value with that variable from environ. An error about a key or value includes the path and the line number.
-func parseFile(path string, body []byte, known, environ []string) (map[string]fileValue, error) {
+// Keys on the lines in skip are ignored.
+func parseFile(path string, body []byte, known, environ []string, skip ...int) (map[string]fileValue, error) {
 	root, err := parseMapping(path, body)
 	if err != nil {
 		return nil, err
@@ -125,6 +127,9 @@ func parseFile(path string, body []byte, known, environ []string) (map[string]fi
 	values := map[string]fileValue{}
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		key, value := root.Content[i], root.Content[i+1]
+		if slices.Contains(skip, key.Line) {
+			continue
+		}
 		// A client-only build lacks the flags of "run" and "join", so it must accept unknown keys.
 		if !slices.Contains(known, key.Value) && !onlyClient {
 			return nil, fmt.Errorf("%s:%d: unknown key %q%s", path, key.Line, key.Value, didYouMean(key.Value, known))

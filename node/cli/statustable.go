@@ -35,7 +35,11 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 	writeToken(&b, p, st.Token)
 	nodes := newTable(p, "NODE", "ROLE", "VOTER", "ALIVE", "VERSION", "ADDRESS", "HTTP")
 	for _, n := range st.Nodes {
-		nodes.row(n.Name, cmp.Or(string(n.Role), "-"), yesNo(n.Voter), yesNo(n.Alive), cmp.Or(n.Version, "-"), n.Address,
+		role := string(n.Role)
+		if role == "" || !n.Alive { // The role of a node that does not respond is unknown.
+			role = "-"
+		}
+		nodes.row(n.Name, role, yesNo(n.Voter), yesNo(n.Alive), cmp.Or(n.Version, "-"), n.Address,
 			cmp.Or(n.HTTP, "-"))
 	}
 	_ = nodes.print(&b) // Writing to a strings.Builder never fails.

@@ -7,6 +7,15 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
+func TestStatusHidesRoleOfDeadNode(t *testing.T) {
+	var out strings.Builder
+	var plain palette
+	err := writeStatus(&out, plain, api.Status{Nodes: []api.Node{{Name: "n2", Role: api.RoleFenced}}})
+	if text := out.String(); err != nil || strings.Contains(text, "fenced") {
+		t.Errorf("%v\n%s", err, text)
+	}
+}
+
 // An unknown lag is not printed as zero, and an unknown archive state comes with its reason.
 func TestStatusShowsUnknown(t *testing.T) {
 	var out strings.Builder

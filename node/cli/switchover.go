@@ -27,5 +27,8 @@ func (c *switchoverCmd) Run(a *app) error {
 	if err != nil {
 		return fmt.Errorf("switch over: %w", err)
 	}
+	if !c.JSON {
+		a.messagef("%s is now the primary.\n", switched.Primary)
+	}
 	return c.showLine(a, switched, switched.Primary)
 }

@@ -75,6 +75,9 @@ func Parse(raw string) (Location, error) {
 	case "file":
 		return parseFile(u)
 	case "":
+		if u.Host == "" && u.RawQuery == "" && path.IsAbs(u.Path) && path.Clean(u.Path) != "/" {
+			return Location{}, urlError("write a directory as a URL: %s", &url.URL{Scheme: "file", Path: u.Path})
+		}
 		return Location{}, urlError("it must start with az://, sftp://, s3:// or file:///")
 	}
 	return Location{}, urlError("unknown scheme %s://; use az://, sftp://, s3:// or file:///", u.Scheme)

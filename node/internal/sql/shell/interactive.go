@@ -77,6 +77,9 @@ func (s *Session) interact(ctx context.Context, in io.Reader, size func() (width
 		case err != nil:
 			return fmt.Errorf("read from the terminal: %w", err)
 		}
+		if input.Len() == 0 && isExitWord(line) {
+			line = ".quit"
+		}
 		mayComplete := input.Len() == 0 || strings.Contains(line, ";") || strings.Contains(line, "*/")
 		input.WriteString(line + "\n")
 		if !mayComplete || !isComplete(input.String()) {
@@ -95,6 +98,13 @@ func (s *Session) interact(ctx context.Context, in io.Reader, size func() (width
 		input.Reset()
 		invalid = nil
 	}
+}
+
+// isExitWord reports whether line is only "exit" or "quit", with an optional semicolon. No SQL statement
+// starts with either word.
+func isExitWord(line string) bool {
+	word := strings.ToLower(strings.Trim(line, " \t;"))
+	return word == "exit" || word == "quit"
 }
 
 func (s *Session) warnIfOpen() {

@@ -34,6 +34,9 @@ func TestInteractiveInput(t *testing.T) {
 		"editing and history": {"INSERT INTO t VALUES(1x\x7f);\r\x1b[A\x1b[D\x1bOD2\r", "1,12", "0"},
 		"Ctrl-C":              {"INSERT INTO t VALUES(1)\r;\x03INSERT INTO t VALUES(2);\r", "2", "0"},
 		"error, then more":    {"bad; INSERT INTO t VALUES(1);\r.nosuch\rINSERT INTO t VALUES(2);\r.quit\rINSERT INTO t VALUES(3);\r", "2", "0"},
+		"exit":                {"INSERT INTO t VALUES(1);\rexit\r;\rINSERT INTO t VALUES(2);\r", "1", "0"},
+		"quit":                {"INSERT INTO t VALUES(1);\r QUIT;\rINSERT INTO t VALUES(2);\r", "1", "0"},
+		"exit in a statement": {"INSERT INTO t SELECT 1 AS\rexit\r;\r", "1", "0"},
 		"unfinished":          {"INSERT INTO t VALUES(1); INSERT INTO t VALUES(2)\r\x04", "", "0"},
 	} {
 		t.Run(name, func(t *testing.T) {
