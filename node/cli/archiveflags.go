@@ -146,7 +146,8 @@ const nameHintTimeout = 5 * time.Second
 func (a *app) withDatabaseNames(err error, name string, places []restore.Place) error {
 	ctx, cancel := context.WithTimeout(a.ctx, nameHintTimeout)
 	defer cancel()
-	names, _ := restore.Search{}.Databases(ctx, places) // The caller needs err, not the listing's error.
+	search := restore.Search{Timeout: restore.ShortPatience}
+	names, _ := search.Databases(ctx, places) // The caller needs err, not the listing's error.
 	if len(names) == 0 || slices.Contains(names, name) {
 		return err
 	}

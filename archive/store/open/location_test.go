@@ -65,7 +65,7 @@ func TestParse(t *testing.T) {
 func TestParseRefuses(t *testing.T) {
 	for _, tt := range []struct{ url, says string }{
 		{"", "s3:// or file:///"},
-		{"/srv/archive", "s3:// or file:///"},
+		{"/srv/archive", "as a URL: file:///srv/archive"},
 		{"gs://b/p", "unknown scheme gs://"},
 		{"file://srv/archive", "three slashes"},
 		{"file:srv", "three slashes"},
