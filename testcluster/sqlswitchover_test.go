@@ -74,9 +74,9 @@ func TestLargeSQLResponse(t *testing.T) {
 	}
 }
 
-// TestUnconfirmedSQLWrite kills one of two data nodes in a cluster with a witness. The primary then commits a
-// write that no quorum can confirm. It must report the outcome as unknown, and not claim that the write had
-// no effect.
+// TestUnconfirmedSQLWrite kills one of two data nodes in a cluster with a witness. The primary keeps its
+// lease, but the witness stores no data, so a write cannot reach a majority. The primary must report the
+// outcome as unknown, and not claim that the write had no effect.
 func TestUnconfirmedSQLWrite(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 3, Args: calm})

@@ -35,7 +35,8 @@ type logSink struct {
 
 // newLogger returns a logger for Raft that lowers the level of each message: errors become warnings, warnings
 // become info, and everything else becomes debug. Raft retries the operations that it reports as errors, and
-// operators care about changes of the primary, not of the Raft leader.
+// operators care about changes of the primary, not of the Raft leader. Routine messages and those about the
+// archive voter are always logged at debug level.
 func newLogger(to *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard})
 	l.RegisterSink(&logSink{logger: to.With("part", "raft"), last: make(map[string]time.Time)})

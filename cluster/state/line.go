@@ -68,9 +68,9 @@ func (l Line) BranchPoint(db string, epoch walstream.Epoch) (Position, bool) {
 	return Position{}, false
 }
 
-// Segments returns the timeline of one database, newest segment first. If no term has started the database,
-// the result is empty and no position counts as diverged. A term has no segment if a later primary continued
-// from a position before it, even if the term wrote commits.
+// Segments returns the timeline of one database, newest segment first. If no primary has started the
+// database, the result is empty and no position counts as diverged. A primary's epoch has no segment if a
+// later primary continued from an earlier epoch, discarding its commits.
 func (l Line) Segments(db string) []Segment {
 	var out []Segment
 	end := Segment{To: math.MaxUint64} // where the next older segment ends; the newest one has no end

@@ -27,7 +27,8 @@ type walHold struct {
 
 func newWALHold(db *sqlitedb.DB) *walHold { return &walHold{db: db, held: noLock} }
 
-// mayRestart reports whether read lock 0 is held, which lets the WAL restart once.
+// mayRestart reports whether read lock 0 is held. That lock allows a WAL restart but blocks checkpoints, so a
+// second restart is impossible.
 func (h *walHold) mayRestart() bool { return h.held == 0 }
 
 // isBest reports whether the current read lock needs no switch. The argument copied is true if the whole

@@ -340,7 +340,8 @@ func blockZero(n int) uint32 {
 	return firstFrames + uint32(n-1)*blockFrames
 }
 
-// pageWord returns the index of the word in block n that holds the page number of the block's frame idx.
+// pageWord returns where block n stores the page number of its idx-th frame (counting from 1), as a word
+// index.
 func pageWord(n int, idx uint32) uint32 {
 	if n == 0 {
 		return (indexHeaderSize/4 + idx - 1) % blockWords

@@ -127,8 +127,8 @@ type Database struct {
 // closes them; they are nil while it is closed.
 type Parts struct {
 	File *sqlitedb.DB
-	// Checksum of each page. It normally describes the end of the log, but can differ until the file is
-	// reconciled with the log.
+	// Table holds each page's checksum as of the last logged transaction. It can differ from that until the
+	// file is reconciled with the log.
 	Table   *pagesum.Table
 	Replica *apply.Replica // applies transactions and fences the file
 }

@@ -14,7 +14,8 @@ const (
 	// maxPrepares limits how many databases are opened in advance concurrently, because each occupies a thread.
 	maxPrepares = 2
 	// replaceTimeout limits how long the guard waits for another program to finish replacing a database file.
-	// The files may never stop changing, because an application may already be writing to the new one.
+	// The guard waits for the database and WAL to stop changing, which might never happen if an application is
+	// already writing.
 	replaceTimeout = 3 * time.Second
 )
 

@@ -21,7 +21,7 @@ func (s *Server) streamDump(ctx context.Context, t worker.Task, rows Cursor) err
 	}
 	defer r.releaseSlot()
 	out := new(deadlineWriter)
-	// Deferred first, so that disconnect releases the read snapshot before this waits for a blocked write.
+	// Runs after the deferred disconnect, so the read snapshot is released before we wait for a blocked write.
 	defer out.pending.Wait()
 	if err := r.connect(false); err != nil {
 		return err

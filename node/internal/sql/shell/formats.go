@@ -218,7 +218,7 @@ func (j *jsonEncoder) page(rows [][]any) {
 			case []byte:
 				row[i] = map[string][]byte{"base64": v}
 			case float64:
-				if math.IsInf(v, 0) { // JSON has no infinity, but parsers read this number as one.
+				if math.IsInf(v, 0) { // JSON has no infinity, but parsers read 9e999 as infinity.
 					row[i] = json.Number(strings.Replace(formatReal(v), "Inf", "9e999", 1))
 				}
 			}
