@@ -243,7 +243,7 @@ func TestRollbackRefuses(t *testing.T) {
 		args []string
 		says string
 	}{
-		{second, []string{"app", "--txid", "5"}, "the primary is n1"},
+		{second, []string{"app", "--txid", "5000"}, "the database is at commit"}, // forwarded to the primary
 		{first, []string{"other", "--txid", "5"}, "no such database"},
 		{first, []string{"app", "--txid", "5000"}, "the database is at commit"},
 		{first, []string{"app", "--timestamp", "2001-01-01"}, "is older than the archive"},
@@ -259,7 +259,7 @@ func TestRollbackRefuses(t *testing.T) {
 	// The page size cannot change under a running application, so a rollback across such a change is refused.
 	a.changePageSize(first)
 	a.waitArchived(first)
-	if _, err := first.Run(a.ctx, "rollback", "app", "--yes", "--txid", point); err == nil || !strings.Contains(err.Error(), "page size was 4096 then and is 8192 now") {
+	if _, err := first.Run(a.ctx, "rollback", "app", "--yes", "--txid", point); err == nil || !strings.Contains(err.Error(), "page size was 4096 at that point and is now 8192") {
 		t.Errorf("to another page size: %v", err)
 	}
 }

@@ -184,7 +184,7 @@ func (w *webCluster) checkLateJoiners(a *archived, first secure.Token) {
 	w.t.Helper()
 	late := w.stranger("late", w.tokenFile("first", first))
 	late.Args = withoutProxy(late.Args)
-	if output := a.refusedStart(late); !strings.Contains(output, "refuses this node's token") || !strings.Contains(output, "changed since") {
+	if output := a.refusedStart(late); !strings.Contains(output, "refuses this node's token") || !strings.Contains(output, "has been rotated") {
 		w.t.Errorf("a node with the first token says %s", output)
 	}
 	late.TokenFile = w.tokenFile("present", w.tokenOf(w.Nodes[0]))
