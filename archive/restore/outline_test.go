@@ -116,7 +116,7 @@ func TestPlanFromOutline(t *testing.T) {
 		}
 		all := l.listed
 		// Occasionally delete an object that the plan uses. Other objects may still cover its transactions.
-		if err == nil && i > 3000 && b.rng.IntN(8) == 0 {
+		if err == nil && i > 3000 && (b.rng.IntN(8) == 0 || lost == 0) {
 			step := plan.Steps[b.rng.IntN(len(plan.Steps))]
 			if err := b.st.Delete(t.Context(), step.Key()); err != nil {
 				t.Fatal(err)
