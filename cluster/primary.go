@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	errLeadershipLost = errors.New("Raft leadership was lost")
+	errLeadershipLost = errors.New("this node lost Raft leadership")
 	errSwitchedOver   = errors.New("switched over")
 	errResigned       = errors.New("the databases resigned")
 	errAbandoned      = errors.New("this node's databases are not writable, and another node can take over")
