@@ -454,3 +454,26 @@ func TestMixtureIsNotShipped(t *testing.T) {
 		t.Errorf("shipped up to %s, from %s on", got, before)
 	}
 }
+
+// Removing the old WAL from the path does not make the mixed commits in it shippable.
+func TestMixtureIsNotShippedAfterWALIsRemoved(t *testing.T) {
+	w := newRebasedFixture(t, nil)
+	before := w.c.Position()
+	copyFile(t, newDatabase(t), w.path+".new")
+	if err := os.Rename(w.path+".new", w.path); err != nil {
+		t.Fatal(err)
+	}
+	header, _ := w.db.Index().Header()
+	wait := startApp(t, appSpec{Path: w.path, Workload: "small", PauseMicros: 1000, Writer: 1, Seed: newSeed(t)})
+	defer wait()
+	eventually(t, "the application commits to the old WAL", func() bool {
+		now, ok := w.db.Index().Header()
+		return ok && now != header && now.MaxFrame > 0
+	})
+	if err := w.db.RemoveStaleWAL(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := w.c.Flush(t.Context()); !errors.Is(err, capture.ErrReplaced) || w.c.Position() != before {
+		t.Errorf("Flush: %v; shipped up to %s, from %s on", err, w.c.Position(), before)
+	}
+}

@@ -52,6 +52,7 @@ type DB struct {
 	writeSem    chan struct{}
 	ckpt        checkpoints
 	syncFailure syncFailure
+	mixed       atomic.Bool // set once Mixed has reported true
 	noConnect   atomic.Bool // set by StandStill: open no more SQLite connections
 
 	mu struct {

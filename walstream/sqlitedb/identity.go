@@ -59,13 +59,19 @@ func (db *DB) Replaced() (bool, error) {
 }
 
 // Mixed reports whether the database file was replaced while the old WAL stayed in place. A client that
-// opens the path would then combine pages of the new file with pages from the old WAL.
+// opens the path would then combine pages of the new file with pages from the old WAL. Once it has reported
+// true, Mixed keeps doing so, because removing the WAL does not undo the commits that such a client added to it.
 func (db *DB) Mixed() bool {
+	if db.mixed.Load() {
+		return true
+	}
 	if same, err := sameFile(db.path, db.main); same || err != nil {
 		return false
 	}
-	same, err := sameFile(db.wal.Name(), db.wal)
-	return same && err == nil
+	if same, err := sameFile(db.wal.Name(), db.wal); same && err == nil {
+		db.mixed.Store(true)
+	}
+	return db.mixed.Load()
 }
 
 // sameFile reports whether path refers to the open file f.
@@ -106,6 +112,7 @@ func (db *DB) RemoveStaleWAL() error {
 	if same, err := sameFile(db.path, db.main); same || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	db.Mixed() // records the mixture, which cannot be seen once the WAL is gone
 	err := removeOpen(db.shm)
 	// If the new database file is empty, the application's SQLite is about to delete the old WAL itself, and
 	// fails with an I/O error if the WAL vanishes at that moment. Give it time to finish.

@@ -128,8 +128,11 @@ func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) e
 		}
 		// Give up the switchover: the file was modified outside SQLite, so its last commits must not reach
 		// another node.
-		if _, ferr := c.Flush(ctx); errors.Is(ferr, capture.ErrRewritten) {
+		switch _, ferr := c.Flush(ctx); {
+		case errors.Is(ferr, capture.ErrRewritten):
 			return errors.Join(err, ferr, d.Replica.NoteOdd())
+		case errors.Is(ferr, capture.ErrReplaced): // The remaining commits may mix pages of both files.
+			return errors.Join(err, ferr)
 		}
 		if time.Since(began) > cmp.Or(r.Session.HandOverWithin, handOverWithin) {
 			// Capture the old file's remaining commits and fence it, so that applications that still have it open get
