@@ -110,6 +110,7 @@ func TestRowChangesOfRollback(t *testing.T) {
 	written()
 	point := a.waitArchived(primary)
 	written()
+	a.waitArchived(primary) // the position in the status may not include the last commits yet
 	caughtUp(1)
 	before := len(reader.Events)
 	a.rollback(primary, url.Values{"txid": {point}})

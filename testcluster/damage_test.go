@@ -64,7 +64,7 @@ func (w *world) runVerify(args ...string) (string, error) {
 			return out, err
 		}
 		givesWay := func(output string) bool { return strings.Contains(err.Error()+out, output) }
-		if !slices.ContainsFunc([]string{"not the primary", "the term has ended", "unknown: "}, givesWay) {
+		if !slices.ContainsFunc([]string{"not the primary", "has no primary", "the term has ended", "unknown: "}, givesWay) {
 			return out, err
 		}
 	}
