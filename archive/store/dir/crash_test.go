@@ -161,7 +161,7 @@ func TestEscape(t *testing.T) {
 	}
 }
 
-// Files written by Litestream, which have no metadata files, are readable, and reading creates no files.
+// Stat accepts a file written by Litestream, which has no metadata file, and creates no files of its own.
 func TestForeign(t *testing.T) {
 	root := t.TempDir()
 	write(t, filepath.Join(root, "ltx/0/0000000000000001-0000000000000001.ltx"), "x")

@@ -45,8 +45,9 @@ func (s *Store) Anchored(key string) *Store {
 	return &Store{path: s.path, observer: s.observer, anchor: key}
 }
 
-// openRoot opens the directory for an operation on key. It returns [store.ErrNotMounted] if the object
-// named by s.anchor is missing, unless the operation is on that object.
+// openRoot opens the store's directory for an operation on key. If s.anchor is set, it names an object that
+// exists whenever the disk is mounted. While that object is missing, openRoot returns [store.ErrNotMounted] for
+// every other key.
 func (s *Store) openRoot(key string) (*os.Root, error) {
 	anchored := s.anchor != "" && key != s.anchor
 	root, err := os.OpenRoot(s.path)
@@ -107,7 +108,8 @@ func (s *Store) Stat(ctx context.Context, key string) (_ store.Object, err error
 	return o, nil
 }
 
-// open opens an object's file and reads its metadata. It retries if the object is replaced in between.
+// open opens an object's file and then reads its metadata. It retries if the object is deleted or replaced
+// between the two steps.
 func (s *Store) open(ctx context.Context, key string) (_ *os.File, _ store.Object, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, store.Object{}, err

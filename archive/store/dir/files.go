@@ -34,8 +34,8 @@ func sweep(root *os.Root) error {
 	return nil
 }
 
-// lock excludes other writers, in any process, from keys with the same first segment. The lock is held
-// until unlock is called or the process exits. The lock file is never removed.
+// lock takes a file lock that covers all keys with the same first path segment as key. It excludes other
+// writers in any process, until unlock is called or this process exits. The lock file is never removed.
 func (w *writeOp) lock(ctx context.Context, key string) (unlock func() error, err error) {
 	first, _, _ := strings.Cut(key, "/")
 	f, err := w.root.OpenFile(path.Join(lockDir, first), os.O_RDWR|os.O_CREATE, 0o600)

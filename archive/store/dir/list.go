@@ -12,9 +12,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// List implements [store.Store]. On a local Linux file system, a cache makes it cheap to list the last
-// objects of a large directory repeatedly; see [tails]. Elsewhere each call reads all of the directory's
-// names.
+// List implements [store.Store]. On common local Linux file systems, a cache makes it cheap to list the last
+// objects of a large directory repeatedly; see [tails]. Elsewhere each call reads all of the directory's names.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return store.Listing(prefix, s.observer, func(yield func(store.Object, error) bool) (err error) {
 		root, err := s.openRoot("")
@@ -30,8 +29,8 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 	})
 }
 
-// readDir returns the entries of dir that a listing starting at the name from may need; see [files.Wanted]. A
-// directory that no longer exists is treated as empty.
+// readDir returns the entries of dir, except metadata files and entries that sort before the from argument; see
+// [files.Wanted]. It treats a missing directory as empty.
 func (s *Store) readDir(root *os.Root, dir, from string) (_ []fs.DirEntry, err error) {
 	f, err := root.Open(dir)
 	if err != nil {
@@ -67,8 +66,8 @@ func classifyUnlessAbsent(err error) error {
 	return classify(err)
 }
 
-// scan reads the directory f. It returns the names that a listing starting at the name from may need (see
-// [files.Wanted]), and the total number of entries.
+// scan reads the directory f. It returns the names in f, except metadata files and names that sort before the
+// from argument; see [files.Wanted]. The total counts all entries, including the omitted ones.
 func scan(f *os.File, from string) (names []string, total int, err error) {
 	for {
 		batch, err := f.Readdirnames(1024)

@@ -34,14 +34,15 @@ type tails struct {
 	byWatch map[int]*tail   // the cached names of each directory, by its inotify watch descriptor
 }
 
-// tail caches the end of one directory: the names that a listing starting at the name from may need.
+// tail caches the names at the end of one directory, in sort order. The from field is the name at which the
+// cached range starts.
 type tail struct {
 	from  string
 	names map[string]bool
 }
 
-// names returns the names in the open directory f that may be needed by a listing that starts at the name
-// from. dir is the directory's path in the store.
+// names lists the open directory f, using the cache if possible. It omits metadata files and names that sort
+// before the from argument. The dir argument is the directory's path in the store.
 func (t *tails) names(f *os.File, dir, from string) ([]string, error) {
 	if from != "" {
 		if names, ok, err := t.watched(f, dir, from); ok {
@@ -65,8 +66,9 @@ func (t *tails) markLarge(dir string) {
 	t.large[dir] = true
 }
 
-// watched returns the names from the cache, filling it if necessary. If the directory is not marked as
-// large or cannot be watched, it leaves f unread and ok is false.
+// watched lists the open directory f from the cache, starting at the from argument. It reads f to fill the
+// cache if necessary. Only directories that an earlier listing found to be large, and that inotify can watch,
+// are cached. For any other directory, watched returns ok == false without reading f.
 func (t *tails) watched(f *os.File, dir, from string) (names []string, ok bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -120,8 +122,8 @@ func (t *tails) apply(watch int, mask uint32, name string) {
 	}
 }
 
-// reportsAllChanges reports whether f is on a file system where inotify sees every change. On network and
-// FUSE file systems it misses the changes of other hosts.
+// reportsAllChanges reports whether f is on a file system where inotify is known to see every change. On
+// network and FUSE file systems, inotify misses changes made by other hosts.
 func reportsAllChanges(f *os.File) bool {
 	const zfsMagic = 0x2fc12fc1
 	var fs unix.Statfs_t
@@ -144,8 +146,8 @@ type inotify struct {
 	buf     [16 << 10]byte
 }
 
-// newInotify creates an inotify instance. It returns nil if that fails, for example because the user has too
-// many.
+// newInotify creates an inotify instance. It returns nil on failure, for example if the per-user limit on
+// instances is reached.
 func newInotify() *inotify {
 	fd, err := unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
 	if err != nil {

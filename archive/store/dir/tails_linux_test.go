@@ -12,7 +12,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// Polling the end of a large directory does not read the directory, and still sees every change.
+// Once a large directory is cached, polling its last names sees every change without reading the directory
+// again.
 func TestTails(t *testing.T) {
 	dir, empty := filepath.Join(t.TempDir(), "d"), filepath.Join(t.TempDir(), "empty")
 	must := func(err error) {
@@ -68,8 +69,8 @@ func TestTails(t *testing.T) {
 		t.Errorf("after many events: %v, %v", got, err)
 	}
 
-	// Replace the directory with another one at the same path, as a mount would. The cache must not be used
-	// for it.
+	// Replace the directory with another one at the same path, as a mount would. The names cached for the old
+	// directory must not be used for the new one.
 	must(errors.Join(os.Rename(dir, dir+"-old"), os.Mkdir(dir, 0o700)))
 	add("b5")
 	poll("b4", true, "b5")

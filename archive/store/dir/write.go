@@ -15,14 +15,15 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// Put implements [store.Store]. It takes these steps, and holds a file lock against other writers during
-// the last three:
+// Put implements [store.Store]. It takes these steps, and holds a file lock against other writers during the
+// last three:
 //  1. Write the content and metadata to temporary files and sync them.
 //  2. Rename the metadata into place and sync the directory.
 //  3. Link the content into place, which fails if the key exists.
 //  4. Sync the directory again.
 //
-// A crash before the link leaves metadata without an object, which the next Put of that key replaces.
+// A crash between steps 2 and 3 leaves metadata without an object. The next Put of that key replaces the
+// metadata.
 func (s *Store) Put(ctx context.Context, key string, body store.Body, meta store.Meta) (err error) {
 	if err := cmp.Or(store.CheckKey(key), store.CheckMeta(meta)); err != nil {
 		return err
@@ -164,9 +165,11 @@ type writeOp struct {
 	temps []string // temporary files that close removes
 }
 
-// beginWrite opens the store for a modification of key, and creates the subdirectories for temporary files
-// and locks. It also creates the store's own directory, unless the mount check (s.anchor) applies to key.
-// With that check, a missing directory means that the disk is not mounted.
+// beginWrite opens the store for a modification of key, and creates the subdirectories for temporary files and
+// locks. It also creates the store's own directory if that is missing.
+//
+// If s.anchor is set, however, a missing directory means that the disk is not mounted. Only a write to the key
+// s.anchor then creates the directory; other writes fail with [store.ErrNotMounted].
 func (s *Store) beginWrite(ctx context.Context, key string) (_ *writeOp, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
@@ -239,8 +242,8 @@ func (w *writeOp) writeTempMeta(ctx context.Context, meta store.Meta) (name stri
 	return w.writeTemp(ctx, store.Bytes(encoded), time.Now())
 }
 
-// installMeta durably moves the temporary file name into place as the metadata of key. If name is "", it
-// removes any existing metadata.
+// installMeta durably installs a temporary file as the metadata of key. The name argument is that file's path.
+// If it is "", installMeta removes any existing metadata instead.
 func (w *writeOp) installMeta(key, name string) error {
 	if name != "" {
 		return w.install(name, files.MetaName(key), false)

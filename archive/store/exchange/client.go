@@ -53,7 +53,7 @@ type Client struct {
 // error, so that a stall is not mistaken for cancellation by the caller.
 var errStalled = errors.New("timed out with no data sent or received")
 
-// stall is a watchdog that cancels a request with errStalled after timeout without progress.
+// stall is a watchdog that cancels a request with errStalled if the request makes no progress for too long.
 type stall struct {
 	timer   *time.Timer
 	timeout time.Duration
@@ -74,8 +74,8 @@ func (s *stall) reset() { s.timer.Reset(s.timeout) }
 // caller is not mistaken for a stalled request.
 func (s *stall) pause() { s.timer.Stop() }
 
-// explain returns an error wrapping errStalled if the stall timer canceled the request and so caused err.
-// Otherwise, and for nil and io.EOF, it returns err unchanged.
+// explain returns an error that wraps errStalled in place of err, if the stall timer has canceled the request.
+// Otherwise it returns err unchanged. It never replaces nil or io.EOF.
 func (s *stall) explain(err error) error {
 	if err != nil && err != io.EOF && errors.Is(context.Cause(s.ctx), errStalled) {
 		return fmt.Errorf("%w (%v)", errStalled, s.timeout)
@@ -183,8 +183,10 @@ func (b *requestBody) Read(p []byte) (int, error) {
 // pause to make two concurrent uploads overlap.
 type splitBody struct {
 	io.ReadCloser
-	ctx   context.Context
-	first int64 // bytes left in the first half; negative once PartSent has been called
+	ctx context.Context
+	// first is the number of bytes left to send before the pause in the middle of the request body. It is
+	// negative after the pause.
+	first int64
 }
 
 func (b *splitBody) Read(p []byte) (int, error) {
@@ -223,7 +225,8 @@ func (b *responseBody) Close() error {
 	return err
 }
 
-// RetryAfter returns the delay requested by the Retry-After header, or 0 if there is none.
+// RetryAfter returns the delay requested by the Retry-After header, or 0 if the header is missing or cannot be
+// parsed. A date in the past yields a negative delay.
 func RetryAfter(h http.Header) time.Duration {
 	text := h.Get("Retry-After")
 	if seconds, err := strconv.Atoi(text); err == nil {

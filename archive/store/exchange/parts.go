@@ -12,8 +12,8 @@ import (
 // maxConcurrent is the maximum number of concurrent requests per call to Each.
 const maxConcurrent = 4
 
-// Each calls the function do for 0 through n-1, at most maxConcurrent at a time. It stops at the first
-// error and returns it.
+// Each calls the do callback for each index from 0 to n-1, with at most maxConcurrent calls at a time. After
+// the first error it cancels the remaining calls and returns that error.
 func Each(ctx context.Context, n int, do func(ctx context.Context, i int) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrent)

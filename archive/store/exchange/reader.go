@@ -25,7 +25,7 @@ type Ask func(ctx context.Context, key string, from, to int64) (Part, error)
 
 // Retries limits how an interrupted read is retried.
 type Retries struct {
-	Attempts   int           // maximum consecutive requests that return no data
+	Attempts   int           // a read fails after this many interruptions with no data between them
 	MaxBackoff time.Duration // maximum delay between requests
 }
 
@@ -35,9 +35,9 @@ type Reader struct {
 	fetch    Ask
 	retries  Retries
 	object   store.Object  // The object's attributes from the first response; a resumed read must see the same version.
-	body     io.ReadCloser // nil when there is nothing to read
+	body     io.ReadCloser // body of the current response; nil if the requested range is empty
 	at, end  int64         // range that remains to be read
-	failures int           // consecutive responses that broke off without delivering more data
+	failures int           // number of interruptions since data last arrived
 }
 
 // Get implements [store.Store].Get with range requests.
@@ -64,8 +64,8 @@ func Get(ctx context.Context, key string, offset, length int64, ask Ask,
 	return r, r.object, nil
 }
 
-// Read implements [io.Reader]. If the response is interrupted, Read requests the remainder. It gives up
-// after Retries.Attempts consecutive requests without progress.
+// Read implements [io.Reader]. If the response is interrupted, Read requests the remainder. It gives up if that
+// request fails, or after Retries.Attempts interruptions with no data between them.
 func (r *Reader) Read(p []byte) (int, error) {
 	for {
 		if err := context.Cause(r.ctx); err != nil {
@@ -134,8 +134,8 @@ func (r *Reader) Close() error {
 	return nil
 }
 
-// SizeOf returns the total size of an object, given the Content-Range ("" if absent) and Content-Length of
-// the response to a request that started at offset from.
+// SizeOf returns the total size of an object, given the Content-Range ("" if absent) and Content-Length of a
+// response. The from argument is the offset at which the requested range starts.
 func SizeOf(contentRange string, length, from int64) (int64, error) {
 	if contentRange == "" {
 		if from > 0 {

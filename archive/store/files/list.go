@@ -21,9 +21,9 @@ func List(ctx context.Context, read func(dir string) ([]fs.DirEntry, error), pre
 	return ListFrom(ctx, readAll, prefix, after, delimited, yield)
 }
 
-// Wanted reports whether a directory entry may be needed by a listing that starts at the name from in that
-// directory. It is false for metadata files and for entries that sort before from. Because the entry may be a
-// subdirectory, its name is compared with a "/" appended.
+// Wanted reports whether a listing may need the directory entry with the given name. The from argument is the
+// name in that directory at which the listing starts. Wanted returns false for metadata files and for entries
+// that sort before that start. The entry may be a subdirectory, so its name is compared with a "/" appended.
 func Wanted(name, from string) bool {
 	if name < from && (!strings.HasPrefix(from, name) || from[len(name):] > "/") {
 		return false
@@ -31,9 +31,9 @@ func Wanted(name, from string) bool {
 	return !strings.HasSuffix(name, metaSuffix)
 }
 
-// ListFrom is like [List], but also passes read the name at which the listing starts within the directory,
-// or "" if it needs all entries. The read function may omit the entries that [Wanted] rejects. That makes
-// polling the end of a large directory cheap.
+// ListFrom is like [List], but its read callback takes a second argument: the name in the directory at which
+// the listing starts. That argument is "" if the listing needs all entries. The callback may omit the entries
+// that [Wanted] rejects, which makes polling the end of a large directory cheap.
 func ListFrom(ctx context.Context, read func(dir, from string) ([]fs.DirEntry, error), prefix, after string,
 	delimited bool, yield func(store.Object, error) bool) error {
 	l := lister{ctx: ctx, readDir: read, prefix: prefix, after: after, delimited: delimited, yield: yield}
@@ -58,8 +58,8 @@ type lister struct {
 
 var errStopped = errors.New("walk stopped")
 
-// walk lists one directory. In key order "a-b" precedes "a/b", so directories are sorted as if their names
-// ended in "/".
+// walk lists a directory and its subdirectories in key order. The key "a-b" precedes "a/b", so directories are
+// sorted as if their names ended in "/".
 func (l *lister) walk(dir string) error {
 	entries, err := l.read(dir)
 	if err != nil {
@@ -85,9 +85,9 @@ type entry struct {
 // readWithoutGaps lists a directory in which files may be created concurrently. A single read can miss a new
 // file and yet include a later one, which would look like a gap in the archive.
 //
-// readWithoutGaps therefore reads twice, and returns the entries of the second read up to the greatest name
-// of the first. Archive objects are created in name order, so all of those existed before the second read
-// began.
+// readWithoutGaps therefore reads twice. It returns the entries of the second read, up to the greatest name
+// that the first read saw. Archive objects are created in name order, so every object with a smaller name is
+// older than that one. All these objects existed before the second read began, and that read cannot miss them.
 func (l *lister) readWithoutGaps(dir string) ([]fs.DirEntry, error) {
 	from := l.start(dir)
 	first, err := l.readDir(dir, from)
@@ -113,7 +113,8 @@ func (l *lister) start(dir string) string {
 	return name
 }
 
-// read returns the sorted entries of dir that are valid keys and can match the prefix.
+// read returns the entries of dir in key order. It omits entries that are not valid keys or cannot match the
+// listing's prefix.
 func (l *lister) read(dir string) ([]entry, error) {
 	all, err := l.readWithoutGaps(dir)
 	if err != nil {

@@ -29,8 +29,8 @@ func DecodeMeta(b []byte) (store.Meta, error) {
 	return meta, store.CheckMeta(meta)
 }
 
-// ModTime returns the modification time for an object's file: the timestamp in its metadata, as in
-// Litestream, or now if there is none.
+// ModTime returns the modification time for an object's file. As in Litestream, this is the timestamp in the
+// object's metadata. Without a valid timestamp, ModTime returns the now argument.
 func ModTime(meta store.Meta, now time.Time) time.Time {
 	if t, err := time.Parse(time.RFC3339Nano, meta[store.MetaTime]); err == nil {
 		return t

@@ -5,6 +5,6 @@
 //	sftp://user@host:port/directory?key=/file&known-hosts=/file
 //	file:///directory
 //
-// URLs appear in process lists, logs and status output, so a URL that contains a secret is rejected, and
-// errors never include the secret.
+// URLs appear in process lists, logs and status output. A URL with a password or a credential parameter is
+// therefore rejected, and the error omits the secret value.
 package open

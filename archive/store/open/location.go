@@ -42,12 +42,12 @@ type Location struct {
 	// For "sftp" only.
 	User       string // empty means the user running this process
 	Host       string // includes :PORT unless the port is 22
-	Key        string // private key file; empty means ssh's defaults
+	Key        string // private key file; empty means the SSH agent and the default keys in ~/.ssh
 	KnownHosts string // known_hosts file; empty means ssh's defaults
 }
 
-// Parse parses an archive URL. Its errors wrap [ErrURL], say what is wrong, and omit the parts of the URL
-// that may hold a secret.
+// Parse parses an archive URL. Its errors wrap [ErrURL] and say what is wrong. They omit the URL's password and
+// the values of credential parameters.
 func Parse(raw string) (Location, error) {
 	u, err := url.Parse(raw)
 	if err != nil {
@@ -154,7 +154,7 @@ func checkEndpoint(endpoint, scheme, hint string) error {
 	return nil
 }
 
-// String returns the location as a URL that [Parse] accepts.
+// String returns the location as a URL that [Parse] accepts, or "" for the zero Location.
 func (l Location) String() string {
 	switch l.Scheme {
 	case "file":
@@ -193,9 +193,9 @@ type Options struct {
 	// [s3.Options], [azure.Options] and [sftp.Options].
 	Attempts int
 	Keys     *sealed.Keys // encryption keys; nil means no encryption
-	// Anchor is the key of an object that exists whenever a directory or SFTP store is mounted. While that
-	// object is missing, operations on other keys fail with [store.ErrNotMounted]. An empty Anchor disables
-	// the check.
+	// Anchor lets file:// and sftp:// stores detect an unmounted disk. It is the key of an object that always
+	// exists on that disk. While the object is missing, operations on other keys fail with
+	// [store.ErrNotMounted]. An empty Anchor disables the check.
 	Anchor string
 }
 

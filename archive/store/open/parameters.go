@@ -12,8 +12,9 @@ type parameter struct {
 	to   *string
 }
 
-// parseQuery stores the known query parameters of u and rejects unknown or repeated ones. If an unknown
-// parameter looks like a credential, the error includes hint.
+// parseQuery copies the value of each known query parameter of u into that parameter's variable. It rejects
+// unknown and repeated parameters. If an unknown parameter looks like a credential, the error includes the hint
+// argument.
 func parseQuery(u *url.URL, hint string, known ...parameter) error {
 	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil {

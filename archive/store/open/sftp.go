@@ -40,7 +40,8 @@ func parseSFTP(u *url.URL) (Location, error) {
 		parameter{"known-hosts", &l.KnownHosts}); err != nil {
 		return Location{}, err
 	}
-	// The error omits the value, which may be the private key itself.
+	// The error omits the parameter's value, because the user may have passed the private key itself instead of
+	// its path.
 	if !isFile(l.Key) || !isFile(l.KnownHosts) {
 		return Location{}, urlError("key and known-hosts must be file paths, such as /etc/lsnode/id_ed25519 or ~/.ssh/id_ed25519")
 	}
@@ -53,7 +54,8 @@ func isFile(name string) bool {
 		!strings.ContainsAny(name, "\n\x00")
 }
 
-// isHost reports whether host is a valid host name or IP address.
+// isHost reports whether host is an IP address without an IPv6 zone, or a name made of ASCII letters, digits,
+// dots, hyphens and underscores.
 func isHost(host string) bool {
 	if address, err := netip.ParseAddr(host); err == nil {
 		return address.Zone() == ""

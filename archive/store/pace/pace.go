@@ -12,8 +12,8 @@ import (
 // maxRead is the maximum size of a single read.
 const maxRead = 64 << 10
 
-// Reads returns a store that limits the combined throughput of all its readers to rate bytes per second. If
-// rate is zero or negative, it returns s.
+// Reads returns a store that limits the combined throughput of all readers returned by its Get method. The rate
+// is in bytes per second. If it is zero or negative, Reads returns s unchanged.
 func Reads(s store.Store, rate int64) store.Store {
 	if rate <= 0 {
 		return s

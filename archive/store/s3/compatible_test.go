@@ -17,7 +17,7 @@ func TestListAfterFolder(t *testing.T) {
 <CommonPrefixes><Prefix>PREFIX/a/</Prefix></CommonPrefixes><CommonPrefixes><Prefix>PREFIX/b/</Prefix></CommonPrefixes></ListBucketResult>`
 	prefix := ""
 	fake := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		// Ignore a write error; it would make the listing fail.
+		// A write error needs no check here, because it would make List fail and the test report that.
 		_, _ = io.WriteString(w, strings.ReplaceAll(response, "PREFIX", prefix))
 	}))
 	defer fake.Close()
@@ -58,7 +58,7 @@ func listV1Handler(keys []string, refuses bool) http.HandlerFunc {
 				page = append(page, entry)
 			}
 		}
-		// Ignore a write error; it would make the listing fail.
+		// A write error needs no check here, because it would make List fail and the test report that.
 		_, _ = fmt.Fprintf(w, "<ListBucketResult><Name>b</Name><IsTruncated>%t</IsTruncated>%s</ListBucketResult>",
 			len(page) > 2, strings.Join(page[:min(2, len(page))], ""))
 	}

@@ -14,9 +14,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// credentialReloader is a credentials provider that picks up rotated credentials, which the SDK alone would
-// not because it reads its files only once. When the server rejects a request, the reloader reads the
-// credentials again. If they have changed, the request is retried.
+// credentialReloader is a credentials provider that picks up rotated credentials. The SDK alone would miss
+// them, because it reads its files only once. When the server rejects a request's credentials, the reloader
+// reads the credentials again. If they have changed, the request is retried.
 type credentialReloader struct {
 	load func(context.Context) (aws.Config, error)
 
@@ -38,9 +38,10 @@ func (k *credentialReloader) Retrieve(ctx context.Context) (aws.Credentials, err
 	return c, err
 }
 
-// renewEvery is the minimum interval between credential changes. With a role, every reload can yield new
-// credentials with the same permissions. Without this limit, a request that is really forbidden would be
-// retried again and again.
+// renewEvery is the minimum interval between switches to new credentials. A rejected request is retried
+// whenever reloading yields different credentials. With an IAM role, every reload can yield different
+// credentials that have the same permissions. Without this limit, a forbidden request would therefore use up
+// all its attempts.
 const renewEvery = time.Minute
 
 func (k *credentialReloader) current() (aws.CredentialsProvider, int) {
@@ -49,11 +50,12 @@ func (k *credentialReloader) current() (aws.CredentialsProvider, int) {
 	return k.source, k.renewal
 }
 
-// renew reports whether a rejected request should be retried with new credentials. The argument renewal is
-// the value that k.renewal had when the request was sent.
+// renew reports whether a rejected request should be retried with new credentials. The renewal argument is the
+// number of credential changes that had occurred when the request was sent.
 //
 // If the credentials have changed since then, renew returns true. If the last change was less than renewEvery
-// ago, it returns false. Otherwise it reloads the credentials and reports whether they differ.
+// ago, it returns false. Otherwise it reloads the credentials, and switches to them and returns true if they
+// differ.
 func (k *credentialReloader) renew(ctx context.Context, renewal int) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -6,16 +6,17 @@
 //	                                          counts requests, aborts stalled ones
 //
 // Invariants:
-//   - Every write is conditional, so the server decides which writer wins.
-//   - A large object is uploaded in parts that are streamed from its body, so memory use does not grow with
-//     the object. It becomes visible when the last request completes the upload.
+//   - Every Put and Replace is conditional, so the server decides which writer wins.
+//   - Put streams an object from its body, so memory use does not grow with the object. A large object is
+//     uploaded in parts, except on Google Cloud Storage. It becomes visible when the last request completes the
+//     upload.
 //   - No request stalls for longer than Options.Timeout or is sent more than Options.Attempts times.
 //
 // Credentials come from the AWS SDK's default chain (environment, shared files, roles), and CA certificates
 // from the system or AWS_CA_BUNDLE.
 //
 // The protocol is defined by the Amazon S3 API Reference. Where servers deviate from it, the package either
-// uses the common subset (Content-MD5 instead of Amazon-only checksums) or adapts to the server's
-// responses. It detects the ETag format, the listing version, support for batch deletes, and Google Cloud
-// Storage, without any configuration.
+// uses the common subset (Content-MD5 instead of Amazon-only checksums) or adapts to the server's responses.
+// Without any configuration, it detects whether ETags need quotes, which version of ListObjects works, whether
+// batch deletes work, and whether the server is Google Cloud Storage.
 package s3

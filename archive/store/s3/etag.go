@@ -22,7 +22,8 @@ const (
 
 func unquote(etag string) string { return strings.Trim(etag, `"`) }
 
-// format returns etag in the form that the server is known to expect, or unchanged.
+// format returns etag without its quotes if the server is known to need that. Otherwise it returns etag
+// unchanged.
 func (e *etags) format(etag string) string {
 	if e.form.Load() == etagsBare {
 		return unquote(etag)
@@ -35,5 +36,5 @@ func (e *etags) mayNeedUnquoting(etag string) bool {
 	return e.form.Load() == etagsUnknown && unquote(etag) != etag
 }
 
-// setForm records the form that the server accepted, unless it is already known.
+// setForm records whether the server accepts quoted or unquoted ETags. Only the first call has an effect.
 func (e *etags) setForm(form int32) { e.form.CompareAndSwap(etagsUnknown, form) }

@@ -23,17 +23,17 @@ import (
 //	If-Match: VERSION  ─▶ x-goog-if-generation-match: VERSION
 //	ETag: VERSION      ◀─ x-goog-generation: VERSION
 //
-// That header cannot be combined with x-amz-… headers, so a conditional write renames them and uses
-// Google's signature scheme. Completing a multipart upload cannot be conditional, so every object is
-// uploaded in a single request, which Google allows up to its maximum object size. See "Request
-// preconditions" and "Signatures" in the Cloud Storage documentation.
+// A request cannot combine x-goog-if-generation-match with x-amz-… headers. A conditional write therefore
+// renames those headers to x-goog-… and uses Google's signature scheme. Completing a multipart upload cannot be
+// conditional, so every object is uploaded in a single request, which Google allows up to its maximum object
+// size. See "Request preconditions" and "Signatures" in the Cloud Storage documentation.
 type google struct {
 	detected atomic.Bool // set once the server is identified as Google's
 }
 
 // detectEndpoint marks the server as Google Cloud Storage if the endpoint's host is in googleapis.com. Under
-// any other host name, translateResponse detects Google from the first response. That is early enough,
-// because writers read from the store before their first conditional write.
+// any other host name, translateResponse recognizes Google by its response headers. With such a name, a caller
+// must read from the store before its first conditional write.
 func (g *google) detectEndpoint(endpoint string) {
 	if u, err := url.Parse(endpoint); err == nil &&
 		(u.Hostname() == "googleapis.com" || strings.HasSuffix(u.Hostname(), ".googleapis.com")) {
@@ -92,7 +92,8 @@ func (g *google) sign(r *http.Request, keys aws.Credentials, payloadHash, region
 	return true
 }
 
-// signGoogle signs a request with all its x-goog-… headers.
+// signGoogle signs a request with Google's signature scheme. Of the headers, the signature covers Host,
+// Content-… and x-goog-….
 func signGoogle(r *http.Request, keys aws.Credentials, payloadHash, region string) {
 	signed := map[string]string{"host": cmp.Or(r.Host, r.URL.Host)}
 	for name, values := range r.Header {

@@ -156,7 +156,9 @@ func TestCloudStorage(t *testing.T) {
 		t.Cleanup(fake.Close)
 		o := options(fake.URL)
 		first, second = open(t, o), open(t, o)
-		for _, s := range []store.Store{first, second} { // read first, as real writers do, so that Google is detected
+		// List once before writing. The store then recognizes the server as Google Cloud Storage by its
+		// response headers, and sends Google's form of conditional writes.
+		for _, s := range []store.Store{first, second} {
 			if listed(t, s, "") != "" {
 				t.Fatal("it is not empty")
 			}

@@ -20,7 +20,8 @@ import (
 // make an existing archive look new.
 var errEmpty = errors.New("the server's response is empty; check that the endpoint is an S3 endpoint")
 
-// List implements [store.Store]. Each request returns up to 1000 objects.
+// List implements [store.Store]. It requests one page at a time. The server chooses the page size, normally
+// 1000 objects.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return store.Listing(prefix, nil, func(yield func(store.Object, error) bool) error {
 		l := listing{store: s, prefix: s.name(prefix)}
@@ -36,8 +37,9 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 				return s.explainListError(s.classify(err))
 			}
 			for _, o := range page {
-				// Skip entries that are not after the requested start or the previous entry. Some servers include the
-				// directory prefix given as the start position, and some ignore the start position altogether.
+				// Yield only keys greater than both the after argument and the previous key. Some servers
+				// ignore the requested start of a listing. Others return the start itself if it is a directory
+				// prefix such as "a/".
 				if o.Key <= last {
 					continue
 				}
@@ -64,13 +66,13 @@ func (s *Store) explainListError(err error) error {
 		strings.Replace(s.options.Endpoint, s.options.Bucket+".", "", 1), err)
 }
 
-// listing pages through a bucket listing. It starts with ListObjectsV2. A server that supports only version
-// 1 either rejects that request or returns a truncated page without a continuation token; in both cases
-// listing falls back to ListObjects.
+// listing holds the state of one paginated bucket listing. It first uses ListObjectsV2, and falls back to the
+// older ListObjects if the server lacks version 2. Such a server either rejects the request or returns a
+// truncated page without a continuation token.
 type listing struct {
 	store             *Store
 	prefix, delimiter *string
-	after             *string // key to start after when there is no token; nil starts at the beginning
+	after             *string // key to start after when there is no continuation token; nil starts at the beginning
 	token             *string // continuation token of ListObjectsV2
 	useV1             bool    // Use ListObjects, because the server does not support ListObjectsV2.
 	done              bool

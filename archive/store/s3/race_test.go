@@ -14,22 +14,25 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// earlyCheckServer is a faulty S3 server that evaluates a write's If-Match or If-None-Match condition
-// before reading the body. After reading the body, it evaluates the condition again only if the request has
-// the header named by recheck.
+// earlyCheckServer is a faulty S3 server that evaluates a write's If-Match or If-None-Match condition before
+// reading the body. After reading the body, it evaluates the condition again only for the header named in the
+// recheck field.
 type earlyCheckServer struct {
-	recheck string // name of the condition header that is rechecked
+	// recheck names the conditional header, such as If-None-Match, that the server evaluates a second time
+	// after reading the request body. If it is empty, the server rechecks nothing.
+	recheck string
 
 	mu    sync.Mutex
 	etags map[string]string // Current ETag of each object, by URL path.
 	last  int
 }
 
-// conditionMet reports whether the object satisfies the write's condition.
+// conditionMet reports whether the object's current state satisfies the If-Match or If-None-Match condition of
+// the write request r.
 func (h *earlyCheckServer) conditionMet(r *http.Request) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	// A create has no If-Match header, so it passes only if the object has no ETag yet.
+	// A request that creates an object has no If-Match header, so it passes only if the object has no ETag yet.
 	return h.etags[r.URL.Path] == r.Header.Get("If-Match")
 }
 

@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/s3"
 )
 
-// interceptedStore returns a store behind a proxy that calls the function front for each request. That
-// function can modify the request before it is forwarded, or respond itself and return true.
+// interceptedStore returns a store whose requests pass through a proxy. The proxy calls the front callback for
+// each request. The callback can modify the request before it is forwarded, or respond itself and return true.
 func interceptedStore(t *testing.T, front func(w http.ResponseWriter, r *http.Request) (answered bool)) *s3.Store {
 	t.Helper()
 	target, err := url.Parse(serverEndpoint(t))
@@ -71,8 +71,8 @@ func isBatchDelete(r *http.Request) bool {
 	return r.Method == http.MethodPost && r.URL.Query().Has("delete")
 }
 
-// Writes and batch deletes carry Content-MD5. Buckets with Object Lock require a checksum on writes, and
-// older servers require this one on batch deletes.
+// Writes and batch deletes carry a Content-MD5 header. Buckets with Object Lock require a checksum on writes,
+// and older servers require Content-MD5 on batch deletes.
 func TestContentMD5(t *testing.T) {
 	s := interceptedStore(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if (r.Method == http.MethodPut || isBatchDelete(r)) && r.Header.Get("Content-MD5") == "" {

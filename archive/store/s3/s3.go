@@ -26,24 +26,26 @@ var _ store.Store = (*Store)(nil)
 
 // Options configures the location of a Store and its retry behavior.
 type Options struct {
-	Bucket   string
-	Prefix   string // prepended to all keys; no leading or trailing "/"; may be empty
-	Endpoint string // URL; defaults to AWS_ENDPOINT_URL_S3, then to Amazon's
-	Region   string // defaults to the region in the environment, then to us-east-1
+	Bucket string
+	Prefix string // prepended to all keys; no leading or trailing "/"; may be empty
+	// Endpoint is the server's URL. It defaults to the endpoint in the AWS environment variables or
+	// configuration files, then to Amazon's.
+	Endpoint string
+	Region   string // defaults to the region in the AWS environment variables or configuration, then to us-east-1
 	// PathStyle puts the bucket in the URL path instead of the host name. It is implied if the endpoint comes
 	// from the environment.
 	PathStyle bool
 
-	// Attempts is the maximum number of times a request is sent. The default is 6, which takes about 10 s
-	// including backoff.
+	// Attempts is the maximum number of times a request is sent. The default is 6, for which the delays between
+	// attempts add up to about 18 s.
 	Attempts int
 	// MaxBackoff is the maximum delay before a retry. The default is 5 s.
 	MaxBackoff time.Duration
 	// Timeout is how long a request may stall without sending or receiving a byte. The default is 60 s.
 	Timeout time.Duration
-	// PartSize is the part size of multipart uploads, which Put uses for objects larger than this, except on
-	// Google Cloud Storage. The default is 16 MiB and the minimum, set by servers, is 5 MiB. Larger parts are
-	// used if an object would need more than 10,000.
+	// PartSize is the size of each part of a multipart upload. Put uses such an upload for objects larger than
+	// PartSize, except on Google Cloud Storage. The default is 16 MiB, and servers require at least 5 MiB. Put
+	// uses larger parts if an object would otherwise need more than 10,000 of them.
 	PartSize int64
 
 	// Own reports whether a key belongs to this store's caller rather than to another application that shares

@@ -62,8 +62,8 @@ func (s *Store) Replace(ctx context.Context, key, version string, content []byte
 	}
 	now, err := s.replace(ctx, key, s.etags.format(version), content, meta)
 	if errors.Is(err, store.ErrChanged) && s.etags.mayNeedUnquoting(version) {
-		// Some servers reject an ETag only because it is quoted. If the object still has this version, retry
-		// without the quotes.
+		// Some servers reject an ETag only because it is quoted. If the object still has the expected version,
+		// retry without the quotes.
 		if o, headErr := s.head(ctx, key); headErr == nil && o.Version == version {
 			if now, err = s.replace(ctx, key, unquote(version), content, meta); err == nil {
 				s.etags.setForm(etagsBare)
@@ -78,8 +78,8 @@ func (s *Store) Replace(ctx context.Context, key, version string, content []byte
 	return now, nil
 }
 
-// replace writes an object if its ETag is etag, which is sent verbatim. An empty etag requires that the
-// object does not exist.
+// replace writes an object only if its current ETag matches the etag argument, which is sent verbatim. An empty
+// etag requires that the object does not exist.
 func (s *Store) replace(ctx context.Context, key, etag string, content []byte, meta store.Meta) (string, error) {
 	sum, err := contentMD5(bytes.NewReader(content), 0, int64(len(content)))
 	if err != nil {
